@@ -20,6 +20,7 @@ from fauna_operator.manager.manager import run as run_operator
 from fauna_operator.manager.watchdog import WatchStalled
 from fauna_operator.model import Desired
 from fauna_operator.model.api.cluster_members import DEFAULT_IMAGE
+from fauna_operator.model.api.cluster_status import cluster_status
 from fauna_operator.policy import UPGRADES_MAX, OperatorPolicy
 from fauna_operator.render.network_policy import OPERATOR_NAMESPACE, network_policy_name
 from fauna_operator.runtime.log import JsonFormatter, TextFormatter
@@ -153,7 +154,7 @@ def show_plan(name: str, namespace: str, kubeconfig: str | None) -> None:
             if resource is None:
                 return f"FaunaCluster {namespace}/{name} not found"
             # The objects show the image and the namespace of the running operator.
-            image = (resource.get("status") or {}).get("image") or DEFAULT_IMAGE
+            image = cluster_status(resource).get("image") or DEFAULT_IMAGE
             desired, now = Desired.from_resource(resource, image), time.time()
             observed = await observe(kube, AdminClient(session), resource, desired, now=now)
             stored = observed.inventory.objects.get(f"NetworkPolicy/{network_policy_name(desired)}")

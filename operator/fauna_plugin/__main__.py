@@ -12,6 +12,7 @@ from typing import Any, NoReturn
 
 import click
 
+from fauna_operator.model.api.cluster_status import cluster_status
 from fauna_operator.model.objects import Manifest
 from fauna_plugin import lifecycle, manifests, output, standby
 from fauna_plugin.client_commands.bulk import bulk
@@ -285,9 +286,9 @@ def transfer_leader(kubectl: Kubectl, name: str, member: str) -> None:
     Use this, for example, before you drain the node that runs the current leader.
     """
     cluster = kubectl.get(CLUSTER, name)
-    members = (cluster.get("status") or {}).get("members", ())
+    members = cluster_status(cluster).get("members", ())
     voters = {each["name"] for each in members if each.get("role") in ("Leader", "Voter")}
-    leader = (cluster.get("status") or {}).get("leader", "")
+    leader = cluster_status(cluster).get("leader", "")
     if member not in voters:
         known = ", ".join(sorted(voters)) or "unknown"
         _exit(f"{member} is not a voter of {name} (voters: {known})")
@@ -311,7 +312,7 @@ def confirm_clock(kubectl: Kubectl, name: str) -> None:
     follow at once. That cannot be undone: documents expire and history is removed by the new time.
     """
     cluster = kubectl.get(CLUSTER, name)
-    leader = (cluster.get("status") or {}).get("leader", "")
+    leader = cluster_status(cluster).get("leader", "")
     if not leader:
         _exit(f"cannot confirm the clocks: {name} has no leader; see kubectl fauna status {name}")
     clock = confirm_clocks(kubectl, cluster, leader)

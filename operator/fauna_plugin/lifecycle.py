@@ -11,6 +11,7 @@ from contextlib import suppress
 
 import click
 
+from fauna_operator.model.api.cluster_status import cluster_status
 from fauna_operator.model.objects import Object
 from fauna_plugin import output
 from fauna_plugin.kubectl import Kubectl, NotFound, Refused
@@ -64,7 +65,7 @@ def restart(kubectl: Kubectl, name: str, *, no_wait: bool) -> None:
     request = _now()
 
     def is_requested(cluster: Object) -> bool:
-        recorded = (cluster.get("status") or {}).get("restartedAt", "")
+        recorded = cluster_status(cluster).get("restartedAt", "")
         return bool(cluster["spec"].get("restartedAt", recorded) >= request)
 
     set_spec(kubectl, name, {"restartedAt": request})
@@ -112,7 +113,7 @@ def _now() -> str:
 
 def rotation_progress(cluster: Object, request: str) -> tuple[str, bool]:
     """Return a description of the requested CA rotation, and whether to stop waiting."""
-    tls = (cluster.get("status") or {}).get("tls", {})
+    tls = cluster_status(cluster).get("tls", {})
     rotation = tls.get("rotation")
     if cluster["spec"].get("tls", {}).get("caRotation", {}).get("requestedAt") != request:
         raise Refused("spec.tls.caRotation.requestedAt was changed again; see status.tls")
@@ -158,7 +159,7 @@ def replace(kubectl: Kubectl, name: str, member: str, *, no_wait: bool) -> None:
 
 
 def _member_names(cluster: Object) -> list[str]:
-    return [each["name"] for each in (cluster.get("status") or {}).get("members", ())]
+    return [each["name"] for each in cluster_status(cluster).get("members", ())]
 
 
 @click.command("set-storage-class")
@@ -291,7 +292,7 @@ def _member_id(name: str, member: str) -> int:
 
 
 def _require_quorum_without(cluster: Object, pods: Sequence[Object], member: str) -> None:
-    status, name = cluster.get("status") or {}, cluster["metadata"]["name"]
+    status, name = cluster_status(cluster), cluster["metadata"]["name"]
     voters = {m["name"] for m in status.get("members", ()) if m.get("role") in ("Leader", "Voter")}
     ready = {pod["metadata"]["name"] for pod in pods if output.is_serving(pod)}
     remaining = len(voters & ready - {member})

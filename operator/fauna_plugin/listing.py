@@ -8,8 +8,12 @@ import click
 import msgspec
 
 from fauna_operator.model import Spec
+from fauna_operator.model.api.backup import BackupStatus
+from fauna_operator.model.api.cluster_status import cluster_status
+from fauna_operator.model.api.common import stored_status
+from fauna_operator.model.api.restore import RestoreStatus
 from fauna_operator.model.containers import CONTAINER, termination
-from fauna_operator.model.objects import Manifest
+from fauna_operator.model.objects import Manifest, Object
 from fauna_operator.model.problems import PERSISTENT_REASONS, pod_problem
 from fauna_operator.model.results.failure import Failure, last_line
 from fauna_operator.model.results.jobs import PruneResult
@@ -110,7 +114,7 @@ def prune_backups(
     resources = [
         each["metadata"]["name"]
         for each in kubectl.find(BACKUP)
-        if (each.get("status") or {}).get("uri", "").startswith(location)
+        if stored_status(each, BackupStatus).uri.startswith(location)
     ]
     click.echo(
         f"{location} holds {found.backups} usable backups of {found.cluster or '<unnamed>'} "
@@ -136,18 +140,23 @@ def _require_unused(kubectl: Kubectl, cluster_id: str, recorded_namespace: str) 
         scopes += [kubectl.with_options(namespace=recorded_namespace)] if recorded_namespace else []
         items = [e for kind in (CLUSTER, RESTORE) for scope in scopes for e in scope.find(kind)]
     for item in items:
-        status, metadata = item.get("status") or {}, item["metadata"]
-        uses = [status if item["kind"] == "FaunaCluster" else status.get("source", {})]
-        if not status.get("bootstrapped"):
-            uses += (
-                status.get("bootstrapSource", {}),
-                item["spec"].get("bootstrap", {}).get("restore", {}),
-            )
-        if any(each.get("clusterID") == cluster_id for each in uses) and not has_ended(item):
+        metadata = item["metadata"]
+        if cluster_id in _cluster_ids_in_use(item):
             raise Refused(
                 f"cluster ID {cluster_id} is in use by {item['kind']} {metadata['namespace']}/"
                 f"{metadata['name']}; only the data of a cluster that is gone can be pruned"
             )
+
+
+def _cluster_ids_in_use(item: Object) -> list[str | None]:
+    """Return the IDs of the clusters whose data a FaunaCluster or an unfinished restore uses."""
+    if item["kind"] != "FaunaCluster":
+        source = stored_status(item, RestoreStatus).source
+        return [source.cluster_id] if source is not None and not has_ended(item) else []
+    status, bootstrap = cluster_status(item), item["spec"].get("bootstrap", {})
+    sources = status.get("bootstrapSource", {}), bootstrap.get("restore", {})
+    pending = () if status.get("bootstrapped") else sources
+    return [status.get("clusterID"), *(each.get("clusterID") for each in pending)]
 
 
 def _pod_spec(kubectl: Kubectl, given: StoreOptions, name: str) -> Spec:
@@ -172,9 +181,7 @@ def _complete_image(kubectl: Kubectl, image: Manifest) -> Manifest:
             if argument.startswith(MEMBER_IMAGE_FLAG)
         ]
     references = references or [
-        each["status"]["image"]
-        for each in kubectl.find(CLUSTER)
-        if "image" in each.get("status", {})
+        used for each in kubectl.find(CLUSTER) if (used := cluster_status(each).get("image"))
     ]
     if not references:
         raise Refused(

@@ -3,6 +3,7 @@
 import re
 from dataclasses import dataclass
 
+from fauna_operator.model.api.cluster_status import cluster_status
 from fauna_operator.model.objects import Manifest, Object
 
 API_VERSION = "fauna.dev/v1alpha1"
@@ -104,7 +105,7 @@ def copied_spec(cluster: Object) -> Manifest:
             name: {key: value for key, value in service.items() if key != "annotations"}
             for name, service in services.items()
         }
-    if size := (cluster.get("status") or {}).get("volumeSize"):  # includes automatic growth
+    if size := cluster_status(cluster).get("volumeSize"):  # includes automatic growth
         spec["storage"] = {**spec["storage"], "size": size}
     return spec
 

@@ -16,6 +16,7 @@ from contextlib import suppress
 import click
 
 from fauna_operator.model import names
+from fauna_operator.model.api.cluster_status import cluster_status
 from fauna_operator.model.objects import Manifest, Object
 from fauna_plugin.kubectl import Kubectl, NotFound, Refused
 from fauna_plugin.lifecycle import CLUSTER, delete_pvcs, set_spec
@@ -84,7 +85,7 @@ def rebind_volumes(kubectl: Kubectl, name: str) -> None:
             f"delete FaunaCluster {name}, run kubectl fauna destroy {name}, and try again"
         )
     cluster = next((each for each in kubectl.find(CLUSTER) if _name(each) == name), None)
-    if cluster is not None and (cluster.get("status") or {}).get("clusterID"):
+    if cluster is not None and cluster_status(cluster).get("clusterID"):
         raise Refused(f"FaunaCluster {name} has already started, so no volume was bound")
     # The operator would otherwise choose among the first PVCs, before the others exist.
     pauses = cluster is not None and not cluster["spec"].get("paused")

@@ -3,8 +3,17 @@
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
 
+from fauna_operator.model.api.backup import BackupStatus
+from fauna_operator.model.api.cluster_status import (
+    CaRotationStatus,
+    MemberStatus,
+    cluster_status,
+    stored_role,
+)
+from fauna_operator.model.api.common import Condition, stored_status
+from fauna_operator.model.api.restore import RestoreStatus
 from fauna_operator.model.certificates import TRUSTING
-from fauna_operator.model.conditions import condition_status
+from fauna_operator.model.conditions import condition_status, find_condition
 from fauna_operator.model.enums import (
     NEGATIVE_CONDITIONS,
     BackupPhase,
@@ -16,7 +25,8 @@ from fauna_operator.model.objects import Object
 
 # Reconciling and Stalled repeat Ready, and UpdatePending has a block of its own.
 NOT_PROBLEMS = (ConditionType.RECONCILING, ConditionType.STALLED, ConditionType.UPDATE_PENDING)
-HEALTHY_STATUS = {  # condition type -> its healthy status, which is not printed
+# Condition type -> its healthy status, which is not printed.
+HEALTHY_STATUS: dict[str, str] = {
     kind: condition_status(kind not in NEGATIVE_CONDITIONS)
     for kind in ConditionType
     if kind not in NOT_PROBLEMS
@@ -28,7 +38,7 @@ RANGES_MAX = 20  # the operator lists the oldest range and the newest ones
 
 def cluster_lines(cluster: Object, backups: Sequence[Object], now: float) -> Iterator[str]:
     """Yield the lines of `kubectl fauna status` for one cluster. `now` is Unix time."""
-    metadata, spec, status = cluster["metadata"], cluster["spec"], cluster.get("status") or {}
+    metadata, spec, status = cluster["metadata"], cluster["spec"], cluster_status(cluster)
     ready, desired = status.get("readyReplicas", 0), spec.get("replicas", 3)
     phase = status.get("phase", "not yet reconciled by the operator")
     yield f"{metadata['namespace']}/{metadata['name']}: {phase}, {ready} of {desired} members ready"
@@ -43,7 +53,12 @@ def cluster_lines(cluster: Object, backups: Sequence[Object], now: float) -> Ite
     yield from _block("", _members(status.get("members", ())))
     yield from _block("Problems", _problems(status.get("conditions", ())))
     if operation := status.get("operation"):
-        parts = (operation.get(key) for key in ("type", "step", "member", "blockedBy"))
+        parts = (
+            operation.get("type"),
+            operation.get("step"),
+            operation.get("member"),
+            operation.get("blockedBy"),
+        )
         yield from _block("Current operation", [" ".join(part for part in parts if part)])
     if update := _condition(cluster, ConditionType.UPDATE_PENDING):
         yield from _block("Pending update", [f"{update['reason']}: {update['message']}"])
@@ -67,13 +82,13 @@ def cluster_lines(cluster: Object, backups: Sequence[Object], now: float) -> Ite
 
 def is_available(cluster: Object) -> bool:
     """Return whether the cluster accepts writes. It does not during a leader election."""
-    has_leader = (cluster.get("status") or {}).get("leader") != ""
+    has_leader = cluster_status(cluster).get("leader") != ""
     return has_leader and _condition(cluster, ConditionType.AVAILABLE).get("status") == "True"
 
 
 def is_short_of_space(cluster: Object) -> bool:
     """Return whether the volume of any member is full or nearly full."""
-    members = (cluster.get("status") or {}).get("members", ())
+    members = cluster_status(cluster).get("members", ())
     return any(each.get("volumeState") in ("NearlyFull", "Full") for each in members)
 
 
@@ -82,7 +97,7 @@ def stale_status_warning(cluster: Object, pods: Iterable[Object]) -> str:
 
     The status lags by a few seconds, and does not change at all while the operator is down.
     """
-    voters = (cluster.get("status") or {}).get("voters", 0)
+    voters = cluster_status(cluster).get("voters", 0)
     ready = sum(_condition(pod, ConditionType.READY).get("status") == "True" for pod in pods)
     if not voters or not is_available(cluster) or ready > voters // 2:
         return ""
@@ -126,8 +141,8 @@ def is_serving(pod: Object) -> bool:
 
 def progress(resource: Object) -> str:
     """Return a one-line progress summary of a cluster, backup or restore."""
-    status = resource.get("status") or {}
     if resource["kind"] == "FaunaCluster":
+        status = cluster_status(resource)
         ready = _condition(resource, ConditionType.READY)
         members = f"{status.get('readyReplicas', 0)} of {resource['spec'].get('replicas', 3)} ready"
         why = (
@@ -136,61 +151,74 @@ def progress(resource: Object) -> str:
             else f"{ready.get('reason', '')}: {ready.get('message', '')}"
         )
         return "; ".join(part for part in (status.get("phase", "Pending"), members, why) if part)
-    parts = [status.get("phase", "Pending")]
-    if attempts := status.get("attempts", 0):
-        parts += [f"attempt {attempts}"] if attempts > 1 else []
-    parts += [str(status[key]) for key in ("message", "error") if status.get(key)]
-    succeeded = _condition(resource, ConditionType.SUCCEEDED)
-    if resource["kind"] == "FaunaBackup" and succeeded.get("status") == "Unknown":
+    if resource["kind"] == "FaunaBackup":
+        return _backup_progress(resource)
+    restore = stored_status(resource, RestoreStatus)
+    return ", ".join(filter(None, (restore.phase, restore.message)))
+
+
+def _backup_progress(backup: Object) -> str:
+    status = stored_status(backup, BackupStatus)
+    parts: list[str] = [status.reported_phase or BackupPhase.PENDING]
+    parts += [f"attempt {status.attempts}"] if status.attempts > 1 else []
+    parts += filter(None, [status.error])
+    succeeded = _condition(backup, ConditionType.SUCCEEDED)
+    if succeeded.get("status") == "Unknown":
         parts += filter(None, [succeeded.get("message")])
-    if resource["kind"] == "FaunaBackup" and status.get("phase") == BackupPhase.COMPLETED:
-        parts += [f"{status.get('size', '?')}, {status.get('documentCount', '?')} documents"]
-        parts += [f"verified: {status.get('verified', 'None')}"]
+    if status.reported_phase == BackupPhase.COMPLETED:
+        parts += [f"{status.size or '?'}, {status.document_count or '?'} documents"]
+        parts += [f"verified: {status.verified or 'None'}"]
     return ", ".join(parts)
 
 
 def restore_point_lines(resource: Object) -> Iterator[str]:
     """Yield the point that a FaunaRestore selected, and the warnings not in its message."""
-    status = resource.get("status") or {}
-    if status.get("restoredTime") and (source := status.get("source")):
+    status = stored_status(resource, RestoreStatus)
+    if status.restored_time and (source := status.source):
         yield (
-            f"restore point: {status['restoredTime']}, from backup {source['backupID']}"
-            f" of cluster {source['clusterID']}"
+            f"restore point: {status.restored_time}, from backup {source.backup_id}"
+            f" of cluster {source.cluster_id}"
         )
-    for warning in status.get("warnings", ()):
-        if warning not in status.get("message", ""):
+    for warning in status.warnings:
+        if warning not in status.message:
             yield f"warning: {warning}"
 
 
 def has_ended(resource: Object) -> bool:
     """Return whether a backup or restore has completed or failed."""
-    return (resource.get("status") or {}).get("phase") in TERMINAL_PHASES
+    return _phase(resource) in TERMINAL_PHASES
 
 
 def has_failed(resource: Object) -> bool:
     """Return whether a backup or restore has failed."""
-    return (resource.get("status") or {}).get("phase") in FAILED_PHASES
+    return _phase(resource) in FAILED_PHASES
+
+
+def _phase(resource: Object) -> BackupPhase | RestorePhase | None:
+    if resource["kind"] == "FaunaBackup":
+        return stored_status(resource, BackupStatus).reported_phase
+    return stored_status(resource, RestoreStatus).phase
 
 
 def _role_lines(cluster: Object) -> Iterator[str]:
     """Yield what a standby follows, or when a primary was promoted."""
-    status, settings = cluster.get("status") or {}, cluster["spec"].get("standby", {})
-    standby, promotion = status.get("standby"), status.get("promotion")
+    role, settings = stored_role(cluster_status(cluster)), cluster["spec"].get("standby", {})
+    standby, promotion = role.standby, role.promotion
     if standby is None:
         if promotion:
-            last = promotion["lastTransactionTime"]
-            yield f"primary since {promotion['time']}; the last transaction before was at {last}"
-    elif "archive" in standby:
+            last = promotion.last_transaction_time
+            yield f"primary since {promotion.time}; the last transaction before was at {last}"
+    elif standby.archive:
         source = settings.get("source", {})
-        name = source.get("clusterName") or source.get("clusterID") or standby["archive"]
+        name = source.get("clusterName") or source.get("clusterID") or standby.archive
         delay = f", including a delay of {settings['delay']}" if "delay" in settings else ""
-        yield f"read-only standby of {name}, about {standby['lagSeconds']} s behind{delay}"
+        yield f"read-only standby of {name}, about {standby.lag_seconds} s behind{delay}"
     else:
-        token = standby.get("demotionToken", "not published")
+        token = standby.demotion_token or "not published"
         yield f"read-only standby with writes of its own; its demotion token is {token}"
 
 
-def _members(members: Iterable[Object]) -> list[str]:
+def _members(members: Iterable[MemberStatus]) -> list[str]:
     rows = [("MEMBER", "ROLE", "STATE", "READY", "NODE", "VERSION")]
     rows += [
         (
@@ -206,7 +234,7 @@ def _members(members: Iterable[Object]) -> list[str]:
     return _table(rows)
 
 
-def _problems(conditions: Iterable[Object]) -> list[str]:
+def _problems(conditions: Iterable[Condition]) -> list[str]:
     return [
         f"{each['type']}={each['status']} {each.get('reason', '')}: {each.get('message', '')}"
         for each in conditions
@@ -215,7 +243,7 @@ def _problems(conditions: Iterable[Object]) -> list[str]:
     ]
 
 
-def _ca_rotation(rotation: Object) -> list[str]:
+def _ca_rotation(rotation: CaRotationStatus) -> list[str]:
     phase, details = rotation["phase"], []
     if waiting := rotation.get("waitingFor"):
         details.append(f"waiting for {', '.join(waiting)}")
@@ -226,7 +254,7 @@ def _ca_rotation(rotation: Object) -> list[str]:
 
 def _recoverable_times(cluster: Object, now: float) -> Iterator[str]:
     """Yield the ranges that can be restored, the gaps between them, and what would be lost."""
-    summary = (cluster.get("status") or {}).get("backup", {})
+    summary = cluster_status(cluster).get("backup", {})
     listing = f"kubectl fauna backups {cluster['metadata']['name']}"
     if "checkedTime" not in summary:
         yield f"Unknown: the store has not been checked. To read it now: {listing}"
@@ -266,8 +294,9 @@ def _backups(name: str, backups: Sequence[Object]) -> list[str]:
     for each in sorted(
         cluster_backups, key=lambda each: each["metadata"].get("creationTimestamp", "")
     ):
-        status = each.get("status") or {}
-        cells = [status.get(key) or "-" for key in ("phase", "size", "verified", "completedAt")]
+        status = stored_status(each, BackupStatus)
+        fields = status.reported_phase, status.size, status.verified, status.completed_at
+        cells = [field or "-" for field in fields]
         rows.append((each["metadata"]["name"], cells[0], cells[1], cells[2], cells[3]))
     return _table(rows)
 
@@ -288,13 +317,12 @@ def _table(rows: Sequence[Sequence[str]]) -> list[str]:
     ]
 
 
-def _current_condition(resource: Object, kind: ConditionType) -> Object:
+def _current_condition(resource: Object, kind: ConditionType) -> Condition:
     """Return a condition, or {} if it describes an earlier generation of the spec."""
     found = _condition(resource, kind)
     is_current = found.get("observedGeneration") == resource["metadata"].get("generation")
     return found if is_current else {}
 
 
-def _condition(resource: Object, kind: ConditionType) -> Object:
-    conditions = (resource.get("status") or {}).get("conditions", ())
-    return next((each for each in conditions if each["type"] == kind), {})
+def _condition(resource: Object, kind: ConditionType) -> Condition:
+    return find_condition(resource.get("status") or {}, kind)

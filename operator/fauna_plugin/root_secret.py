@@ -8,6 +8,7 @@ from typing import TextIO
 
 import click
 
+from fauna_operator.model.api.cluster_status import cluster_status
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.enums import ConditionType
 from fauna_operator.model.objects import Object
@@ -25,7 +26,7 @@ def root_secret(kubectl: Kubectl, cluster: Object) -> str:
 
     That is the value in the root Secret, unless the operator has rejected it.
     """
-    if find_condition(cluster.get("status") or {}, ConditionType.ROOT_SECRET_READY, "False"):
+    if find_condition(cluster_status(cluster), ConditionType.ROOT_SECRET_READY, "False"):
         with suppress(Refused):
             if stored := _stored(kubectl, cluster):
                 return stored.current
@@ -83,7 +84,7 @@ def rotate_root_secret(
         return
 
     def is_loaded(current: Object) -> bool:
-        stored, status = _stored(kubectl, current), current.get("status") or {}
+        stored, status = _stored(kubectl, current), cluster_status(current)
         in_source = (kubectl.get("secret", source).get("data") or {}).get(key, "")
         if b64decode(in_source) != value.encode():
             raise Refused(f"Secret {source} was overwritten; rotate it in the tool that manages it")
@@ -101,9 +102,7 @@ def rotate_root_secret(
 
 
 def _progress(cluster: Object) -> str:
-    condition = find_condition(
-        cluster.get("status") or {}, ConditionType.ROOT_SECRET_READY, "False"
-    )
+    condition = find_condition(cluster_status(cluster), ConditionType.ROOT_SECRET_READY, "False")
     return str(condition.get("message", "waiting for the operator"))
 
 

@@ -8,6 +8,7 @@ from collections.abc import Callable
 
 import click
 
+from fauna_operator.model.api.cluster_status import ClusterStatus, cluster_status, stored_role
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.enums import ConditionType, Reason
 from fauna_operator.model.names import PRIMARY, STANDBY
@@ -24,7 +25,7 @@ FAILURE_REASONS = (
     Reason.RESEED_REFUSED,
 )
 
-StatusCheck = Callable[[Object], bool]
+StatusCheck = Callable[[ClusterStatus], bool]
 
 
 @click.command()
@@ -67,7 +68,7 @@ def promote(
         raise click.UsageError(
             "--token cannot be combined with --accept-data-loss or --target-time"
         )
-    status = _get(kubectl, name)["status"]
+    status = cluster_status(_get(kubectl, name))
     if status["role"] == STANDBY:
         if not token and not accept_data_loss:
             raise Refused(
@@ -85,7 +86,8 @@ def promote(
         if no_wait:
             return
         status = _await(kubectl, name, "promote", _is_primary, _is_primary)
-    last = status.get("promotion", {}).get("lastTransactionTime")
+    promotion = stored_role(status).promotion
+    last = promotion.last_transaction_time if promotion is not None else ""
     before = f"; the last transaction before its promotion was at {last}" if last else ""
     click.echo(f"{name} is a primary{before}")
 
@@ -101,8 +103,8 @@ def demote(kubectl: Kubectl, name: str, *, no_wait: bool) -> None:
     promote on the standby that takes over.
     """
     cluster = _get(kubectl, name)
-    status = cluster["status"]
-    if "archive" in status.get("standby", {}):
+    status = cluster_status(cluster)
+    if stored_role(status).follows_source:
         raise Refused(f"{name} is a standby that follows another cluster, so it has no token")
     if not cluster["spec"].get("backup", {}).get("archive", {}).get("enabled"):
         raise Refused(f"no standby can receive the writes of {name}; enable spec.backup.archive")
@@ -111,14 +113,16 @@ def demote(kubectl: Kubectl, name: str, *, no_wait: bool) -> None:
     if no_wait:
         return
 
-    def is_done(now: Object) -> bool:
-        return bool(now.get("standby", {}).keys() & {"demotionToken", "archive"})
+    def is_done(now: ClusterStatus) -> bool:
+        role = stored_role(now)
+        return role.standby is not None and not role.awaits_token
 
-    standby = _await(kubectl, name, "demote", lambda now: not _is_primary(now), is_done)["standby"]
-    if "demotionToken" not in standby:
+    status = _await(kubectl, name, "demote", lambda now: not _is_primary(now), is_done)
+    standby = stored_role(status).standby
+    if standby is None or not standby.demotion_token:
         raise Refused(f"{name} is demoted, and already follows a cluster that has taken over")
     click.echo(f"{name} is demoted, and all of its writes are archived. Its token is:", err=True)
-    click.echo(standby["demotionToken"])
+    click.echo(standby.demotion_token)
 
 
 @click.command()
@@ -137,10 +141,10 @@ def reseed(kubectl: Kubectl, name: str, *, accept_data_loss: bool, no_wait: bool
     quarantined.
     """
     cluster = _get(kubectl, name)
-    status = cluster["status"]
+    status = cluster_status(cluster)
     if status["role"] != STANDBY or "source" not in cluster["spec"].get("standby", {}):
         raise Refused(f"cannot reseed {name}: it must be a standby with spec.standby.source")
-    if "archive" not in status["standby"] and not accept_data_loss:
+    if not stored_role(status).follows_source and not accept_data_loss:
         raise Refused(
             f"Nothing was changed. {name} has writes of its own that may exist nowhere else. Add "
             "--accept-data-loss to discard them."
@@ -149,31 +153,31 @@ def reseed(kubectl: Kubectl, name: str, *, accept_data_loss: bool, no_wait: bool
     if no_wait:
         return
 
-    def has_begun(now: Object) -> bool:
-        return bool(now["incarnation"] > status["incarnation"])
+    def has_begun(now: ClusterStatus) -> bool:
+        return now["incarnation"] > status["incarnation"]
 
-    def is_done(now: Object) -> bool:
+    def is_done(now: ClusterStatus) -> bool:
         is_available = bool(find_condition(now, ConditionType.AVAILABLE, "True"))
-        return has_begun(now) and is_available and "recovery" not in now
+        return has_begun(now) and is_available and now.get("recovery") is None
 
     _await(kubectl, name, "reseed", has_begun, is_done)
     click.echo(f"{name} is reseeded; its old volumes are quarantined until you delete them")
 
 
-def _is_primary(status: Object) -> bool:
-    return bool(status["role"] == PRIMARY)
+def _is_primary(status: ClusterStatus) -> bool:
+    return status["role"] == PRIMARY
 
 
 def _get(kubectl: Kubectl, name: str) -> Object:
     cluster = get_unpaused(kubectl, name)
     require_awake(cluster)
-    if "confirmationCode" not in (cluster.get("status") or {}):
+    if not cluster_status(cluster).get("confirmationCode"):
         raise Refused(f"the role of {name} is not known yet; see kubectl fauna status {name}")
     return cluster
 
 
 def _request(
-    kubectl: Kubectl, name: str, status: Object, field: str, request: Object, **removed: None
+    kubectl: Kubectl, name: str, status: ClusterStatus, field: str, request: Object, **removed: None
 ) -> None:
     """Set a request in `spec.standby`, and remove the requests in `removed`."""
     confirmed = {**request, "confirm": status["confirmationCode"]}
@@ -183,15 +187,15 @@ def _request(
 
 def _await(
     kubectl: Kubectl, name: str, field: str, has_begun: StatusCheck, is_done: StatusCheck
-) -> Object:
+) -> ClusterStatus:
     """Return the first status that `is_done`.
 
     Raises `Refused` if the request fails, or is withdrawn before its effect `has_begun`.
     """
 
     def has_ended(cluster: Object) -> bool:
-        status = cluster.get("status") or {}
-        if "confirmationCode" not in status or not is_observed(cluster):
+        status = cluster_status(cluster)
+        if not status.get("confirmationCode") or not is_observed(cluster):
             return False
         if is_done(status):
             return True
@@ -205,8 +209,7 @@ def _await(
             raise Refused(f"{name}: {output.progress(cluster)}")
         return False
 
-    status: Object = wait_with_progress(lambda: kubectl.get(CLUSTER, name), has_ended)["status"]
-    return status
+    return cluster_status(wait_with_progress(lambda: kubectl.get(CLUSTER, name), has_ended))
 
 
 COMMANDS = (promote, demote, reseed)

@@ -13,6 +13,9 @@ from urllib.parse import parse_qsl, unquote, urlsplit
 import click
 import msgspec
 
+from fauna_operator.model.api.backup import BackupStatus
+from fauna_operator.model.api.cluster_status import cluster_status
+from fauna_operator.model.api.common import stored_status
 from fauna_operator.model.api.stores import BackupStore
 from fauna_operator.model.objects import Manifest
 from fauna_plugin.kubectl import Kubectl, Refused
@@ -166,7 +169,7 @@ def _cluster_stores(kubectl: Kubectl, name: str) -> list[tuple[Manifest, Manifes
     """Return `spec.backup` and the other spec fields of each cluster that has a store."""
     found = []
     for cluster in _clusters(kubectl, name) if name else kubectl.find(CLUSTER):
-        spec, status = cluster["spec"], cluster.get("status") or {}
+        spec, status = cluster["spec"], cluster_status(cluster)
         if storage := spec.get("backup", {}).get("storage"):
             own = msgspec.convert(storage, BackupStore).below(status.get("backupSubpath", ""))
             found.append(({"storage": own.as_dict}, spec))
@@ -176,16 +179,17 @@ def _cluster_stores(kubectl: Kubectl, name: str) -> list[tuple[Manifest, Manifes
 def _recorded_stores(kubectl: Kubectl, name: str) -> list[tuple[Manifest, Manifest]]:
     """Return the same as `_cluster_stores` from the status of FaunaBackups, oldest first."""
     records = [
-        each["status"]
+        stored_status(each, BackupStatus)
         for each in kubectl.find(BACKUP)
-        if name in ("", each["spec"]["clusterRef"]["name"]) and "storage" in each.get("status", {})
+        if name in ("", each["spec"]["clusterRef"]["name"])
     ]
     return [
         (
-            {"storage": each["storage"]},
-            {"podTemplates": {"backup": each["podTemplate"]}} if each.get("podTemplate") else {},
+            {"storage": each.storage.as_dict},
+            {"podTemplates": {"backup": each.pod_template}} if each.pod_template else {},
         )
-        for each in sorted(records, key=lambda each: each.get("startedAt", ""))
+        for each in sorted(records, key=lambda each: each.started_at)
+        if each.storage is not None
     ]
 
 

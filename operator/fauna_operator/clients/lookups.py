@@ -2,6 +2,8 @@
 
 from fauna_operator.clients.kube import KubernetesReader
 from fauna_operator.errors import Refused, Stale
+from fauna_operator.model.api.common import stored_status
+from fauna_operator.model.api.restore import RestoreStatus
 from fauna_operator.model.objects import Object
 from fauna_operator.model.restores import TERMINAL_PHASES
 
@@ -13,7 +15,7 @@ async def active_restores(kube: KubernetesReader, namespace: str) -> list[Object
     except (Stale, Refused):  # the CRD is not installed, or listing is forbidden
         return []
     return [
-        each for each in items if (each.get("status") or {}).get("phase") not in TERMINAL_PHASES
+        each for each in items if stored_status(each, RestoreStatus).phase not in TERMINAL_PHASES
     ]
 
 

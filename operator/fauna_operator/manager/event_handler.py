@@ -9,6 +9,8 @@ from collections.abc import Collection, Iterable, Mapping
 from typing import Any
 
 from fauna_operator.controllers.backup.reconciler import is_finished
+from fauna_operator.model.api.common import stored_status
+from fauna_operator.model.api.restore import RestoreStatus
 from fauna_operator.model.enums import RestorePhase
 from fauna_operator.model.names import BACKUP, CLUSTER, JOB_NAME, SCHEDULE
 from fauna_operator.model.objects import Key, Object
@@ -60,7 +62,7 @@ class EventHandler:
             self._queue.wake("Job", namespace, metadata["labels"][JOB_NAME])
         if (
             kind == "FaunaRestore"
-            and (item.get("status") or {}).get("phase") == RestorePhase.ACCEPTED
+            and stored_status(item, RestoreStatus).phase == RestorePhase.ACCEPTED
         ):
             # The restore's reconciler also wakes the cluster, but usually before this event has
             # invalidated the cluster's cached observation, so that reconcile misses the restore.

@@ -1,8 +1,10 @@
 """Reading and building the `status.conditions` list of a Kubernetes resource."""
 
 from collections.abc import Iterable, Mapping
-from typing import Any, Literal
+from typing import Any, Literal, cast
 
+from fauna_operator.model.api.cluster_status import ClusterStatus
+from fauna_operator.model.api.common import Condition
 from fauna_operator.model.dates import iso
 from fauna_operator.model.enums import AnyReason, ConditionStatus, ConditionType, Reason
 from fauna_operator.model.limits import truncated
@@ -21,16 +23,16 @@ def condition_status(is_true: bool) -> ConditionStatus:  # noqa: FBT001 - a conv
 
 def conditions(
     states: Mapping[ConditionType, ConditionState],
-    previous: Iterable[Mapping[str, Any]],
+    previous: Iterable[Condition],
     generation: int,
     now: float,
-) -> list[dict[str, Any]]:
+) -> list[Condition]:
     """Build the condition list from `states`, which is keyed by condition type.
 
     A condition keeps its previous `lastTransitionTime` unless its status has changed.
     """
     previous_by_type = {entry.get("type"): entry for entry in previous}
-    entries = []
+    entries: list[Condition] = []
     for condition_type, (status, reason, message) in states.items():
         old = previous_by_type.get(condition_type, {})
         since = old.get("lastTransitionTime") if old.get("status") == status else None
@@ -38,7 +40,7 @@ def conditions(
             {
                 "type": str(condition_type),
                 "status": status,
-                "reason": str(reason),
+                "reason": cast("AnyReason", str(reason)),
                 "message": truncated(message),
                 "observedGeneration": generation,
                 "lastTransitionTime": since or iso(now),
@@ -62,25 +64,29 @@ def readiness(ready: ConditionState, *, stalled: bool) -> ConditionStates:
     }
 
 
-def has_quorum(status: Mapping[str, Any]) -> bool:
+def has_quorum(status: ClusterStatus) -> bool:
     """Return whether a FaunaCluster serves reads, even if it has no disk space for writes."""
     available = find_condition(status, ConditionType.AVAILABLE)
     return available.get("status") == "True" or available.get("reason") == Reason.DISK_FULL
+
+
+def stored_conditions(status: Object) -> list[Condition]:
+    """Return the conditions in the status of a resource of any kind."""
+    return status.get("conditions") or []
 
 
 def find_condition(
     status: Mapping[str, Any],
     condition_type: ConditionType | KubernetesCondition,
     value: ConditionStatus | None = None,
-) -> Mapping[str, Any]:
+) -> Condition:
     """Return the condition of this type from a resource's status, or {} if there is none.
 
     If `value` is given, the condition must also have that status, such as "True".
     """
-    for entry in status.get("conditions") or ():
+    for entry in stored_conditions(status):
         if entry.get("type") == condition_type and value in (None, entry.get("status")):
-            condition: Mapping[str, Any] = entry
-            return condition
+            return entry
     return {}
 
 

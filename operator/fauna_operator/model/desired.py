@@ -12,7 +12,7 @@ from fauna_operator.model.api.cluster_data import BootstrapRestore
 from fauna_operator.model.api.cluster_members import (
     DEFAULT_IMAGE,
 )
-from fauna_operator.model.api.cluster_status import BootstrapSource
+from fauna_operator.model.api.cluster_status import BootstrapSource, cluster_status
 from fauna_operator.model.limits import SPEC_DEPTH_MAX, SPEC_VALUES_MAX, is_oversized
 
 
@@ -77,7 +77,7 @@ class Desired(msgspec.Struct, frozen=True):
         """
         metadata = resource["metadata"]
         spec = parse_spec(resource.get("spec", {}), default_image)
-        status = resource.get("status") or {}
+        status = cluster_status(resource)
         if not spec.restarted_at:
             spec = msgspec.structs.replace(spec, restarted_at=status.get("restartedAt", ""))
         spec = _with_bootstrap_source(spec, status.get("bootstrapSource"))

@@ -8,13 +8,14 @@ in time are in Unix seconds unless noted otherwise.
 """
 
 from collections.abc import Mapping
-from typing import Annotated, Any, Literal
+from typing import Annotated, Literal
 
 import msgspec
 
 from fauna_operator.model.api.cluster import Spec
 from fauna_operator.model.api.cluster_data import Promote
 from fauna_operator.model.api.cluster_members import DEFAULT_IMAGE
+from fauna_operator.model.api.cluster_status import ClusterStatus
 from fauna_operator.model.backups import Micros
 from fauna_operator.model.certificates import (
     Authorities,
@@ -372,7 +373,7 @@ class Observed(msgspec.Struct, frozen=True):
 
     resource_version: str
     inventory: Inventory
-    status: Mapping[str, Any] = {}
+    status: ClusterStatus = {}
     status_identity: ClusterIdentity | None = None
     # The identity in the ConfigMap; None unless the ConfigMap belongs to this FaunaCluster.
     config_map_identity: ClusterIdentity | None = None

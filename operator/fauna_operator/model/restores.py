@@ -5,12 +5,13 @@ controller writes it, because only that controller creates and deletes member po
 """
 
 import hashlib
-from typing import Any
+from typing import TypedDict, Unpack
 
 import msgspec
 
 from fauna_operator.model.api.restore import (
     DataLoss,
+    ExternalBackup,
     RestoreSpec,
     RestoreStatus,
 )
@@ -108,15 +109,38 @@ class RestoreRequest(msgspec.Struct, frozen=True):
         return self.spec.target.new_cluster.name
 
 
-def updated_restore_status(
-    request: RestoreRequest, now: float, *, cause: AnyReason | None = None, **changes: Any
-) -> RestoreStatus:
-    """Return the status with `changes` applied and its times and conditions updated.
+class RestoreChanges(TypedDict, total=False):
+    """The fields of a `RestoreStatus` that a planner sets, and the `cause` of its message.
 
     `cause` is the reason of a failure that holds up the restore. If it needs intervention, it
     replaces the phase as the reason of Ready, and the restore is Stalled.
     """
-    before = request.status
+
+    cause: AnyReason | None
+    phase: RestorePhase
+    message: str
+    source: ExternalBackup | None
+    target_index: int
+    warnings: tuple[str, ...]
+    survivor: str
+    member: int
+    old_cluster_id: str
+    new_cluster_id: str
+    old_incarnation: int
+    new_incarnation: int
+    min_timestamp_micros: int
+    restored_index: int
+    restored_time: str
+    state_hash: str
+    possible_data_loss: DataLoss | None
+    safety_backup_name: str
+
+
+def updated_restore_status(
+    request: RestoreRequest, now: float, **changes: Unpack[RestoreChanges]
+) -> RestoreStatus:
+    """Return the status with `changes` applied and its times and conditions updated."""
+    before, cause = request.status, changes.pop("cause", None)
     # Cut as it will be stored, so that the caller can tell whether anything has changed.
     updated = msgspec.structs.replace(before, **bounded(changes))
     if not updated.started_at:

@@ -10,6 +10,7 @@ from typing import Any
 
 from fauna_operator.model import Desired, names
 from fauna_operator.model.api.backup import Record
+from fauna_operator.model.api.cluster_status import cluster_status
 from fauna_operator.model.api.common import has_foreign_status
 from fauna_operator.model.api.stores import BackupStore
 from fauna_operator.model.api.units import seconds
@@ -44,7 +45,7 @@ def parse_cluster(cluster: Object | None, default_image: str) -> SourceCluster |
         return None
     if has_foreign_status(cluster):  # the cluster controller is about to clear it
         cluster = {**cluster, "status": {}}
-    desired, status = Desired.from_resource(cluster, default_image), cluster.get("status") or {}
+    desired, status = Desired.from_resource(cluster, default_image), cluster_status(cluster)
     image = desired.spec.image
     members = status.get("members") or ()
     return SourceCluster(

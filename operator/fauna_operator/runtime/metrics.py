@@ -10,14 +10,18 @@ Note: a standby does not observe any resources, so it exports no series for them
 """
 
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 
 from prometheus_client import CollectorRegistry, Histogram, ProcessCollector, generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
 from fauna_operator.model import names
-from fauna_operator.model.conditions import find_condition
+from fauna_operator.model.api.backup import BackupStatus
+from fauna_operator.model.api.cluster_status import cluster_status
+from fauna_operator.model.api.common import stored_status
+from fauna_operator.model.api.restore import RestoreStatus
+from fauna_operator.model.conditions import find_condition, stored_conditions
 from fauna_operator.model.dates import epoch
 from fauna_operator.model.enums import BackupPhase, ConditionType, Reason, RestorePhase
 from fauna_operator.model.limits import truncated
@@ -28,12 +32,27 @@ BUCKETS_S = (0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 15.0)
 LABEL_BYTES_MAX = 63  # the longest name of a namespace or a resource
 CONDITION_STATUSES = ("True", "False", "Unknown")
 RESOURCE_LABELS = ("namespace", "name")
-CLUSTER_GAUGES = {
-    "replicas_desired": ("Desired number of members (spec.replicas).", "spec", "replicas"),
-    "replicas_ready": ("Number of members whose pod is ready.", "status", "readyReplicas"),
-    "voters": ("Number of voters in the committed configuration.", "status", "voters"),
-    "voters_healthy": ("Number of voters that respond to the leader.", "status", "healthyVoters"),
-    "incarnation": ("The incarnation, which an in-place restore raises.", "status", "incarnation"),
+CLUSTER_GAUGES: dict[str, tuple[str, Callable[[Object], int]]] = {
+    "replicas_desired": (
+        "Desired number of members (spec.replicas).",
+        lambda item: (item.get("spec") or {}).get("replicas", 0),
+    ),
+    "replicas_ready": (
+        "Number of members whose pod is ready.",
+        lambda item: cluster_status(item).get("readyReplicas", 0),
+    ),
+    "voters": (
+        "Number of voters in the committed configuration.",
+        lambda item: cluster_status(item).get("voters", 0),
+    ),
+    "voters_healthy": (
+        "Number of voters that respond to the leader.",
+        lambda item: cluster_status(item).get("healthyVoters", 0),
+    ),
+    "incarnation": (
+        "The incarnation, which an in-place restore raises.",
+        lambda item: cluster_status(item).get("incarnation", 0),
+    ),
 }
 
 
@@ -177,10 +196,10 @@ class Metrics:
 
     def _clusters(self) -> Iterator[Metric]:
         clusters = self._resources.get("FaunaCluster", {})
-        for name, (text, part, entry) in CLUSTER_GAUGES.items():
+        for name, (text, read) in CLUSTER_GAUGES.items():
             family = _family(f"cluster_{name}", text, RESOURCE_LABELS)
             for key, item in clusters.items():
-                family.add_metric(key, (item.get(part) or {}).get(entry, 0))
+                family.add_metric(key, read(item))
             yield family
         conditions = _family(
             "cluster_condition",
@@ -193,7 +212,7 @@ class Metrics:
             (*RESOURCE_LABELS, "condition", "reason"),
         )
         for key, item in clusters.items():
-            for entry in (item.get("status") or {}).get("conditions", ()):
+            for entry in stored_conditions(item.get("status") or {}):
                 reasons.add_metric((*key, entry["type"], entry.get("reason", "")), 1)
                 for state in CONDITION_STATUSES:
                     value = float(entry["status"] == state)
@@ -217,7 +236,7 @@ class Metrics:
             (*RESOURCE_LABELS, "phase"),
         )
         for key, item in self._resources.get("FaunaCluster", {}).items():
-            tls = (item.get("status") or {}).get("tls", {})
+            tls = cluster_status(item).get("tls", {})
             rotation = tls.get("rotation", {})
             if "caExpiresAt" in tls:
                 expiry.add_metric(key, epoch(tls["caExpiresAt"]))
@@ -236,23 +255,29 @@ class Metrics:
                 RESOURCE_LABELS,
             )
             for key, item in self._resources.get("FaunaCluster", {}).items():
-                backup = (item.get("status") or {}).get("backup", {})
-                if time := backup.get(f"{end}RecoverableTime"):
+                backup = cluster_status(item).get("backup", {})
+                first, last = backup.get("firstRecoverableTime"), backup.get("lastRecoverableTime")
+                if time := first if end == "first" else last:
                     family.add_metric(key, epoch(time))
             yield family
 
     def _backups(self) -> Iterator[Metric]:
         """Yield each cluster's latest backup timestamps. A cluster without any has no series."""
-        for name, text, entry in (
-            ("backup_last_completed_timestamp_seconds", "completed", "completedAt"),
-            ("backup_last_verified_timestamp_seconds", "verified", "verifiedAt"),
+        completed = [
+            ((namespace, item["spec"]["clusterRef"]["name"]), status)
+            for (namespace, _), item in self._resources.get("FaunaBackup", {}).items()
+            if (status := stored_status(item, BackupStatus)).reported_phase == BackupPhase.COMPLETED
+        ]
+        completions = [(key, status.completed_at) for key, status in completed]
+        verifications = [(key, status.verified_at) for key, status in completed]
+        for name, text, entries in (
+            ("backup_last_completed_timestamp_seconds", "completed", completions),
+            ("backup_last_verified_timestamp_seconds", "verified", verifications),
         ):
             newest: dict[Key, float] = {}
-            for (namespace, _), item in self._resources.get("FaunaBackup", {}).items():
-                status, cluster = item.get("status") or {}, item["spec"]["clusterRef"]["name"]
-                if status.get("phase") == BackupPhase.COMPLETED and status.get(entry):
-                    key, timestamp = (namespace, cluster), epoch(status[entry])
-                    newest[key] = max(timestamp, newest.get(key, 0.0))
+            for key, time in entries:
+                if time:
+                    newest[key] = max(epoch(time), newest.get(key, 0.0))
             family = _family(name, f"Unix time at which a backup was last {text}.", RESOURCE_LABELS)
             for key, timestamp in newest.items():
                 family.add_metric(key, timestamp)
@@ -282,14 +307,12 @@ class Metrics:
             if names.CLUSTER in item["metadata"]["labels"]
         }
         for key, item in latest.items():
-            status, created = item.get("status") or {}, item["metadata"]["creationTimestamp"]
-            started.add_metric((*key, status.get("phase", RestorePhase.PENDING)), epoch(created))
-            if status.get("phase") == RestorePhase.COMPLETED and status.get("restoredTime"):
-                point.add_metric(key, epoch(status["restoredTime"]))
-            if status.get("phase") == RestorePhase.COMPLETED and (
-                loss := status.get("possibleDataLoss")
-            ):
-                lost.add_metric(key, epoch(loss["until"]) - epoch(loss["after"]))
+            status = stored_status(item, RestoreStatus)
+            started.add_metric((*key, status.phase), epoch(item["metadata"]["creationTimestamp"]))
+            if status.phase == RestorePhase.COMPLETED and status.restored_time:
+                point.add_metric(key, epoch(status.restored_time))
+            if status.phase == RestorePhase.COMPLETED and (loss := status.possible_data_loss):
+                lost.add_metric(key, epoch(loss.until) - epoch(loss.after))
         yield from (started, point, lost)
 
     def _schedules(self) -> Metric:
@@ -299,7 +322,7 @@ class Metrics:
             (*RESOURCE_LABELS, "reason"),
         )
         for key, item in self._resources.get("FaunaScheduledBackup", {}).items():
-            for entry in (item.get("status") or {}).get("conditions", ()):
+            for entry in stored_conditions(item.get("status") or {}):
                 if entry["type"] == ConditionType.READY and entry["reason"] != Reason.SCHEDULED:
                     blocked.add_metric((*key, entry["reason"]), 1)
         return blocked

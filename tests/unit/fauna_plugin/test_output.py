@@ -102,7 +102,7 @@ def test_ready_condition_of_older_generation_is_ignored() -> None:
 def test_progress_line_for_cluster_backup_and_restore() -> None:
     waiting = cluster(condition("Ready", "False", "CatchingUp", "member 4 has 7 of 9"))
     assert "Degraded; 2 of 3 ready; CatchingUp: member 4 has 7 of 9" == output.progress(waiting)
-    done = backup("b", "orders", phase="Completed", size="4Ki", documentCount="12", verified="None")
+    done = backup("b", "orders", phase="Completed", size="4Ki", documentCount=12, verified="None")
     assert "Completed, 4Ki, 12 documents, verified: None" == output.progress(done)
     failed = backup("b", "orders", phase="Failed", error="no bucket")
     assert "Failed, no bucket" == output.progress(failed)

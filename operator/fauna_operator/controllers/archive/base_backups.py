@@ -56,7 +56,7 @@ def obstacle(observed: Observation, now: float) -> str:
         is_awaited = backup.name in observed.base_backups and _is_unfinished(backup)
         if backup.deleted is None and (is_running or is_awaited):
             return f"waiting for FaunaBackup {backup.name}"
-    is_restoring = "recovery" in observed.status
+    is_restoring = observed.status.get("recovery") is not None
     if spec.paused or spec.hibernated or is_restoring or not observed.source.available:
         return "the operator takes a backup once the cluster is available and not paused"
     due = _next_attempt(observed)
@@ -69,7 +69,7 @@ def _next_attempt(observed: Observation) -> float:
     summary = observed.stored_summary
     times = [backup.record.completed_at for backup in _base_backups(observed)]
     last = max(map(epoch, filter(None, (summary.get("lastBaseBackupTime"), *times))), default=0.0)
-    doublings: int = min(max(summary.get("baseBackupAttempts", 0) - 1, 0), 16)
+    doublings = min(max(summary.get("baseBackupAttempts", 0) - 1, 0), 16)
     return last + min(BACKOFF_S * 2.0**doublings, BACKOFF_S_MAX)
 
 

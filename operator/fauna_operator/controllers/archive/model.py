@@ -5,6 +5,7 @@ from collections.abc import Mapping
 import msgspec
 
 from fauna_operator.model import Authorities, Certificate, Desired, names
+from fauna_operator.model.api.cluster_status import BackupSummary, ClusterStatus
 from fauna_operator.model.backups import (
     ArchiverReport,
     Backup,
@@ -26,7 +27,7 @@ class Observation(msgspec.Struct, frozen=True):
 
     source: SourceCluster
     desired: Desired
-    status: Object = {}  # the FaunaCluster's stored status
+    status: ClusterStatus = {}  # the FaunaCluster's stored status
     ca: Authorities | None = None  # None until the CA exists
     certificates: Mapping[str, Certificate] = {}  # the client certificates, by role
     backups: tuple[Backup, ...] = ()
@@ -78,9 +79,9 @@ class Observation(msgspec.Struct, frozen=True):
         return names.digest([self.source.cluster_id, self.source.storage])
 
     @property
-    def stored_summary(self) -> Object:
+    def stored_summary(self) -> BackupSummary:
         """The stored `status.backup`, or {} if it describes another store or cluster ID."""
-        summary: Object = self.status.get("backup") or {}
+        summary = self.status.get("backup") or {}
         return summary if summary.get("checkedStore") == self.store_hash else {}
 
     def is_in_store(self, backup: Backup) -> bool:

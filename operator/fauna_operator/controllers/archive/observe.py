@@ -11,6 +11,7 @@ from fauna_operator.clients.kube import KubernetesReader
 from fauna_operator.controllers.archive.model import Observation
 from fauna_operator.errors import Refused, Unreachable
 from fauna_operator.model import Certificate, Desired, names
+from fauna_operator.model.api.cluster_status import cluster_status
 from fauna_operator.model.api.common import has_foreign_status
 from fauna_operator.model.backups import KIND, Backup, SourceCluster
 from fauna_operator.model.certificates import CLIENT_ROLES
@@ -49,7 +50,7 @@ async def observe(
     observed = Observation(
         source=source,
         desired=desired,
-        status=resource.get("status") or {},
+        status=cluster_status(resource),
         ca=pki.authorities(secret_data(if_own(ca.result(), desired.name) or {})),
         certificates=certificates.result(),
         replayer=if_own(replayer.result(), desired.name),

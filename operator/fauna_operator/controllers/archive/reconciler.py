@@ -21,6 +21,7 @@ from fauna_operator.controllers.archive.status import (
 from fauna_operator.errors import Refused
 from fauna_operator.model import Apply, Create, Delete, Desired, names
 from fauna_operator.model.actions import Event
+from fauna_operator.model.api.cluster_status import ClusterStatus, cluster_status
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.dates import epoch
 from fauna_operator.model.enums import ConditionStatus, ConditionType, EventReason, Reason
@@ -141,10 +142,10 @@ class ArchiveReconciler(Reconciler):
         return observed
 
     async def _write_status(
-        self, writer: ResourceWriter, desired: Desired, status: Object, now: float
+        self, writer: ResourceWriter, desired: Desired, status: ClusterStatus, now: float
     ) -> None:
         """Write a changed status. No controller acts on these fields, so none is woken."""
-        original, before = writer.resource, writer.status
+        original, before = writer.resource, cluster_status(writer.resource)
         # An archiver that has just regained its store is still uploading the writes of the outage.
         can_wait = is_routine(before, status) and not _is_settling(status, "True", now)
         if can_wait and 0 <= now - self._written_at < ROUTINE_WRITE_S:

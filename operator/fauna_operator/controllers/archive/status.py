@@ -10,10 +10,12 @@ Note: the status of a FaunaCluster has two writers. This controller writes only 
 """
 
 from collections.abc import Iterable, Iterator
+from typing import Literal, cast, get_args
 
 from fauna_operator.controllers.archive.base_backups import obstacle
 from fauna_operator.controllers.archive.model import Observation, listed_windows
 from fauna_operator.model.actions import Event
+from fauna_operator.model.api.cluster_status import BackupSummary, ClusterStatus, RecoverableRange
 from fauna_operator.model.backups import TERMINAL_PHASES, Backup, Recovery
 from fauna_operator.model.conditions import (
     ConditionState,
@@ -31,10 +33,12 @@ from fauna_operator.model.enums import (
     RecoveryReason,
 )
 from fauna_operator.model.limits import truncated
-from fauna_operator.model.objects import Manifest, Object
 
-CHECK_FIELDS = ("checkedTime", "firstRecoverableTime", "lastRecoverableTime", "recoverableRanges")
-STORE_FIELDS = (*CHECK_FIELDS, "checkedStore", "baseBackupAttempts", "lastBaseBackupTime")
+CheckField = Literal[
+    "checkedTime", "firstRecoverableTime", "lastRecoverableTime", "recoverableRanges"
+]
+StoreField = Literal[CheckField, "checkedStore", "baseBackupAttempts", "lastBaseBackupTime"]
+CHECK_FIELDS, STORE_FIELDS = get_args(CheckField), get_args(StoreField)
 CAUSE_BYTES_MAX = 700  # leaves room in a condition's message for the next step
 HIBERNATED: ConditionState = (
     "Unknown",
@@ -43,7 +47,7 @@ HIBERNATED: ConditionState = (
 )
 
 
-def updated_status(observed: Observation, now: float, *, attempted: bool = False) -> Manifest:
+def updated_status(observed: Observation, now: float, *, attempted: bool = False) -> ClusterStatus:
     """Return the cluster's whole status. `attempted` means that the plan creates a base backup."""
     before, states = observed.status, _condition_states(observed, now)
     entries = before.get("conditions") or []
@@ -53,20 +57,31 @@ def updated_status(observed: Observation, now: float, *, attempted: bool = False
         [*others, *conditions(states, entries, observed.desired.generation, now)],
         key=lambda entry: positions.get(entry["type"], len(positions)),
     )
-    backup = {k: v for k, v in (before.get("backup") or {}).items() if k not in STORE_FIELDS}
+    backup = _without(before.get("backup") or {}, STORE_FIELDS)
     backup |= _latest_backups(observed.backups)
     if observed.needs_archiver:
         backup |= _store_fields(observed, now, attempted=attempted)
-    changes = {"backup": backup, "conditions": merged}
-    return {**before, **{key: value for key, value in changes.items() if value or key in before}}
+    after = before.copy()
+    if backup or before.get("backup") is not None:
+        after["backup"] = backup
+    if merged or entries:
+        after["conditions"] = merged
+    return after
 
 
-def is_routine(before: Object, after: Object) -> bool:
+def _without(summary: BackupSummary, keys: Iterable[StoreField]) -> BackupSummary:
+    remaining = summary.copy()
+    for key in keys:
+        remaining.pop(key, None)
+    return remaining
+
+
+def is_routine(before: ClusterStatus, after: ClusterStatus) -> bool:
     """Return whether a change can wait, because only messages differ or times have advanced."""
 
-    def essentials(status: Object) -> object:
-        backup = dict(status.get("backup") or {})
-        ends = [each[end] for each in backup.get("recoverableRanges", ()) for end in ("from", "to")]
+    def essentials(status: ClusterStatus) -> object:
+        backup = status.get("backup") or {}
+        ends = [end for r in backup.get("recoverableRanges", ()) for end in (r["from"], r["to"])]
         fields = {key: key in CHECK_FIELDS or value for key, value in backup.items()}
         return fields, ends[:-1], [{**each, "message": ""} for each in status.get("conditions", ())]
 
@@ -76,7 +91,7 @@ def is_routine(before: Object, after: Object) -> bool:
     return essentials(before) == essentials(after) and old <= new
 
 
-def events_for_transition(before: Object, after: Object) -> Iterator[Event]:
+def events_for_transition(before: ClusterStatus, after: ClusterStatus) -> Iterator[Event]:
     """Yield an Event if the cluster has become recoverable, or is not for a new cause."""
     old, new = (
         find_condition(before, ConditionType.RECOVERABLE),
@@ -95,12 +110,16 @@ def events_for_transition(before: Object, after: Object) -> Iterator[Event]:
         yield Event(EventReason.NOT_RECOVERABLE, f"{new['reason']}: {new['message']}", warning=True)
 
 
-def _store_fields(observed: Observation, now: float, *, attempted: bool) -> Manifest:
-    fields = {key: value for key, value in observed.stored_summary.items() if key in STORE_FIELDS}
+def _store_fields(observed: Observation, now: float, *, attempted: bool) -> BackupSummary:
+    stored = observed.stored_summary.items()
+    fields = cast("BackupSummary", {key: value for key, value in stored if key in STORE_FIELDS})
     if observed.report is not None and (found := observed.report.recovery).checked_us:
-        fields = {key: value for key, value in fields.items() if key not in CHECK_FIELDS}
+        fields = _without(fields, CHECK_FIELDS)
         fields["checkedTime"] = iso(found.checked_us / 1e6)
-        if ranges := [{"from": exact_iso(a), "to": exact_iso(b)} for a, b in listed_windows(found)]:
+        ranges: list[RecoverableRange] = [
+            {"from": exact_iso(a), "to": exact_iso(b)} for a, b in listed_windows(found)
+        ]
+        if ranges:
             fields["recoverableRanges"] = ranges
             fields["firstRecoverableTime"] = ranges[0]["from"]
             fields["lastRecoverableTime"] = ranges[-1]["to"]
@@ -112,12 +131,12 @@ def _store_fields(observed: Observation, now: float, *, attempted: bool) -> Mani
     return {**fields, "checkedStore": observed.store_hash} if fields else {}
 
 
-def _latest_backups(backups: Iterable[Backup]) -> dict[str, str]:
+def _latest_backups(backups: Iterable[Backup]) -> BackupSummary:
     """Return the latest successful, failed and verified backups.
 
     A field without a matching backup is omitted, so that the caller keeps its previous value.
     """
-    summary: dict[str, str] = {}
+    summary: BackupSummary = {}
     by_time = sorted(backups, key=lambda backup: (backup.record.completed_at, backup.name))
     for backup in by_time:
         if backup.record.phase == BackupPhase.COMPLETED:

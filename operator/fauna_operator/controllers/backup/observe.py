@@ -13,6 +13,10 @@ from fauna_operator.controllers.backup.model import Observation
 from fauna_operator.controllers.job.observe import DETAIL_CHARS_MAX, observe_job
 from fauna_operator.controllers.job.outcome import external_failure
 from fauna_operator.model import Job, names
+from fauna_operator.model.api.backup import BackupStatus
+from fauna_operator.model.api.cluster_status import cluster_status
+from fauna_operator.model.api.common import stored_status
+from fauna_operator.model.api.restore import RestoreStatus
 from fauna_operator.model.backups import KIND, Backup, SourceCluster
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.containers import termination
@@ -127,10 +131,10 @@ async def _other_running_backups(kube: KubernetesReader, backup: Backup) -> tupl
         return ()
     running_backups = []
     for item in await kube.find(KIND, backup.namespace):
-        status = item.get("status") or {}
+        status = stored_status(item, BackupStatus)
         same_cluster = item["spec"]["clusterRef"]["name"] == backup.spec.cluster_ref.name
-        is_running = status.get("startedAt") and not status.get("completedAt")
-        same_queue = status.get("inherited", False) == backup.inherited
+        is_running = status.started_at and not status.completed_at
+        same_queue = status.inherited == backup.inherited
         if same_cluster and same_queue and is_running and item["metadata"]["uid"] != backup.uid:
             running_backups.append(item["metadata"]["name"])
     return tuple(sorted(running_backups))
@@ -144,7 +148,7 @@ async def _restores_reading(kube: KubernetesReader, backup: Backup) -> tuple[str
         f"FaunaRestore {restore['metadata']['name']}"
         for restore in await active_restores(kube, backup.namespace)
         if restore["spec"].get("source", {}).get("backupName") == backup.name
-        or _has_backup_id((restore.get("status") or {}).get("source", {}), backup)
+        or _restores_from(stored_status(restore, RestoreStatus), backup)
     ]
     if backup.deleted is not None:
         clusters = await kube.find(names.KIND, backup.namespace)
@@ -158,17 +162,21 @@ async def _restores_reading(kube: KubernetesReader, backup: Backup) -> tuple[str
 
 def _may_bootstrap_from(cluster: Object, backup: Backup) -> bool:
     """Return whether a new cluster is restoring the backup, or has yet to select its source."""
-    status, bootstrap = cluster.get("status") or {}, cluster["spec"].get("bootstrap", {})
+    status, bootstrap = cluster_status(cluster), cluster["spec"].get("bootstrap", {})
     if status.get("bootstrapped") or "deletionTimestamp" in cluster["metadata"]:
         return False
     if source := status.get("bootstrapSource") or bootstrap.get("restore"):
-        return _has_backup_id(source, backup)
+        return bool(source.get("backupID") == _stored_id(backup))
     is_selecting = bootstrap.get("existingBackups") == "Restore" and not status.get("clusterID")
     return is_selecting and cluster["metadata"]["name"] == backup.spec.cluster_ref.name
 
 
-def _has_backup_id(source: Object, backup: Backup) -> bool:
-    return source.get("backupID") == (backup.record.backup_id or backup.backup_id)
+def _restores_from(status: RestoreStatus, backup: Backup) -> bool:
+    return status.source is not None and status.source.backup_id == _stored_id(backup)
+
+
+def _stored_id(backup: Backup) -> str:
+    return backup.record.backup_id or backup.backup_id
 
 
 async def _read_delete_job(kube: KubernetesReader, backup: Backup) -> Object | None:

@@ -13,7 +13,8 @@ from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.controllers.backup.act import Actor
 from fauna_operator.controllers.backup.observe import observe
 from fauna_operator.controllers.backup.plan import plan
-from fauna_operator.model.api.common import has_foreign_status
+from fauna_operator.model.api.backup import BackupStatus
+from fauna_operator.model.api.common import has_foreign_status, stored_status
 from fauna_operator.model.backups import KIND, Backup
 from fauna_operator.model.objects import Key, Object
 from fauna_operator.policy import DEFAULT_POLICY, OperatorPolicy
@@ -79,7 +80,7 @@ class BackupReconciler(Reconciler):
 
 def is_finished(resource: Object) -> bool:
     """Return whether a FaunaBackup has completed or failed, and is not being deleted."""
-    ended = bool((resource.get("status") or {}).get("completedAt"))
+    ended = bool(stored_status(resource, BackupStatus).completed_at)
     return (
         ended
         and not has_foreign_status(resource)

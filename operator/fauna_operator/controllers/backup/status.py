@@ -9,13 +9,19 @@ from typing import Any
 import msgspec
 
 from fauna_operator.model.actions import Blocked
-from fauna_operator.model.api.backup import Record
+from fauna_operator.model.api.backup import BackupStatus, Record
+from fauna_operator.model.api.common import as_json
 from fauna_operator.model.backups import ARCHIVE_VERDICTS, Backup
-from fauna_operator.model.conditions import ConditionState, condition_status, conditions, readiness
+from fauna_operator.model.conditions import (
+    ConditionState,
+    condition_status,
+    conditions,
+    readiness,
+    stored_conditions,
+)
 from fauna_operator.model.enums import BackupPhase, ConditionType, Reason
+from fauna_operator.model.objects import Manifest
 from fauna_operator.model.problems import PERSISTENT_REASONS
-
-Status = dict[str, Any]
 
 STALLED_REASONS = PERSISTENT_REASONS | {BackupPhase.FAILED, Reason.NO_STORAGE}
 VERIFIED_MESSAGES = {
@@ -31,11 +37,8 @@ def status(
     *,
     before: Mapping[str, Any],
     now: float,
-) -> Status:
+) -> Manifest:
     """Return the complete status. `blocked` is why the backup is waiting, or the last error."""
-    # The JSON round trip turns tuples into lists, so the result compares equal to the stored
-    # status.
-    fields: Status = msgspec.json.decode(msgspec.json.encode(record))
     succeeded = _succeeded(record, blocked)
     ready = condition_status(succeeded[0] == "True"), succeeded[1], succeeded[2]
     if backup.deleted is not None:
@@ -56,13 +59,14 @@ def status(
             record.archive_check_message,
         )
     is_deleting = backup.deleted is not None and backup.has_finalizer
-    return {
-        **fields,
-        "observedGeneration": backup.generation,
-        "observedUID": backup.uid,
-        "phase": BackupPhase.DELETING if is_deleting else record.phase,
-        "conditions": conditions(states, before.get("conditions", ()), backup.generation, now),
-    }
+    complete = BackupStatus(
+        **msgspec.structs.asdict(record),
+        observed_generation=backup.generation,
+        observed_uid=backup.uid,
+        reported_phase=BackupPhase.DELETING if is_deleting else record.phase,
+        conditions=tuple(conditions(states, stored_conditions(before), backup.generation, now)),
+    )
+    return as_json(complete)
 
 
 def _succeeded(record: Record, blocked: Blocked | None) -> ConditionState:

@@ -48,6 +48,7 @@ from fauna_operator.model import (
     names,
 )
 from fauna_operator.model.api.cluster_data import Promote
+from fauna_operator.model.api.cluster_status import ClusterStatus, cluster_status
 from fauna_operator.model.dates import epoch, iso
 from fauna_operator.model.objects import Manifest, Object, secret_data
 from fauna_operator.model.root_secrets import ENTRY
@@ -133,7 +134,7 @@ class Actor:
                 f"{LEADER_STATUS_AGE_S_MAX:.0f} s; will observe again and retry"
             )
 
-    async def _write_status_fields(self, fields: Mapping[str, Any]) -> None:
+    async def _write_status_fields(self, fields: ClusterStatus) -> None:
         """Merge `fields` into the status, provided that the resource is unchanged."""
         await self.writer.replace_status({**self.writer.status, **fields})
 
@@ -189,7 +190,7 @@ class Actor:
 
         The status is written first, so that a stale reconcile fails before it sends the request.
         """
-        attempts = int(self.writer.status.get("initAttempts", 0))
+        attempts = int(cluster_status(self.writer.resource).get("initAttempts", 0))
         await self._write_status_fields({"initAttempts": attempts + 1})
         body = {"cluster_id": action.cluster_id, "incarnation": action.incarnation}
         await self._post(action.member_id, "/cluster/init", body)

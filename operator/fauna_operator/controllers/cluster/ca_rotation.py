@@ -12,9 +12,8 @@ Clients load the CA only when they start. The first phase therefore also lasts u
 been published for `spec.tls.caRotation.publishPeriod`.
 """
 
-from typing import Any
-
 from fauna_operator.model import Authorities, Certificate, Desired, Observed
+from fauna_operator.model.api.cluster_status import ClusterStatus, TlsStatus
 from fauna_operator.model.api.units import seconds
 from fauna_operator.model.certificates import TRUSTING, CertificateUser, LoadedCertificates
 from fauna_operator.model.dates import iso
@@ -105,23 +104,23 @@ def _is_removed(observed: Observed, member_id: int) -> bool:
     return all(peer.id != member_id for peer in configuration.members)
 
 
-def tls_status(desired: Desired, observed: Observed, now: float) -> dict[str, Any]:
+def tls_status(desired: Desired, observed: Observed, now: float) -> ClusterStatus:
     """Return {"tls": `status.tls`}, or {} if there is no CA."""
     inventory, ca = observed.inventory, observed.inventory.ca
     if ca is None:
         return {}
-    fields: dict[str, Any] = {"caFingerprint": ca.signer, "caExpiresAt": iso(ca.not_after)}
+    fields: TlsStatus = {"caFingerprint": ca.signer, "caExpiresAt": iso(ca.not_after)}
     stored = [inventory.certificates.get(pod.member_id) for pod in inventory.pods]
     if expiries := [each.not_after for each in stored if each is not None]:
         fields["certificatesExpireAt"] = iso(min(expiries))
     if ca.request:
         fields["observedRequest"] = ca.request
     if ca.phase:
-        is_scheduled = ca.phase == TRUSTING and ca.published_at
         fields["rotation"] = {
             "phase": ca.phase,
             "newCAFingerprint": ca.trusted[-1],
-            **({"switchAt": iso(switch_at(desired, ca))} if is_scheduled else {}),
             "waitingFor": waiting_for(desired, observed, now),
         }
+        if ca.phase == TRUSTING and ca.published_at:
+            fields["rotation"]["switchAt"] = iso(switch_at(desired, ca))
     return {"tls": fields}

@@ -6,8 +6,6 @@ Events are best effort: a failed write is ignored, and each cluster emits at mos
 
 import time
 from collections import deque
-from collections.abc import Mapping
-from typing import Any
 
 from fauna_operator.controllers.cluster.status.events import (
     CA_REASONS,
@@ -17,6 +15,7 @@ from fauna_operator.controllers.cluster.status.events import (
 )
 from fauna_operator.model import Action, Desired, RotateCa, UpdateRestoreStatus, names
 from fauna_operator.model.actions import Event
+from fauna_operator.model.api.cluster_status import ClusterStatus
 from fauna_operator.model.enums import EventReason
 from fauna_operator.runtime.writer import ResourceWriter
 
@@ -47,8 +46,8 @@ class EventRecorder:
         self,
         writer: ResourceWriter,
         desired: Desired,
-        before: Mapping[str, Any],
-        after: Mapping[str, Any],
+        before: ClusterStatus,
+        after: ClusterStatus,
     ) -> None:
         """Emit the Events for a status change.
 

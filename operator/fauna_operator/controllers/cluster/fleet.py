@@ -12,7 +12,7 @@ from contextlib import suppress
 
 from fauna_operator.clients.kube import KubernetesReader
 from fauna_operator.errors import OperatorError, Refused
-from fauna_operator.model.api.cluster_status import Upgrade
+from fauna_operator.model.api.cluster_status import Upgrade, cluster_status
 from fauna_operator.model.api.common import has_foreign_status
 from fauna_operator.model.dates import iso
 from fauna_operator.model.objects import Key
@@ -90,7 +90,7 @@ class Fleet:
         for namespace in self._namespaces:
             with suppress(Refused):  # the operator's Role was deleted with the namespace
                 for item in await self._kube.find("FaunaCluster", namespace):
-                    upgrade = Upgrade.from_status(item.get("status") or {})
+                    upgrade = Upgrade.from_status(cluster_status(item))
                     if upgrade is not None and not has_foreign_status(item):
                         found[item["metadata"]["namespace"], item["metadata"]["name"]] = upgrade
         return found

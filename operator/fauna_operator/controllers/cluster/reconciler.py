@@ -55,6 +55,7 @@ from fauna_operator.model import (
     PromoteCluster,
     names,
 )
+from fauna_operator.model.api.cluster_status import ClusterStatus, cluster_status, stored_fields
 from fauna_operator.model.enums import ClusterPhase, Reason
 from fauna_operator.model.objects import Key, Object
 from fauna_operator.model.observed import PromotionResponse
@@ -198,7 +199,7 @@ class ClusterReconciler(Reconciler):
         if count is not None and cacheable:
             version, current_status = (
                 resource["metadata"]["resourceVersion"],
-                resource.get("status") or {},
+                cluster_status(resource),
             )
             raw = msgspec.structs.replace(raw, resource_version=version, status=current_status)
             ttl_s = random.uniform(0.5, 1.0) * CACHE_TTL_S  # noqa: S311 - jitter
@@ -253,7 +254,7 @@ class ClusterReconciler(Reconciler):
 
     async def _record_failed_observation(self, resource: Object) -> None:
         self._failed_observations += 1
-        stored = resource.get("status") or {}
+        stored = cluster_status(resource)
         # Written only once, because the message may differ each time and a write wakes us.
         is_due = self._failed_observations >= FAILED_OBSERVATIONS_MAX
         if is_due and self._last_error and stored.get("phase") != ClusterPhase.UNOBSERVED:
@@ -307,7 +308,7 @@ class ClusterReconciler(Reconciler):
         raw = await requery_members(self._members, cached.desired, cached.observed, now)
         observed = self._timers.update(raw, self._clock())
         decision = await self._plan(cached.desired, observed, now)
-        old_status: Object = cached.resource.get("status") or {}
+        old_status = cluster_status(cached.resource)
         if (
             decision.actions
             or self._build_status(cached.desired, observed, decision, old_status, now) != old_status
@@ -327,7 +328,7 @@ class ClusterReconciler(Reconciler):
 
         The write is conditional on the resourceVersion, so a stale reconcile fails before it acts.
         """
-        original, old_status = writer.resource, writer.status
+        original, old_status = writer.resource, cluster_status(writer.resource)
         new_status = self._build_status(desired, observed, decision, old_status, now)
         if not await writer.set_status(new_status):
             return
@@ -337,13 +338,15 @@ class ClusterReconciler(Reconciler):
         await self._events.record_transition(writer, desired, old_status, new_status)
 
     def _build_status(
-        self, desired: Desired, observed: Observed, decision: Plan, old_status: Object, now: float
-    ) -> Object:
+        self,
+        desired: Desired,
+        observed: Observed,
+        decision: Plan,
+        old_status: ClusterStatus,
+        now: float,
+    ) -> ClusterStatus:
         computed = status(desired, observed, decision, now=now, last_error=self._last_error)
-        preserved: Object = {
-            key: old_status[key] for key in ("initAttempts", "backup") if key in old_status
-        }
-        return {**preserved, **computed}
+        return {**stored_fields(old_status, "initAttempts", "backup"), **computed}
 
     def _requeue_after_s(self, desired: Desired, observed: Observed, decision: Plan) -> float:
         delay_s = self._repeat_backoff_s(decision)
@@ -365,6 +368,6 @@ def _same_except_watermarks(first: Object, second: Object) -> bool:
     That field changes every minute on a busy cluster, which must not invalidate the cache.
     """
     statuses = [
-        {**(resource.get("status") or {}), "memberWatermarks": ()} for resource in (first, second)
+        {**cluster_status(resource), "memberWatermarks": ()} for resource in (first, second)
     ]
     return statuses[0] == statuses[1]

@@ -31,7 +31,7 @@ def volume_state(observed: Observed, member_id: int) -> str:
     """
     entries = observed.status.get("members") or ()
     states = {entry.get("memberID"): entry.get("volumeState", "") for entry in entries}
-    previous: str = states.get(str(member_id), "")
+    previous = states.get(str(member_id), "")
     response, pvc = observed.responses.get(member_id), observed.pvc(member_id)
     if pvc is None:
         return ""

@@ -26,6 +26,7 @@ from fauna_operator.controllers.database.model import (
 )
 from fauna_operator.errors import OperatorError, Refused, Stale
 from fauna_operator.model import Blocked, Desired, names
+from fauna_operator.model.api.cluster_status import cluster_status
 from fauna_operator.model.conditions import is_ready
 from fauna_operator.model.enums import Reason
 from fauna_operator.model.objects import Object, secret_data
@@ -88,7 +89,7 @@ class Observer:
             return msgspec.structs.replace(observed, unavailable=ending, is_managed=False), None
         if duplicate := await self._duplicate(database):
             return msgspec.structs.replace(observed, unavailable=duplicate, is_managed=False), None
-        cluster, status = Desired.from_resource(resource), resource.get("status") or {}
+        cluster, status = Desired.from_resource(resource), cluster_status(resource)
         connected = await self._connect(cluster)
         if isinstance(connected, Blocked):
             return msgspec.structs.replace(observed, unavailable=connected), None

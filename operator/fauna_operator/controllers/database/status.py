@@ -18,7 +18,8 @@ from fauna_operator.controllers.database.model import (
 )
 from fauna_operator.controllers.database.plan import confirmation_code
 from fauna_operator.model import Blocked
-from fauna_operator.model.conditions import ConditionState, conditions, readiness
+from fauna_operator.model.api.database import DatabaseStatus, KeyStatus
+from fauna_operator.model.conditions import ConditionState, conditions, readiness, stored_conditions
 from fauna_operator.model.enums import EventReason, Reason
 from fauna_operator.model.objects import decimal
 
@@ -51,15 +52,15 @@ def status(
     *,
     before: Mapping[str, Any],
     now: float,
-) -> dict[str, Any]:
+) -> DatabaseStatus:
     """Return the complete status. `error` is that of the previous reconcile, if it failed."""
     ready = _ready(planned, error)
     states = readiness(ready, stalled=ready[1] in STALLED_REASONS)
-    result: dict[str, Any] = {
+    result: DatabaseStatus = {
         "observedGeneration": database.generation,
-        "conditions": conditions(states, before.get("conditions", ()), database.generation, now),
+        "conditions": conditions(states, stored_conditions(before), database.generation, now),
     }
-    keys = [
+    keys: list[KeyStatus] = [
         {"name": key.name, "secretName": secret.name, "revision": revision}
         for key in database.spec.keys
         if (secret := observed.secrets.get(database.secret_name(key)))

@@ -4,6 +4,7 @@ from fauna_operator.clients.kube import KubernetesReader
 from fauna_operator.controllers.job.observe import read_job
 from fauna_operator.controllers.restore.plan import Observation, TargetCluster, validation_job_name
 from fauna_operator.model import Desired, RestoreRequest
+from fauna_operator.model.api.cluster_status import cluster_status
 from fauna_operator.model.backups import Backup
 from fauna_operator.model.conditions import find_condition, has_quorum
 from fauna_operator.model.enums import ConditionType, RestorePhase
@@ -42,14 +43,14 @@ async def observe(
         other_restores=await _conflicting_restores(kube, request, cluster or {})
         if phase == RestorePhase.PENDING
         else (),
-        cluster_statuses=tuple(each.get("status") or {} for each in clusters),
+        cluster_statuses=tuple(cluster_status(each) for each in clusters),
     )
 
 
 def _parse_target(resource: Object, policy: OperatorPolicy) -> TargetCluster:
     return TargetCluster(
         Desired.from_resource(resource, policy.member_image),
-        resource.get("status") or {},
+        cluster_status(resource),
         resource["spec"],
     )
 
@@ -62,7 +63,7 @@ async def _conflicting_restores(
     A restore in the phase `ScalingUp` does not count if the cluster has become unavailable again,
     because it cannot finish without another restore.
     """
-    status = cluster.get("status") or {}
+    status = cluster_status(cluster)
     is_unavailable = find_condition(status, ConditionType.AVAILABLE, "False")
     quorum_lost = is_unavailable and not has_quorum(status)
     blocking_phases = (

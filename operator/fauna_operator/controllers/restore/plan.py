@@ -14,12 +14,13 @@ index for a source such as "latest". They are stored in the status, so every lat
 same point even if the store changes.
 """
 
-from typing import Any
+from typing import Unpack
 
 import msgspec
 
 from fauna_operator.model import Desired, Job, names
 from fauna_operator.model.api.cluster_data import Bootstrap, BootstrapRestore
+from fauna_operator.model.api.cluster_status import ClusterStatus
 from fauna_operator.model.api.restore import ExternalBackup, RestoreStatus
 from fauna_operator.model.backups import Backup
 from fauna_operator.model.conditions import find_condition
@@ -37,6 +38,7 @@ from fauna_operator.model.restores import (
     CLUSTER_OWNED_PHASES,
     LATEST,
     TERMINAL_PHASES,
+    RestoreChanges,
     RestoreRequest,
     updated_restore_status,
 )
@@ -54,7 +56,7 @@ class TargetCluster(msgspec.Struct, frozen=True):
     """The FaunaCluster that a restore targets."""
 
     desired: Desired
-    status: Manifest
+    status: ClusterStatus
     spec: Manifest = {}  # the stored spec, unparsed
 
 
@@ -66,7 +68,7 @@ class Observation(msgspec.Struct, frozen=True):
     safety_backup: Backup | None = None
     validation_job: Job | None = None
     other_restores: tuple[str, ...] = ()  # in progress on the same cluster
-    cluster_statuses: tuple[Manifest, ...] = ()  # of the namespace, if consent may be missing
+    cluster_statuses: tuple[ClusterStatus, ...] = ()  # of the namespace, if consent may be missing
 
 
 class Step(msgspec.Struct, frozen=True):
@@ -184,10 +186,10 @@ def _start(request: RestoreRequest, observed: Observation, now: float) -> Step:
         return _wait(request, now, why)
     if observed.other_restores:
         return _wait(request, now, f"waiting for FaunaRestore {', '.join(observed.other_restores)}")
-    return _update_status(request, now, source=source, **_first_phase(request, source))
+    return _update_status(request, now, **_first_phase(request, source) | {"source": source})
 
 
-def _first_phase(request: RestoreRequest, source: ExternalBackup | None) -> dict[str, str]:
+def _first_phase(request: RestoreRequest, source: ExternalBackup | None) -> RestoreChanges:
     """Return the status fields for the phase that follows Pending."""
     spec = request.spec
     if source is not None and (
@@ -239,7 +241,7 @@ def _store_selection(request: RestoreRequest, source: ExternalBackup, job: Job, 
     )
 
 
-def _phase_after_validation(request: RestoreRequest) -> dict[str, str]:
+def _phase_after_validation(request: RestoreRequest) -> RestoreChanges:
     """Return the status fields for the next phase of a restore that may proceed."""
     in_place = request.spec.target.in_place
     if in_place is None:
@@ -344,7 +346,7 @@ def _create_validation_job(request: RestoreRequest, desired: Desired, now: float
     return Step(create=_trial_job(request, desired))
 
 
-def _is_ahead_of_archive(status: Manifest, now: float) -> bool:
+def _is_ahead_of_archive(status: ClusterStatus, now: float) -> bool:
     """Return whether a cluster accepts writes of which its store may show no trace."""
     archive = find_condition(status, ConditionType.ARCHIVE_HEALTHY, "False")
     if not archive or not find_condition(status, ConditionType.AVAILABLE, "True"):
@@ -502,7 +504,7 @@ def _create_cluster(request: RestoreRequest, observed: Observation, now: float) 
             "volumes with data; restore in place to replace that data, or use another cluster name"
         )
         return _update_status(request, now, phase=RestorePhase.FAILED, message=message)
-    changes = {
+    changes: RestoreChanges = {
         "new_cluster_id": str(target.status.get("clusterID", "")),
         "old_cluster_id": source.cluster_id,
         "survivor": target.desired.member(int(target.status.get("bootstrapMemberID", 1))),
@@ -511,11 +513,11 @@ def _create_cluster(request: RestoreRequest, observed: Observation, now: float) 
         "state_hash": str(restored.get("stateHash", "")),
     }
     if ready.get("status") == "True":
-        return _update_status(
-            request, now, phase=RestorePhase.COMPLETED, message="the cluster is ready", **changes
-        )
-    message = f"{target.status.get('phase', 'Pending')}: {ready.get('message', '')}"
-    return _update_status(request, now, message=message, cause=ready.get("reason"), **changes)
+        changes |= {"phase": RestorePhase.COMPLETED, "message": "the cluster is ready"}
+    else:
+        message = f"{target.status.get('phase', 'Pending')}: {ready.get('message', '')}"
+        changes |= {"message": message, "cause": ready.get("reason")}
+    return _update_status(request, now, **changes)
 
 
 def _bootstrap(request: RestoreRequest, source: ExternalBackup) -> Manifest:
@@ -540,7 +542,7 @@ def _wait(
     return _update_status(request, now, message=message, cause=cause)
 
 
-def _update_status(request: RestoreRequest, now: float, **changes: Any) -> Step:
+def _update_status(request: RestoreRequest, now: float, **changes: Unpack[RestoreChanges]) -> Step:
     """Return a step that writes the changed status, or an empty step if nothing changes."""
     updated = updated_restore_status(request, now, **changes)
     return Step(updated) if updated != request.status else Step()

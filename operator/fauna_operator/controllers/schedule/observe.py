@@ -6,6 +6,7 @@ from fauna_operator.controllers.cron import MINUTE_S
 from fauna_operator.controllers.schedule.plan import Observation, Schedule
 from fauna_operator.controllers.schedule.retention import ScheduledBackup
 from fauna_operator.model import names
+from fauna_operator.model.api.cluster_status import cluster_status
 from fauna_operator.model.backups import KIND, Backup
 from fauna_operator.model.dates import epoch
 from fauna_operator.model.enums import BackupPhase
@@ -33,7 +34,7 @@ async def observe(kube: KubernetesReader, schedule: Schedule) -> Observation:
     cluster = await kube.get(names.KIND, schedule.namespace, name)
     hibernated = cluster is not None and bool(cluster["spec"].get("hibernated"))
     times = tuple(backup.at for backup in unverified)
-    cluster_id = ((cluster or {}).get("status") or {}).get("clusterID", "")
+    cluster_id = cluster_status(cluster or {}).get("clusterID", "")
     return Observation(backups, in_use, others, hibernated, times, cluster_id)
 
 

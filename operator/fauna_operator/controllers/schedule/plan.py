@@ -17,10 +17,20 @@ from fauna_operator.controllers.cron import MINUTE_S, CronSchedule, InvalidSched
 from fauna_operator.controllers.schedule.retention import ScheduledBackup, backups_to_delete
 from fauna_operator.model import names
 from fauna_operator.model.actions import Blocked, Create, Delete
-from fauna_operator.model.api.schedule import Retention, ScheduleRecord, ScheduleSpec
+from fauna_operator.model.api.schedule import (
+    Retention,
+    ScheduleRecord,
+    ScheduleSpec,
+    ScheduleStatus,
+)
 from fauna_operator.model.api.units import seconds
 from fauna_operator.model.backups import KIND
-from fauna_operator.model.conditions import condition_status, conditions, readiness
+from fauna_operator.model.conditions import (
+    condition_status,
+    conditions,
+    readiness,
+    stored_conditions,
+)
 from fauna_operator.model.dates import epoch, iso
 from fauna_operator.model.enums import BackupPhase, Reason
 
@@ -214,18 +224,8 @@ def status(
     spec, backups = schedule.spec, sorted(observed.backups, key=lambda backup: backup.at)
     last = last_handled_time(msgspec.structs.replace(schedule, record=record), observed)
     completed = [backup.completed_at for backup in backups if backup.phase == BackupPhase.COMPLETED]
-    record = msgspec.structs.replace(
-        record,
-        last_schedule_time=iso(last) if last is not None else "",
-        last_successful_time=max([*completed, record.last_successful_time]),
-        last_backup_name=backups[-1].name if backups else record.last_backup_name,
-    )
-    fields: dict[str, Any] = msgspec.to_builtins(record)
-    fields["missedRuns"] = record.missed_runs
     stopped = _suspension(spec, observed) or schedule.deleting
     upcoming = None if stopped else _upcoming(spec, last, now)
-    if upcoming is not None:
-        fields["nextScheduleTime"] = iso(upcoming)
     reason, message = (blocked.reason, blocked.message) if blocked else (Reason.SCHEDULED, "")
     held_up = [
         backup for backup in backups if backup.active and backup.reason not in (None, backup.phase)
@@ -242,12 +242,16 @@ def status(
         ready,
         stalled=reason in (Reason.CREATE_REFUSED, Reason.INVALID_SCHEDULE, Reason.NAME_CONFLICT),
     )
-    return {
-        **fields,
-        "observedGeneration": schedule.generation,
-        "active": [backup.name for backup in backups if backup.active],
-        "conditions": conditions(states, before.get("conditions", ()), schedule.generation, now),
-    }
+    return ScheduleStatus(
+        last_schedule_time=iso(last) if last is not None else "",
+        last_successful_time=max([*completed, record.last_successful_time]),
+        last_backup_name=backups[-1].name if backups else record.last_backup_name,
+        missed_runs=record.missed_runs,
+        observed_generation=schedule.generation,
+        next_schedule_time=iso(upcoming) if upcoming is not None else "",
+        active=tuple(backup.name for backup in backups if backup.active),
+        conditions=tuple(conditions(states, stored_conditions(before), schedule.generation, now)),
+    ).as_dict
 
 
 def _upcoming(spec: ScheduleSpec, last: float | None, now: float) -> float | None:

@@ -4,11 +4,14 @@ import logging
 import time
 from collections.abc import Callable
 
+import msgspec
+
 from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.controllers.schedule.act import Actor
 from fauna_operator.controllers.schedule.observe import observe
 from fauna_operator.controllers.schedule.plan import SCHEDULE_KIND, Schedule, plan
 from fauna_operator.model import Blocked
+from fauna_operator.model.api.schedule import ScheduleStatus
 from fauna_operator.model.dates import epoch
 from fauna_operator.model.enums import Reason
 from fauna_operator.model.objects import Key, Object
@@ -61,5 +64,6 @@ class ScheduleReconciler(Reconciler):
 def _idle_delay_s(status: Object, blocked: Blocked | None, now: float) -> float:
     if blocked is not None and blocked.reason == Reason.WAITING:
         return WAITING_S
-    due_in_s = epoch(status["nextScheduleTime"]) - now if "nextScheduleTime" in status else IDLE_S
+    upcoming = msgspec.convert(status, ScheduleStatus).next_schedule_time
+    due_in_s = epoch(upcoming) - now if upcoming else IDLE_S
     return max(0.05, min(IDLE_S, due_in_s))

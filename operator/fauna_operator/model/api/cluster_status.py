@@ -4,7 +4,7 @@ Two controllers write it, and each copies the other's fields unchanged. It is th
 JSON form, as a `TypedDict`. A field that is `DecodedAs` a Struct is read through that Struct.
 """
 
-from typing import Annotated, TypedDict
+from typing import Annotated, Literal, TypedDict, cast
 
 import msgspec
 
@@ -147,7 +147,7 @@ class Upgrade(msgspec.Struct, frozen=True, rename="camel"):
     """When the cluster's latest turn began."""
 
     @classmethod
-    def from_status(cls, status: Object) -> "Upgrade | None":
+    def from_status(cls, status: "ClusterStatus") -> "Upgrade | None":
         """Return the upgrade in a FaunaCluster's status, or None if it has no valid one."""
         try:
             return msgspec.convert(status.get("upgrade"), cls)
@@ -553,3 +553,19 @@ class ClusterStatus(TypedDict, total=False):
     conditions: Annotated[list[Condition], KeyedBy("type")]
     """The cluster's conditions. Available shows whether a quorum is serving clients, and Ready
     shows whether the cluster also matches its spec."""
+
+
+RetainedField = Literal[
+    "backup", "configuration", "initAttempts", "learners", "restored", "term", "voters"
+]
+
+
+def cluster_status(cluster: Object) -> ClusterStatus:
+    """Return the stored status of a FaunaCluster as it is, or {} if it has none."""
+    status: ClusterStatus = cluster.get("status") or {}
+    return status
+
+
+def stored_fields(status: ClusterStatus, *keys: RetainedField) -> ClusterStatus:
+    """Return those of the fields `keys` that are in `status`, to carry them into the next one."""
+    return cast("ClusterStatus", {key: status[key] for key in keys if key in status})

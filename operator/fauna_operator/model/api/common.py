@@ -1,10 +1,14 @@
 """The field types that several kinds share, and the reading of a stored status."""
 
-from typing import Annotated, TypedDict
+from typing import Annotated, TypedDict, TypeVar
+
+import msgspec
 
 from fauna_operator.model.api.markers import REQUIRED, Keywords, Length, Pattern, Rule
-from fauna_operator.model.enums import ConditionStatus
-from fauna_operator.model.objects import Object
+from fauna_operator.model.enums import AnyReason, ConditionStatus
+from fauna_operator.model.objects import Manifest, Object
+
+S = TypeVar("S", bound=msgspec.Struct)
 
 Int32 = Annotated[int, Keywords(format="int32")]
 Int64 = Annotated[int, Keywords(format="int64")]
@@ -54,7 +58,7 @@ class Condition(TypedDict, total=False):
     status: Annotated[ConditionStatus, REQUIRED]
     """Whether the condition holds."""
 
-    reason: str
+    reason: AnyReason
     """A machine-readable reason for the condition's status."""
 
     message: str
@@ -74,3 +78,29 @@ def has_foreign_status(resource: Object) -> bool:
     """
     observed_uid = (resource.get("status") or {}).get("observedUID")
     return bool(observed_uid) and observed_uid != resource["metadata"]["uid"]
+
+
+def stored_status(resource: Object, kind: type[S]) -> S:
+    """Decode the status of a resource, with the default in place of each malformed field.
+
+    It is for code that reads the resources of another controller, and must not fail on one of them.
+    """
+    status = resource.get("status") or {}
+    try:
+        return msgspec.convert(status, kind)
+    except msgspec.ValidationError:
+        valid = {key: value for key, value in status.items() if _decodes({key: value}, kind)}
+        return msgspec.convert(valid, kind)
+
+
+def _decodes(fields: Object, kind: type[msgspec.Struct]) -> bool:
+    try:
+        msgspec.convert(fields, kind)
+    except msgspec.ValidationError:
+        return False
+    return True
+
+
+def as_json(status: msgspec.Struct) -> Manifest:
+    """Return a status with lists for its tuples, so that it compares equal to the stored one."""
+    return msgspec.json.decode(msgspec.json.encode(status), type=Manifest)

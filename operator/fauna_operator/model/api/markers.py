@@ -108,7 +108,7 @@ class Column:
 
     name: str
     json_path: str
-    type: Literal["string", "integer", "date"] = "string"
+    type: Literal["string", "integer", "boolean", "date"] = "string"
     wide: bool = False
 
 

@@ -14,8 +14,10 @@ from fauna_operator.model.api.common import (
     Int32,
     Int64,
     Time,
+    as_json,
 )
 from fauna_operator.model.api.markers import Column, CustomResource, KeyedBy, Length, Range, Rule
+from fauna_operator.model.objects import Manifest
 
 
 class Retention(msgspec.Struct, frozen=True, rename="camel"):
@@ -114,6 +116,11 @@ class ScheduleStatus(ScheduleRecord, frozen=True, rename="camel", omit_defaults=
 
     conditions: Annotated[tuple[Condition, ...], KeyedBy("type")] = ()
     """The schedule's conditions, which show whether it can create backups."""
+
+    @property
+    def as_dict(self) -> Manifest:
+        """Return the status in its Kubernetes form, which always has `missedRuns` and `active`."""
+        return {"missedRuns": 0, "active": [], **as_json(self)}
 
 
 FAUNA_SCHEDULED_BACKUP = CustomResource(

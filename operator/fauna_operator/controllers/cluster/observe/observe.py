@@ -33,6 +33,7 @@ from fauna_operator.model import (
     RestoreRequest,
     names,
 )
+from fauna_operator.model.api.cluster_status import ClusterStatus, cluster_status
 from fauna_operator.model.certificates import TRUSTING
 from fauna_operator.model.enums import RestorePhase
 from fauna_operator.model.objects import Object, secret_data
@@ -51,7 +52,7 @@ async def observe(
     The durations in the result are empty until `Timers.update` fills them in.
     """
     inventory, ca_secret, config_map = await _read_inventory(kube, desired)
-    status = resource.get("status") or {}
+    status = cluster_status(resource)
     status_identity = parse.status_identity(status)
     has_volume = any(pvc.is_own(desired.uid) and not pvc.quarantined for pvc in inventory.pvcs)
     if status_identity is None or not has_volume:
@@ -149,7 +150,10 @@ async def _read_restore_requests(
 
 
 async def _read_restore_jobs(
-    kube: KubernetesReader, desired: Desired, status: Object, requests: tuple[RestoreRequest, ...]
+    kube: KubernetesReader,
+    desired: Desired,
+    status: ClusterStatus,
+    requests: tuple[RestoreRequest, ...],
 ) -> tuple[Job, ...]:
     """Return this cluster's restore Jobs, fetching only those that may be in use."""
     job_names = [f"{request.name}-restore" for request in requests if not request.from_survivor]

@@ -21,6 +21,7 @@ from fauna_operator.model import (
     Watermark,
     names,
 )
+from fauna_operator.model.api.cluster_status import ClusterStatus
 from fauna_operator.model.certificates import BACKUP, CLIENT_ROLES, CertificateUser
 from fauna_operator.model.conditions import find_condition, is_ready
 from fauna_operator.model.containers import container_spec, container_status, waiting_state
@@ -177,7 +178,7 @@ def node(item: Object, zone_key: str) -> Node:
 
 
 def watermarks(
-    status: Object, responses: Mapping[int, MemberResponse], now: float
+    status: ClusterStatus, responses: Mapping[int, MemberResponse], now: float
 ) -> dict[int, Watermark]:
     """Return the watermarks stored in `status`, raised to what the members report now."""
     result = {
@@ -198,7 +199,7 @@ def watermarks(
     return result
 
 
-def status_identity(status: Object) -> ClusterIdentity | None:
+def status_identity(status: ClusterStatus) -> ClusterIdentity | None:
     """Return the identity in a FaunaCluster's status, or None if it is missing or incomplete."""
     try:
         return msgspec.convert(status, ClusterIdentity)

@@ -8,6 +8,8 @@ from fauna_operator.clients.kube import KubernetesReader
 from fauna_operator.controllers.cluster.role import due_backup, role_status
 from fauna_operator.errors import Refused
 from fauna_operator.model import Desired, Observed, RestoreRequest
+from fauna_operator.model.api.backup import BackupStatus
+from fauna_operator.model.api.common import stored_status
 from fauna_operator.model.dates import epoch
 from fauna_operator.model.observed import BaseBackup, UnclaimedVolume
 from fauna_operator.render.ownership import belongs_to_cluster, if_own
@@ -37,7 +39,7 @@ async def with_recovery_objects(
             return observed
         backup = BaseBackup(
             created=epoch(item["metadata"]["creationTimestamp"]),
-            finished=bool((item.get("status") or {}).get("completedAt")),
+            finished=bool(stored_status(item, BackupStatus).completed_at),
         )
         return msgspec.structs.replace(observed, base_backup=backup)
     has_data = any(response.state != "waiting" for response in observed.responses.values())

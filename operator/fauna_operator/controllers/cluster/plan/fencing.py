@@ -5,13 +5,13 @@ out-of-service taint. A pod that is terminating or unresponsive is not fenced, b
 be running.
 """
 
-from typing import Any
+from typing import Unpack
 
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.model import Action, Annotate, Delete, Pod, Pvc, UpdateRestoreStatus
 from fauna_operator.model.enums import AnyReason, Reason, RestorePhase
 from fauna_operator.model.names import QUARANTINED
-from fauna_operator.model.restores import RestoreRequest, updated_restore_status
+from fauna_operator.model.restores import RestoreChanges, RestoreRequest, updated_restore_status
 
 # A client can advance the clock this far beyond a timestamp ceiling (safety rule 10 in
 # docs/internals/safety.md).
@@ -103,7 +103,7 @@ def fail_restore(view: View, request: RestoreRequest, why: str) -> Outcome:
     return report(view, request, phase=RestorePhase.FAILED, message=why)
 
 
-def report(view: View, request: RestoreRequest, **changes: Any) -> Outcome:
+def report(view: View, request: RestoreRequest, **changes: Unpack[RestoreChanges]) -> Outcome:
     """Return an outcome that applies `changes` to a FaunaRestore's status, if they change it."""
     updated = updated_restore_status(request, view.now, **changes)
     return (

@@ -5,7 +5,7 @@ has confirmed with a majority does.
 """
 
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 
 from fauna_operator.controllers.cluster.role import replaying, role_status
 from fauna_operator.controllers.cluster.status.effects import effect_of, needs_intervention
@@ -18,6 +18,7 @@ from fauna_operator.controllers.cluster.volumes import (
     volumes_ready,
 )
 from fauna_operator.model import Blocked, Create, Desired, Observed, Plan
+from fauna_operator.model.api.cluster_status import MemberStatus
 from fauna_operator.model.conditions import (
     ConditionState,
     ConditionStates,
@@ -27,7 +28,14 @@ from fauna_operator.model.conditions import (
 )
 from fauna_operator.model.dates import iso
 from fauna_operator.model.desired import quorum
-from fauna_operator.model.enums import AnyReason, ClusterPhase, ConditionType, OperationType, Reason
+from fauna_operator.model.enums import (
+    AnyReason,
+    ClusterPhase,
+    ConditionType,
+    ExternalReason,
+    OperationType,
+    Reason,
+)
 from fauna_operator.model.observed import CONTACT_MS_MAX
 from fauna_operator.model.problems import PERSISTENT_REASONS, creation_failure
 
@@ -66,9 +74,8 @@ def condition_states(
     desired: Desired, observed: Observed, plan: Plan, blocked: Sequence[Blocked], now: float
 ) -> ConditionStates:
     """Return the state of each condition that the cluster controller owns, by condition type."""
-    operation = OPERATION_REASONS.get(
-        current_operation(desired, observed, plan, now).get("type", "")
-    )
+    operation_type = current_operation(desired, observed, plan, now).get("type")
+    operation = OPERATION_REASONS.get(operation_type) if operation_type else None
     if operation == Reason.BOOTSTRAPPING and _is_restored(observed):
         operation = Reason.RESTORING
     blocked = (*_refusal_being_retried(observed, plan), *blocked)
@@ -163,7 +170,7 @@ def _hibernation(desired: Desired, observed: Observed, plan: Plan) -> ConditionS
     return None
 
 
-def members_with_volumes(observed: Observed) -> list[Mapping[str, str]]:
+def members_with_volumes(observed: Observed) -> list[MemberStatus]:
     """Return the stored `status.members`, except a learner that was still waiting for its PVC."""
     entries = observed.status.get("members") or ()
     return [e for e in entries if (e.get("role"), e.get("state")) != ("Learner", "NoVolume")]
@@ -246,7 +253,11 @@ def _available_without_leader(desired: Desired, observed: Observed) -> Condition
     running = members | {pod.member_id for pod in observed.inventory.pods if pod.ready}
     electing = elapsed_s is not None and elapsed_s < ELECTION_S_MAX
     if previous and electing and len(running) >= quorum(voters):
-        return previous.get("status", ""), previous.get("reason", ""), previous.get("message", "")
+        return (
+            previous["status"],
+            previous.get("reason", ExternalReason("")),
+            previous.get("message", ""),
+        )
     if not observed.responses:
         return "False", Reason.UNREACHABLE, "the operator cannot reach any member"
     if damage := _damage_without_leader(observed, members):

@@ -3,8 +3,7 @@
 An Event reports a change once and is not repeated while the state persists.
 """
 
-from collections.abc import Iterable, Mapping
-from typing import Any
+from collections.abc import Iterable
 
 from fauna_operator.controllers.cluster.plan.restore.existing_backups import OBSTACLE_REASONS
 from fauna_operator.controllers.cluster.role import STOP_REASONS
@@ -21,7 +20,7 @@ from fauna_operator.model import (
     UpdateRestoreStatus,
 )
 from fauna_operator.model.actions import Event
-from fauna_operator.model.api.cluster_status import stored_role
+from fauna_operator.model.api.cluster_status import ClusterStatus, stored_role
 from fauna_operator.model.api.units import quantity
 from fauna_operator.model.conditions import find_condition, has_quorum
 from fauna_operator.model.enums import (
@@ -91,7 +90,7 @@ def event_for_restore(action: UpdateRestoreStatus) -> Event | None:
     return Event(reason, message, warning=reason != EventReason.RESTORE_FINISHED)
 
 
-def events_for_transition(before: Mapping[str, Any], after: Mapping[str, Any]) -> list[Event]:
+def events_for_transition(before: ClusterStatus, after: ClusterStatus) -> list[Event]:
     """Return the Events for a change of a FaunaCluster's status from `before` to `after`."""
     return [
         *_bootstrap_events(before, after),
@@ -105,12 +104,12 @@ def events_for_transition(before: Mapping[str, Any], after: Mapping[str, Any]) -
     ]
 
 
-def _bootstrap_events(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterable[Event]:
+def _bootstrap_events(before: ClusterStatus, after: ClusterStatus) -> Iterable[Event]:
     previous, current = (find_condition(status, ConditionType.READY) for status in (before, after))
     if current.get("reason") in OBSTACLE_REASONS and current["reason"] != previous.get("reason"):
         yield Event(EventReason(current["reason"]), current["message"], warning=True)
     source = after.get("bootstrapSource")
-    if source and "restored" in after and "restored" not in before:
+    if source and after.get("restored") is not None and before.get("restored") is None:
         message = (
             f"restored the data of cluster {source['clusterID']} up to {source['time']}; "
             "any writes between that time and the creation of this cluster are lost"
@@ -118,7 +117,7 @@ def _bootstrap_events(before: Mapping[str, Any], after: Mapping[str, Any]) -> It
         yield Event(EventReason.EXISTING_BACKUPS_RESTORED, message, warning=True)
 
 
-def _outage_events(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterable[Event]:
+def _outage_events(before: ClusterStatus, after: ClusterStatus) -> Iterable[Event]:
     previous, current = (
         find_condition(before, ConditionType.AVAILABLE),
         find_condition(after, ConditionType.AVAILABLE),
@@ -138,7 +137,7 @@ def _outage_events(before: Mapping[str, Any], after: Mapping[str, Any]) -> Itera
         yield Event(EventReason.WRITES_RESUMED, "a majority of the voters has disk space again")
 
 
-def _lifecycle_events(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterable[Event]:
+def _lifecycle_events(before: ClusterStatus, after: ClusterStatus) -> Iterable[Event]:
     previous, current = (
         find_condition(status, ConditionType.HIBERNATED) for status in (before, after)
     )
@@ -151,7 +150,7 @@ def _lifecycle_events(before: Mapping[str, Any], after: Mapping[str, Any]) -> It
         yield Event(EventReason.DRAIN_BLOCKED, blocked["message"], warning=True)
 
 
-def _root_secret_events(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterable[Event]:
+def _root_secret_events(before: ClusterStatus, after: ClusterStatus) -> Iterable[Event]:
     previous, current = (
         find_condition(status, ConditionType.ROOT_SECRET_READY) for status in (before, after)
     )
@@ -169,7 +168,7 @@ def _root_secret_events(before: Mapping[str, Any], after: Mapping[str, Any]) -> 
         )
 
 
-def _role_events(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterable[Event]:
+def _role_events(before: ClusterStatus, after: ClusterStatus) -> Iterable[Event]:
     old, new = stored_role(before), stored_role(after)
     if (old.role, new.role) == (PRIMARY, STANDBY):
         yield Event(EventReason.DEMOTED, "the cluster is a standby and refuses writes")
@@ -191,7 +190,7 @@ def _role_events(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterabl
         )
 
 
-def _volume_events(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterable[Event]:
+def _volume_events(before: ClusterStatus, after: ClusterStatus) -> Iterable[Event]:
     previous, current = (
         find_condition(status, ConditionType.VOLUMES_READY) for status in (before, after)
     )
@@ -213,7 +212,7 @@ def _volume_events(before: Mapping[str, Any], after: Mapping[str, Any]) -> Itera
         )
 
 
-def _operation_events(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterable[Event]:
+def _operation_events(before: ClusterStatus, after: ClusterStatus) -> Iterable[Event]:
     previous, current = before.get("operation") or {}, after.get("operation") or {}
     was_rolling = previous.get("type") == OperationType.ROLLOUT
     is_rolling = current.get("type") == OperationType.ROLLOUT
@@ -235,7 +234,7 @@ def _operation_events(before: Mapping[str, Any], after: Mapping[str, Any]) -> It
         )
 
 
-def _member_events(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterable[Event]:
+def _member_events(before: ClusterStatus, after: ClusterStatus) -> Iterable[Event]:
     states = {member["name"]: member.get("state") for member in before.get("members") or ()}
     for member in after.get("members") or ():
         state = member.get("state")

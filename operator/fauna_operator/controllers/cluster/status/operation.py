@@ -5,8 +5,6 @@ rule that produced the plan, and its step from the plan's last action or from wh
 The field is only informational: no rule reads it.
 """
 
-from typing import Any
-
 from fauna_operator.controllers.cluster.status.effects import effect_of
 from fauna_operator.model import (
     Action,
@@ -22,10 +20,9 @@ from fauna_operator.model import (
     Plan,
     TransferLeadership,
 )
+from fauna_operator.model.api.cluster_status import Operation
 from fauna_operator.model.dates import iso
 from fauna_operator.model.enums import OperationStep, OperationType, Reason
-
-Operation = dict[str, Any]
 
 # Each of these is one operation, whichever member it has reached.
 WHOLE_CLUSTER_TYPES = (OperationType.HIBERNATE, OperationType.ROLLOUT)
@@ -44,15 +41,16 @@ def current_operation(desired: Desired, observed: Observed, plan: Plan, now: flo
     Routine maintenance (labelling or recreating a pod) and periods without a leader do not end the
     previous operation.
     """
-    previous: Operation = observed.status.get("operation") or {}
+    previous = observed.status.get("operation") or {}
     current = _from_actions(desired, plan) or _from_blockers(previous, plan)
     if current is None:
         busy = plan.actions or any(b.final and b.reason != Reason.HIBERNATED for b in plan.blocked)
         return previous if busy else {}
     if previous.get("type") == OperationType.REPLACE_MEMBER and plan.rule == "retire_members":
         current["type"] = OperationType.REPLACE_MEMBER  # retiring the old member is its last step
-    identifying_keys = ("type",) if current["type"] in WHOLE_CLUSTER_TYPES else ("type", "member")
-    if all(previous.get(key) == current.get(key) for key in identifying_keys):
+    is_whole_cluster = current["type"] in WHOLE_CLUSTER_TYPES
+    same_member = previous.get("member") == current.get("member")
+    if previous.get("type") == current["type"] and (is_whole_cluster or same_member):
         current["startedAt"] = previous.get("startedAt", iso(now))
     return {"startedAt": iso(now), **current}
 
@@ -66,7 +64,8 @@ def _from_actions(desired: Desired, plan: Plan) -> Operation | None:
         return None
     if operation_type == OperationType.ADD_MEMBER and step in REMOVAL_STEPS:
         operation_type = OperationType.REMOVE_MEMBER
-    return {"type": operation_type, "step": step, **({"member": member} if member else {})}
+    operation: Operation = {"type": operation_type, "step": step}
+    return {**operation, "member": member} if member else operation
 
 
 def _step(desired: Desired, action: Action) -> tuple[OperationStep | None, str]:
@@ -106,7 +105,7 @@ def _from_blockers(previous: Operation, plan: Plan) -> Operation | None:
             operation_type, previous = OperationType.ADD_MEMBER, {}
         if blocker.final and plan.operation_type == OperationType.REPLACE_MEMBER:
             operation_type = plan.operation_type
-        operation = {"type": operation_type, "step": effect.step}
+        operation: Operation = {"type": operation_type, "step": effect.step}
         if previous.get("member"):
             operation["member"] = previous["member"]
         if not effect.is_transient:

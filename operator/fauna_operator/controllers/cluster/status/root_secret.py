@@ -4,10 +4,9 @@ A rotation is complete only when every running member has reported the stored ge
 that the operator cannot reach may still accept the old secret, so it keeps the rotation open.
 """
 
-from typing import Any
-
 from fauna_operator.controllers.cluster.plan.root_secret import source_problem
 from fauna_operator.model import Desired, Observed
+from fauna_operator.model.api.cluster_status import ClusterStatus, RootSecretStatus
 from fauna_operator.model.conditions import ConditionState
 from fauna_operator.model.dates import iso
 from fauna_operator.model.enums import Reason
@@ -40,13 +39,13 @@ def root_secret_ready(desired: Desired, observed: Observed) -> ConditionState:
     return "True", Reason.CURRENT, "members accept only the current root secret"
 
 
-def root_secret_fields(observed: Observed) -> dict[str, Any]:
+def root_secret_fields(observed: Observed) -> ClusterStatus:
     """Return `status.rootSecret` as a dictionary to merge into the status, or {}."""
     stored = observed.inventory.root_secret.stored
     if stored is None:
         return {}
     is_loaded = not unconfirmed_members(observed)
-    fields: dict[str, Any] = {
+    fields: RootSecretStatus = {
         "generation": stored.generation,
         "loadedGeneration": stored.generation if is_loaded else _loaded_generation(observed),
     }

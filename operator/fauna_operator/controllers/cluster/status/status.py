@@ -5,9 +5,6 @@ Values that change constantly, such as replication lag and the applied index, ar
 metrics instead. See `conditions.py` for the conditions and `operation.py` for `status.operation`.
 """
 
-from collections.abc import Mapping
-from typing import Any
-
 import msgspec
 
 from fauna_operator.controllers.cluster.ca_rotation import tls_status
@@ -22,6 +19,13 @@ from fauna_operator.controllers.cluster.status.operation import current_operatio
 from fauna_operator.controllers.cluster.status.root_secret import root_secret_fields
 from fauna_operator.controllers.cluster.volumes import in_use, pending_replacements, volume_state
 from fauna_operator.model import Blocked, Desired, Observed, Plan
+from fauna_operator.model.api.cluster_status import (
+    ClusterStatus,
+    MemberStatus,
+    QuarantinedVolume,
+    WatermarkStatus,
+    stored_fields,
+)
 from fauna_operator.model.api.units import quantity
 from fauna_operator.model.conditions import ConditionState, conditions, readiness
 from fauna_operator.model.dates import iso
@@ -30,8 +34,6 @@ from fauna_operator.model.limits import LIST_ITEMS_MAX
 from fauna_operator.model.names import CLUSTER, COMPONENT
 from fauna_operator.model.results.jobs import RestoreResult
 from fauna_operator.render import template_hash
-
-Status = dict[str, Any]
 
 BEHIND_STATES = {"catching_up": "CatchingUp", "disk_stalled": "DiskStalled", "no_state": "NoState"}
 WATERMARK_INTERVAL_S = 60.0  # limits status writes, since watermarks advance with every request
@@ -45,25 +47,24 @@ def status(
     *,
     now: float,
     last_error: Blocked | None = None,
-) -> Status:
+) -> ClusterStatus:
     """Return the complete status. `last_error` is the failure of the previous reconcile, if any."""
     blocked = (*plan.blocked, *((last_error,) if last_error else ()))
     states = condition_states(desired, observed, plan, blocked, now)
     operation = current_operation(desired, observed, plan, now)
     previous = observed.status.get("conditions", ())
     identity = observed.status_identity  # copied unchanged: only `PersistIdentity` modifies it
-    return {
-        **(msgspec.to_builtins(identity) if identity is not None else {}),
+    identity_fields: ClusterStatus = msgspec.to_builtins(identity) if identity is not None else {}
+    result: ClusterStatus = {
+        **identity_fields,
         "observedGeneration": desired.generation,
         "observedUID": desired.uid,
         "phase": phase(desired, states),
         "image": desired.spec.image.reference,
-        **({"restartedAt": desired.spec.restarted_at} if desired.spec.restarted_at else {}),
         "selector": f"{CLUSTER}={desired.name},{COMPONENT}=member",
         **msgspec.to_builtins(role_status(desired, observed)),
         **_counts(desired, observed),
         "members": _members(desired, observed),
-        **({"operation": operation} if operation else {}),
         **_staging_fields(plan),
         **_restore_fields(desired, observed),
         **root_secret_fields(observed),
@@ -75,12 +76,19 @@ def status(
         "quarantinedVolumes": _quarantined_volumes(observed),
         "conditions": [
             *conditions(states, previous, desired.generation, now),
-            *(dict(entry) for entry in previous if entry.get("type") in ARCHIVE_CONDITIONS),
+            *(entry.copy() for entry in previous if entry.get("type") in ARCHIVE_CONDITIONS),
         ],
     }
+    if desired.spec.restarted_at:
+        result["restartedAt"] = desired.spec.restarted_at
+    if operation:
+        result["operation"] = operation
+    return result
 
 
-def unobserved_status(previous: Status, generation: int, error: Blocked, now: float) -> Status:
+def unobserved_status(
+    previous: ClusterStatus, generation: int, error: Blocked, now: float
+) -> ClusterStatus:
     """Return the status of a cluster that `error` keeps the operator from observing.
 
     The fields other than the phase and the readiness conditions keep their last known values.
@@ -101,19 +109,22 @@ def unobserved_status(previous: Status, generation: int, error: Blocked, now: fl
     }
 
 
-def _staging_fields(plan: Plan) -> Status:
+def _staging_fields(plan: Plan) -> ClusterStatus:
     """Return `upgrade` and `nextMaintenanceWindow`, if they apply."""
-    upgrade = msgspec.to_builtins(plan.staging.upgrade)
-    fields = {"upgrade": upgrade, "nextMaintenanceWindow": plan.staging.next_window}
-    return {key: value for key, value in fields.items() if value}
+    fields: ClusterStatus = {}
+    if plan.staging.upgrade is not None:
+        fields["upgrade"] = msgspec.to_builtins(plan.staging.upgrade)
+    if plan.staging.next_window:
+        fields["nextMaintenanceWindow"] = plan.staging.next_window
+    return fields
 
 
-def _restore_fields(desired: Desired, observed: Observed) -> Status:
+def _restore_fields(desired: Desired, observed: Observed) -> ClusterStatus:
     """Return `recovery` (the restore in progress) and `restored` (the last restore Job's result).
 
     `recovery` is written before the restore stops any member; see `Actor._create`.
     """
-    fields: Status = {}
+    fields = stored_fields(observed.status, "restored")
     if observed.restore_requests:
         active = observed.restore_requests[0]
         fields["recovery"] = {"restore": active.name, "phase": active.status.phase}
@@ -127,26 +138,24 @@ def _restore_fields(desired: Desired, observed: Observed) -> Status:
             "clusterID": result.from_cluster_id,
             "backupID": result.backup_id,
         }
-    elif "restored" in observed.status:
-        fields["restored"] = observed.status["restored"]
     return fields
 
 
-def _watermarks(observed: Observed, now: float) -> Status:
+def _watermarks(observed: Observed, now: float) -> ClusterStatus:
     """Return `memberWatermarks`, from which a later recovery takes its minimum timestamp.
 
     The field is refreshed once a minute, and more often while there is no leader.
     """
     has_leader = observed.leader is not None
 
-    def progress(entry: Mapping[str, Any]) -> tuple[Any, Any]:
+    def progress(entry: WatermarkStatus) -> tuple[int | None, int | None]:
         # The leader of an idle cluster keeps appending entries that hold no user data, so its log
         # index is ignored. Every client read or write advances the timestamp ceiling.
         return entry.get("timestampCeilingMicros"), None if has_leader else entry.get("index")
 
     previous = observed.status.get("memberWatermarks") or ()
     stored = {entry["memberID"]: entry for entry in previous}
-    current: dict[str, Status] = {
+    current: dict[str, WatermarkStatus] = {
         str(member_id): {
             "memberID": str(member_id),
             "observedAt": iso(watermark.at),
@@ -167,18 +176,17 @@ def _watermarks(observed: Observed, now: float) -> Status:
     return {"memberWatermarks": entries} if entries else {}
 
 
-def _counts(desired: Desired, observed: Observed) -> Status:
+def _counts(desired: Desired, observed: Observed) -> ClusterStatus:
     """Return the pod and member counts. Without a leader, the last known member counts remain."""
     pods, leader, config = observed.inventory.pods, observed.leader, observed.configuration
     desired_hash = template_hash(desired)
-    counts: Status = {
+    counts: ClusterStatus = {
         "replicas": len(pods),
         "readyReplicas": sum(pod.ready for pod in pods),
         "updatedReplicas": sum(pod.template_hash == desired_hash for pod in pods),
     }
     if config is None or leader is None:
-        retained = ("voters", "learners", "term", "configuration")
-        counts |= {key: observed.status[key] for key in retained if key in observed.status}
+        counts |= stored_fields(observed.status, "voters", "learners", "term", "configuration")
         return {**counts, "healthyVoters": 0, "leader": ""}
     return {
         **counts,
@@ -195,7 +203,7 @@ def _counts(desired: Desired, observed: Observed) -> Status:
     }
 
 
-def _members(desired: Desired, observed: Observed) -> list[Status]:
+def _members(desired: Desired, observed: Observed) -> list[MemberStatus]:
     config = observed.configuration
     voters = {peer.id for peer in config.voters} if config else set()
     learners = {peer.id for peer in config.learners} if config else set()
@@ -206,28 +214,29 @@ def _members(desired: Desired, observed: Observed) -> list[Status]:
         member_ids |= {int(entry["memberID"]) for entry in listed}
     if config is None and desired.spec.hibernated:  # also if the status has been lost
         member_ids |= {pvc.member_id for pvc in in_use(desired, observed)}
-    entries, replacements = [], pending_replacements(desired, observed)
+    entries: list[MemberStatus] = []
+    replacements = pending_replacements(desired, observed)
     for member_id in sorted(member_ids):
-        why = replacements.get(member_id)
         pod, response = observed.pod(member_id), observed.responses.get(member_id)
         role = "Voter" if member_id in voters else "Learner" if member_id in learners else "Unknown"
         if response is not None and response.role == "leader" and response is observed.leader:
             role = "Leader"
-        entries.append(
-            {
-                "name": desired.member(member_id),
-                "memberID": str(member_id),
-                "claimName": desired.pvc_name(member_id),
-                "volumeState": volume_state(observed, member_id),
-                "node": pod.node if pod else "",
-                "role": role,
-                "state": _member_state(observed, member_id),
-                **({"problem": str(pod.problem)} if pod and pod.problem else {}),
-                **({"pendingReplacement": why} if why else {}),
-                "ready": bool(pod and pod.ready),
-                "version": response.version if response else "",
-            }
-        )
+        entry: MemberStatus = {
+            "name": desired.member(member_id),
+            "memberID": str(member_id),
+            "claimName": desired.pvc_name(member_id),
+            "volumeState": volume_state(observed, member_id),
+            "node": pod.node if pod else "",
+            "role": role,
+            "state": _member_state(observed, member_id),
+            "ready": bool(pod and pod.ready),
+            "version": response.version if response else "",
+        }
+        if pod and pod.problem:
+            entry["problem"] = str(pod.problem)
+        if why := replacements.get(member_id):
+            entry["pendingReplacement"] = why
+        entries.append(entry)
     return entries
 
 
@@ -249,9 +258,11 @@ def _member_state(observed: Observed, member_id: int) -> str:
     return pod.problem.reason if pod.problem else otherwise
 
 
-def _quarantined_volumes(observed: Observed) -> list[Status]:
+def _quarantined_volumes(observed: Observed) -> list[QuarantinedVolume]:
     return [
-        {"name": pvc.name, **({"deleteAfter": iso(pvc.delete_after)} if pvc.delete_after else {})}
+        {"name": pvc.name, "deleteAfter": iso(pvc.delete_after)}
+        if pvc.delete_after
+        else {"name": pvc.name}
         for pvc in sorted(observed.inventory.pvcs, key=lambda pvc: pvc.member_id)
         if pvc.quarantined
     ]

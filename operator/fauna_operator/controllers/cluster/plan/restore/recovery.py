@@ -301,21 +301,24 @@ def _start_incarnation(
         return Outcome(quarantines)
     if request is not None and request.uid == restore_origin.uid:
         message = f"member {restore_origin.member} is starting incarnation {identity.incarnation}"
-        return report(
-            view, request, phase=RestorePhase.STARTING, **_with_pod_problems(view, message)
-        )
+        return _report_progress(view, request, RestorePhase.STARTING, message)
     return NOTHING
 
 
-def _with_pod_problems(view: View, message: str) -> dict[str, str | None]:
-    """Return a FaunaRestore's `message` and `cause`, which name the members that cannot start."""
+def _report_progress(
+    view: View, request: RestoreRequest, phase: RestorePhase, message: str
+) -> Outcome:
+    """Report a phase, with a message and a cause that name the members that cannot start."""
     pods, rejections = view.observed.inventory.pods, view.observed.rejections
     reasons = {str(pod.problem): pod.problem.reason for pod in pods if pod.problem}
     reasons |= dict.fromkeys(rejections.values(), Reason.CREATE_REFUSED)
-    return {
-        "message": "; ".join([message, *sorted(reasons)]),
-        "cause": min(PERSISTENT_REASONS.intersection(reasons.values()), default=None),
-    }
+    return report(
+        view,
+        request,
+        phase=phase,
+        message="; ".join([message, *sorted(reasons)]),
+        cause=min(PERSISTENT_REASONS.intersection(reasons.values()), default=None),
+    )
 
 
 def complete_restore(view: View) -> Outcome:
@@ -365,7 +368,7 @@ def _report_scale_up(
             f"{message}; quorum was lost again, and FaunaRestore {next_request.name} takes over"
         )
         return report(view, request, phase=RestorePhase.FAILED, message=message)
-    return report(view, request, phase=RestorePhase.SCALING_UP, **_with_pod_problems(view, message))
+    return _report_progress(view, request, RestorePhase.SCALING_UP, message)
 
 
 def _loss_report(request: RestoreRequest) -> str:

@@ -27,7 +27,7 @@ from fauna_operator.model import Action, Create, MemberResponse, Pod
 from fauna_operator.model.api.restore import DataLoss
 from fauna_operator.model.desired import quorum
 from fauna_operator.model.enums import Reason, RestorePhase
-from fauna_operator.model.restores import RestoreRequest
+from fauna_operator.model.restores import RestoreChanges, RestoreRequest
 from fauna_operator.render import member_pod
 
 LEADERLESS_S_MIN = 15.0  # a shorter period without a leader may be an ordinary election
@@ -101,7 +101,9 @@ def _fence_others(view: View, request: RestoreRequest, response: MemberResponse)
 def _record_selection(view: View, request: RestoreRequest, response: MemberResponse) -> Outcome:
     """Record the survivor and the expected data loss in the status before stopping any member."""
     loss, warnings = DataLoss.between(response.txn_ts, view.now), _newer_logs(view, response)
-    fields = {
+    fields: RestoreChanges = {
+        "phase": RestorePhase.FENCING,
+        "message": "stopping the other members",
         "survivor": view.desired.member(response.member_id),
         "member": response.member_id,
         "old_cluster_id": view.identity.cluster_id,
@@ -116,10 +118,8 @@ def _record_selection(view: View, request: RestoreRequest, response: MemberRespo
     if request.spec.dry_run:
         source = f"member {response.member_id} at log index {response.last}"
         message = "; ".join((f"would recover from {source}", f"{loss} would be lost", *warnings))
-        return report(view, request, phase=RestorePhase.COMPLETED, message=message, **fields)
-    return report(
-        view, request, phase=RestorePhase.FENCING, message="stopping the other members", **fields
-    )
+        fields |= {"phase": RestorePhase.COMPLETED, "message": message}
+    return report(view, request, **fields)
 
 
 def _newer_logs(view: View, survivor: MemberResponse) -> tuple[str, ...]:

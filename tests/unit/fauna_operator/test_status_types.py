@@ -1,0 +1,55 @@
+"""Tests of reading a stored status through its type, and of the types that repeat its fields."""
+
+from typing import Any, get_args, get_type_hints
+
+import msgspec
+import pytest
+
+from fauna_operator.controllers.archive.status import STORE_FIELDS
+from fauna_operator.model import ClusterIdentity
+from fauna_operator.model.api.backup import BackupStatus
+from fauna_operator.model.api.cluster_status import (
+    BackupSummary,
+    ClusterStatus,
+    RetainedField,
+    RoleStatus,
+)
+from fauna_operator.model.api.common import stored_status
+from fauna_operator.model.api.restore import RestoreStatus
+from fauna_operator.model.api.schedule import ScheduleStatus
+from fauna_operator.model.restores import RestoreChanges
+
+
+@pytest.mark.parametrize("resource", [{}, {"status": None}])
+def test_missing_status_has_the_defaults(resource: dict[str, Any]) -> None:
+    assert BackupStatus() == stored_status(resource, BackupStatus)
+
+
+def test_malformed_field_does_not_hide_the_other_fields() -> None:
+    forged = {"status": {"storage": {"s3": 1}, "completedAt": "2026-01-01T00:00:00Z"}}
+
+    assert BackupStatus(completed_at="2026-01-01T00:00:00Z") == stored_status(forged, BackupStatus)
+
+
+def test_schedule_status_always_has_its_counter_and_its_list() -> None:
+    assert {"missedRuns": 0, "active": []} == ScheduleStatus().as_dict
+
+
+@pytest.mark.parametrize("part", [ClusterIdentity, RoleStatus])
+def test_cluster_status_declares_the_fields_of_its_parts(part: type[msgspec.Struct]) -> None:
+    """The API server prunes undeclared fields."""
+    written = {field.encode_name for field in msgspec.structs.fields(part)}
+
+    assert written <= get_type_hints(ClusterStatus).keys()
+
+
+def test_lists_of_fields_name_only_declared_fields() -> None:
+    assert set(get_args(RetainedField)) <= get_type_hints(ClusterStatus).keys()
+    assert set(STORE_FIELDS) <= get_type_hints(BackupSummary).keys()
+
+
+def test_restore_changes_have_the_types_of_the_status_fields() -> None:
+    changes = get_type_hints(RestoreChanges)
+    del changes["cause"]
+
+    assert changes.items() <= get_type_hints(RestoreStatus).items()
