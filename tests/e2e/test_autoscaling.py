@@ -5,7 +5,6 @@ import time
 from collections.abc import Callable, Iterator
 
 import pytest
-import yaml
 
 from devcluster import deploy
 from devcluster.api import Json
@@ -18,6 +17,7 @@ from support.e2e.services import Service, requests_received
 from support.e2e.sessions import connect
 from support.e2e.topology import TIMEOUT_S, Topology, pod_uids
 from support.process.driver_load import driver_load
+from support.yaml_text import load_yaml
 
 pytestmark = [pytest.mark.e2e, pytest.mark.extended, local_provider_only]
 
@@ -43,7 +43,7 @@ def metrics_server(kubernetes: Cluster) -> Iterator[None]:
 
 def autoscaler(namespace: str, stabilization_s: int) -> Json:
     """Return the example with short windows, and with no more members than there are nodes."""
-    example: Json = yaml.safe_load((REPOSITORY / "examples/autoscale.yaml").read_text())
+    example: Json = load_yaml((REPOSITORY / "examples/autoscale.yaml").read_text())
     example["metadata"]["namespace"] = namespace
     example["spec"]["maxReplicas"] = 5
     behavior = example["spec"]["behavior"]

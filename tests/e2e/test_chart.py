@@ -33,6 +33,7 @@ from support.e2e.releases import (
     await_metric,
     installed_release,
 )
+from support.yaml_text import load_yaml, load_yaml_documents
 
 pytestmark = pytest.mark.e2e
 
@@ -72,7 +73,7 @@ def test_crds_are_upgraded_and_survive_uninstall(
     older = tmp_path / "older"
     shutil.copytree(CHART, older)  # follows the link to crds/
     crd_file = older / "files/crds/faunaclusters.yaml"
-    crd = yaml.safe_load(crd_file.read_text())
+    crd = load_yaml(crd_file.read_text())
     printer_columns = crd["spec"]["versions"][0]["additionalPrinterColumns"]
     printer_columns[:] = [column for column in printer_columns if column["name"] != "Reason"]
     crd_file.write_text(yaml.safe_dump(crd))
@@ -144,7 +145,7 @@ def test_rendered_chart_passes_kubeconform(
     kubernetes: Cluster, settings: tuple[str, ...], tmp_path: Path
 ) -> None:
     """The schemas come from the API server under test."""
-    objects = [each for each in yaml.safe_load_all(rendered(*settings)) if each]
+    objects = load_yaml_documents(rendered(*settings))
     for each in objects:
         write_schema(kubernetes, each["apiVersion"], each["kind"], tmp_path)
     output = run(

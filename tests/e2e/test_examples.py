@@ -14,6 +14,7 @@ from devcluster.cluster import Cluster
 from devcluster.commands import wait_for
 from devcluster.paths import REPOSITORY
 from support.e2e.backups import backup_store
+from support.yaml_text import load_yaml_documents
 
 pytestmark = [pytest.mark.e2e, pytest.mark.extended]
 
@@ -32,7 +33,7 @@ def operator(kubernetes: Cluster, namespace: str) -> Iterator[None]:
     """
     repository, _, tag = kubernetes.images[release.NAME].rpartition(":")
     text = release.manifest(repository.rpartition("/")[0], tag)
-    objects = [each for each in yaml.safe_load_all(text) if each]
+    objects = load_yaml_documents(text)
     for each in objects:
         if each["kind"] == "Deployment":
             pod = each["spec"]["template"]["spec"]
@@ -60,7 +61,7 @@ def test_every_example_works_with_only_its_placeholders_replaced(
             assert PLACEHOLDERS[file] in text
             text = text.replace(PLACEHOLDERS[file], value)
         kubernetes.kubectl("apply", "-n", namespace, "-f", "-", stdin=text)
-        return [each for each in yaml.safe_load_all(text) if "fauna.dev" in each["apiVersion"]]
+        return [each for each in load_yaml_documents(text) if "fauna.dev" in each["apiVersion"]]
 
     def settled(kind: str, name: str) -> Json | None:
         status: Json = kubernetes.get(kind, name, namespace)["status"]

@@ -7,7 +7,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import yaml
+
+from support.yaml_text import load_yaml
 
 ROOT = Path(__file__).parents[2]
 FOLDERS = ("bench", "database", "operator", "tests", "tools")
@@ -80,7 +81,7 @@ def test_each_kind_of_violation_is_detected(source: str, expected: str) -> None:
 
 @pytest.mark.parametrize("path", CRDS, ids=lambda path: path.stem)
 def test_every_crd_field_has_a_description(path: Path) -> None:
-    for version in yaml.safe_load(path.read_text())["spec"]["versions"]:
+    for version in load_yaml(path.read_text())["spec"]["versions"]:
         assert [] == list(undescribed_fields(version["schema"]["openAPIV3Schema"]))
 
 

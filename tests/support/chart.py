@@ -4,10 +4,9 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
-import yaml
-
 from devcluster.tool_versions import HELM, KUBERNETES_VERSION
 from devcluster.tools import ensure
+from support.yaml_text import load_yaml_documents
 
 ROOT = Path(__file__).parents[2]
 CHART = ROOT / "charts/fauna-operator"
@@ -39,7 +38,7 @@ def render(
     )
     if result.returncode:
         raise ValueError(result.stderr)
-    return [each for each in yaml.safe_load_all(result.stdout) if each]
+    return load_yaml_documents(result.stdout)
 
 
 def of_kind(objects: list[Object], kind: str) -> list[Object]:

@@ -13,8 +13,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-import yaml
-
 from devcluster import deploy
 from devcluster.api import Json
 from devcluster.cluster import Cluster
@@ -27,6 +25,7 @@ from kind_test_helpers.faults import Faults
 from support.e2e.backups import SECRET, TIMEOUT_S, backup_store
 from support.e2e.terminal import Terminal
 from support.s3 import S3Server
+from support.yaml_text import load_yaml
 
 GUIDE = (REPOSITORY / "docs/how-to/disaster-recovery.md").read_text()
 EXAMPLE = (REPOSITORY / "examples/standby.yaml").read_text()
@@ -90,7 +89,7 @@ def two_sites(east: Database, folder: Path, *, standby_replicas: int = 1) -> Ite
             secret = cluster.get("secret", SECRET, east.namespace)
             cluster.apply({**secret, "metadata": {"name": SECRET, "namespace": west.namespace}})
             sites = Sites(east, west, server, Terminal(east, folder), folder)
-            spec = yaml.safe_load(sites.localized(EXAMPLE))["spec"]
+            spec = load_yaml(sites.localized(EXAMPLE))["spec"]
             deploy.install_operator(cluster, east.namespace, replicas=1)
             backup = {**spec["backup"], "storage": spec["standby"]["source"]["storage"]}
             ignore = {"existingBackups": "Ignore"}  # saves the time of a Job

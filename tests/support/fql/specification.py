@@ -23,7 +23,6 @@ from pathlib import Path
 from typing import Any, Protocol
 
 import msgspec
-import yaml
 
 from faunadb.errors import QueryError
 from faunadb.fql.auth.authenticate import authenticate
@@ -34,6 +33,7 @@ from faunadb.fql.runtime.state import Context
 from faunadb.fql.runtime.summary import summarize_error
 from faunadb.fql.runtime.view import View
 from faunadb.fql.wire.tagged import Format, decode_tagged, encode_error, encode_result
+from support.yaml_text import load_yaml
 
 CASES = Path(__file__).parents[2] / "unit" / "faunadb" / "fql" / "cases"
 STEPS_MAX = 3_000_000
@@ -81,7 +81,7 @@ def load() -> list[tuple[str, Topic, Case]]:
     """Return (pytest ID, topic, case) for every case."""
     cases = []
     for path in sorted(CASES.glob("*.yaml")):
-        topic = msgspec.convert(yaml.safe_load(path.read_text()), Topic)
+        topic = msgspec.convert(load_yaml(path.read_text()), Topic)
         for number, case in enumerate(topic.cases, 1):
             text = " ".join(case.texts[-1].split())[:60]
             cases.append((f"{path.stem}-{number}: {text}", topic, case))

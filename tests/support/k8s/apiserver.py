@@ -21,13 +21,12 @@ from http import HTTPStatus
 from pathlib import Path
 from typing import Any
 
-import yaml
-
 from devcluster.api import Json, Refused
 from devcluster.commands import run, wait_for
 from devcluster.tool_versions import KUBERNETES
 from devcluster.tools import ensure
 from support.process.cluster import is_free
+from support.yaml_text import load_yaml
 
 CRD_PATH = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 CALL_S_MAX = 30.0
@@ -190,7 +189,7 @@ def _install_crds(api_server: ApiServer) -> bool:
     """Apply the CRDs, and return whether their resources can be listed yet."""
     try:
         for path in sorted(CRDS.glob("*.yaml")):
-            crd = yaml.safe_load(path.read_text())
+            crd = load_yaml(path.read_text())
             name = crd["metadata"]["name"]
             api_server.call("PATCH", f"{CRD_PATH}/{name}?fieldManager=script&force=true", crd)
             api_server.call("GET", f"/apis/fauna.dev/v1alpha1/{crd['spec']['names']['plural']}")

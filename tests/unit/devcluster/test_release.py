@@ -7,12 +7,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import yaml
 
 from devcluster import release
 from devcluster.paths import REPOSITORY
 from fauna_operator.model import Desired
 from support.chart import CHART, helm, of_kind, render
+from support.yaml_text import load_yaml, load_yaml_documents
 
 REGISTRY = "registry.example.com:5000/team"
 ANNOTATION_BYTES_MAX = 256 * 1024  # `kubectl apply` stores each object in an annotation
@@ -31,7 +31,7 @@ def test_manifest_is_complete_and_uses_the_registry(tmp_path: Path) -> None:
     assert 0 == release.main(arguments)
 
     text = (tmp_path / "fauna-operator.yaml").read_text()
-    objects = [each for each in yaml.load_all(text, yaml.CSafeLoader) if each]
+    objects = load_yaml_documents(text)
     assert "Namespace" == objects[0]["kind"]
     assert (f"{REGISTRY}/fauna-operator:1", f"{REGISTRY}/faunadb:1") == images(objects)
     crds = of_kind(objects, "CustomResourceDefinition")
@@ -43,9 +43,9 @@ def test_packaged_chart_needs_no_values(tmp_path: Path) -> None:
     archive = release.package_chart(REGISTRY, release.VERSION, tmp_path)
     rendered = helm("template", str(archive), "--kube-version=1.30.0", "--set=crds.install=false")
 
-    found = images([each for each in yaml.safe_load_all(rendered.stdout) if each])
+    found = images(load_yaml_documents(rendered.stdout))
 
-    version = yaml.safe_load((CHART / "Chart.yaml").read_text())["appVersion"]
+    version = load_yaml((CHART / "Chart.yaml").read_text())["appVersion"]
     assert (f"{REGISTRY}/fauna-operator:{version}", f"{REGISTRY}/faunadb:{version}") == found
 
 

@@ -5,20 +5,20 @@ import re
 from typing import Any
 
 import pytest
-import yaml
 from lupa.lua51 import LuaRuntime
 
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from support.chart import ROOT
 from support.k8s.fake_cluster import NAME, NAMESPACE, converge, new_environment
+from support.yaml_text import load_yaml
 
 PAGE = (ROOT / "docs/how-to/gitops.md").read_text()
-CRDS = [yaml.safe_load(path.read_text()) for path in sorted((ROOT / "crds").glob("*.yaml"))]
+CRDS = [load_yaml(path.read_text()) for path in sorted((ROOT / "crds").glob("*.yaml"))]
 
 
 def argo_health(resource: dict[str, Any]) -> str:
-    config_map = yaml.safe_load(re.findall(r"```yaml\n(data:.*?)```", PAGE, re.DOTALL)[0])
-    script = yaml.safe_load(config_map["data"]["resource.customizations"])["fauna.dev/*"]
+    config_map = load_yaml(re.findall(r"```yaml\n(data:.*?)```", PAGE, re.DOTALL)[0])
+    script = load_yaml(config_map["data"]["resource.customizations"])["fauna.dev/*"]
     lua = LuaRuntime()
     lua.globals().obj = lua.table_from(resource, recursive=True)
     return str(lua.execute(script["health.lua"]).status)

@@ -11,12 +11,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import yaml
 from click.testing import CliRunner, Result
 
 from fauna_plugin.__main__ import commands
 from fauna_plugin.kubectl import NotFound, Refused
 from fauna_plugin.lifecycle import rotation_progress
+from support.yaml_text import load_yaml
 
 Object = dict[str, Any]
 ROOT = Path(__file__).parents[3]
@@ -167,7 +167,7 @@ def plugin(tmp_path: Path) -> Plugin:
 
 
 def schema(kind: str) -> Object:
-    crd = yaml.safe_load((ROOT / f"crds/fauna{kind}s.yaml").read_text())
+    crd = load_yaml((ROOT / f"crds/fauna{kind}s.yaml").read_text())
     found: Object = crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]
     return found
 

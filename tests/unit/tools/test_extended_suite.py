@@ -5,11 +5,10 @@ import subprocess
 import sys
 from pathlib import Path
 
-import yaml
-
 import run_tests
 from extended_suite import Record, find_parts, git, revision
 from stage_runner import ROOT
+from support.yaml_text import load_yaml
 
 TESTS = """
 import pathlib, pytest
@@ -103,7 +102,7 @@ def test_every_uncommitted_change_is_another_revision(tmp_path: Path) -> None:
 
 
 def test_nightly_workflow_runs_each_part_once() -> None:
-    workflow = yaml.safe_load((ROOT / ".github/workflows/test-extended.yml").read_text())
+    workflow = load_yaml((ROOT / ".github/workflows/test-extended.yml").read_text())
     patterns = " ".join(workflow["jobs"]["test-extended"]["strategy"]["matrix"]["parts"]).split()
     parts = run_tests.extended_parts(Record(ROOT, ""))
 

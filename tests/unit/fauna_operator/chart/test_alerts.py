@@ -8,17 +8,15 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import yaml
 
 from devcluster.tool_versions import PROMTOOL
 from devcluster.tools import ensure
 from support.chart import CHART, ROOT
+from support.yaml_text import load_yaml
 
 RULES_FILE = CHART / "files/alerts.yaml"
-RULES = {
-    rule["alert"]: rule for rule in yaml.safe_load(RULES_FILE.read_text())["groups"][0]["rules"]
-}
-CASES = yaml.safe_load(Path(__file__).with_name("alert_cases.yaml").read_text())
+RULES = {rule["alert"]: rule for rule in load_yaml(RULES_FILE.read_text())["groups"][0]["rules"]}
+CASES = load_yaml(Path(__file__).with_name("alert_cases.yaml").read_text())
 METRICS = (ROOT / "docs/reference/metrics.md").read_text()
 ABBREVIATIONS = {
     "SHOP": {"namespace": "shop", "name": "orders"},

@@ -5,13 +5,13 @@ import re
 from pathlib import Path
 
 import pytest
-import yaml
 from prometheus_client.parser import text_string_to_metric_families
 
 from fauna_operator.runtime.metrics import Metrics
 from support.chart import CHART, ROOT
+from support.yaml_text import load_yaml
 
-ALERTS = yaml.safe_load((CHART / "files/alerts.yaml").read_text())["groups"][0]["rules"]
+ALERTS = load_yaml((CHART / "files/alerts.yaml").read_text())["groups"][0]["rules"]
 RUNBOOKS = ROOT / "docs/runbooks"
 METRICS = (ROOT / "docs/reference/metrics.md").read_text()
 MONITORING_GUIDE = (ROOT / "docs/how-to/monitor.md").read_text()

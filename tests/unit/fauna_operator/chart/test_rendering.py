@@ -6,7 +6,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import yaml
 
 from devcluster.tool_versions import KUBERNETES_VERSION
 from support.chart import (
@@ -21,6 +20,7 @@ from support.chart import (
     of_kind,
     render,
 )
+from support.yaml_text import load_yaml, load_yaml_documents
 
 CRDS = sorted((ROOT / "crds").glob("*.yaml"))
 SCHEMA = json.loads((CHART / "values.schema.json").read_text())
@@ -136,9 +136,7 @@ def test_crds_match_the_source_and_are_kept_on_uninstall(default: list[Object]) 
     found = {
         each["metadata"]["name"]: each for each in of_kind(default, "CustomResourceDefinition")
     }
-    source = {
-        each["metadata"]["name"]: each for p in CRDS for each in [yaml.safe_load(p.read_text())]
-    }
+    source = {each["metadata"]["name"]: each for p in CRDS for each in [load_yaml(p.read_text())]}
     assert set(source) == set(found)
     for name, crd in source.items():
         assert crd["spec"] == found[name]["spec"]
@@ -305,7 +303,7 @@ def test_names_that_look_like_numbers_or_booleans_stay_strings() -> None:
         *(word for each in settings for word in ("--set-string", each)),
     )
     assert 0 == result.returncode, result.stderr
-    objects = [each for each in yaml.safe_load_all(result.stdout) if each]
+    objects = load_yaml_documents(result.stdout)
     [deployment] = of_kind(objects, "Deployment")
     pod = deployment["spec"]["template"]["spec"]
     assert ["123", "123", [{"name": "123"}]] == [
@@ -327,7 +325,7 @@ def test_names_that_look_like_numbers_or_booleans_stay_strings() -> None:
 
 
 def test_every_value_is_described() -> None:
-    values = yaml.safe_load((CHART / "values.yaml").read_text())
+    values = load_yaml((CHART / "values.yaml").read_text())
     properties = SCHEMA["properties"]
     assert set(values) == set(properties) - {"enabled", "global"}  # for parent charts
     for name, given in values.items():
@@ -362,4 +360,4 @@ def test_install_notes_explain_the_chosen_values(
         *("template", RELEASE, str(copy), "--namespace", NAMESPACE, "--set", setting),
         *("--show-only", "templates/notes.yaml", "--kube-version", KUBERNETES_VERSION),
     )
-    assert expected in yaml.safe_load(result.stdout)["notes"]
+    assert expected in load_yaml(result.stdout)["notes"]

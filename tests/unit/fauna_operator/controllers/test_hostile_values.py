@@ -18,7 +18,6 @@ from typing import Any
 from unittest.mock import AsyncMock
 
 import pytest
-import yaml
 from yarl import URL
 
 from fauna_operator.clients.kube import PATHS, Kube, Kubernetes
@@ -40,6 +39,7 @@ from support.k8s import fake_restore
 from support.k8s.fake_archiver import no_report
 from support.k8s.fake_cluster import NAME, NAMESPACE
 from support.k8s.fake_restore import RestoreEnvironment
+from support.yaml_text import load_yaml
 
 Field = tuple[str, ...]  # "[]" is an item of a list, and "{}" an entry of a map
 
@@ -50,7 +50,7 @@ EXTENDED = [pytest.param(value, marks=pytest.mark.extended, id=ascii(value[:9]))
 SCHEMAS = {
     crd["spec"]["names"]["kind"]: crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]
     for path in sorted((Path(__file__).parents[4] / "crds").glob("*.yaml"))
-    if (crd := yaml.load(path.read_text(), yaml.CSafeLoader))
+    if (crd := load_yaml(path.read_text()))
 }
 KEYS = sorted(
     {

@@ -5,7 +5,6 @@ import re
 from typing import Any
 
 import pytest
-import yaml
 
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.model import Desired
@@ -16,6 +15,7 @@ from fauna_operator.render.listing import listing_pod
 from support.chart import ROOT
 from support.k8s import fake_cluster
 from support.k8s.rendered_pods import cluster, first_step, pods
+from support.yaml_text import load_yaml
 
 Object = dict[str, Any]
 
@@ -152,7 +152,7 @@ def test_invalid_template_is_explained_and_delays_backups(template: Object, mess
 
 @pytest.mark.parametrize("example", re.findall(r"```yaml\n(.*?)```", PAGE, re.DOTALL), ids=len)
 def test_examples_in_the_manual_are_valid_and_change_a_pod(example: str) -> None:
-    spec = yaml.safe_load(example)["spec"]
+    spec = load_yaml(example)["spec"]
 
     assert {""} == {template_error(Desired.from_resource(cluster(**spec)).spec, k) for k in KINDS}
     assert pods() != pods(**spec)

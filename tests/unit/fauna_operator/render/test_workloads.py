@@ -15,6 +15,7 @@ import yaml
 from fauna_operator.model import Desired, names
 from fauna_operator.render.listing import listing_pod
 from support.k8s.rendered_pods import cluster, workloads
+from support.yaml_text import load_yaml
 
 GOLDEN = Path(__file__).with_name("workloads.yaml")
 SECRETS = {"credentials": {"secretName": "login"}, "endpointCA": {"name": "ca"}}
@@ -59,4 +60,4 @@ def test_manifests_match_the_golden_file() -> None:
     if "REWRITE" in os.environ:
         GOLDEN.write_text(yaml.safe_dump(actual, default_flow_style=None, width=100))
 
-    assert yaml.safe_load(GOLDEN.read_text()) == actual
+    assert load_yaml(GOLDEN.read_text()) == actual

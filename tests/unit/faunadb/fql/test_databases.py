@@ -9,7 +9,6 @@ from typing import Any
 
 import msgspec
 import pytest
-import yaml
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -20,6 +19,7 @@ from faunadb.model.codec import QueryResponse
 from faunadb.node.requests import FeedRequest, Query
 from support.node import Cluster, Host
 from support.node.cluster import query
+from support.yaml_text import load_yaml
 
 AUTHENTICATOR = Authenticator("secret")
 
@@ -37,7 +37,7 @@ class Scenario(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     steps: list[Step]
 
 
-TABLE = yaml.safe_load((Path(__file__).parent / "databases" / "scenarios.yaml").read_text())
+TABLE = load_yaml((Path(__file__).parent / "databases" / "scenarios.yaml").read_text())
 SCENARIOS = [
     pytest.param(scenario, id=scenario.fact) for scenario in msgspec.convert(TABLE, list[Scenario])
 ]

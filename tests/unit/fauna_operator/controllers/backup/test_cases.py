@@ -15,7 +15,6 @@ from typing import Any
 
 import msgspec
 import pytest
-import yaml
 
 from fauna_operator.controllers.backup.model import Observation
 from fauna_operator.controllers.backup.plan import plan
@@ -26,10 +25,11 @@ from fauna_operator.model.backups import FINALIZER, Backup, SourceCluster
 from fauna_operator.model.dates import iso
 from fauna_operator.policy import DEFAULT_POLICY
 from support.k8s.fake_jobs import CLUSTER_ID, backup, result
+from support.yaml_text import load_yaml
 
 CASES = [
     pytest.param(case, id=case["name"])
-    for case in yaml.safe_load((Path(__file__).parent / "cases.yaml").read_text())
+    for case in load_yaml((Path(__file__).parent / "cases.yaml").read_text())
 ]
 NOW = 1_800_000_000.0
 UID = "12345678-9abc"

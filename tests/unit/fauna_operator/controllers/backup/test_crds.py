@@ -5,11 +5,11 @@ from typing import Any
 
 import msgspec
 import pytest
-import yaml
 
 from fauna_operator.model.api.backup import BackupSpec, Record
 from fauna_operator.model.api.database import DatabaseSpec
 from fauna_operator.model.api.schedule import ScheduleRecord, ScheduleSpec
+from support.yaml_text import load_yaml, load_yaml_documents
 
 ROOT = Path(__file__).parents[5]
 MINIMAL = {"clusterRef": {"name": "orders"}}
@@ -27,7 +27,7 @@ MODELS: dict[str, tuple[Any, dict[str, Any]]] = {
 
 
 def schema(plural: str) -> dict[str, Any]:
-    crd = yaml.safe_load((ROOT / f"crds/{plural}.yaml").read_text())
+    crd = load_yaml((ROOT / f"crds/{plural}.yaml").read_text())
     found: dict[str, Any] = crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]
     return found
 
@@ -84,7 +84,7 @@ def test_crd_declares_every_status_field(plural: str, model: Any) -> None:
 
 
 def test_example_manifests_parse() -> None:
-    _, one, nightly = yaml.safe_load_all((ROOT / "examples/backup.yaml").read_text())
+    _, one, nightly = load_yaml_documents((ROOT / "examples/backup.yaml").read_text())
 
     assert "Restore" == msgspec.convert(one["spec"], BackupSpec).verify
     assert 14 == msgspec.convert(nightly["spec"], ScheduleSpec).retention.keep_last

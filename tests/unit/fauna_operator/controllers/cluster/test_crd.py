@@ -5,14 +5,14 @@ from pathlib import Path
 from typing import Any, get_args
 
 import msgspec
-import yaml
 
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.model import Desired, Spec
 from support.k8s.fake_cluster import NAME, converge, new_environment
+from support.yaml_text import load_yaml, load_yaml_documents
 
 ROOT = Path(__file__).parents[5]
-CRD = yaml.safe_load((ROOT / "crds/faunaclusters.yaml").read_text())
+CRD = load_yaml((ROOT / "crds/faunaclusters.yaml").read_text())
 SCHEMA = CRD["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]
 
 
@@ -66,7 +66,7 @@ def properties(schema: dict[str, Any], prefix: str = "") -> set[str]:
 
 def test_example_manifests_parse() -> None:
     for path in sorted((ROOT / "examples").glob("*.yaml")):
-        for document in yaml.safe_load_all(path.read_text()):
+        for document in load_yaml_documents(path.read_text()):
             if document["kind"] == "FaunaCluster":
                 metadata = {"namespace": "default", "uid": "u", **document["metadata"]}
                 assert Desired.from_resource({**document, "metadata": metadata}).spec.storage.size

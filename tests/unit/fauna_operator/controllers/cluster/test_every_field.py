@@ -13,7 +13,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import yaml
 
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.model import Desired, names
@@ -26,12 +25,13 @@ from support.k8s.fake_cluster import (
     converge,
     new_environment,
 )
+from support.yaml_text import load_yaml
 
 Json = dict[str, Any]
 Field = tuple[str, ...]
 
 ROOT = Path(__file__).parents[5]
-CRD = yaml.safe_load((ROOT / "crds/faunaclusters.yaml").read_text())
+CRD = load_yaml((ROOT / "crds/faunaclusters.yaml").read_text())
 SPEC = CRD["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"]
 IMMUTABLE_RULE = "self == oldSelf"
 # `bootstrap` applies only to a new cluster. A demotion cannot be reverted; see test_standby.py.

@@ -7,7 +7,6 @@ from typing import Any
 
 import msgspec
 import pytest
-import yaml
 
 from fauna_operator.clients.admin_api import Address
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
@@ -26,6 +25,7 @@ from support.k8s.fake_cluster import (
     converge,
     new_environment,
 )
+from support.yaml_text import load_yaml
 
 PAGES = "".join((ROOT / f"docs/how-to/{page}.md").read_text() for page in ("networking", "tune"))
 
@@ -158,7 +158,7 @@ def test_certificates_use_the_cluster_domain() -> None:
 
 def test_server_accepts_the_settings_of_the_manual() -> None:
     """Every example changes the spec, and `faunadb serve` parses the resulting arguments."""
-    examples = [yaml.safe_load(text)["spec"] for text in re.findall(r"(?s)```yaml(.*?)```", PAGES)]
+    examples = [load_yaml(text)["spec"] for text in re.findall(r"(?s)```yaml(.*?)```", PAGES)]
     assert desired() not in [desired(**example) for example in examples]
     server = {k: value for each in examples for k, value in each.get("server", {}).items()}
     pod = member_pod(desired(server=server), ClusterIdentity("ab", 1, 1, 4, True), 1)

@@ -7,7 +7,6 @@ from typing import Any
 
 import msgspec
 import pytest
-import yaml
 from msgspec.structs import replace
 
 from fauna_operator.controllers.archive.reconciler import ArchiveReconciler
@@ -21,6 +20,7 @@ from support.k8s.fake_archiver import no_report
 from support.k8s.fake_cluster import NAME, NAMESPACE, conditions
 from support.k8s.fake_restore import AUTO, EXTERNAL, Operator, converge, new_environment
 from support.k8s.fake_standby import FOLLOWING, StandbyEnvironment
+from support.yaml_text import load_yaml
 
 SOURCE = {"clusterName": "east/orders", "storage": {"pvc": {"claimName": "east"}}}
 ENABLED = {"enabled": True}
@@ -299,7 +299,7 @@ def test_restrictions_cover_the_store_of_the_source() -> None:
 
 def test_crd_declares_every_field_of_the_role(stages: Stages) -> None:
     """The API server prunes undeclared fields."""
-    crd = yaml.safe_load((ROOT / "crds/faunaclusters.yaml").read_text())
+    crd = load_yaml((ROOT / "crds/faunaclusters.yaml").read_text())
     schema = crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["status"]
     for env, _ in stages:
         for key in ("standby", "promotion"):
@@ -310,4 +310,4 @@ def test_guide_shows_the_example_manifest() -> None:
     guide = (ROOT / "docs/how-to/disaster-recovery.md").read_text()
     shown = guide.partition("```yaml\n")[2].partition("```")[0]
 
-    assert yaml.safe_load((ROOT / "examples/standby.yaml").read_text()) == yaml.safe_load(shown)
+    assert load_yaml((ROOT / "examples/standby.yaml").read_text()) == load_yaml(shown)

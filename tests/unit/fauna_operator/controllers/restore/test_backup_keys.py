@@ -7,7 +7,6 @@ from typing import Any
 
 import msgspec
 import pytest
-import yaml
 
 from fauna_operator.controllers.backup import plan as backup_plan
 from fauna_operator.controllers.backup.model import Observation
@@ -23,6 +22,7 @@ from fauna_operator.render.stores import KEYS_DIR
 from fauna_plugin.stores import StoreOptions
 from faunadb.cli.main import commands as faunadb
 from support.k8s.fake_restore import EXTERNAL, Operator, converge, new_environment
+from support.yaml_text import load_yaml
 
 ID, DIGEST = "6f" * 16, "cd" * 32
 PLAIN = {"pvc": {"claimName": "nas"}}
@@ -148,7 +148,7 @@ def test_digest_survives_the_selection_of_the_latest_point(storage: dict[str, An
     restore = cluster["spec"]["bootstrap"]["restore"]
     assert DIGEST == options(job)["--manifest-sha256"] == restore["manifestSHA256"]
     assert storage == restore["storage"]
-    crd = yaml.safe_load((Path(__file__).parents[5] / "crds/faunaclusters.yaml").read_text())
+    crd = load_yaml((Path(__file__).parents[5] / "crds/faunaclusters.yaml").read_text())
     schema = crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]
     for field in ("spec", "bootstrap", "restore"):
         schema = schema["properties"][field]

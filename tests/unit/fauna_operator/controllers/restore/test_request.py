@@ -10,7 +10,6 @@ from typing import Any
 import click
 import msgspec
 import pytest
-import yaml
 
 from fauna_operator.controllers.restore.plan import Observation, Step, TargetCluster, plan
 from fauna_operator.model import ClusterIdentity, Desired, Job, RestoreOrigin, RestoreRequest
@@ -21,6 +20,7 @@ from fauna_operator.policy import DEFAULT_POLICY
 from fauna_operator.render import member_pod
 from fauna_operator.render.restores import RestoreJobSpec, restore_job, trial_job
 from faunadb.cli.main import commands as faunadb
+from support.yaml_text import load_yaml
 
 ROOT = Path(__file__).parents[5]
 ID = "6f1c2b0e9a7d4f53b8e1d2c3a4f5e607"
@@ -335,7 +335,7 @@ def test_restore_pod_is_restricted_and_reads_credentials_from_files() -> None:
 
 
 def test_crd_and_model_agree_and_example_parses() -> None:
-    crd = yaml.safe_load((ROOT / "crds/faunarestores.yaml").read_text())
+    crd = load_yaml((ROOT / "crds/faunarestores.yaml").read_text())
     schema = crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]
     minimal = {"source": {"backupName": "a"}, "target": IN_PLACE}
     spec = schema["spec"]["properties"]
@@ -348,13 +348,13 @@ def test_crd_and_model_agree_and_example_parses() -> None:
     fields = {each.encode_name for each in msgspec.structs.fields(RestoreSpec)}
     assert fields == set(spec)
     for example in ("restore", "quorum-loss"):
-        document = yaml.safe_load((ROOT / f"examples/{example}.yaml").read_text())
+        document = load_yaml((ROOT / f"examples/{example}.yaml").read_text())
         assert msgspec.convert(document["spec"], RestoreSpec, strict=True).target
 
 
 def test_crd_declares_every_status_field() -> None:
     """The API server prunes undeclared fields."""
-    crd = yaml.safe_load((ROOT / "crds/faunarestores.yaml").read_text())
+    crd = load_yaml((ROOT / "crds/faunarestores.yaml").read_text())
     schema = crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]
     step = plan(request(EXTERNAL, IN_PLACE), Observation(target()), 1_000.0, DEFAULT_POLICY)
     assert step.status is not None

@@ -6,14 +6,14 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import yaml
 
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.node.requests import FeedRequest, Fql, Query
 from support.fql.engine_store import EngineStore, caller_of
 from support.importing import tagged
+from support.yaml_text import load_yaml
 
-CASES = yaml.safe_load(Path(__file__).with_name("cases.yaml").read_text())
+CASES = load_yaml(Path(__file__).with_name("cases.yaml").read_text())
 PAGE = Path(__file__).parents[5] / "docs/how-to/query-plans.md"
 SCHEMA = """
 collection T {

@@ -6,7 +6,6 @@ from time import process_time
 from typing import Any
 
 import pytest
-import yaml
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -16,11 +15,12 @@ from faunadb.fql.syntax.nodes import DEPTH_MAX, Node
 from faunadb.fql.syntax.parser import parse_query, parse_schema_type
 from faunadb.fql.syntax.parser_base import NESTING_MAX
 from faunadb.fql.syntax.unparse import unparse
+from support.yaml_text import load_yaml
 
 TEXTS = [
     case["text"]
     for table in ("query", "type")
-    for group in yaml.safe_load((Path(__file__).parent / "cases" / f"{table}.yaml").read_text())
+    for group in load_yaml((Path(__file__).parent / "cases" / f"{table}.yaml").read_text())
     for case in group["cases"]
 ]
 TOKENS = [

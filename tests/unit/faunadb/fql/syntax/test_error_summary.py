@@ -4,14 +4,14 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import yaml
 
 from faunadb.errors import QueryError
 from faunadb.fql.syntax.diagnostics import Diagnostic, Hint, InvalidQuery
 from faunadb.fql.syntax.error_summary import Frame, SourceText, log_line, render_diagnostic, summary
 from faunadb.fql.syntax.parser import parse_lambda, parse_query
+from support.yaml_text import load_yaml
 
-TABLE = yaml.safe_load((Path(__file__).parent / "cases" / "summary.yaml").read_text())
+TABLE = load_yaml((Path(__file__).parent / "cases" / "summary.yaml").read_text())
 
 
 @pytest.mark.parametrize("case", TABLE, ids=[case["fact"] for case in TABLE])

@@ -5,14 +5,14 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import yaml
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from faunadb.fql.fsl.parser import parse_schema
 from faunadb.fql.syntax.diagnostics import InvalidQuery
+from support.yaml_text import load_yaml
 
-GROUPS = yaml.safe_load((Path(__file__).parent / "cases" / "schema.yaml").read_text())
+GROUPS = load_yaml((Path(__file__).parent / "cases" / "schema.yaml").read_text())
 CASES = [
     pytest.param(case, id=f"{case['text']!r} {group['fact']}")
     for group in GROUPS

@@ -5,7 +5,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import yaml
 
 from faunadb.fql.fsl.files import (
     GENERATED_HEADER,
@@ -21,8 +20,9 @@ from faunadb.fql.fsl.to_definition import item_to_definition
 from faunadb.fql.syntax.diagnostics import InvalidQuery
 from faunadb.model.schema import SystemCollection
 from faunadb.model.values import LONG_MAX
+from support.yaml_text import load_yaml
 
-GROUPS = yaml.safe_load((Path(__file__).parent / "cases" / "schema.yaml").read_text())
+GROUPS = load_yaml((Path(__file__).parent / "cases" / "schema.yaml").read_text())
 TEXTS = [case["text"] for group in GROUPS for case in group["cases"] if "tree" in case]
 SHOP = """// What we sell.
 @alias(Goods) collection Product {

@@ -5,12 +5,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import yaml
 
 from faunadb.fql.syntax import parser
 from faunadb.fql.syntax.diagnostics import InvalidQuery
 from faunadb.fql.syntax.nodes import Literal, Node, ShortLambda
 from faunadb.fql.syntax.unparse import unparse
+from support.yaml_text import load_yaml
 
 CASES = Path(__file__).parent / "cases"
 PARSERS: dict[str, Callable[[str], Node]] = {
@@ -24,7 +24,7 @@ PARSERS: dict[str, Callable[[str], Node]] = {
 def cases(table: str) -> list[Any]:
     return [
         pytest.param(table, case, id=f"{table} {case['text']!r} {group['fact']}")
-        for group in yaml.safe_load((CASES / f"{table}.yaml").read_text())
+        for group in load_yaml((CASES / f"{table}.yaml").read_text())
         for case in group["cases"]
     ]
 

@@ -5,7 +5,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import yaml
 
 from faunadb.fql.syntax.diagnostics import InvalidQuery
 from faunadb.fql.typecheck.arguments import argument_shapes, argument_types
@@ -23,8 +22,9 @@ from faunadb.model.schema import (
 from faunadb.model.schema import Path as FieldPath
 from support.fql.memory_view import MemoryDatabase
 from support.fql.specification import Case, Topic, evaluate, load
+from support.yaml_text import load_yaml
 
-TABLE = yaml.safe_load((Path(__file__).parent / "cases" / "static.yaml").read_text())
+TABLE = load_yaml((Path(__file__).parent / "cases" / "static.yaml").read_text())
 NAMES = (FieldPath(("name",)),)
 BY_NAME = IndexDefinition(1, "byName", NAMES, (), IndexStatus.COMPLETE, queryable=True, collation=0)
 P = CollectionDefinition(

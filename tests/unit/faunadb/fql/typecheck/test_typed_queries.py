@@ -4,7 +4,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import yaml
 
 from faunadb.fql.runtime.budget import Budget, OverBudget
 from faunadb.fql.typecheck import work
@@ -14,8 +13,9 @@ from faunadb.fql.wire.request_body import DecodedQuery
 from support.fql.engine_store import EngineStore
 from support.fql.schemas import EMPTY_SCHEMA
 from support.fql.typed_library import ADMIN, library
+from support.yaml_text import load_yaml
 
-TABLE = yaml.safe_load((Path(__file__).parent / "queries.yaml").read_text())
+TABLE = load_yaml((Path(__file__).parent / "queries.yaml").read_text())
 VALID = [(entry, {}) if isinstance(entry, str) else entry for entry in TABLE["valid"]]
 MISTAKES = [[*entry, {}][:3] for entry in TABLE["mistakes"]]
 MEMBER = "library:@role/member"

@@ -51,11 +51,12 @@ from fauna_operator.model.root_secrets import RootSecret, RootSecretSet, RootSec
 from fauna_operator.policy import DEFAULT_POLICY
 from fauna_operator.render import ca_config_map, disruption_budget, services, template_hash
 from fauna_operator.render.network_policy import network_policy
+from support.yaml_text import load_yaml
 
 CASES = [
     pytest.param(case, id=case["name"])
     for path in sorted((Path(__file__).parent.parent / "cases").glob("*.yaml"))
-    for case in yaml.safe_load(path.read_text())
+    for case in load_yaml(path.read_text())
 ]
 _SECRET = RootSecret("a-root-secret-4kP9zQ7m")
 ROOT_SECRET = RootSecretState(exists=True, requested=_SECRET, stored=RootSecretSet(1, (_SECRET,)))
@@ -69,7 +70,7 @@ def test_plan_matches_case(case: dict[str, Any]) -> None:
 
     observed = build_observed(case, desired)
     code = role_status(desired, observed).confirmation_code
-    desired = build_desired(yaml.safe_load(yaml.safe_dump(case).replace("CODE", code)))
+    desired = build_desired(load_yaml(yaml.safe_dump(case).replace("CODE", code)))
 
     actual = plan(desired, observed, NOW, DEFAULT_POLICY)
 
