@@ -5,13 +5,13 @@ injects faults by setting `faults`: an operator crash, a lost response, stale re
 unavailable API server.
 """
 
-import copy
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
 from fauna_operator.errors import Refused, Stale, Unreachable
 from fauna_operator.model.objects import ANY_LABELS, Labels, Manifest
+from support.k8s.copies import deep_copy
 
 
 class Crash(BaseException):
@@ -51,12 +51,12 @@ class FaultyApiServer:
     async def get(self, kind: str, namespace: str, name: str) -> Manifest | None:
         self._begin_read()
         found = self._visible_objects().get((kind, name))
-        return copy.deepcopy(found) if found else None
+        return deep_copy(found) if found else None
 
     async def find(self, kind: str, namespace: str, labels: Labels = ANY_LABELS) -> list[Manifest]:
         self._begin_read()
         return [
-            copy.deepcopy(item)
+            deep_copy(item)
             for (item_kind, _), item in sorted(self._visible_objects().items())
             if item_kind == kind and labels.items() <= item["metadata"].get("labels", {}).items()
         ]
@@ -72,7 +72,7 @@ class FaultyApiServer:
 
     def save_stale_view(self) -> None:
         """Save the current objects as the state that reads return while `faults.stale` is set."""
-        self.stale_view = copy.deepcopy(self.objects)
+        self.stale_view = deep_copy(self.objects)
 
     def _next_id(self) -> int:
         self.last_id += 1

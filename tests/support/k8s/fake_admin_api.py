@@ -9,7 +9,6 @@ kubelet to confirm it.
 """
 
 import asyncio
-import copy
 import secrets
 import ssl
 import tempfile
@@ -28,6 +27,7 @@ from fauna_operator.errors import OperatorError, Refused, Stale, Unreachable
 from fauna_operator.model import names
 from fauna_operator.model.objects import Manifest, Object
 from support.k8s.api_faults import InvariantViolation
+from support.k8s.copies import deep_copy
 from support.k8s.fake_cluster import NAME, ClusterEnvironment
 
 KINDS = (names.KIND, "Pod", "PersistentVolumeClaim")
@@ -69,7 +69,7 @@ class FakeAdminApi:
         for namespace, objects in found.items():
             env = self.environments.setdefault(namespace, ClusterEnvironment())
             old_status = {key: item.get("status") for key, item in objects.items()}
-            env.objects = copy.deepcopy(objects)
+            env.objects = deep_copy(objects)
             # a real leader appends entries even when idle
             env.idle_entries, env.ts_ceiling = env.idle_entries + 1, 1
             env.run_kubelets()

@@ -5,7 +5,6 @@ It tracks the data directory on each volume and the committed Raft configuration
 `InvariantViolation` on an unsafe write. Tests inject faults as described in `api_faults`.
 """
 
-import copy
 import random
 import time
 from collections.abc import Mapping
@@ -31,6 +30,7 @@ from fauna_operator.model.observed import Disk
 from fauna_operator.model.root_secrets import LoadedRootSecrets, stored_root_secrets
 from fauna_operator.pki import KeyPair
 from support.k8s.api_faults import FaultyApiServer, InvariantViolation
+from support.k8s.copies import deep_copy
 
 NAMESPACE, NAME = "default", "orders"
 MISSING_CLASS = "missing"  # a StorageClass whose PVCs never get a volume
@@ -111,17 +111,17 @@ class ClusterEnvironment(FaultyApiServer):
                 )
             stored = self._bump_version(_merged(live, manifest))
         self._finish_write()
-        return copy.deepcopy(stored)
+        return deep_copy(stored)
 
     async def replace_status(self, resource: Manifest) -> Manifest:
         live = self.objects[resource["kind"], resource["metadata"]["name"]]
         if live.get("status") == resource["status"]:  # a real API server skips a no-op update
             self._check_preconditions(live, resource["metadata"])
-            return copy.deepcopy(live)
+            return deep_copy(live)
         self._begin_write("status")
         self._check_preconditions(live, resource["metadata"])
-        live["status"] = copy.deepcopy(resource["status"])
-        stored = copy.deepcopy(self._bump_version(live))
+        live["status"] = deep_copy(resource["status"])
+        stored = deep_copy(self._bump_version(live))
         self._finish_write()
         return stored
 
@@ -217,14 +217,14 @@ class ClusterEnvironment(FaultyApiServer):
 
     def put(self, manifest: Manifest) -> Manifest:
         """Store an object as the API server would."""
-        stored = copy.deepcopy(manifest)
+        stored = deep_copy(manifest)
         stored["metadata"]["uid"] = f"uid-{self._next_id()}"
         stored["metadata"]["generation"] = 1
         stored["metadata"]["creationTimestamp"] = datetime.fromtimestamp(
             time.time(), UTC
         ).isoformat()
         self.objects[manifest["kind"], manifest["metadata"]["name"]] = stored
-        return copy.deepcopy(self._bump_version(stored))
+        return deep_copy(self._bump_version(stored))
 
     def run_kubelets(self) -> None:
         """Bind PVCs, start pods, update readiness and finish pending deletions."""
@@ -282,7 +282,7 @@ class ClusterEnvironment(FaultyApiServer):
 
     def copy(self) -> "ClusterEnvironment":
         """Return an independent copy of this environment."""
-        return copy.deepcopy(self)
+        return deep_copy(self)
 
     def pods(self) -> list[str]:
         return [name for kind, name in sorted(self.objects) if kind == "Pod"]
@@ -410,15 +410,15 @@ def _merged(live: Manifest, manifest: Manifest) -> Manifest:
                 merged = {**live["metadata"].get(part, {}), **value.get(part, {})}
                 live["metadata"][part] = {k: v for k, v in merged.items() if v is not None}
             if "ownerReferences" in value:
-                live["metadata"]["ownerReferences"] = copy.deepcopy(value["ownerReferences"])
+                live["metadata"]["ownerReferences"] = deep_copy(value["ownerReferences"])
         elif isinstance(value, dict):
-            live.setdefault(key, {}).update(copy.deepcopy(value))
+            live.setdefault(key, {}).update(deep_copy(value))
         else:
             live[key] = value
     if manifest["kind"] == "Secret" and "data" in live:  # null removes a key in a merge patch
         live["data"] = {key: value for key, value in live["data"].items() if value is not None}
     if manifest["kind"] == "ConfigMap" and "data" in manifest:  # an apply removes omitted keys
-        live["data"] = copy.deepcopy(manifest["data"])
+        live["data"] = deep_copy(manifest["data"])
     return live
 
 

@@ -4,7 +4,6 @@ The model implements the operator's Kubernetes client. It tracks the data in the
 that are writing to it, and raises `InvariantViolation` on an unsafe write.
 """
 
-import copy
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any
@@ -19,6 +18,7 @@ from fauna_operator.model.dates import epoch, iso
 from fauna_operator.model.objects import Manifest
 from support.job_results import example
 from support.k8s.api_faults import FaultyApiServer
+from support.k8s.copies import deep_copy
 
 NAMESPACE, CLUSTER = "default", "orders"
 CLUSTER_ID = "6f1c2b0e9a7d4f53b8e1d2c3a4f5e607"
@@ -71,7 +71,7 @@ class BackupEnvironment(FaultyApiServer):
         if "finalizers" in manifest["metadata"]:
             live["metadata"]["finalizers"] = list(manifest["metadata"]["finalizers"])
         self._bump_version(live)
-        stored = copy.deepcopy(live)
+        stored = deep_copy(live)
         self._collect_garbage()
         self._finish_write()
         return stored
@@ -89,10 +89,10 @@ class BackupEnvironment(FaultyApiServer):
             self._check_invariant(
                 frozen_fields.items() <= new.items(), "the status of a finished backup was changed"
             )
-        live["status"] = copy.deepcopy(new)
+        live["status"] = deep_copy(new)
         self._bump_version(live)
         self._finish_write()
-        return copy.deepcopy(live)
+        return deep_copy(live)
 
     async def delete(
         self, kind: str, namespace: str, name: str, preconditions: Manifest, *, force: bool = False
@@ -109,14 +109,14 @@ class BackupEnvironment(FaultyApiServer):
 
     def put(self, manifest: Manifest) -> Manifest:
         """Store an object as the API server would."""
-        stored = copy.deepcopy(manifest)
+        stored = deep_copy(manifest)
         stored["metadata"].setdefault("namespace", NAMESPACE)
         stored["metadata"]["uid"] = f"{self._next_id():08x}-uid"
         stored["metadata"]["generation"] = 1
         stored["metadata"]["creationTimestamp"] = iso(self.now)
         self._bump_version(stored)
         self.objects[manifest["kind"], manifest["metadata"]["name"]] = stored
-        return copy.deepcopy(stored)
+        return deep_copy(stored)
 
     def remove(self, kind: str, name: str) -> None:
         """Delete an object as a user would. Finalizers delay the deletion."""

@@ -8,7 +8,6 @@ after a later one has.
 """
 
 import contextlib
-import copy
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
@@ -32,6 +31,7 @@ from fauna_operator.model.objects import ANY_LABELS, Labels, Manifest
 from fauna_operator.model.restores import CLUSTER_OWNED_PHASES
 from support.job_results import example
 from support.k8s.api_faults import InvariantViolation
+from support.k8s.copies import deep_copy
 from support.k8s.fake_cluster import NAME, NAMESPACE, ClusterEnvironment, resource
 
 PVC, POD, RESTORE = "PersistentVolumeClaim", "Pod", "FaunaRestore"
@@ -116,7 +116,7 @@ class RestoreEnvironment(ClusterEnvironment):
         )
 
     async def create(self, manifest: Manifest) -> Manifest:
-        stored = copy.deepcopy(manifest)
+        stored = deep_copy(manifest)
         if stored["kind"] == "FaunaBackup":
             stored["status"] = {"phase": "Pending"}
         return await super().create(stored)
@@ -409,7 +409,7 @@ class RestoreEnvironment(ClusterEnvironment):
             self.objects.pop((POD, f"{NAME}-{member_id}"), None)
 
     def copy(self) -> "RestoreEnvironment":
-        return copy.deepcopy(self)
+        return deep_copy(self)
 
     # -- Internals -----------------------------------------------------------------------------
 
