@@ -23,6 +23,9 @@ theme:
       primary: indigo
       toggle: {icon: material/weather-sunny, name: Switch to light mode}
 
+# Designs that are not implemented yet.
+exclude_docs: /proposals/
+
 hooks:
   - tools/manual_hooks.py
 
