@@ -126,7 +126,7 @@ STAGES = {
     ),
     "mutation": Stage([(*NICE_PYTHON, "-m", "mutation")], after=["dev", "sim"]),
     "e2e": _e2e(
-        _pytest(SELECTIONS["e2e"], "-n", "3", "--dist", "loadgroup"),
+        _pytest(SELECTIONS["e2e"], "-n", "3", "--dist", "loadfile"),
         after=["dev", "tools", "images"],
     ),
     "e2e-alone": _e2e(_pytest(SELECTIONS["e2e-alone"]), after=["dev", "e2e"]),

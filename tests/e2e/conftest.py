@@ -26,20 +26,14 @@ __all__ = [
 ]
 
 SHARED = "shared"
-# The modules of a group run one after the other in one worker. Every other module is its own group.
-GROUPS = {
-    # Only one Helm release at a time can own the CRDs.
-    "test_mission": "helm",
-    "test_chart": "helm",
-}
 
 
-@pytest.hookimpl(tryfirst=True)  # before pytest-xdist reads the groups
+@pytest.hookimpl(tryfirst=True)  # before the selection by marker
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Group the tests for `--dist loadgroup`, and start the shared clusters as late as possible.
+    """Start the shared Kubernetes, and then the shared FaunaCluster, as late as possible.
 
-    The shared Kubernetes and the shared FaunaCluster run until the session ends, and use CPU time
-    even when they are idle.
+    Both run until the session ends, and use CPU time even when they are idle. The tests of the
+    shared FaunaCluster run alone, because some of them stop its members.
     """
 
     def shared_fixtures(item: pytest.Item) -> list[bool]:
@@ -47,10 +41,8 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
     items.sort(key=shared_fixtures)
     for item in items:
-        if item.get_closest_marker("e2e"):
-            _, uses_shared = shared_fixtures(item)
-            group = SHARED if uses_shared else GROUPS.get(item.path.stem, item.path.stem)
-            item.add_marker(pytest.mark.xdist_group(group))
+        if "shared" in getattr(item, "fixturenames", ()):
+            item.add_marker(pytest.mark.alone)
 
 
 @pytest.fixture

@@ -100,6 +100,7 @@ def test_crds_are_upgraded_and_survive_uninstall(
         release.clean_up()
 
 
+@pytest.mark.alone  # Only one Helm release at a time can own the CRDs.
 def test_install_guide_commands_succeed(
     kubernetes: Cluster, namespace: str, tmp_path: Path
 ) -> None:

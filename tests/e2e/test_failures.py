@@ -122,7 +122,6 @@ NODE_FAULTS: dict[str, Callable[[Faults, str], AbstractContextManager[None]]] = 
 }
 
 
-@pytest.mark.alone
 @pytest.mark.parametrize(
     "fault_name",
     [
@@ -232,7 +231,6 @@ def _reader(members: Members, url: str) -> Iterator[_Reads]:
         running.result()
 
 
-@pytest.mark.alone
 @pytest.mark.parametrize("outage_s", [10, pytest.param(60, marks=pytest.mark.extended)])
 def test_api_server_outage_does_not_affect_members(members: Members, outage_s: int) -> None:
     """Writes continue, and no member is restarted or replaced."""

@@ -11,12 +11,14 @@ import os
 import re
 import secrets
 from collections.abc import Generator, Iterator
+from functools import partial
 from typing import IO
 
 import pytest
 
 from devcluster import deploy
-from devcluster.cluster import Cluster
+from devcluster.cluster import READY_SECONDS_MAX, Cluster
+from devcluster.commands import wait_for
 from devcluster.failures import Unavailable
 from devcluster.locks import held
 from devcluster.paths import run_folder
@@ -39,6 +41,9 @@ def kubernetes() -> Iterator[Cluster]:
             if is_first and not kept:
                 lifecycle.down(folder)
             fcntl.flock(users, fcntl.LOCK_SH)
+            if not is_first:  # `up` would replace a cluster that is too busy to respond
+                is_complete = partial(lifecycle.is_complete, folder)
+                wait_for("the shared cluster", is_complete, seconds_max=READY_SECONDS_MAX)
             try:
                 cluster = lifecycle.up(folder, NODES)
             except Unavailable as reason:

@@ -18,6 +18,7 @@ validated by the hash of its source.
 
 import argparse
 import compileall
+import contextlib
 import gc
 import importlib
 import json
@@ -292,6 +293,8 @@ def _poll(run: Run) -> RunResult | None:
     result_file = run.slot / "result.json"
     if os.waitstatus_to_exitcode(status) == -signal.SIGKILL:
         by_test = dict.fromkeys(run.tests, HANG)
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(run.pid, signal.SIGKILL)  # the processes that the test has started
     elif not (by_test := json.loads(result_file.read_text()) if result_file.exists() else {}):
         print((run.slot / "output.txt").read_text()[-2000:])
     if run.mutated_file is not None:

@@ -47,6 +47,7 @@ def copy_database(checkout: Path, into: Path, *, with_bytecode: bool = False) ->
         shutil.copytree(
             checkout / "database" / package,
             copy / package,
-            ignore=None if with_bytecode else shutil.ignore_patterns("__pycache__"),
+            # Another process may be writing bytecode under a temporary name.
+            ignore=shutil.ignore_patterns("*.pyc.*" if with_bytecode else "__pycache__"),
         )
     return copy
