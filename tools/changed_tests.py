@@ -1,41 +1,56 @@
 """The selection of the tests near a change, for `make test-changed`.
 
 A test module is near a changed file if it imports the file, mentions its path, or is in the folder
-of `tests/unit/` that mirrors the file's package. Indirect imports are not followed, because most
-tests reach most of the product that way. The selection is a quick check and no substitute for
-`make test`.
+of `tests/unit/` that mirrors the file's package. Indirect imports are followed only among the
+helpers of the tests, because most tests reach most of the product that way. The selection is a
+quick check and no substitute for `make test`.
 
 This module uses only the standard library, because it runs before the virtual environment exists.
 """
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 
 IMPORT_ROOTS = ("database", "operator", "tools", "tests")
 
 
-def nearby_tests(changed: Iterable[str], root: Path) -> list[Path]:
-    """Return the test modules near the changed files. All paths are relative to `root`."""
-    tests = {
-        path.relative_to(root): path.read_text() for path in (root / "tests").rglob("test_*.py")
-    }
-    found: set[Path] = set()
-    for path in map(Path, changed):
-        pattern, folder = _mention(path), _test_folder(path, {test.parent for test in tests})
-        found |= {
+def nearby_tests(changed: Iterable[str], root: Path) -> dict[str, set[Path]]:
+    """Return the test modules near each changed file. All paths are relative to `root`."""
+    sources = {path.relative_to(root): path.read_text() for path in root.glob("tests/**/*.py")}
+    tests = {path: text for path, text in sources.items() if path.name.startswith("test_")}
+    helpers = {path: text for path, text in sources.items() if path not in tests}
+    folders = {test.parent for test in tests}
+
+    def near(path: Path) -> set[Path]:
+        folder = _test_folder(path, folders)
+        patterns = [_mention(each) for each in _with_dependent_helpers(path, helpers)]
+        return {
             test
             for test, text in tests.items()
-            if test == path or test.parent == folder or pattern.search(text)
+            if test == path or test.parent == folder or any(p.search(text) for p in patterns)
         }
-    return sorted(found)
+
+    return {name: near(Path(name)) for name in changed}
+
+
+def _with_dependent_helpers(path: Path, helpers: Mapping[Path, str]) -> list[Path]:
+    """Return `path` and, if it belongs to the tests, all the helper modules that depend on it."""
+    found = [path]
+    for each in found if path.parts[0] == "tests" else ():
+        pattern = _mention(each)
+        found += [
+            name for name, text in helpers.items() if name not in found and pattern.search(text)
+        ]
+    return found
 
 
 def _mention(path: Path) -> re.Pattern[str]:
     """Return a pattern for the text with which a test imports or opens a file."""
-    if path.suffix != ".py" or path.parts[0] not in IMPORT_ROOTS:
-        return re.compile(re.escape(str(path)))
-    *package, module = (part for part in path.with_suffix("").parts[1:] if part != "__init__")
+    words = [part for part in path.with_suffix("").parts[1:] if part != "__init__"]
+    if path.suffix != ".py" or path.parts[0] not in IMPORT_ROOTS or not words:
+        return re.compile(re.escape(path.name if path.parts[0] == "tests" else str(path)))
+    *package, module = words
     name, parent = re.escape(".".join([*package, module])), re.escape(".".join(package))
     imports = (
         rf"from {name} import",

@@ -70,10 +70,15 @@ def revision(root: Path = ROOT) -> str:
 
 @dataclass(frozen=True)
 class Record:
-    """The progress of the extended suite on one revision, in a subfolder of `folder`."""
+    """The progress of the extended suite on one revision of the checkout `root`."""
 
-    folder: Path
+    root: Path
     revision: str
+
+    @property
+    def folder(self) -> Path:
+        """The folder with the records of all revisions."""
+        return self.root / ".run/extended"
 
     def passed_tests(self, part: str) -> Path:
         """Return the file in which pytest lists the tests of a part that have passed."""
@@ -83,10 +88,14 @@ class Record:
         """Return whether every test of a part has passed on this revision."""
         return self._result(part).exists()
 
-    def mark_passed(self, part: str, seconds: float) -> None:
-        """Record that a part has passed."""
-        self._result(part).parent.mkdir(parents=True, exist_ok=True)
-        self._result(part).write_text(f"{seconds:.0f}")
+    def finish(self, part: str, is_success: bool, seconds: float) -> None:
+        """Record the end of a run of a part, or forget its tests if the checkout has changed."""
+        if revision(self.root) != self.revision:
+            self.passed_tests(part).unlink(missing_ok=True)
+            print(f"The checkout changed while {part} ran, so its result is not recorded.")
+        elif is_success:
+            self._result(part).parent.mkdir(parents=True, exist_ok=True)
+            self._result(part).write_text(f"{seconds:.0f}")
 
     def report(self, parts: Iterable[str]) -> str:
         """Return a table of the parts, with the last revision on which each has passed."""

@@ -118,7 +118,8 @@ STAGES = {
         after=["dev"],
     ),
     "unit": Stage(
-        [_pytest(SELECTIONS["unit"], *UNIT_OPTIONS, python=NICE_PYTHON)], after=["dev", "check"]
+        [_pytest(SELECTIONS["unit"], *UNIT_OPTIONS, python=NICE_PYTHON)],
+        after=["dev", "tools", "check"],
     ),
     "docs": Stage([(*NICE_PYTHON, "-m", "mkdocs", "build", "--strict")], after=["dev", "unit"]),
     "sim": Stage(
@@ -166,7 +167,7 @@ def extended_parts(record: Record) -> dict[str, Stage]:
         else:
             stages[name] = Stage([command], missing_programs)
     return {
-        name: replace(stage, command_s_max=PART_S_MAX, on_success=partial(record.mark_passed, name))
+        name: replace(stage, command_s_max=PART_S_MAX, on_end=partial(record.finish, name))
         for name, stage in stages.items()
     }
 
@@ -193,7 +194,10 @@ def changed_stages(base: str) -> dict[str, Stage]:
     changed = extended_suite.changed_files(base)
     if not changed:
         raise UsageError(f"No file differs from {base}. Set BASE to an earlier commit.")
-    tests = [str(path) for path in nearby_tests(changed, ROOT)]
+    nearby = nearby_tests(changed, ROOT)
+    if untested := [name for name, found in nearby.items() if not found]:
+        print(f"No test is near these files, so only `make test` covers them: {' '.join(untested)}")
+    tests = sorted({str(path) for found in nearby.values() for path in found})
     if e2e := [path for path in tests if path.startswith("tests/e2e/")]:
         print(f"These tests are near the change too, but need Kubernetes: {' '.join(e2e)}")
     paths = dict.fromkeys(["tests/lint", *(path for path in tests if path not in e2e)])
@@ -220,7 +224,7 @@ def run_extended(patterns: Sequence[str] | None) -> int:
         raise UsageError(
             "The extended suite records its progress by commit. Run it in a Git clone."
         )
-    record = Record(ROOT / ".run/extended", revision)
+    record = Record(ROOT, revision)
     status = 0 if patterns is None else run(extended_stages(patterns, record))
     print(f"\n{record.report(extended_parts(record))}")
     return status

@@ -10,6 +10,7 @@ This module uses only the standard library, because it runs before the virtual e
 """
 
 import contextlib
+import math
 import os
 import shlex
 import signal
@@ -17,15 +18,16 @@ import subprocess
 import sys
 import time
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Container, Generator, Mapping, Sequence
 from dataclasses import dataclass, field
-from multiprocessing.pool import AsyncResult, ThreadPool
+from io import BufferedReader
 from pathlib import Path
 from typing import BinaryIO
 from xml.etree import ElementTree as ET
 
 ROOT = Path(__file__).parent.parent
 REPORT = "{report}"  # In a command, this stands for the path of the stage's JUnit report.
+POLL_S = 0.1
 CLEANUP_S_MAX = 120.0  # between the interruption of a command and its forced end
 
 Command = Sequence[str]
@@ -43,9 +45,10 @@ class Stage:
     # Whether a strict run accepts skipped tests, because the user has asked for fewer tests.
     may_skip: bool = False
     # A command that runs for longer is interrupted, as if by Ctrl-C, and fails.
-    command_s_max: float | None = None
-    # Called with the duration in seconds if the stage has passed without skipping a test.
-    on_success: Callable[[float], None] = lambda _: None
+    command_s_max: float = math.inf
+    # Called when the commands have ended, also after Ctrl-C. The arguments are whether the stage
+    # has passed without skipping a test, and its duration in seconds.
+    on_end: Callable[[bool, float], None] = lambda _is_success, _seconds: None
 
 
 @dataclass(frozen=True)
@@ -59,62 +62,70 @@ class Outcome:
 
 
 def run_stages(stages: Mapping[str, Stage], logs: Path, *, strict: bool = False) -> bool:
-    """Run the stages and print a summary. Return True if none has failed."""
+    """Run the stages and print a summary. Return True if none has failed.
+
+    One thread advances all stages in turn, so no command can start after Ctrl-C.
+    """
     logs.mkdir(parents=True, exist_ok=True)
-    began = time.monotonic()
-    results: dict[str, AsyncResult[Outcome]] = {}
-    with ThreadPool(len(stages)) as pool:  # Its threads do not delay the exit after Ctrl-C.
+    began, names = time.monotonic(), list(stages)
+    outcomes: dict[str, Outcome] = {}
+    with contextlib.ExitStack() as stack:
+        steps, unshown = {}, {}
         for name, stage in stages.items():
             log = logs / f"{name}.log"
             log.write_bytes(b"")
-            awaited = [
-                results[each] for each in results if stage.after is None or each in stage.after
-            ]
-            results[name] = pool.apply_async(_run_stage, (stage, awaited, log, strict))
-        for name, result in results.items():
-            _follow(logs / f"{name}.log", result)
-    outcomes = {name: result.get() for name, result in results.items()}
-    _print_summary(outcomes, logs, time.monotonic() - began)
+            unshown[name] = stack.enter_context(log.open("rb"))
+            steps[name] = stack.enter_context(contextlib.closing(_run_stage(stage, log, strict)))
+        while unshown:
+            for position, (name, stage) in enumerate(stages.items()):
+                awaited = (n for n in names[:position] if stage.after is None or n in stage.after)
+                is_due = name not in outcomes and all(each in outcomes for each in awaited)
+                if is_due and (outcome := next(steps[name])):
+                    outcomes[name] = outcome
+            _show_output(unshown, ended=outcomes)
+            time.sleep(POLL_S)
+    _print_summary({name: outcomes[name] for name in stages}, logs, time.monotonic() - began)
     return all(outcome.passed for outcome in outcomes.values())
 
 
-def _follow(log: Path, result: "AsyncResult[Outcome]") -> None:
-    """Copy a stage's log to the standard output until the stage has ended."""
-    with log.open("rb") as reader:
-        while True:
-            has_ended = result.ready()
-            sys.stdout.buffer.write(reader.read())
-            sys.stdout.flush()
-            if has_ended:
-                return
-            result.wait(0.1)
+def _show_output(unshown: dict[str, BufferedReader], ended: Container[str]) -> None:
+    """Print the new output of the logs up to the first running stage, and drop those that ended."""
+    for name, reader in list(unshown.items()):
+        sys.stdout.buffer.write(reader.read())
+        sys.stdout.flush()
+        if name not in ended:
+            return
+        del unshown[name]
 
 
-def _run_stage(
-    stage: Stage, awaited: Sequence["AsyncResult[Outcome]"], log: Path, strict: bool
-) -> Outcome:
-    for result in awaited:
-        result.wait()
+def _run_stage(stage: Stage, log: Path, strict: bool) -> Generator[Outcome | None, None, None]:
+    """Yield None while the stage runs, and then its outcome."""
     began, report, results = time.monotonic(), log.with_suffix(".xml"), []
     report.unlink(missing_ok=True)
-    # The output goes to a file, not a pipe: a daemon that a test leaves would hold a pipe open.
-    with log.open("ab", buffering=0) as output:
-        if missing := stage.missing():
-            output.write(f"== {log.stem}: not run, because it needs {missing}\n".encode())
-            return Outcome(passed=not strict, missing=missing)
-        for command in stage.commands:
-            output.write(f"== {log.stem}: {shlex.join(command)[:100]}\n".encode())
-            words = [word.replace(REPORT, str(report)) for word in command]
-            results.append(_run_command(words, output, stage.command_s_max))
-    seconds, skipped = time.monotonic() - began, _skipped_tests(report)
-    if all(results) and not skipped:
-        stage.on_success(seconds)
+    if missing := stage.missing():
+        log.write_text(f"== {log.stem}: not run, because it needs {missing}\n")
+        yield Outcome(passed=not strict, missing=missing)
+        return
+    is_success = False
+    try:
+        # The output goes to a file, not a pipe: a daemon that a test leaves would hold a pipe open.
+        with log.open("ab", buffering=0) as output:
+            for command in stage.commands:
+                output.write(f"== {log.stem}: {shlex.join(command)[:100]}\n".encode())
+                words = [word.replace(REPORT, str(report)) for word in command]
+                results.append((yield from _run_command(words, output, stage.command_s_max)))
+        skipped = _skipped_tests(report)
+        is_success = all(results) and not skipped
+    finally:
+        stage.on_end(is_success, time.monotonic() - began)
     is_complete = not skipped or not strict or stage.may_skip
-    return Outcome(all(results) and is_complete, seconds, skipped=skipped)
+    yield Outcome(all(results) and is_complete, time.monotonic() - began, skipped=skipped)
 
 
-def _run_command(command: Command, output: BinaryIO, seconds_max: float | None) -> bool:
-    """Run a command and append its output to `output`. Return True on success."""
+def _run_command(
+    command: Command, output: BinaryIO, seconds_max: float
+) -> Generator[None, None, bool]:
+    """Run a command that appends to `output`, and yield while it runs. Return True on success."""
     environment = {**os.environ, "PYTHONUNBUFFERED": "1"}
     environment.pop("PYTHONDONTWRITEBYTECODE", None)  # or a member compiles itself at each start
     try:
@@ -124,16 +135,21 @@ def _run_command(command: Command, output: BinaryIO, seconds_max: float | None) 
     except FileNotFoundError:
         output.write(f"{command[0]} does not exist; run `make dev` first\n".encode())
         return False
-    with process:
-        try:
-            return process.wait(seconds_max) == 0
-        except subprocess.TimeoutExpired:
-            process.send_signal(signal.SIGINT)
-        with contextlib.suppress(subprocess.TimeoutExpired):
-            process.wait(CLEANUP_S_MAX)
-        process.kill()
+    with process:  # After Ctrl-C, this waits for the command's own cleanup.
+        if (yield from _ends_within(process, seconds_max)):
+            return process.returncode == 0
+        process.send_signal(signal.SIGINT)
+        if not (yield from _ends_within(process, CLEANUP_S_MAX)):
+            process.kill()
     output.write(f"\nThe command was interrupted at its limit of {seconds_max:.0f} s.\n".encode())
     return False
+
+
+def _ends_within(process: subprocess.Popen[bytes], seconds: float) -> Generator[None, None, bool]:
+    deadline = time.monotonic() + seconds
+    while process.poll() is None and time.monotonic() < deadline:
+        yield
+    return process.returncode is not None
 
 
 def _skipped_tests(report: Path) -> Counter[str]:

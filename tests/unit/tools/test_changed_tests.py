@@ -12,6 +12,8 @@ TESTS = {
     "integration/test_from.py": "from faunadb.raft.core import Core",
     "integration/test_module.py": "from faunadb.raft import (\n    core,\n    log,\n)",
     "integration/test_page.py": 'PAGE = "docs/how-to/scale.md"\nimport support.chart',
+    "support/chart.py": "from support.inner import X",
+    "support/inner.py": 'FILE = HERE / "results.json"',
 }
 
 
@@ -28,6 +30,8 @@ TESTS = {
         ("tests/integration/test_deleted.py", set()),
         ("tests/support/chart.py", {"test_page"}),
         ("docs/how-to/scale.md", {"test_page"}),
+        ("tests/contracts/results.json", {"test_page"}),
+        ("operator/__init__.py", set()),
         ("LICENSE", set()),
     ],
 )
@@ -36,4 +40,4 @@ def test_tests_near_a_file(tmp_path: Path, changed: str, expected: set[str]) -> 
         (tmp_path / "tests" / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / "tests" / name).write_text(text)
 
-    assert expected == {path.stem for path in nearby_tests([changed], tmp_path)}
+    assert expected == {path.stem for path in nearby_tests([changed], tmp_path)[changed]}

@@ -5,6 +5,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 import run_tests
 from extended_suite import Record, find_parts, git, revision
 from stage_runner import ROOT
@@ -69,36 +71,57 @@ def test_parts_are_found_in_the_source(tmp_path: Path) -> None:
     } == find_parts(tmp_path)
 
 
-def test_part_runs_again_only_on_another_revision(tmp_path: Path) -> None:
-    first, second = Record(tmp_path, "first"), Record(tmp_path, "second")
+@pytest.fixture
+def checkout(tmp_path: Path) -> Path:
+    """A Git checkout with one commit, which has the file `tracked`."""
+    (tmp_path / "tracked").write_text("1")
+    (tmp_path / ".gitignore").write_text(".run/")
+    git("init", root=tmp_path)
+    git("add", ".", root=tmp_path)
+    git("-c", "user.name=a", "-c", "user.email=a@example.com", "commit", "-m", "a", root=tmp_path)
+    return tmp_path
 
-    run_tests.extended_stages(["unit"], first)["extended-unit"].on_success(12)
+
+def test_part_is_not_recorded_if_the_checkout_changed_while_it_ran(checkout: Path) -> None:
+    record = Record(checkout, revision(checkout))
+    record.passed_tests("unit").parent.mkdir(parents=True)
+    record.passed_tests("unit").write_text("test_a\n")
+    (checkout / "tracked").write_text("2")
+
+    record.finish("unit", is_success=True, seconds=12)
+
+    assert not record.has_passed("unit")
+    assert not record.passed_tests("unit").exists()
+
+
+def test_part_runs_again_only_on_another_revision(checkout: Path) -> None:
+    name = revision(checkout)
+    first, second = Record(checkout, name), Record(checkout, "second")
+
+    run_tests.extended_stages(["unit"], first)["extended-unit"].on_end(True, 12)
+    run_tests.extended_stages(["coverage"], first)["extended-coverage"].on_end(False, 12)
 
     assert {} == run_tests.extended_stages(["unit"], first)
     assert "extended-unit" not in run_tests.extended_stages([], first)
     assert "extended-coverage" in run_tests.extended_stages([], first)
     assert "extended-unit" in run_tests.extended_stages(["unit"], second)
-    assert "passed in 12 s\n1 of 1 parts have passed on first." in first.report(["unit"])
-    assert "to do; last passed on first\n0 of 1 parts" in second.report(["unit"])
+    assert f"passed in 12 s\n1 of 1 parts have passed on {name}." in first.report(["unit"])
+    assert f"to do; last passed on {name}\n0 of 1 parts" in second.report(["unit"])
 
 
-def test_every_uncommitted_change_is_another_revision(tmp_path: Path) -> None:
-    tracked, new = tmp_path / "tracked", tmp_path / "new"
-    tracked.write_text("1")
-    git("init", root=tmp_path)
-    git("add", ".", root=tmp_path)
-    git("-c", "user.name=a", "-c", "user.email=a@example.com", "commit", "-m", "a", root=tmp_path)
-    clean = revision(tmp_path)
+def test_every_uncommitted_change_is_another_revision(checkout: Path) -> None:
+    tracked, new = checkout / "tracked", checkout / "new"
+    clean = revision(checkout)
     seen = {clean}
 
     for change in (lambda: tracked.write_text("2"), tracked.unlink, new.touch):
         change()
-        assert revision(tmp_path) not in seen
-        seen.add(revision(tmp_path))
+        assert revision(checkout) not in seen
+        seen.add(revision(checkout))
 
     new.unlink()
     tracked.write_text("1")
-    assert clean == revision(tmp_path) != ""
+    assert clean == revision(checkout) != ""
 
 
 def test_nightly_workflow_runs_each_part_once() -> None:

@@ -1,12 +1,16 @@
 """Tests of the execution of stages and of their summary."""
 
+import os
+import signal
+import subprocess
 import sys
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 import pytest
 
-from stage_runner import REPORT, Stage, run_stages
+from stage_runner import REPORT, ROOT, Stage, run_stages
 
 SKIPPING_TESTS = """
 import pytest
@@ -141,7 +145,7 @@ def test_command_is_interrupted_at_its_limit_and_can_clean_up(tmp_path: Path) ->
 def test_success_is_reported_only_for_a_stage_that_ran_and_passed_completely(
     skipping: Stage, tmp_path: Path
 ) -> None:
-    succeeded: list[str] = []
+    ended: dict[str, bool] = {}
     plan = {
         "passing": Stage([("true",)]),
         "failing": Stage([("false",), ("true",)]),
@@ -149,12 +153,31 @@ def test_success_is_reported_only_for_a_stage_that_ran_and_passed_completely(
         "skipping": skipping,
     }
 
-    run_stages(
-        {
-            name: replace(stage, on_success=lambda _, name=name: succeeded.append(name))
-            for name, stage in plan.items()
-        },
-        tmp_path,
+    def on_end(name: str, is_success: bool, _seconds: float) -> None:
+        ended[name] = is_success
+
+    run_stages({n: replace(s, on_end=partial(on_end, n)) for n, s in plan.items()}, tmp_path)
+
+    assert {"passing": True, "failing": False, "skipping": False} == ended
+
+
+def test_no_command_starts_after_an_interrupt(tmp_path: Path) -> None:
+    program = f"""
+import pathlib, signal
+from stage_runner import Stage, run_stages
+signal.signal(signal.SIGINT, signal.default_int_handler)
+later = ("touch", "{tmp_path}/started")
+plan = {{"first": Stage([("sh", "-c", "kill -INT 0"), later]), "second": Stage([later])}}
+run_stages(plan, pathlib.Path("{tmp_path}"))
+"""
+
+    result = subprocess.run(
+        [sys.executable, "-c", program],
+        env={**os.environ, "PYTHONPATH": str(ROOT / "tools")},
+        start_new_session=True,
+        check=False,
     )
 
-    assert ["passing"] == succeeded
+    assert -signal.SIGINT == result.returncode
+    assert not (tmp_path / "started").exists()
+    assert b"" == (tmp_path / "second.log").read_bytes()
