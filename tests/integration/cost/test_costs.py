@@ -4,6 +4,7 @@ With REWRITE=1 and REASON set, the file is updated first. `make costs` does that
 """
 
 import os
+import sysconfig
 from pathlib import Path
 
 import pytest
@@ -36,7 +37,12 @@ def profiles(folder: Path) -> dict[str, Profile]:
     if REWRITE and not os.environ.get("REASON"):
         pytest.fail(f"REASON is not set. {HOW_TO_UPDATE}")
     if COSTS.exists() and (recorded := read_baseline(COSTS).python) != PYTHON:
-        pytest.skip(f"needs Python {recorded}, whose bytecodes {COSTS.name} counts")
+        why = f"needs Python {recorded}, whose bytecodes {COSTS.name} counts"
+        if REWRITE:
+            pytest.fail(f"This {why}. To change the version, delete that file first.")
+        pytest.skip(why)
+    if not Path(sysconfig.get_path("include"), "Python.h").exists():
+        pytest.skip("needs the C headers of Python, which Debian has in python3-dev")
     return measure(folder)
 
 
