@@ -86,6 +86,12 @@ class Auth(msgspec.Struct, frozen=True, rename="camel"):
     also applies to an overlap in progress, but a longer one does not."""
 
 
+_PEER = "A NetworkPolicyPeer, with `podSelector`, `namespaceSelector` or `ipBlock`."
+Peers = Annotated[
+    tuple[Annotated[dict[str, Any], Keywords(description=_PEER)], ...], Length(max=32), OPTIONAL
+]
+
+
 def _prometheus_peers() -> tuple[dict[str, Any], ...]:
     pods = {"key": "app.kubernetes.io/name", "operator": "In"}
     selector = {"matchExpressions": [{**pods, "values": ["prometheus", "prometheus-agent"]}]}
@@ -98,38 +104,12 @@ class NetworkPolicy(msgspec.Struct, frozen=True, rename="camel"):
     enabled: bool = True
     """Create the NetworkPolicy. If false, the operator deletes it."""
 
-    monitoring_peers: Annotated[
-        tuple[
-            Annotated[
-                dict[str, Any],
-                Keywords(
-                    description="A NetworkPolicyPeer, with `podSelector`, "
-                    "`namespaceSelector` or `ipBlock`."
-                ),
-            ],
-            ...,
-        ],
-        Length(max=32),
-        OPTIONAL,
-    ] = msgspec.field(default_factory=_prometheus_peers)
+    monitoring_peers: Peers = msgspec.field(default_factory=_prometheus_peers)
     """The scrapers of `/metrics`, which is on the admin port. If not set, these are the pods in any
     namespace whose label `app.kubernetes.io/name` is `prometheus` or `prometheus-agent`. An empty
     list admits no scraper."""
 
-    extra_peers: Annotated[
-        tuple[
-            Annotated[
-                dict[str, Any],
-                Keywords(
-                    description="A NetworkPolicyPeer, with `podSelector`, "
-                    "`namespaceSelector` or `ipBlock`."
-                ),
-            ],
-            ...,
-        ],
-        Length(max=32),
-        OPTIONAL,
-    ] = ()
+    extra_peers: Peers = ()
     """Further sources that may connect to the admin port."""
 
 

@@ -138,13 +138,13 @@ class InPlace(msgspec.Struct, frozen=True, rename="camel"):
 _STORAGE_SIZE = Keywords(
     properties={
         "storage": {
-            "description": ("The volumes, as in `spec.storage` of a FaunaCluster."),
-            "type": ("object"),
+            "description": "The volumes, as in `spec.storage` of a FaunaCluster.",
+            "type": "object",
             "x-kubernetes-preserve-unknown-fields": True,
             "properties": {
                 "size": {
-                    "description": ("The size of each volume, at least `128Mi`."),
-                    "type": ("string"),
+                    "description": "The size of each volume, at least `128Mi`.",
+                    "type": "string",
                     "maxLength": 32,
                     "x-kubernetes-validations": [
                         {
