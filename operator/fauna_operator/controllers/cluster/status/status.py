@@ -130,7 +130,11 @@ def _restore_fields(desired: Desired, observed: Observed) -> ClusterStatus:
         fields["recovery"] = {"restore": active.name, "phase": active.status.phase}
     pvc_uids = {pvc.uid for pvc in observed.inventory.pvcs if pvc.cluster_uid == desired.uid}
     results = (job.result(RestoreResult) for job in observed.jobs if job.pvc_uid in pvc_uids)
-    if result := next((each for each in results if each.index), None):
+    try:
+        result = next((each for each in results if each.index), None)
+    except msgspec.ValidationError:  # A malformed result must not keep the status from changing.
+        result = None
+    if result is not None:
         fields["restored"] = {
             "index": result.index,
             "term": result.term,

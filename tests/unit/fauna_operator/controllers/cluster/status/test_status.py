@@ -20,6 +20,7 @@ from fauna_operator.model import (
     Delete,
     Desired,
     Inventory,
+    Job,
     MemberResponse,
     Node,
     Observed,
@@ -426,3 +427,17 @@ def test_restored_cluster_does_not_report_bootstrapping() -> None:
 
     assert ("False", "Restoring") == condition(found, "Available")
     assert "Recovering" == found["phase"]
+
+
+@pytest.mark.parametrize(
+    ("output", "index"), [('{"index": 5}', 5), ('{"index": 5, "term": null}', None)]
+)
+def test_malformed_result_of_a_restore_is_left_out(output: str, index: int | None) -> None:
+    base, pvc = observed(), Pvc(1, "data-orders-1", "v1", "1", cluster_uid=desired().uid)
+    observation = msgspec.structs.replace(
+        base,
+        inventory=msgspec.structs.replace(base.inventory, pvcs=(pvc,)),
+        jobs=(Job("restore", "j1", "1", pvc.uid, "Complete", output=output),),
+    )
+
+    assert index == status_for(observation).get("restored", {}).get("index")
