@@ -5,7 +5,8 @@ leaves three healthy members, and can run alone. Clients run during every scenar
 history is checked. A restore discards writes on purpose, so those tests check exactly which writes
 were kept, and then check linearizability on the restored cluster.
 
-The extended suite runs the same operations with large data and more kinds of faults.
+The extended suite runs the same operations with large data, more kinds of faults, and clients that
+never pause.
 """
 
 import json
@@ -93,7 +94,9 @@ def checked_clients(
     database: Database, name: str, clients: int = CLIENTS
 ) -> AbstractContextManager[Workload]:
     """Run clients during a block, then check their history and the documents."""
-    return under_load(database, f"mission-{name}", clients=clients, megabytes=MEGABYTES)
+    return under_load(
+        database, f"mission-{name}", clients=clients, megabytes=MEGABYTES, is_paced=True
+    )
 
 
 def assert_serves_clients(database: Database, name: str) -> None:
@@ -200,7 +203,7 @@ def test_backup_to_s3(topology: Topology, backups: BackupEnv) -> None:
 def test_restore_in_place(topology: Topology, backups: BackupEnv) -> None:
     """Only the writes between the backup and the restore are discarded."""
     database, before = topology.database, topology.status()
-    with Writers(database) as writers:
+    with Writers(database, is_paced=True) as writers:
         writers.run_until(writes=WRITES)
         before_backup = set(writers.acknowledged)
         backup = take_retained_backup(backups, "in-place")
@@ -224,7 +227,7 @@ def test_restore_to_a_point_in_time(topology: Topology, backups: BackupEnv) -> N
     """The archived log adds the writes between the backup and the target time, and no others."""
     database = topology.database
     backups.archive(enabled=True)
-    with Writers(database) as writers:
+    with Writers(database, is_paced=True) as writers:
         backup = take_retained_backup(backups, "base")
         writers.run_until(writes=WRITES)
         target = max(writers.acknowledged.copy().values())
@@ -256,7 +259,7 @@ def test_restore_to_a_new_cluster(topology: Topology, backups: BackupEnv) -> Non
     copy = Database(source.cluster, source.namespace, "copy")
     target = {"newCluster": {"name": copy.name, "spec": deploy.manifest(source.cluster)["spec"]}}
     try:
-        with Writers(source) as writers:
+        with Writers(source, is_paced=True) as writers:
             writers.run_until(writes=WRITES)
             before_backup = set(writers.acknowledged)
             backup = take_retained_backup(backups, "new-cluster")
@@ -283,7 +286,7 @@ def test_recovery_from_a_lost_majority(topology: Topology, backups: BackupEnv) -
     """Two of three volumes are lost. Only writes that the survivor never received may be lost."""
     database, before, survivor = topology.database, topology.status(), follower(topology)
     faults, lost = Faults.of(database.cluster), topology.voters().keys() - {survivor}
-    with Writers(database) as writers:
+    with Writers(database, is_paced=True) as writers:
         writers.run_until(writes=10 * WRITES)
         for member in lost:
             faults.destroy_volume(database.namespace, f"data-{member}")

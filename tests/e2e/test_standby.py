@@ -77,7 +77,7 @@ def switch(sites: Sites, workload: Workload, commands: str, to: Database) -> Non
 
 def fail_over(sites: Sites) -> None:
     """Destroy the source under load, and check that the standby has a prefix of its writes."""
-    with Writers(sites.east) as writers:
+    with Writers(sites.east, is_paced=True) as writers:
         writers.run_until(writes=WRITES)
         first = min(writers.acknowledged)
         wait_for("the first write", lambda: has_kept(sites.west, first), seconds_max=TIMEOUT_S)

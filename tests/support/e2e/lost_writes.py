@@ -18,6 +18,7 @@ from typing import Self
 
 from devcluster.commands import wait_for
 from devcluster.deploy import Database
+from support.e2e.pacing import Pacing
 from support.e2e.restores import TIMEOUT_S
 from support.e2e.sessions import ClientSession, NotApplied, Unknown
 
@@ -34,11 +35,12 @@ CHUNK = 500
 class Writers:
     """Client threads that write unique numbers.
 
-    `acknowledged` maps each acknowledged number to its transaction time in microseconds.
+    `acknowledged` maps each acknowledged number to its transaction time in microseconds. `Pacing`
+    describes `is_paced`.
     """
 
-    def __init__(self, database: Database) -> None:
-        self._connect = _connector(database)
+    def __init__(self, database: Database, *, is_paced: bool = False) -> None:
+        self._connect, self._pacing = _connector(database), Pacing(is_paced=is_paced)
         self.acknowledged: dict[int, int] = {}
         self._numbers = itertools.count(1)
         self._stopped = threading.Event()
@@ -62,6 +64,7 @@ class Writers:
         goal = len(self.acknowledged) + writes
 
         def enough() -> bool:
+            self._pacing.hurry()
             assert not any(writer.done() for writer in self._futures), self._futures
             return len(self.acknowledged) >= goal
 
@@ -82,6 +85,7 @@ class Writers:
     def _write(self) -> None:
         with self._session() as session:
             while not self._stopped.is_set():
+                self._pacing.pause()
                 number = next(self._numbers)
                 try:
                     _, ts = session.run(_WRITE, number=number)

@@ -136,6 +136,7 @@ def under_load(
     clients: int = 4,
     megabytes: int = MEGABYTES,
     endpoints: Sequence[str] = (),
+    is_paced: bool = False,
 ) -> Iterator[Workload]:
     """Load the bulk data set, run clients during the block, then check history and documents.
 
@@ -148,6 +149,7 @@ def under_load(
         database.secret(),
         ca_file=database.ca_file(),
         clients=clients,
+        is_paced=is_paced,
     )
     try:
         with workload:

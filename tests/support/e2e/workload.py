@@ -31,6 +31,7 @@ import msgspec
 
 from faunadb_sim.history import Kind, Operation, Outcome, to_lines
 from faunadb_sim.linearizable import Bank, check, check_order
+from support.e2e.pacing import Pacing
 from support.e2e.sessions import ClientSession, DriverSession, NotApplied, Refused, Session, Unknown
 from support.process.cluster import SECRET
 
@@ -78,7 +79,7 @@ class Workload:
     """Client threads that run from `start` to `stop`, and the history that they record.
 
     Odd-numbered threads use the official driver. There are few registers and accounts, so that
-    clients conflict.
+    clients conflict. `Pacing` describes `is_paced`.
     """
 
     def __init__(
@@ -91,7 +92,9 @@ class Workload:
         registers: int = 8,
         accounts: int = 4,
         seed: int = 0,
+        is_paced: bool = False,
     ) -> None:
+        self._pacing = Pacing(is_paced=is_paced)
         self._endpoints, self._secret, self._ca_file = endpoints, secret, ca_file
         self._clients, self._seed = clients, seed
         self._registers = [str(1000 + number) for number in range(registers)]
@@ -294,6 +297,7 @@ class Workload:
                 while not self._stopped.is_set():
                     if not self._run_random_operation(client, rng):
                         self._stopped.wait(_RETRY_DELAY_S)
+                    self._pacing.pause()
         except BaseException as error:  # noqa: BLE001 - reported by `stop`
             self._errors.append(error)
 
@@ -365,7 +369,9 @@ class Workload:
 
     def _await(self, condition: Callable[[], bool], what: str, timeout_s: float) -> None:
         deadline = time.monotonic() + timeout_s
+        self._pacing.hurry()
         while not condition():
+            self._pacing.hurry()
             assert not self._errors, self._errors
             assert time.monotonic() < deadline, f"waited {timeout_s} s for {what}: {self.report()}"
             time.sleep(_RETRY_DELAY_S)
