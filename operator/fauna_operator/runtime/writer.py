@@ -74,12 +74,23 @@ class ResourceWriter:
         """Raise `Stale` if the resource has changed, by writing its status back unchanged."""
         self.resource = await self._kube.replace_status(dict(self.resource))
 
-    async def set_finalizer(self, finalizer: str, *, present: bool, force: bool = False) -> None:
-        """Add or remove a finalizer. `force` does so even if the resource has changed."""
+    async def set_finalizer(
+        self,
+        finalizer: str,
+        *,
+        present: bool,
+        force: bool = False,
+        annotations: Mapping[str, str] | None = None,
+    ) -> None:
+        """Add or remove a finalizer, and set `annotations` in the same write.
+
+        `force` does so even if the resource has changed.
+        """
         current = self.resource["metadata"].get("finalizers", ())
         others = [each for each in current if each != finalizer]
         finalizers = [*others, finalizer] if present else others
-        await self._patch_metadata({"finalizers": finalizers}, force=force)
+        more = {"annotations": annotations} if annotations else {}
+        await self._patch_metadata({"finalizers": finalizers, **more}, force=force)
 
     async def annotate(self, annotations: Mapping[str, str]) -> None:
         """Set annotations of the resource."""

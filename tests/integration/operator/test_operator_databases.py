@@ -75,7 +75,8 @@ class Scenario:
     def __init__(self, member: MemberProcess) -> None:
         self.member, self.kube = member, Kubernetes()
         self.database = f"shop{next(DATABASE_NUMBERS)}"
-        status = {"clusterID": "ab", "incarnation": 1}
+        role = {"role": "Primary", "confirmationCode": "primary-0123abcd"}
+        status = {"clusterID": "ab", "incarnation": 1, **role}
         spec = {"storage": {"size": "1Gi"}, "tls": {"mode": "Disabled"}}
         cluster = self.put("FaunaCluster", "orders", spec=spec, status=status)
         labels = {names.CLUSTER: "orders", names.MANAGED_BY: names.OPERATOR}
@@ -120,7 +121,7 @@ class Scenario:
     def _reconciler(self, session: AdminSession, name: str) -> DatabaseReconciler:
         client = PortClient(session)
         client.port = self.member.address.client_port
-        return DatabaseReconciler(self.kube, client, (NAMESPACE, name))
+        return DatabaseReconciler(self.kube, client, (NAMESPACE, name), lambda: self.kube.now)
 
     async def _converge(self, name: str) -> Mapping[str, Any]:
         async with AdminSession() as session:

@@ -17,6 +17,7 @@ from fauna_operator.controllers.database.model import (
     KEY_REVISION,
     MANAGER,
     SECRET_ENTRY,
+    STAMP,
     AbandonSchema,
     Action,
     CommitSchema,
@@ -25,6 +26,8 @@ from fauna_operator.controllers.database.model import (
     DeleteSecret,
     IssueKey,
     KeySecret,
+    RemoveFinalizer,
+    RetainDatabase,
     RevokeKey,
     SetFinalizer,
     SetKeyRole,
@@ -59,12 +62,15 @@ class Actor:
     database: Database
     address: Mapping[str, str]
 
-    async def perform(self, action: Action) -> None:  # noqa: C901 - one case for each action
+    async def perform(self, action: Action) -> None:  # noqa: C901, PLR0912 - one case each
         """Perform one action. Raises `Stale`, `Refused` or `Unreachable`."""
         spec = self.database.spec
         match action:
             case SetFinalizer():
-                await self.writer.set_finalizer(FINALIZER, present=action.present)
+                stamp = {STAMP: action.stamp}
+                await self.writer.set_finalizer(FINALIZER, present=True, annotations=stamp)
+            case RemoveFinalizer() | RetainDatabase():
+                await self.writer.set_finalizer(FINALIZER, present=False)
             case WriteDatabase():
                 fql = CREATE_DATABASE if action.create else UPDATE_DATABASE
                 await self._query("", fql, name=spec.name, settings=spec.settings)

@@ -12,9 +12,11 @@ import msgspec
 
 from fauna_operator.model import Blocked, names
 from fauna_operator.model.api.database import DatabaseSpec, KeySpec
+from fauna_operator.model.dates import epoch
 
 KIND = "FaunaDatabase"
 FINALIZER = f"{names.GROUP}/delete-database"
+STAMP = f"{names.GROUP}/primary"  # on a FaunaDatabase: the `Observation.primary` of its finalizer
 KEY_ID = f"{names.GROUP}/key-id"  # on a Secret: the ID of the key that it holds
 KEY_REVISION = f"{names.GROUP}/key-revision"  # on a Secret: the `revision` that it was issued for
 MANAGER = "fauna-operator"  # the value of `data.managedBy` in the keys that the operator creates
@@ -31,20 +33,28 @@ class Database(msgspec.Struct, frozen=True):
     generation: int
     spec: DatabaseSpec
     has_finalizer: bool = False
-    deleting: bool = False
+    stamp: str = ""
+    deleted_at: float | None = None  # Unix seconds; None unless the resource is being deleted
 
     @classmethod
     def from_resource(cls, resource: Mapping[str, Any]) -> "Database":
         """Parse a FaunaDatabase. Raises `msgspec.ValidationError` if it violates the CRD schema."""
         metadata = resource["metadata"]
+        deleted_at = metadata.get("deletionTimestamp")
         return cls(
             name=metadata["name"],
             namespace=metadata["namespace"],
             generation=int(metadata.get("generation", 1)),
             spec=msgspec.convert(resource["spec"], DatabaseSpec),
             has_finalizer=FINALIZER in metadata.get("finalizers", ()),
-            deleting="deletionTimestamp" in metadata,
+            stamp=metadata.get("annotations", {}).get(STAMP, ""),
+            deleted_at=epoch(deleted_at) if deleted_at else None,
         )
+
+    @property
+    def deleting(self) -> bool:
+        """Whether the resource is being deleted."""
+        return self.deleted_at is not None
 
     def secret_name(self, key: KeySpec) -> str:
         """Return the name of the Secret that holds a key."""
@@ -119,12 +129,17 @@ class Observation(msgspec.Struct, frozen=True):
     `unavailable` is the reason that the database could not be read. Otherwise `contents` is None if
     the database does not exist. `is_managed` is false if no database can belong to this resource,
     because the cluster or its namespace is deleted, or another FaunaDatabase has precedence.
+
+    `primary` identifies the cluster's current period as a primary, and changes with every promotion
+    and incarnation. It is "" if the cluster is a standby or its role is unknown.
     """
 
     secrets: dict[str, KeySecret] = {}
     foreign_secrets: frozenset[str] = frozenset()  # declared names that other Secrets have taken
     unavailable: Blocked | None = None
     is_managed: bool = True
+    is_standby: bool = False
+    primary: str = ""
     timeline: str = ""  # the cluster's ID and incarnation
     address: dict[str, str] = {}  # the value that every `KeySecret.address` should have
     contents: Contents | None = None
@@ -134,12 +149,28 @@ class Observation(msgspec.Struct, frozen=True):
 
 
 class SetFinalizer(msgspec.Struct, frozen=True):
-    """Add or remove the finalizer."""
+    """Add the finalizer or renew its stamp, in one write."""
 
-    present: bool
+    stamp: str
 
     def __str__(self) -> str:
-        return "add the finalizer" if self.present else "remove the finalizer"
+        return "set the finalizer for the current primary"
+
+
+class RemoveFinalizer(msgspec.Struct, frozen=True):
+    """Remove the finalizer."""
+
+    def __str__(self) -> str:
+        return "remove the finalizer"
+
+
+class RetainDatabase(msgspec.Struct, frozen=True):
+    """Remove the finalizer of a deleted resource whose `reclaimPolicy: Delete` cannot apply."""
+
+    cause: str
+
+    def __str__(self) -> str:
+        return f"keep the database and its Secrets despite reclaimPolicy Delete: {self.cause}"
 
 
 class WriteDatabase(msgspec.Struct, frozen=True):
@@ -238,6 +269,8 @@ class DeleteSecret(msgspec.Struct, frozen=True):
 
 Action = (
     SetFinalizer
+    | RemoveFinalizer
+    | RetainDatabase
     | WriteDatabase
     | DeleteDatabase
     | StageSchema

@@ -26,7 +26,7 @@ from fauna_operator.controllers.database.model import (
 )
 from fauna_operator.errors import OperatorError, Refused, Stale
 from fauna_operator.model import Blocked, Desired, names
-from fauna_operator.model.api.cluster_status import cluster_status
+from fauna_operator.model.api.cluster_status import ClusterStatus, cluster_status
 from fauna_operator.model.conditions import is_ready
 from fauna_operator.model.enums import Reason
 from fauna_operator.model.objects import Object, secret_data
@@ -90,6 +90,7 @@ class Observer:
         if duplicate := await self._duplicate(database):
             return msgspec.structs.replace(observed, unavailable=duplicate, is_managed=False), None
         cluster, status = Desired.from_resource(resource), cluster_status(resource)
+        observed = _with_role(observed, status)  # the role also counts if no member is available
         connected = await self._connect(cluster)
         if isinstance(connected, Blocked):
             return msgspec.structs.replace(observed, unavailable=connected), None
@@ -100,8 +101,11 @@ class Observer:
         timeline = f"{status.get('clusterID')}/{status.get('incarnation')}"
         address = {entry: value for entry, value in address.items() if value}
         observed = msgspec.structs.replace(observed, timeline=timeline, address=address)
-        if status.get("role") == names.STANDBY:
-            why = f"FaunaCluster {name} is a standby; the spec is applied after its promotion"
+        if observed.is_standby:
+            why = (
+                f"FaunaCluster {name} is a standby; the spec is applied after its promotion. "
+                "Until then, deleting this resource keeps the database"
+            )
             standby = Blocked(Reason.CLUSTER_IS_STANDBY, why)
             return msgspec.structs.replace(observed, unavailable=standby), None
         contents = await self._contents(connection, database, observed, timeline)
@@ -256,6 +260,12 @@ class Observer:
         return msgspec.structs.replace(
             diff, staging=staged["status"], staging_summary=staged["pending_summary"]
         )
+
+
+def _with_role(observed: Observation, status: ClusterStatus) -> Observation:
+    role, code = status.get("role"), status.get("confirmationCode")
+    primary = f"{code}/{status.get('incarnation')}" if role == names.PRIMARY and code else ""
+    return msgspec.structs.replace(observed, is_standby=role == names.STANDBY, primary=primary)
 
 
 def _schema_failure(error: OperatorError) -> Blocked:

@@ -7,6 +7,9 @@ Invariants:
 - A schema change that discards data is applied only with the confirmation code of that change.
 - The database is deleted only when its FaunaDatabase is deleted with `reclaimPolicy: Delete`, and
   no other FaunaDatabase declares it.
+- A deletion never runs under another role or incarnation. The finalizer is stamped with those of
+  the primary, and the stamp is renewed only until the resource is deleted. The database is deleted
+  only while the stamp matches, and within `DELETION_S_MAX`. A standby has no finalizer.
 - Keys and Secrets that the operator did not create are never changed.
 """
 
@@ -27,6 +30,8 @@ from fauna_operator.controllers.database.model import (
     Key,
     Observation,
     Plan,
+    RemoveFinalizer,
+    RetainDatabase,
     RevokeKey,
     SchemaDiff,
     SetFinalizer,
@@ -41,25 +46,26 @@ from fauna_operator.model.api.units import seconds
 from fauna_operator.model.enums import Reason
 
 BUILT_IN_ROLES = frozenset({"admin", "server", "server-readonly", "client"})
+DELETION_S_MAX = 300  # from the deletion of the resource; the database is kept after that
+UNKNOWN_ROLE = Blocked(Reason.CLUSTER_UNAVAILABLE, "the role of the FaunaCluster is unknown")
 Steps = Iterator[Action | Blocked]
 
 
-def plan(database: Database, observed: Observation) -> Plan:
-    """Return the next actions for a FaunaDatabase, and what blocks it."""
-    steps = list(_steps(database, observed))
+def plan(database: Database, observed: Observation, now: float) -> Plan:
+    """Return the next actions for a FaunaDatabase, and what blocks it. `now` is in Unix seconds."""
+    steps = list(_steps(database, observed, now))
     return Plan(
         tuple(step for step in steps if not isinstance(step, Blocked)),
         tuple(step for step in steps if isinstance(step, Blocked)),
     )
 
 
-def _steps(database: Database, observed: Observation) -> Steps:
+def _steps(database: Database, observed: Observation, now: float) -> Steps:
     contents = observed.contents
-    owns_data = database.spec.reclaim_policy == "Delete" and observed.is_managed
-    if database.deleting:
-        yield from _deletion(database, observed)
-    elif database.has_finalizer != owns_data:
-        yield SetFinalizer(owns_data)
+    if database.deleted_at is not None:
+        yield from _deletion(database, observed, now - database.deleted_at)
+    elif change := _finalizer(database, observed):
+        yield change
     elif observed.unavailable is not None:
         # The address of a standby is known, and its readers need a new CA like any others.
         secrets = observed.secrets.values() if observed.address else ()
@@ -89,18 +95,51 @@ def _settings_and_schema(database: Database, observed: Observation, contents: Co
         yield WriteDatabase(create=False)
 
 
-def _deletion(database: Database, observed: Observation) -> Steps:
+# ---------------------------------------------------------------- deletion
+
+
+def _finalizer(database: Database, observed: Observation) -> Action | None:
+    """Return the change that the finalizer needs, if any. An unknown role causes none."""
+    if database.spec.reclaim_policy != "Delete" or not observed.is_managed or observed.is_standby:
+        return RemoveFinalizer() if database.has_finalizer else None
+    is_current = database.has_finalizer and database.stamp == observed.primary
+    return SetFinalizer(observed.primary) if observed.primary and not is_current else None
+
+
+def _deletion(database: Database, observed: Observation, age_s: float) -> Steps:
     if not database.has_finalizer:
         return
-    if database.spec.reclaim_policy == "Delete" and observed.is_managed:
-        if observed.unavailable is not None:
-            advice = "; to keep the database instead, set spec.reclaimPolicy to Retain"
-            yield Blocked(observed.unavailable.reason, observed.unavailable.message + advice)
-            return
+    obstacle = observed.unavailable or (None if observed.primary else UNKNOWN_ROLE)
+    if database.spec.reclaim_policy != "Delete":
+        yield RemoveFinalizer()
+    elif cause := _reason_to_retain(database, observed):
+        yield RetainDatabase(cause)
+    elif age_s > DELETION_S_MAX and (obstacle or observed.contents):
+        late = f"it could not be deleted within {DELETION_S_MAX // 60} minutes"
+        yield RetainDatabase(f"{late}: {obstacle.message}" if obstacle else late)
+    elif obstacle:
+        advice = (
+            f"; the database is kept if that lasts for {DELETION_S_MAX // 60} minutes, or if you "
+            "set spec.reclaimPolicy to Retain"
+        )
+        yield Blocked(obstacle.reason, obstacle.message + advice)
+    else:
         if observed.contents is not None:
             yield DeleteDatabase()
         yield from map(DeleteSecret, observed.secrets.values())
-    yield SetFinalizer(present=False)
+        yield RemoveFinalizer()
+
+
+def _reason_to_retain(database: Database, observed: Observation) -> str:
+    """Return why the deletion must not reach the database, however long it waits, or ""."""
+    cluster = f"FaunaCluster {database.spec.cluster_ref.name}"
+    if observed.unavailable is not None and not observed.is_managed:
+        return observed.unavailable.message
+    if observed.is_standby:
+        return f"{cluster} is a standby"
+    if not database.stamp or observed.primary not in ("", database.stamp):
+        return f"{cluster} may have had another role or incarnation when this resource was deleted"
+    return ""
 
 
 # ---------------------------------------------------------------- keys

@@ -2,6 +2,7 @@
 
 import logging
 import time
+from collections.abc import Callable
 
 from fauna_operator.clients.database_api import DatabaseClient
 from fauna_operator.clients.kube import Kubernetes
@@ -12,6 +13,7 @@ from fauna_operator.controllers.database.model import (
     IssueKey,
     Observation,
     Plan,
+    RetainDatabase,
     RevokeKey,
     SetKeyRole,
     UpdateSecret,
@@ -44,11 +46,12 @@ class DatabaseReconciler(Reconciler):
         kube: Kubernetes,
         client: DatabaseClient,
         key: Key,
+        clock: Callable[[], float] = time.time,
         *,
         policy: OperatorPolicy = DEFAULT_POLICY,
     ) -> None:
         super().__init__(kube, key, policy=policy)
-        self._client = client
+        self._client, self._clock = client, clock
         self._observer = Observer(self._kube, client)
 
     async def reconcile(self) -> float | None:
@@ -67,7 +70,7 @@ class DatabaseReconciler(Reconciler):
         except (Refused, Unreachable) as error:
             failure = Blocked(Reason.RECONCILE_FAILED, str(error))
             observed, connection = Observation(unavailable=failure), None
-        planned = plan(database, observed)
+        planned = plan(database, observed, self._clock())
         writer = self._writer_for(resource)
         await self._update_status(writer, database, observed, planned)
         actor = Actor(writer, self._client, connection, database, observed.address)
@@ -93,7 +96,8 @@ class DatabaseReconciler(Reconciler):
                 refusal = refusal or refused
                 continue
             if reason := EVENT_REASONS.get(type(action)):
-                await self._emit(actor.writer, Event(reason, str(action)))
+                warning = isinstance(action, RetainDatabase)
+                await self._emit(actor.writer, Event(reason, str(action), warning=warning))
         if refusal is not None:
             raise refusal
 
@@ -103,7 +107,7 @@ class DatabaseReconciler(Reconciler):
         """Write the status if it has changed, and emit an Event for a new cause of a stall."""
         before = writer.status
         after = status(
-            database, observed, planned, self._last_error, before=before, now=time.time()
+            database, observed, planned, self._last_error, before=before, now=self._clock()
         )
         await writer.set_status(after)
         stalled = find_condition(after, ConditionType.STALLED)
@@ -114,4 +118,4 @@ class DatabaseReconciler(Reconciler):
             )
 
     async def _emit(self, writer: ResourceWriter, event: Event) -> None:
-        await writer.emit(event, {names.DATABASE: self._name}, time.time())
+        await writer.emit(event, {names.DATABASE: self._name}, self._clock())

@@ -11,6 +11,7 @@ from fauna_operator.controllers.database.model import (
     IssueKey,
     Observation,
     Plan,
+    RetainDatabase,
     RevokeKey,
     SchemaDiff,
     SetKeyRole,
@@ -37,6 +38,7 @@ STALLED_REASONS = frozenset(
 EVENT_REASONS: dict[type[Action], EventReason] = {
     WriteDatabase: EventReason.DATABASE_APPLIED,
     DeleteDatabase: EventReason.DATABASE_DELETED,
+    RetainDatabase: EventReason.DATABASE_RETAINED,
     CommitSchema: EventReason.SCHEMA_APPLIED,
     IssueKey: EventReason.KEY_ISSUED,
     SetKeyRole: EventReason.KEY_ROLE_CHANGED,

@@ -81,6 +81,7 @@ class EventReason(StrEnum):
     # FaunaDatabase
     DATABASE_APPLIED = "DatabaseApplied"
     DATABASE_DELETED = "DatabaseDeleted"
+    DATABASE_RETAINED = "DatabaseRetained"
     SCHEMA_APPLIED = "SchemaApplied"
     KEY_ISSUED = "KeyIssued"
     KEY_ROLE_CHANGED = "KeyRoleChanged"

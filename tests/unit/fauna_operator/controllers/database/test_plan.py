@@ -29,7 +29,7 @@ def actions(summary: str, *, protected: bool | None = None) -> tuple[object, ...
         schema=SchemaSpec(ConfigMapReference("files")),
     )
     contents = Contents({"typechecked": False}, frozenset(), (), SchemaDiff(FILES, 7, summary))
-    return plan(Database("shop", "default", 1, spec), Observation(contents=contents)).actions
+    return plan(Database("shop", "default", 1, spec), Observation(contents=contents), 0).actions
 
 
 def test_new_schema_is_applied_before_typechecked_is_turned_on() -> None:
