@@ -13,8 +13,6 @@ spec:
     singular: faunabackup
     shortNames:
     - fbackup
-    categories:
-    - all
   versions:
   - name: v1alpha1
     served: true

@@ -13,8 +13,6 @@ spec:
     singular: faunacluster
     shortNames:
     - fauna
-    categories:
-    - all
   versions:
   - name: v1alpha1
     served: true

@@ -13,8 +13,6 @@ spec:
     singular: faunadatabase
     shortNames:
     - fdatabase
-    categories:
-    - all
   versions:
   - name: v1alpha1
     served: true

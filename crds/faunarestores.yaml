@@ -13,8 +13,6 @@ spec:
     singular: faunarestore
     shortNames:
     - frestore
-    categories:
-    - all
   versions:
   - name: v1alpha1
     served: true

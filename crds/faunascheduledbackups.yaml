@@ -13,8 +13,6 @@ spec:
     singular: faunascheduledbackup
     shortNames:
     - fschedule
-    categories:
-    - all
   versions:
   - name: v1alpha1
     served: true

@@ -255,13 +255,14 @@ def definition(resource: CustomResource) -> dict[str, Any]:
         "additionalPrinterColumns": [_column(column) for column in resource.columns],
         "schema": {"openAPIV3Schema": root_schema(resource)},
     }
+    # No categories: `kubectl delete all --all` must not reach backups, and a category `fauna` would
+    # take precedence over the short name of FaunaCluster.
     names = {
         "kind": resource.kind,
         "listKind": f"{resource.kind}List",
         "plural": resource.plural,
         "singular": resource.kind.lower(),
         "shortNames": [resource.short_name],
-        "categories": ["all"],
     }
     return {
         "apiVersion": "apiextensions.k8s.io/v1",

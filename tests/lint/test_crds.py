@@ -7,6 +7,7 @@ import pytest
 
 from fauna_operator.model.api.markers import OPTIONAL, REQUIRED, CustomResource, Length, Range
 from generate_crds import CRDS, RESOURCES, render, schema_of
+from support.yaml_text import load_yaml
 
 
 class Sample(msgspec.Struct, rename="camel"):
@@ -37,6 +38,17 @@ def test_generated_crd_is_up_to_date(resource: CustomResource) -> None:
 
 def test_every_crd_is_generated() -> None:
     assert {each.plural for each in RESOURCES} == {path.stem for path in CRDS.iterdir()}
+
+
+@pytest.mark.parametrize("resource", RESOURCES, ids=lambda resource: resource.kind)
+def test_kind_is_neither_in_all_nor_in_a_category_that_hides_a_short_name(
+    resource: CustomResource,
+) -> None:
+    """Kubectl expands a category before it resolves short names, also for `kubectl delete`."""
+    names = load_yaml((CRDS / f"{resource.plural}.yaml").read_text())["spec"]["names"]
+    forbidden = {"all", *(each.short_name for each in RESOURCES)}
+
+    assert set() == forbidden.intersection(names.get("categories", ()))
 
 
 def test_field_without_a_description_is_rejected() -> None:

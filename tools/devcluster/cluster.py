@@ -22,6 +22,7 @@ from devcluster.nodes import FaultyNode
 
 READY_SECONDS_MAX = 300.0
 RESTRICTED = {"pod-security.kubernetes.io/enforce": "restricted"}
+FAUNA_KINDS = "faunaclusters,faunadatabases,faunabackups,faunascheduledbackups,faunarestores"
 Address = tuple[str, int]  # address and port
 
 
@@ -128,6 +129,7 @@ class Cluster:
         folder.mkdir(parents=True)
         for name, arguments in {
             "objects.txt": ("get", "all,pv,pvc,cm,secret,lease,nodes", "-A", "-o", "wide"),
+            "fauna.txt": ("get", FAUNA_KINDS, "-A", "-o", "wide"),
             "events.txt": ("get", "events", "-A", "--sort-by=.metadata.creationTimestamp"),
             "pods.yaml": ("get", "pods,pvc,services", "-A", "-o", "yaml"),
             "fauna.yaml": ("get", "faunaclusters.fauna.dev", "-A", "-o", "yaml"),
