@@ -29,7 +29,7 @@ class Cost(msgspec.Struct):
     """The cost of one operation. Only `counts` is compared; the rest explains a difference."""
 
     reason: str  # for the last change
-    counts: dict[str, float]
+    counts: dict[str, int | float]  # An integer stays one, so that a rewrite keeps its line.
     bytecodes_by_package: dict[str, int]
 
 
