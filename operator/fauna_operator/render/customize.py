@@ -10,7 +10,6 @@ The functions accept any JSON, because the CRD does not describe the fields of a
 that `template_error` rejects is never applied. Callers check it first and report the error.
 """
 
-import copy
 import posixpath
 from collections import Counter
 from collections.abc import Iterator, Mapping
@@ -143,7 +142,7 @@ def template_error(spec: Spec, kind: str) -> str:
 
 def customize(pod: Manifest, template: Mapping[str, Any]) -> Manifest:
     """Return a copy of `pod`, a pod or the pod template of a workload, with `template` applied."""
-    result: Manifest = copy.deepcopy(_merge(pod, dict(template)))
+    result: Manifest = msgspec.to_builtins(_merge(pod, dict(template)))  # a fast deep copy
     security = template.get("spec", {}).get("securityContext")
     if security is not None:
         for field in set(ID_FIELDS) - set(security):

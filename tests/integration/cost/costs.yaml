@@ -71,6 +71,6 @@ operations:
     counts: {allocated_bytes: 15398800, bytecodes: 207995, system_calls: 306.5}
     bytecodes_by_package: {api: 1005, cache: 36, disk: 10116, errors: 156, histogram: 3906, net: 29138, node: 85415, other: 13364, ports: 190, raft: 48681, server: 11180, state_machine: 445, store: 4364}
   idle reconcile:
-    reason: The first measurement.
-    counts: {allocated_bytes: 1672673, bytecodes: 211955, requests: 17.0, system_calls: 8.0}
-    bytecodes_by_package: {clients: 81, controllers: 24903, model: 32447, other: 131230, pki: 1076, render: 21618, runtime: 600}
+    reason: The operator copies a rendered pod with msgspec instead of copy.deepcopy.
+    counts: {allocated_bytes: 1208660, bytecodes: 104349, requests: 17.0, system_calls: 8.0}
+    bytecodes_by_package: {clients: 81, controllers: 24873, model: 32891, other: 23218, pki: 1076, render: 21618, runtime: 592}
