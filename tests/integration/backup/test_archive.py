@@ -43,7 +43,7 @@ def test_point_in_time_restore_after_archiver_and_leader_crashes(tmp_path: Path)
         wait_until(archive.is_ready, "the archive is ready")
         assert 200 == members.leader().query('Collection.create({name: "Mark"})').status
         lags: list[float] = []
-        with load(members) as running:
+        with load(members, is_paced=True) as running:
             running.wait_for_writes(WRITES_MIN)
             base = create_backup(members, store)
             first = write_mark(members, "first")

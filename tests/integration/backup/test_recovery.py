@@ -88,7 +88,7 @@ def test_cluster_recovers_from_survivor_and_scales_up(members: Cluster, tmp_path
     """
     with (
         running_archiver(members, tmp_path, members.members[:3]) as archive,
-        load(members) as running,
+        load(members, is_paced=True) as running,
     ):
         wait_until(archive.is_ready, "the archive is ready")
         running.wait_for_writes(WRITES_MIN)

@@ -26,6 +26,7 @@ from support.process.load import load
 
 pytestmark = pytest.mark.process
 MEMBERS = 9  # member IDs available to a test
+REQUEUE_S = 0.1  # after a reconcile without a write, so that waiting takes little CPU time
 TIMEOUT_S = 240.0  # each process needs a second of CPU time to start
 
 
@@ -149,6 +150,7 @@ def operated_cluster(replicas: int = 3) -> Iterator[tuple[ProcessEnvironment, Ca
                     runner.run(operator.reconcile())
                 env.run_kubelets()
                 quiet = quiet + 1 if len(env.log) == before else 0
+                time.sleep(REQUEUE_S if quiet else 0)
 
         converge()
         yield env, converge
@@ -165,7 +167,7 @@ def test_scaling_under_load_is_linearizable() -> None:
     """The cluster scales from 3 to 5, 3, 1, 3 and 4. The fourth member is a read replica."""
     shapes = {1: (1, 0), 3: (3, 0), 4: (3, 1), 5: (5, 0)}
     with operated_cluster() as (env, converge):
-        with load(env.members) as running:
+        with load(env.members, is_paced=True) as running:
             for count in (5, 3, 1, 3, 4):
                 running.wait_for_writes(30)
                 update_spec(env, replicas=count)
@@ -180,7 +182,7 @@ def test_scaling_under_load_is_linearizable() -> None:
 
 def test_members_with_lost_volumes_are_replaced_under_load() -> None:
     """A follower's directory is wiped, then the leader's PVC is deleted twice."""
-    with operated_cluster() as (env, converge), load(env.members) as running:
+    with operated_cluster() as (env, converge), load(env.members, is_paced=True) as running:
         running.wait_for_writes(100)
         leader = env.leader_process().address.id
         emptied = min(set(env.voters) - {leader})
@@ -205,7 +207,10 @@ def test_members_with_lost_volumes_are_replaced_under_load() -> None:
 
 def test_only_voter_is_replaced_when_its_pvc_is_deleted() -> None:
     """The data is copied to a new member while the old one is still running."""
-    with operated_cluster(replicas=1) as (env, converge), load(env.members) as running:
+    with (
+        operated_cluster(replicas=1) as (env, converge),
+        load(env.members, is_paced=True) as running,
+    ):
         running.wait_for_writes(50)
         pvc = env.objects["PersistentVolumeClaim", f"data-{NAME}-1"]
         pvc["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
@@ -217,7 +222,7 @@ def test_only_voter_is_replaced_when_its_pvc_is_deleted() -> None:
 
 def test_rolling_update_under_load_restarts_leader_last() -> None:
     """Every process is replaced and the history stays linearizable."""
-    with operated_cluster() as (env, converge), load(env.members) as running:
+    with operated_cluster() as (env, converge), load(env.members, is_paced=True) as running:
         for tag in ("next", "later", "latest"):
             running.wait_for_writes(100)
             log_start = len(env.log)

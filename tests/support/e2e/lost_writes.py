@@ -18,9 +18,9 @@ from typing import Self
 
 from devcluster.commands import wait_for
 from devcluster.deploy import Database
-from support.e2e.pacing import Pacing
 from support.e2e.restores import TIMEOUT_S
 from support.e2e.sessions import ClientSession, NotApplied, Unknown
+from support.pacing import Pacing
 
 WRITERS = 6
 _CLEAN = 'Collection.byName("Kept")?.delete()'

@@ -31,8 +31,8 @@ import msgspec
 
 from faunadb_sim.history import Kind, Operation, Outcome, to_lines
 from faunadb_sim.linearizable import Bank, check, check_order
-from support.e2e.pacing import Pacing
 from support.e2e.sessions import ClientSession, DriverSession, NotApplied, Refused, Session, Unknown
+from support.pacing import Pacing
 from support.process.cluster import SECRET
 
 ACKNOWLEDGED_MIN = 1000

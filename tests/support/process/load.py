@@ -18,6 +18,7 @@ import time
 from collections.abc import Iterator
 
 from faunadb_sim.history import Kind, Operation, Outcome
+from support.pacing import Pacing
 from support.process.cluster import CONNECTION_ERRORS, SECRET, Cluster, MemberAddress
 
 KEYS_COUNT = 12
@@ -30,8 +31,10 @@ _names = itertools.count(1)
 class Load:
     """A running workload. `history` is complete after the `load` context exits."""
 
-    def __init__(self, member_addresses: list[MemberAddress], collection: str) -> None:
-        self._addresses, self._collection = member_addresses, collection
+    def __init__(
+        self, member_addresses: list[MemberAddress], collection: str, pacing: Pacing
+    ) -> None:
+        self._addresses, self._collection, self._pacing = member_addresses, collection, pacing
         self._stop = threading.Event()
         self._lock = threading.Lock()
         self.history: list[Operation] = []
@@ -41,6 +44,7 @@ class Load:
         """Wait until `count` more writes are acknowledged."""
         target, deadline_s = self.acknowledged_writes + count, time.monotonic() + limit_s
         while self.acknowledged_writes < target:
+            self._pacing.hurry()
             assert time.monotonic() < deadline_s, f"{count} writes took more than {limit_s} s"
             time.sleep(0.01)
 
@@ -73,6 +77,7 @@ class Load:
                     self.acknowledged_writes += 1
             if operation.outcome is not Outcome.OK:
                 time.sleep(0.02)
+            self._pacing.pause()
         client.close()
 
 
@@ -154,12 +159,18 @@ def _query_text(collection: str, key: str, kind: Kind, argument: int | list[int]
 
 
 @contextlib.contextmanager
-def load(cluster: Cluster, clients_count: int = CLIENTS_COUNT) -> Iterator[Load]:
-    """Run clients against all members, on a new collection, until the context ends."""
+def load(
+    cluster: Cluster, clients_count: int = CLIENTS_COUNT, *, is_paced: bool = False
+) -> Iterator[Load]:
+    """Run clients against all members, on a new collection, until the context ends.
+
+    `Pacing` describes `is_paced`.
+    """
     collection = f"Register{next(_names)}"
     create = f'Collection.create({{name: "{collection}"}})'
     assert cluster.leader().query(create).status == 200
-    running = Load([member.address for member in cluster.members], collection)
+    addresses = [member.address for member in cluster.members]
+    running = Load(addresses, collection, Pacing(is_paced=is_paced))
     threads = [
         threading.Thread(target=running.run_client, args=(number + 1,), daemon=True)
         for number in range(clients_count)
