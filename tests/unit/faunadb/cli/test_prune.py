@@ -50,7 +50,7 @@ def test_only_the_listed_folder_is_deleted_and_only_if_confirmed(
     assert sizes == folder_sizes(store.list(""))
     prune(store, folder, active_after_us=minute(9), dry_run=False)
 
-    assert sizes.pop(folder) == found["stored_bytes"]
+    assert sizes.pop(folder) == found.stored_bytes
     assert sizes == folder_sizes(store.list(""))
 
 
