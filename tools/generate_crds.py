@@ -31,7 +31,6 @@ from fauna_operator.model.api.backup import FAUNA_BACKUP
 from fauna_operator.model.api.cluster import FAUNA_CLUSTER
 from fauna_operator.model.api.database import FAUNA_DATABASE
 from fauna_operator.model.api.markers import (
-    CLASS_MARKERS,
     Column,
     CustomResource,
     DecodedAs,
@@ -42,6 +41,7 @@ from fauna_operator.model.api.markers import (
     Pattern,
     Range,
     Rule,
+    class_markers,
 )
 from fauna_operator.model.api.restore import FAUNA_RESTORE
 from fauna_operator.model.api.schedule import FAUNA_SCHEDULED_BACKUP
@@ -100,7 +100,7 @@ def _unwrap(annotation: Any) -> tuple[Any, tuple[Marker, ...]]:
     if origin in (Union, UnionType) and NoneType in arguments:
         (present,) = (each for each in arguments if each is not NoneType)
         return _unwrap(present)
-    return annotation, CLASS_MARKERS.get(annotation, ())
+    return annotation, class_markers(annotation)
 
 
 def _shape(base: Any, *, defaults: bool) -> Schema:

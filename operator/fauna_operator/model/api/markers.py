@@ -89,17 +89,22 @@ class Flag(Enum):
 REQUIRED, OPTIONAL, UNIQUE, UNVALIDATED = Flag
 
 Marker = Length | Range | Pattern | Rule | DecodedAs | Keywords | Flag
-CLASS_MARKERS: dict[type, tuple[Marker, ...]] = {}
+_ATTRIBUTE = "__markers__"
 
 
 def marked(*markers: Marker) -> Callable[[T], T]:
     """Return a class decorator that applies `markers` to every use of the class."""
 
     def register(cls: T) -> T:
-        CLASS_MARKERS[cls] = markers
+        setattr(cls, _ATTRIBUTE, markers)
         return cls
 
     return register
+
+
+def class_markers(annotation: object) -> tuple[Marker, ...]:
+    """Return the markers of `@marked` if `annotation` is such a class. They are not inherited."""
+    return vars(annotation).get(_ATTRIBUTE, ()) if isinstance(annotation, type) else ()
 
 
 @dataclass(frozen=True)
