@@ -93,8 +93,7 @@ def _pytest(selection: Selection, *options: str, python: Command = (PYTHON,)) ->
 def _e2e(command: Command, after: Sequence[str] | None = None) -> Stage:
     # Some tests need the local provider. A user who chooses another one accepts their absence.
     may_skip = bool(os.environ.get(NAMED) or os.environ.get(CHOSEN) == "kind")
-    # The daemons of Kubernetes then collect their garbage less often, which saves CPU time.
-    return Stage([("env", "GOGC=400", *command)], missing_cluster, after, may_skip=may_skip)
+    return Stage([command], missing_cluster, after, may_skip=may_skip)
 
 
 # After the setup, two chains of stages run side by side. One only computes, and the other starts

@@ -49,6 +49,7 @@ def kubernetes() -> Iterator[Cluster]:
             except Unavailable as reason:
                 pytest.fail(str(reason), pytrace=False)
             if is_first:
+                lifecycle.prioritize(folder)
                 deploy.install_crds(cluster)
         try:
             yield cluster

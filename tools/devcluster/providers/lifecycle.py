@@ -11,6 +11,7 @@ from devcluster.images import TARGETS, ensure_images
 from devcluster.paths import write_private
 from devcluster.providers.kind import cluster as kind
 from devcluster.providers.kind import images as kind_images
+from devcluster.providers.local import cgroups
 from devcluster.providers.local import cluster as local
 from devcluster.providers.local.ledger import Ledger
 from devcluster.providers.local.provisioner import CAPPED_CLASS, CLASS
@@ -19,6 +20,7 @@ from devcluster.tool_versions import KUBECTL, KUBERNETES
 from devcluster.tools import ensure
 
 IMAGES = "FAUNA_TEST_IMAGES"  # "faunadb=REFERENCE,fauna-operator=REFERENCE"
+PRIORITY = 8  # about the number of processes that compete with the pods during `make test`
 
 
 def up(folder: Path, nodes: int) -> Cluster:
@@ -30,6 +32,16 @@ def up(folder: Path, nodes: int) -> Cluster:
             return kind.up(folder, nodes)
         case Provider.LOCAL:
             return started_here(folder, nodes)
+
+
+def prioritize(folder: Path) -> None:
+    """Let the pods of a local cluster take precedence on a busy machine. Others are left alone.
+
+    By default, all of its pods together have the share of one process, and a member can then wait
+    for a CPU long enough to lose its leadership.
+    """
+    if (ledger := Ledger.load(folder)) is not None:
+        cgroups.weigh(ledger.layout.cgroup, PRIORITY)
 
 
 def build_images() -> None:
