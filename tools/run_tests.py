@@ -96,8 +96,9 @@ def _e2e(command: Command, after: Sequence[str] | None = None) -> Stage:
     return Stage([command], missing_cluster, after, may_skip=may_skip)
 
 
-# After the setup, two chains of stages run side by side. One only computes, and the other starts
-# servers and mostly waits for them. `process-alone` follows when both have ended.
+# `unit` does not run beside servers, because some of its tests have sockets and timeouts. After it,
+# two chains run side by side. One only computes, and the other starts servers and waits for them.
+# `process-alone` follows when both have ended.
 STAGES = {
     "venv": Stage([(*MAKE, "venv")]),
     "dev": Stage([(*MAKE, "dev")], after=["venv"]),
@@ -117,18 +118,17 @@ STAGES = {
         ],
         after=["dev"],
     ),
-    "unit": Stage(
-        [_pytest(SELECTIONS["unit"], *UNIT_OPTIONS, python=NICE_PYTHON)],
-        after=["dev", "tools", "check"],
+    "unit": Stage([_pytest(SELECTIONS["unit"], *UNIT_OPTIONS)], after=["dev", "tools"]),
+    "docs": Stage(
+        [(*NICE_PYTHON, "-m", "mkdocs", "build", "--strict")], after=["dev", "check", "unit"]
     ),
-    "docs": Stage([(*NICE_PYTHON, "-m", "mkdocs", "build", "--strict")], after=["dev", "unit"]),
     "sim": Stage(
         [_pytest(SELECTIONS["sim"], "-n", "2", python=NICE_PYTHON)], after=["dev", "docs"]
     ),
     "mutation": Stage([(*NICE_PYTHON, "-m", "mutation")], after=["dev", "sim"]),
     "e2e": _e2e(
         _pytest(SELECTIONS["e2e"], "-n", "3", "--dist", "loadfile"),
-        after=["dev", "tools", "images"],
+        after=["dev", "tools", "images", "unit"],
     ),
     "e2e-alone": _e2e(_pytest(SELECTIONS["e2e-alone"]), after=["dev", "e2e"]),
     # The tests of a module share their members, so they stay in one worker.

@@ -13,7 +13,7 @@ from mutation.model import Mutation, apply_mutation, copy_database
 
 CHECKOUT = Path(__file__).parents[3]
 DATABASE = CHECKOUT / "database"
-RUN_S_MAX = 600  # only detects a hang: all seeds together take about 40 s of CPU time
+RUN_S_MAX = 3000  # only detects a hang: all seeds take about 40 s of CPU time, at a low priority
 SEEDS = 48
 MUTATIONS = tuple(mutation for mutation in ALL if mutation.violations)
 
