@@ -10,11 +10,11 @@ This module uses only the standard library, because it runs before the virtual e
 """
 
 import hashlib
-import subprocess
 from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
+from git_checkout import changed_files, git
 from stage_runner import CLEANUP_S_MAX, ROOT
 
 PART_S_MAX = 45 * 60 - CLEANUP_S_MAX  # A part has ended after 45 minutes, including its cleanup.
@@ -34,22 +34,6 @@ def find_parts(root: Path = ROOT) -> dict[str, str]:
         words = [*module.parent.relative_to("tests").parts, module.stem.removeprefix("test_")]
         parts["-".join(words).replace("_", "-")] = str(module)
     return parts
-
-
-def git(*arguments: str, root: Path = ROOT) -> str:
-    """Run git in a checkout and return its output, or "" if it fails."""
-    try:
-        command = ("git", *arguments)
-        return subprocess.check_output(command, cwd=root, text=True, stderr=subprocess.DEVNULL)
-    except (OSError, subprocess.CalledProcessError):
-        return ""
-
-
-def changed_files(base: str, root: Path = ROOT) -> list[str]:
-    """Return the files that differ from the commit `base`, including new and deleted ones."""
-    tracked = git("diff", "--name-only", "--no-renames", "-z", base, "--", root=root)
-    untracked = git("ls-files", "--others", "--exclude-standard", "-z", root=root)
-    return sorted(set((tracked + untracked).split("\0")) - {""})
 
 
 def revision(root: Path = ROOT) -> str:

@@ -25,6 +25,7 @@ import extended_suite
 from changed_tests import nearby_tests
 from devcluster.select_provider import CHOSEN, NAMED
 from extended_suite import PART_S_MAX, Record
+from git_checkout import changed_files, git
 from prerequisites import missing_cluster, missing_programs
 from stage_runner import REPORT, ROOT, Command, Stage, run_stages
 
@@ -37,6 +38,11 @@ PYTEST = ("-m", "pytest", "-q", "-p", "no:cacheprovider", "--durations=10", f"--
 UNIT_OPTIONS = (
     *("-n", "auto", "--dist", "worksteal"),
     *("-o", "faulthandler_timeout=600", "-o", "faulthandler_exit_on_timeout=true"),
+)
+SOURCE_CHECKS = (
+    (PYTHON, "-m", "ruff", "format", "--check", "."),
+    (PYTHON, "-m", "ruff", "check", "."),
+    (*NICE_PYTHON, "-m", "mypy"),
 )
 COVERAGE_FILE = ".run/coverage.json"
 WITH_COVERAGE = (
@@ -109,9 +115,7 @@ STAGES = {
     "images": Stage([(PYTHON, "-m", "devcluster", "build")], missing_cluster, after=["venv"]),
     "check": Stage(
         [
-            (PYTHON, "-m", "ruff", "format", "--check", "."),
-            (PYTHON, "-m", "ruff", "check", "."),
-            (*NICE_PYTHON, "-m", "mypy"),
+            *SOURCE_CHECKS,
             (PYTHON, "console/hatch_build.py", "check"),
             (".venv/bin/lint-imports", "--no-cache"),
             (*NICE_PYTHON, "tools/unselected_tests.py"),
@@ -189,9 +193,9 @@ def extended_stages(patterns: Sequence[str], record: Record) -> dict[str, Stage]
 
 def changed_stages(base: str) -> dict[str, Stage]:
     """Return the checks and the tests near the files that differ from the commit `base`."""
-    if not extended_suite.git("rev-parse", "--verify", f"{base}^{{commit}}"):
+    if not git("rev-parse", "--verify", f"{base}^{{commit}}"):
         raise UsageError(f"{base} is not a commit of this checkout. Set BASE to one.")
-    changed = extended_suite.changed_files(base)
+    changed = changed_files(base)
     if not changed:
         raise UsageError(f"No file differs from {base}. Set BASE to an earlier commit.")
     nearby = nearby_tests(changed, ROOT)
@@ -203,7 +207,7 @@ def changed_stages(base: str) -> dict[str, Stage]:
     paths = dict.fromkeys(["tests/lint", *(path for path in tests if path not in e2e)])
     selection = Selection(tuple(paths), excluded=("e2e", "sim", "extended", "alone"))
     stages = {
-        "changed-check": Stage([*STAGES["check"].commands[:3]]),
+        "changed-check": Stage([*SOURCE_CHECKS]),
         "changed-tests": Stage([_pytest(selection, "-n", "2", "--dist", "loadfile")]),
     }
     prefix = "database/faunadb/"

@@ -369,9 +369,10 @@ class Workload:
 
     def _await(self, condition: Callable[[], bool], what: str, timeout_s: float) -> None:
         deadline = time.monotonic() + timeout_s
-        self._pacing.hurry()
-        while not condition():
+        while True:
             self._pacing.hurry()
+            if condition():
+                return
             assert not self._errors, self._errors
             assert time.monotonic() < deadline, f"waited {timeout_s} s for {what}: {self.report()}"
             time.sleep(_RETRY_DELAY_S)

@@ -8,7 +8,8 @@ from pathlib import Path
 import pytest
 
 import run_tests
-from extended_suite import Record, find_parts, git, revision
+from extended_suite import Record, find_parts, revision
+from git_checkout import git
 from stage_runner import ROOT
 from support.yaml_text import load_yaml
 
