@@ -35,6 +35,8 @@ Direction = tuple[str, str, str]
 # Prints a container's PIDs in the node's PID namespace, for either cgroup version.
 PIDS = 'find /sys/fs/cgroup -path "*$1*" -name cgroup.procs -exec cat {} + | sort -un'
 SIGNAL = f'pids=$({PIDS}); test -n "$pids" && kill -"$2" $pids'
+# An attempt fails if the volume's user creates, renames or deletes a file at the same time.
+ERASE = 'for attempt in 1 2 3 4 5; do find "$1" -mindepth 1 -delete && exit; done; exit 1'
 FILL = 'dd if=/dev/zero of="$1" bs=64k 2>/dev/null; sync -f "$1"; truncate -s "-$2" "$1"'
 
 # The library goes into the image's top layer, because the container's root is read-only.
@@ -229,7 +231,7 @@ class Faults:
     def destroy_volume(self, namespace: str, claim: str, folder: str = "") -> None:
         """Delete every file in a PVC's volume, or in one folder of it, even while a pod uses it."""
         node, path = self._volume(namespace, claim)
-        node.run("find", f"{path}/{folder}", "-mindepth", "1", "-delete")
+        node.run("sh", "-c", ERASE, "sh", f"{path}/{folder}")
 
     def found(self, namespace: str, claim: str, pattern: str) -> list[str]:
         """Return the paths in a PVC's volume that match a `find -path` pattern."""

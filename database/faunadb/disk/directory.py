@@ -264,7 +264,7 @@ def _check_empty(files: Files) -> None:
         if name in {DIRECTORY, CHECKPOINT} or name.startswith("state-")
     ]
     if data:
-        raise Corrupt("identity", f"the directory contains {data[0]} but no IDENTITY file")
+        raise Corrupt("identity-file", f"the directory contains {data[0]} but no IDENTITY file")
 
 
 def _check_expected(identity: Identity, expected: ExpectedIdentity) -> None:

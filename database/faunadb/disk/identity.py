@@ -40,10 +40,12 @@ def read_identity(files: Files) -> Identity | None:
     except FileNotFoundError:
         return None
     except Malformed as error:
-        raise Corrupt("identity", f"{NAME}: {error}") from error
+        raise Corrupt("identity-file", f"{NAME}: {error}") from error
     for part in (identity.cluster_id, identity.nonce, identity.incarnation_salt):
         if len(part) != ID_BYTES:
-            raise Corrupt("identity", f"{NAME} contains an ID of {len(part)} bytes, not {ID_BYTES}")
+            raise Corrupt(
+                "identity-file", f"{NAME} contains an ID of {len(part)} bytes, not {ID_BYTES}"
+            )
     return identity
 
 

@@ -158,7 +158,7 @@ def classify(
     if result.died:
         return f"died of {result.died}" if kind == "state" and "SIG" in result.died else ""
     if result.refused:
-        is_precise = re.match("[a-z]+: .{10}", result.refused) is not None
+        is_precise = re.match("[a-z-]+: .{10}", result.refused) is not None
         return "refused" if is_precise and kind in MAY_REFUSE else ""
     missing = all_markers - result.markers
     if not missing:

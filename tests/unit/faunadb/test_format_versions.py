@@ -1,7 +1,9 @@
 """Data in an earlier or a later format is refused, and is left unchanged (safety rule 34)."""
 
 import dataclasses
+import itertools
 import json
+import shutil
 import struct
 from collections.abc import Callable
 from contextlib import closing
@@ -40,6 +42,7 @@ from support.store import MemoryKeyValue
 
 OPTIONS = RestoreOptions(CLUSTER_ID, "monday", b"C" * 16, 1, 4, "orders-4")
 WAL_HEADER_CRC_OFFSET = 100
+DATA_FILES = ("CHECKPOINT", "wal", "state-1")
 METADATA_KEY, METADATA = metadata_pair(StateMetadata())
 
 other_versions = pytest.mark.parametrize("step", [-1, 1], ids=["earlier", "later"])
@@ -169,7 +172,9 @@ def test_inspect_and_restore_refuse_a_directory_in_another_format(
     assert_refused(directory, lambda: command(directory), marker_files.FORMAT_VERSION, step)
 
 
-@pytest.mark.parametrize(("pattern", "reason"), [("IDENTITY", "identity"), ("wal/0*", "header")])
+@pytest.mark.parametrize(
+    ("pattern", "reason"), [("IDENTITY", "identity-file"), ("wal/0*", "header")]
+)
 def test_damaged_version_number_is_corruption(directory: Path, pattern: str, reason: str) -> None:
     path = min(directory.glob(pattern))
     block = bytearray(path.read_bytes())
@@ -179,6 +184,26 @@ def test_damaged_version_number_is_corruption(directory: Path, pattern: str, rea
     with pytest.raises(Corrupt) as caught:
         start_and_stop(directory)
     assert reason == caught.value.reason
+
+
+@pytest.mark.parametrize(
+    "erased",
+    [
+        names
+        for count in (1, 2, 3)
+        for names in itertools.combinations(("IDENTITY", *DATA_FILES), count)
+        if names != DATA_FILES  # Only its peers can tell that member from a new one.
+    ],
+    ids="+".join,
+)
+def test_partly_erased_directory_is_corruption(directory: Path, erased: tuple[str, ...]) -> None:
+    """A member whose volume is erased while it runs writes some of its files again."""
+    for path in (directory / name for name in erased):
+        shutil.rmtree(path) if path.is_dir() else path.unlink()
+
+    with pytest.raises(Corrupt) as caught:
+        start_and_stop(directory)
+    assert caught.value.reason in {"state", *CORRUPTION_REASONS}
 
 
 def test_member_refuses_a_state_with_a_higher_feature_level(directory: Path) -> None:

@@ -304,16 +304,16 @@ def _other_member(storage: Storage) -> None:
 
 
 @pytest.mark.parametrize(
-    "damage",
+    ("damage", "reason"),
     [
-        lambda storage: storage.disk.flip_bit("IDENTITY", 30),
-        lambda storage: storage.disk.remove("IDENTITY"),
-        _later_incarnation,
-        _other_member,
+        (lambda storage: storage.disk.flip_bit("IDENTITY", 30), "identity-file"),
+        (lambda storage: storage.disk.remove("IDENTITY"), "identity-file"),
+        (_later_incarnation, "identity"),
+        (_other_member, "identity"),
     ],
 )
 def test_identity_that_does_not_match_the_data_is_rejected(
-    storage: Storage, damage: Callable[[Storage], None]
+    storage: Storage, damage: Callable[[Storage], None], reason: str
 ) -> None:
     """IDENTITY is corrupt or missing, or names another incarnation or member than the log."""
     damage(storage)
@@ -321,7 +321,7 @@ def test_identity_that_does_not_match_the_data_is_rejected(
     with pytest.raises(Corrupt) as caught:
         open_at(storage.disk, None)
 
-    assert "identity" == caught.value.reason
+    assert reason == caught.value.reason
 
 
 # ---------------------------------------------------------------- markers

@@ -52,6 +52,7 @@ CORRUPTION_REASONS = frozenset(
         "frame",
         "gap",
         "header",
+        "identity-file",
         "log",
         "rolled-back",
         "snapshot",

@@ -113,6 +113,12 @@
   voters: [1, 2, 3]
   unreachable: [2]
   actions: ["persist identity (bootstrapped, next member ID 5)"]
+- name: data directory that has lost its IDENTITY file counts as lost
+  pvcs: [1, 2, 3]
+  pods: [1, {member_id: 2, ready: false, exit_code: 78, exit_reason: identity-file}, 3]
+  voters: [1, 2, 3]
+  unreachable: [2]
+  actions: ["persist identity (bootstrapped, next member ID 5)"]
 - name: volume that was rolled back counts as lost
   pvcs: [1, 2, 3]
   pods: [1, {member_id: 2, ready: false, exit_code: 78, exit_reason: rolled-back}, 3]
