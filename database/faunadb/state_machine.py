@@ -2,8 +2,11 @@
 
 Applying is deterministic, so the same log produces the same bytes on every member. It uses no clock
 or randomness and evaluates no queries. A batch of entries is applied in one write transaction,
-together with the new applied index. No entry is ever skipped: an undecodable entry or a request
-that was already applied crashes the member (safety rules 5 and 12 in `docs/internals/safety.md`).
+together with the new applied index. No entry is ever skipped: an undecodable entry crashes the
+member, and a transaction that does not fit the state is applied and reported as a `Mismatch`.
+
+Apart from the usage counters and the metadata record, the effect of an entry on a key depends on no
+other key (safety rule 12 in `docs/internals/safety.md`). Damage therefore does not spread.
 
 The state hash is the sum, modulo 2^128, of the BLAKE2b hashes of all key-value pairs except the
 metadata record. Members compare it at each `HashPoint` entry to detect divergence. The hash is
@@ -42,15 +45,13 @@ from faunadb.model.codec import (
 )
 from faunadb.model.times import TIME_US_MAX
 from faunadb.store.catalog.usage import count_pairs, updated_counters
-from faunadb.store.history.mvcc_gc import VISITED_KEYS_MAX, removed_pairs
+from faunadb.store.history.mvcc_gc import removed_spans
 from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.ports import KEY_BYTES_MAX, KeyValue, Reader, Writer
 from faunadb.store.replicated.idempotency import (
-    EVICTION_SLACK_US,
-    REQUEST_HORIZON_US,
-    expired_requests,
+    evicted_span,
     group_pairs,
-    oldest_request_us,
+    records_in,
     request_pairs,
     split_request_key,
 )
@@ -159,6 +160,18 @@ class NoopApplied(msgspec.Struct, frozen=True):
     index: int
 
 
+class Mismatch(msgspec.Struct, frozen=True):
+    """An additional outcome of the transaction at `ts`, which the leader evaluated on other data.
+
+    Either the leader's state or this member's is wrong. `is_duplicate` means that its request had
+    already been applied.
+    """
+
+    index: int
+    ts: int
+    is_duplicate: bool = False
+
+
 Outcome = (
     Applied
     | ConfigurationApplied
@@ -171,6 +184,7 @@ Outcome = (
     | FeatureLevelRaised
     | RoleChanged
     | NoopApplied
+    | Mismatch
 )
 
 
@@ -185,7 +199,6 @@ class StateMachine:
         self._kv, self._supported_level = kv, supported_level
         with kv.read() as reader:
             self._record = read_metadata(reader)
-            self._oldest_request = oldest_request_us(reader)
         check_feature_level(self._record.feature_level, supported_level)
         self._verified_end = b""  # `_verified_hash` covers the pairs with lower keys
         self._verified_hash = 0
@@ -197,6 +210,8 @@ class StateMachine:
 
     def apply(self, entries: Sequence[LogEntry]) -> tuple[Outcome, ...]:
         """Apply consecutive entries in one write transaction and return an outcome for each.
+
+        Any mismatches follow those outcomes.
 
         Raises `Malformed` for an invalid entry, and `Corrupt` if the batch raises the feature level
         beyond the supported one. In both cases nothing is applied and the caller must crash.
@@ -220,7 +235,7 @@ class StateMachine:
             return ()
         outcomes = []
         with self._kv.write() as writer:
-            batch = _Batch(writer, self._record, self._oldest_request)
+            batch = _Batch(writer, self._record)
             for entry in entries:
                 outcomes.append((yield from batch.apply(entry)))
                 yield
@@ -228,8 +243,8 @@ class StateMachine:
             batch.finish()
         if end := self._verified_end:
             self._verified_hash += sum([change for key, change in batch.changes if key < end])
-        self._record, self._oldest_request = batch.record(), batch.oldest_request
-        return tuple(outcomes)
+        self._record = batch.record()
+        return (*outcomes, *batch.mismatches)
 
     def verify_hash(self, start: bytes, end: bytes | None) -> bool:
         """Add a range of keys to a recomputation of the state hash, which begins at `b""`.
@@ -278,8 +293,8 @@ def check_replay(replay: Replay, after: Standby) -> None:
         if not last_ts < transaction.ts <= read_ts or transaction.ceiling > TIME_US_MAX:
             raise Malformed(f"the timestamp {transaction.ts} is not in ({last_ts}, {read_ts}]")
         last_ts, suffix = transaction.ts, keys.suffix(transaction.ts)
-        for key, raw in transaction.writes:
-            if not _is_versioned(key) or not (raw is None or key.endswith(suffix)):
+        for key, _ in transaction.writes:
+            if not _is_versioned(key) or not key.endswith(suffix):
                 raise Malformed(_NOT_A_VERSION)
     for change in replay.changes:
         if isinstance(change, RemoveVersions) and not _is_valid_removal(change):
@@ -287,9 +302,10 @@ def check_replay(replay: Replay, after: Standby) -> None:
 
 
 def _is_valid_removal(removal: RemoveVersions) -> bool:
-    start, end = removal.start, removal.end
-    is_in_range = _is_versioned(start) and start < end <= keys.successor(start[:1])
-    return is_in_range and len(end) <= KEY_BYTES_MAX and 0 < removal.keys_max <= VISITED_KEYS_MAX
+    return all(
+        _is_versioned(start) and start < end <= keys.successor(start[:1])
+        for start, end in removed_spans(removal)
+    )
 
 
 def _is_versioned(key: bytes) -> bool:
@@ -335,10 +351,10 @@ def _hash_pairs(pairs: Iterable[tuple[bytes, bytes]], sign: int) -> list[tuple[b
 class _Batch:
     """One write transaction. Puts are buffered until a read or a hash needs them."""
 
-    def __init__(self, writer: Writer, record: StateMetadata, oldest_request: int | None) -> None:
+    def __init__(self, writer: Writer, record: StateMetadata) -> None:
         self._writer = writer
         self._record = record
-        self.oldest_request = oldest_request
+        self.mismatches: list[Mismatch] = []
         self._puts: list[tuple[bytes, bytes]] = []
         self.changes: list[tuple[bytes, int]] = []  # The effect of each key on the state hash.
         self._positions: dict[bytes, set[int]] = {}  # The applied requests, by group.
@@ -372,7 +388,7 @@ class _Batch:
         if entry.kind == DATA:
             payload = decode_payload(entry.payload)
             if not isinstance(payload, Transaction | TransactionBatch | Replay):
-                return self._apply_command(entry.index, payload)
+                return (yield from self._apply_command(entry.index, payload))
             transactions = transactions_in(payload)
             yield from (
                 self._replay(payload) if isinstance(payload, Replay) else self._write(transactions)
@@ -391,7 +407,7 @@ class _Batch:
     def _replay(self, replay: Replay) -> Iterator[None]:
         for change in replay.changes:
             if isinstance(change, RemoveVersions):
-                self._remove_versions(change)
+                yield from self._remove_versions(change)
             else:
                 yield from self._write(transactions_in(change))
             yield
@@ -405,13 +421,23 @@ class _Batch:
             promotion = Promotion(self._applied[1], payload.ts, self._last_ts)
             self._record = msgspec.structs.replace(self._record, promotion=promotion)
 
-    def _remove_versions(self, command: RemoveVersions) -> int:
+    def _remove_versions(self, command: RemoveVersions) -> Generator[None, None, int]:
+        """Return the number of removed pairs, and yield after each `STEP_PAIRS_MAX` spans."""
         self._flush_usage()  # while the ancestors of every database are still recorded
-        pairs = removed_pairs(self._writer, command)
-        self._delete(pairs)
-        return len(pairs)
+        spans, count = removed_spans(command), 0
+        for first in range(0, len(spans), STEP_PAIRS_MAX):
+            pairs = {
+                key: raw
+                for span in spans[first : first + STEP_PAIRS_MAX]
+                for key, raw in self._writer.scan(*span)
+                if keys.key_ts(key) <= command.horizon_us
+            }
+            self._delete(list(pairs.items()))
+            count += len(pairs)
+            yield
+        return count
 
-    def _apply_command(self, index: int, payload: Command) -> Outcome:
+    def _apply_command(self, index: int, payload: Command) -> Generator[None, None, Outcome]:
         match payload:
             case Demote() | Promote():
                 self._move_standby(payload)
@@ -420,7 +446,7 @@ class _Batch:
                 self._ceiling = max(self._ceiling, ceiling)
                 return CeilingRaised(index, self._ceiling)
             case RemoveVersions():
-                return VersionsRemoved(index, self._remove_versions(payload))
+                return VersionsRemoved(index, (yield from self._remove_versions(payload)))
             case HashPoint():
                 return Hashed(index, self._state_hash())
             case EnableWrites() | DisableWrites() | RaiseFeatureLevel():
@@ -451,43 +477,42 @@ class _Batch:
             self._last_ts = ts
             self._ceiling = max(self._ceiling, transaction.ceiling, ts)
             suffix = keys.suffix(ts)
-            for key, raw in transaction.writes:
-                if raw is None:
-                    self._delete_key(key)
-                elif key.endswith(suffix) and key[0] in _VERSIONED:
-                    self._puts.append((key, raw))
-                    if len(self._puts) >= STEP_PAIRS_MAX:
-                        self._flush()
-                        yield
-                else:
+            for pair in transaction.writes:
+                if not pair[0].endswith(suffix) or pair[0][0] not in _VERSIONED:
                     raise Malformed(_NOT_A_VERSION)
+                self._puts.append(pair)
+                if len(self._puts) >= STEP_PAIRS_MAX:
+                    self._flush()
+                    yield
         self._record_requests(transactions)
-        oldest = self.oldest_request
-        if oldest is not None and oldest < self._last_ts - REQUEST_HORIZON_US - EVICTION_SLACK_US:
-            self._flush()
-            self._delete(expired_requests(self._writer, self._last_ts))
-            self.oldest_request = oldest_request_us(self._writer)
+        for transaction in transactions:
+            if transaction.requests_end:
+                self._delete_span(*evicted_span(transaction))
 
     def _record_requests(self, transactions: Sequence[Transaction]) -> None:
         for pair in request_pairs(transactions):
-            created_us, group, positions = split_request_key(pair[0])
+            group, positions = split_request_key(pair[0])
             applied = self._positions.get(group)
             if applied is None:
                 applied = self._positions[group] = set()
                 for key, _ in group_pairs(self._writer, group):
-                    applied.update(split_request_key(key)[2])
-            expected_count = len(applied) + len(positions)
+                    applied.update(split_request_key(key)[1])
+            if not applied.isdisjoint(positions) or len(set(positions)) < len(positions):
+                self._report_duplicates(pair, applied)
+                self._delete_span(pair[0], pair[0] + b"\0")  # The new record replaces it.
             applied.update(positions)
-            assert len(applied) == expected_count, "a request was applied twice"
             self._puts.append(pair)
-            if self.oldest_request is None or created_us < self.oldest_request:
-                self.oldest_request = created_us
 
-    def _delete_key(self, key: bytes) -> None:
+    def _report_duplicates(self, pair: tuple[bytes, bytes], applied: set[int]) -> None:
+        """Report the requests in a pair of the table whose positions are already `applied`."""
+        for position, record in records_in(pair):
+            if position in applied:
+                self.mismatches.append(Mismatch(self._applied[1], record.ts, is_duplicate=True))
+            applied.add(position)
+
+    def _delete_span(self, start: bytes, end: bytes) -> None:
         self._flush()
-        raw = self._writer.get(key)
-        if raw is not None:
-            self._delete([(key, raw)])
+        self._delete(list(self._writer.scan(start, end)))
 
     def _delete(self, pairs: Sequence[tuple[bytes, bytes]]) -> None:
         self._update_hash(pairs, -1)

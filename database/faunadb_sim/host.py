@@ -114,6 +114,8 @@ class ObservedState(AppliedState):
 
     def _on_stored(self, outcomes: Sequence[Outcome]) -> None:
         super()._on_stored(outcomes)
+        if self.mismatches.total:
+            raise Violation(f"no state is stale, but a member reports {self.mismatches.latest[0]}")
         record = self._machine.record
         self.on_flush(record.applied_index, record.state_hash)
 

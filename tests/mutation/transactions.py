@@ -106,13 +106,6 @@ MUTATIONS = (
         test=f"{STORE}/replicated/test_overlay.py::test_new_leader_loads_inherited_entries",
     ),
     Mutation(
-        name="deletion in the log tail does not hide the applied value",
-        file="store/replicated/overlay.py",
-        old="return self._base.get(key) if found is None else found[1]",
-        new="return self._base.get(key) if found is None or found[1] is None else found[1]",
-        test=f"{STORE}/replicated/test_overlay.py::test_deletion_in_overlay_hides_applied_key",
-    ),
-    Mutation(
         name="conflict window is trusted beyond its start",
         file="store/replicated/overlay.py",
         old="return base >= self.start",

@@ -20,7 +20,7 @@ from faunadb.ports import Files
 
 _HEAD = struct.Struct("<8sHHI")
 _CRC = struct.Struct("<I")
-FORMAT_VERSION = 3
+FORMAT_VERSION = 4
 _COPY_ALIGNMENT_BYTES = 4096  # the two copies of a redundant marker share no disk block
 MARKER_BYTES_MAX = 1024 * 1024
 

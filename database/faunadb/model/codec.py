@@ -30,7 +30,7 @@ from faunadb.errors import Malformed
 from faunadb.model.audit import Denial
 from faunadb.model.values import Date, Fields, Long, Ref, Time, TransactionTime, Uuid, Value
 
-FORMAT_VERSION = 3
+FORMAT_VERSION = 4
 FEATURE_LEVEL_BASE = 1  # The level of a new cluster, until the leader raises it.
 FEATURE_LEVEL = 1  # The highest feature level that this program supports.
 _TIME, _DATE, _REF = struct.Struct("<qI"), struct.Struct("<q"), struct.Struct("<Iq")
@@ -206,18 +206,20 @@ class Transaction(msgspec.Struct, frozen=True, tag=1, array_like=True):
     """The writes of one query, committed at `ts` microseconds.
 
     - `ceiling` raises the timestamp ceiling, like `RaiseCeiling`.
-    - `writes` are versioned key-value pairs. A value of None removes the key.
+    - `writes` are key-value pairs, each of which is a new version with the timestamp `ts`.
     - `request` is set if the write must be recorded in the idempotency table.
     - `response` is the response to return for a retry. It is None if it exceeds 4 KiB or contains a
       secret, and `response_digest` then holds its SHA-256. A query without writes has neither.
+    - `requests_end` evicts the expired idempotency records with lower keys. It is usually empty.
     """
 
     ts: int
     ceiling: int
-    writes: tuple[tuple[bytes, bytes | None], ...]
+    writes: tuple[tuple[bytes, bytes], ...]
     request: RequestId | None = None
     response: QueryResponse | None = None
     response_digest: bytes = b""
+    requests_end: bytes = b""
 
 
 class AuditedTransaction(Transaction, frozen=True, tag=9, array_like=True):
@@ -245,17 +247,15 @@ class RaiseCeiling(msgspec.Struct, frozen=True, tag=2, array_like=True):
 
 
 class RemoveVersions(msgspec.Struct, frozen=True, tag=3, array_like=True):
-    """A command to garbage collect the history before `horizon_us` in the keys [start, end).
+    """A command to garbage collect versions whose timestamps are at most `horizon_us`.
 
-    It visits at most `keys_max` keys. With `everything`, the versions that are current at the
-    horizon are removed too, because their collection, index or database was dropped.
+    - Each key in `versions` stands for that version and all older versions of its prefix.
+    - `dropped` is a [start, end) range of keys of a dropped collection, index or database.
     """
 
-    start: bytes
-    end: bytes
     horizon_us: int
-    keys_max: int
-    everything: bool = False
+    versions: tuple[bytes, ...] = ()
+    dropped: tuple[bytes, bytes] | None = None
 
 
 class HashPoint(msgspec.Struct, frozen=True, tag=4, array_like=True):

@@ -35,7 +35,12 @@ from faunadb.server.bootstrap import DirectoryOpener
 from faunadb.server.context import MemberContext
 from faunadb.server.database import MemberDatabase
 from faunadb.server.drainer import Drainer
-from faunadb.server.monitoring.watchers import log_disk_changes, log_raft_changes, log_stalls
+from faunadb.server.monitoring.watchers import (
+    log_disk_changes,
+    log_mismatches,
+    log_raft_changes,
+    log_stalls,
+)
 from faunadb.server.peer_inbox import PeerInbox
 from faunadb.server.process.descriptors import claim_descriptors
 from faunadb.server.process.exit_codes import IO_ERROR, USAGE, fail
@@ -237,6 +242,7 @@ class MemberServer:
         node, compactor = running.node, running.snapshots.policy.compactor
         log_tasks = [
             group.create_task(log_raft_changes(node, self._log)),
+            group.create_task(log_mismatches(node, self._log)),
             group.create_task(log_disk_changes(node, compactor, self._log)),
             group.create_task(log_stalls(node, running.wal, self._log)),
         ]

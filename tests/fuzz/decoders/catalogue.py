@@ -86,7 +86,7 @@ CHECKPOINT = Checkpoint(
 )
 PAYLOADS: list[codec.Payload] = [
     codec.Transaction(
-        7, 9, ((b"k", b"v"), (b"l", None)), REQUEST, codec.QueryResponse(200, b"1", "", 7, 0)
+        7, 9, ((b"k", b"v"), (b"l", b"")), REQUEST, codec.QueryResponse(200, b"1", "", 7, 0)
     ),
     codec.TransactionBatch(
         (codec.Transaction(7, 9, ((b"k", b"v"),), REQUEST), codec.Transaction(8, 9, ()))
@@ -94,7 +94,7 @@ PAYLOADS: list[codec.Payload] = [
     codec.RaiseCeiling(9),
     codec.LeaseWorker(1, b"p" * 16),
     codec.RaiseFeatureLevel(2),
-    codec.RemoveVersions(b"a", b"b", 9, 10),
+    codec.RemoveVersions(9, (b"k",), (b"a", b"b")),
     codec.HashPoint(),
     codec.EnableWrites(),
 ]

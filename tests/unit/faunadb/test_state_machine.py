@@ -9,10 +9,12 @@ import subprocess
 import sys
 from collections.abc import Sequence
 from pathlib import Path
+from random import Random
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from msgspec.structs import replace
 
 from faunadb.errors import Corrupt, Malformed
 from faunadb.model.codec import (
@@ -28,6 +30,7 @@ from faunadb.model.codec import (
     RemoveVersions,
     RequestId,
     Transaction,
+    TransactionBatch,
     encode_payload,
 )
 from faunadb.model.values import Value
@@ -40,6 +43,7 @@ from faunadb.state_machine import (
     ConfigurationApplied,
     FeatureLevelRaised,
     Hashed,
+    Mismatch,
     NoopApplied,
     StateMachine,
     VersionsRemoved,
@@ -48,9 +52,9 @@ from faunadb.state_machine import (
     WritesEnabled,
     describe,
 )
-from faunadb.store.keyspace.keys import REQUESTS, document_prefix, suffix
+from faunadb.store.keyspace.keys import META, REQUESTS, REQUESTS_END, document_prefix, suffix
 from faunadb.store.keyspace.mvcc import DELETED, encode_version
-from faunadb.store.replicated.idempotency import REQUEST_HORIZON_US, RequestTable
+from faunadb.store.replicated.idempotency import REQUEST_HORIZON_US, EvictionPlanner, RequestTable
 from support.store import Crash, LogEntry, MemoryKeyValue, compute_state_hash
 
 ROOT = Path(__file__).parents[3]
@@ -88,8 +92,13 @@ def build_log(steps: Sequence[tuple[int, int, int]]) -> list[LogEntry]:
                 request = request_id(index, ts - number * 10_000_000)
                 content = None if number == 0 else number
                 payload = transaction(ts, {number: content, number + 1: 1}, request)
+                payload = replace(payload, requests_end=REQUESTS_END if kind else b"")
             case 3:
-                payload = RemoveVersions(b"d", b"j", ts - 50_000, 3 + number)
+                payload = RemoveVersions(
+                    ts - 50_000,
+                    (document_prefix(0, 1024, number) + suffix(ts - 60_000),),
+                    None if number else (document_prefix(0, 1024, 3), b"e"),
+                )
             case 4:
                 payload = RaiseCeiling(ts + number)
             case 5:
@@ -140,6 +149,26 @@ def test_state_is_independent_of_batching_and_crashes(
         assert (
             compute_state_hash(reader) == describe(reader).state_hash == machine.record.state_hash
         )
+
+
+@settings(max_examples=100, deadline=None)
+@given(steps, st.integers(0, 25), st.randoms())
+def test_applying_commutes_with_restricting_to_any_keys(
+    log_steps: list[tuple[int, int, int]], applied_first: int, rng: Random
+) -> None:
+    """A state that lacks some pairs ends up like a complete one without those pairs."""
+    log, complete, partial = build_log(log_steps), MemoryKeyValue(), MemoryKeyValue()
+    StateMachine(complete).apply(log[:applied_first])
+    missing = {key for key in complete.pairs if not key.startswith(META) and rng.random() < 0.5}
+    partial.pairs.update({key: raw for key, raw in complete.pairs.items() if key not in missing})
+    missing |= {key for key in complete.pairs if key.startswith(META)}
+
+    for kv in (complete, partial):
+        StateMachine(kv).apply(log[applied_first:])
+
+    assert {key: raw for key, raw in complete.pairs.items() if key not in missing} == {
+        key: raw for key, raw in partial.pairs.items() if key not in missing
+    }
 
 
 @settings(max_examples=50, deadline=None)
@@ -193,7 +222,7 @@ def test_every_entry_kind_returns_its_outcome_in_log_order() -> None:
             entry(5, LeaseWorker(3, b"p"), term=2),
             entry(6, EnableWrites(), term=2),
             entry(7, HashPoint(), term=2),
-            entry(8, RemoveVersions(b"d", b"j", 0, 10), term=3),
+            entry(8, RemoveVersions(0, dropped=(b"d", b"e")), term=3),
             entry(9, DisableWrites(), term=3),
             entry(10, RaiseFeatureLevel(1), term=3),
         ]
@@ -274,50 +303,55 @@ def test_out_of_order_entry_fails_assertion() -> None:
             machine.apply([broken])
 
 
-def test_duplicate_request_fails_assertion() -> None:
-    """A duplicate is never silently skipped, in the same batch or a later one (safety rule 5)."""
-    request = request_id(1, START)
-    first = entry(1, transaction(START + 1, {1: 1}, request))
-    second = entry(2, transaction(START + 2, {1: 2}, request))
-    with pytest.raises(AssertionError, match="twice"):
-        StateMachine(MemoryKeyValue()).apply([first, second])
-    machine = StateMachine(MemoryKeyValue())
-    machine.apply([first])
-    with pytest.raises(AssertionError, match="twice"):
-        machine.apply([second])
-
-
-def test_idempotency_records_expire_by_request_creation_time() -> None:
-    """Records are found for two minutes and are then removed in batches."""
-    kv = MemoryKeyValue()
+@pytest.mark.parametrize("grouping", ["one entry", "one batch", "two batches"])
+def test_duplicate_request_is_applied_and_reported(grouping: str) -> None:
+    """A leader that has lost a record must not stop the healthy members (safety rule 5)."""
+    request, kv = request_id(1, START), MemoryKeyValue()
+    first, second = (transaction(START + number, {1: number}, request) for number in (1, 2))
+    log = [entry(1, first), entry(2, second)]
+    batches = {
+        "one entry": [[entry(1, TransactionBatch((first, second)))]],
+        "one batch": [log],
+        "two batches": [log[:1], log[1:]],
+    }[grouping]
     machine = StateMachine(kv)
-    for number in range(1, 2001):
-        created_us = START + number * 1000
-        machine.apply(
-            [entry(number, transaction(created_us, {1: number}, request_id(number, created_us)))]
-        )
+
+    outcomes = [outcome for batch in batches for outcome in machine.apply(batch)]
+
+    expected = Mismatch(machine.record.applied_index, START + 2, is_duplicate=True)
+    assert [expected] == [each for each in outcomes if isinstance(each, Mismatch)]
+    assert second.writes[0] in kv.pairs.items()
     with kv.read() as reader:
-        found = RequestTable(reader).find(request_id(1, START + 1000))
-        assert found is not None
-        assert START + 1000 == found.ts
-    late = START + REQUEST_HORIZON_US + 10_000_000
-    sizes = []
-    for number in range(4):
-        machine.apply([entry(2001 + number, transaction(late + number, {1: number}))])
-        sizes.append(sum(key.startswith(REQUESTS) for key in kv.pairs))
-    assert [976, 0, 0, 0] == sizes
-    with kv.read() as reader:
-        assert RequestTable(reader).find(request_id(1, START + 1000)) is None
         assert compute_state_hash(reader) == machine.record.state_hash
 
 
-def test_deleted_key_is_removed_from_state_hash() -> None:
-    """This includes keys written in the same batch. Deleting an absent key has no effect."""
-    kv = MemoryKeyValue()
+def test_idempotency_records_expire_by_request_creation_time() -> None:
+    """They are removed in batches, even if the leader plans before the store has applied one."""
+    kv, planner = MemoryKeyValue(), EvictionPlanner()
     machine = StateMachine(kv)
-    write = transaction(START, {1: 1})
-    deletion = Transaction(START + 1, 0, ((write.writes[0][0], None), (b"d nothing", None)))
-    machine.apply([entry(1, write), entry(2, deletion)])
+    times = [START + number * 1000 for number in range(1, 2501)]
+    machine.apply(
+        [entry(n, transaction(ts, {1: n}, request_id(n, ts))) for n, ts in enumerate(times, 1)]
+    )
+    late, sizes = START + REQUEST_HORIZON_US + 10_000_000, []
+    with kv.read() as reader:
+        assert b"" == planner.next_end(reader, START + REQUEST_HORIZON_US)
+        ends = [planner.next_end(reader, late + number) for number in range(4)]
+
+    for number, end in enumerate(ends):
+        machine.apply([entry(2501 + number, Transaction(late + number, 0, (), requests_end=end))])
+        sizes.append(sum(key.startswith(REQUESTS) for key in kv.pairs))
+
+    assert [1476, 452, 0, 0] == sizes
+    assert b"" == ends[-1]
+    assert planner.due_us > late
+
+
+def test_removed_pair_is_removed_from_state_hash() -> None:
+    """This includes keys written in the same batch. Removing a key twice has no further effect."""
+    machine, write = StateMachine(MemoryKeyValue()), transaction(START, {1: 1})
+    removal = RemoveVersions(START, (write.writes[0][0],) * 2, (b"d", b"e"))
+    machine.apply([entry(1, write), entry(2, removal)])
     assert bytes(16) == machine.record.state_hash
 
 
@@ -325,7 +359,7 @@ def test_version_removal_sees_writes_of_same_batch() -> None:
     log = [
         entry(1, transaction(START, {1: 1})),
         entry(2, transaction(START + 1, {1: 2})),
-        entry(3, RemoveVersions(b"d", b"j", START + 2, 10)),
+        entry(3, RemoveVersions(START + 2, (document_prefix(0, 1024, 1) + suffix(START),))),
     ]
     kv = MemoryKeyValue()
     assert VersionsRemoved(3, 1) == StateMachine(kv).apply(log)[2]
@@ -333,13 +367,14 @@ def test_version_removal_sees_writes_of_same_batch() -> None:
 
 
 def test_idempotency_records_expire_correctly_when_applied_out_of_order() -> None:
-    """The oldest request expires on time, and newer requests are kept."""
+    """The oldest request expires on time, and newer ones are kept whatever the leader asks."""
     kv = MemoryKeyValue()
     machine = StateMachine(kv)
     young, late = START + 60_000_000, START + REQUEST_HORIZON_US + 2_000_000
     machine.apply([entry(1, transaction(young, {1: 1}, request_id(1, young)))])
     machine.apply([entry(2, transaction(young + 1, {1: 2}, request_id(2, START)))])
-    machine.apply([entry(3, transaction(late, {1: 3}, request_id(3, late)))])
+    evicting = replace(transaction(late, {1: 3}, request_id(3, late)), requests_end=REQUESTS_END)
+    machine.apply([entry(3, evicting)])
     with kv.read() as reader:
         known = [
             RequestTable(reader).find(request_id(number, created_us)) is not None

@@ -299,7 +299,8 @@ class Leader:
             self.propose(step)
         else:
             self.timestamps.issue(ts)
-            transaction = Transaction(ts, self.timestamps.ceiling_for(ts), ())
+            ceiling, requests_end = self.timestamps.ceiling_for(ts), self._tip.requests_end(ts)
+            transaction = Transaction(ts, ceiling, (), requests_end=requests_end)
             self._tip.add(self.proposals.append(transaction), transaction)
         self.removal_index = self.last
 
@@ -537,7 +538,7 @@ class Leader:
         share: tuple[TenantPath, int],
     ) -> None:
         """Add a large transaction to the tip, one part in each step, and then propose it."""
-        writes: list[tuple[bytes, bytes | None]] = []
+        writes: list[tuple[bytes, bytes]] = []
 
         def step() -> None:
             if not self._resigned and (part := next(parts, None)) is not None:
@@ -569,7 +570,8 @@ class Leader:
         response = fill_txn_time(evaluated.response, ts)
         is_stored = query.request is not None and evaluated.writes
         stored_response, digest = response_to_store(response, effects) if is_stored else (None, b"")
-        fields = ts, self.timestamps.ceiling_for(ts), writes, query.request, stored_response, digest
+        ceiling, requests_end = self.timestamps.ceiling_for(ts), self._tip.requests_end(ts)
+        fields = ts, ceiling, writes, query.request, stored_response, digest, requests_end
         audit = effects.audit
         transaction = AuditedTransaction(*fields, audit) if audit else Transaction(*fields)
         index = self.proposals.add(transaction, cost, write, response, _share(query, evaluated))

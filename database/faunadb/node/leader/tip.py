@@ -31,6 +31,7 @@ from faunadb.store.catalog.usage import exceeded_quota
 from faunadb.store.history.mvcc_gc import RemovalPlanner
 from faunadb.store.keyspace.ports import KeyValue, Reader
 from faunadb.store.replicated.idempotency import (
+    EvictionPlanner,
     IdempotencyRecord,
     RequestTable,
     is_eviction_overdue,
@@ -82,6 +83,7 @@ class LeaderTip:
         )
         self._next_sweep_s = 0.0
         self._builds = BuildScanner()
+        self._evictions = EvictionPlanner()
         self._eviction_index = 0  # of the last empty transaction that evicts idempotency records
         self._open_view: _TipView | None = None
         # The writes that count against a storage quota and are not in the store yet.
@@ -129,6 +131,12 @@ class LeaderTip:
             return None
         self._eviction_index = self._overlay.last_index + 1
         return Evaluated(EMPTY_RESPONSE, Effects(self._overlay.last, self._term, ts, ReadSet()))
+
+    def requests_end(self, ts: int) -> bytes:
+        """Return the `requests_end` for the transaction that is about to be proposed at `ts`."""
+        if ts < self._evictions.due_us:
+            return b""
+        return self._evictions.next_end(self._view().reader, ts)
 
     def evaluate_in_worker(
         self,
@@ -202,7 +210,7 @@ class LeaderTip:
             self._claimed_bytes[database] += size_bytes
 
     def seal(self, evaluated: Evaluated, ts: int) -> Writes:
-        """Return the key-value writes with the timestamp filled in. A None value is a deletion."""
+        """Return the key-value writes with the timestamp filled in."""
         return seal(evaluated.effects, ts)
 
     def stage(self, evaluated: Evaluated, ts: int) -> Iterator[Writes]:

@@ -29,6 +29,7 @@ from faunadb.model.schema import Schema
 from faunadb.node.audit import audited
 from faunadb.node.run_queue import SLICE_S, RunQueue, Work
 from faunadb.node.state.recent_hashes import RecentHashes
+from faunadb.node.state.recent_mismatches import RecentMismatches
 from faunadb.node.state.subscriptions import Subscriptions
 from faunadb.node.state.tenant_directory import TenantDirectory
 from faunadb.node.tenants.tenant import TenantPath
@@ -40,7 +41,7 @@ from faunadb.raft.entries import (
     Index,
     decode_configuration,
 )
-from faunadb.state_machine import Applied, Hashed, StateMachine
+from faunadb.state_machine import Applied, Hashed, Mismatch, StateMachine
 from faunadb.state_machine import Outcome as EntryOutcome
 from faunadb.store.history.change_cache import KEYS_MAX, ChangeCache
 from faunadb.store.history.changes import Change, EventPosition, KeyRange
@@ -82,6 +83,7 @@ class AppliedState:
         self.supported_feature_level = supported_feature_level
         self._clock, self.process, self._is_disk_behind = clock, process, is_disk_behind
         self.hashes = RecentHashes()
+        self.mismatches = RecentMismatches()
         self.transactions_total = 0  # stored since this process started
         self._unflushed: list[Entry] = []
         self.unstored_bytes = 0  # the size of the unflushed entries
@@ -234,13 +236,14 @@ class AppliedState:
                 transactions += outcome.transactions
             elif isinstance(outcome, Hashed):
                 self.hashes.add(Index(outcome.index), outcome.state_hash)
+            elif isinstance(outcome, Mismatch):
+                self.mismatches.add(outcome)
         self.transactions_total += len(transactions)
         writes = [pair for transaction in transactions for pair in transaction.writes]
         if changes_schema(writes):
             self.schemas.forget_latest()
         self.tenants.applied(writes)
-        added = [key for key, raw in writes if raw is not None]
-        self.dead_ranges.stored(added, self._machine.record.last_ts)
+        self.dead_ranges.stored([key for key, _ in writes], self._machine.record.last_ts)
         if self.subscriptions or self._change_cache.is_active:
             for transaction in transactions:
                 self.subscriptions.applied(transaction.ts, transaction.writes)

@@ -60,13 +60,13 @@ class Subscriptions:
         if not key_ranges:
             self._by_prefix.pop(key_range.head, None)
 
-    def applied(self, ts: int, writes: Iterable[tuple[bytes, bytes | None]]) -> None:
+    def applied(self, ts: int, writes: Iterable[tuple[bytes, bytes]]) -> None:
         """Notify the subscribers affected by the transaction applied at `ts` microseconds."""
         if not self._by_prefix:
             return
         written: dict[bytes, list[bytes]] = {}
-        for key, raw in writes:
-            if raw is not None and key[:HEAD_BYTES] in self._by_prefix:
+        for key, _ in writes:
+            if key[:HEAD_BYTES] in self._by_prefix:
                 written.setdefault(key[:HEAD_BYTES], []).append(key)
         for head, keys in written.items():
             keys.sort()

@@ -47,7 +47,7 @@ class TenantDirectory:
             self._tenants.put(caller, tenant, caller_bytes(caller))
         return tenant
 
-    def applied(self, writes: Iterable[tuple[bytes, bytes | None]]) -> None:
+    def applied(self, writes: Iterable[tuple[bytes, bytes]]) -> None:
         """Forget all tenants if transactions wrote a database or a key."""
         if self._tenants and not _WATCHED.isdisjoint([key[keys.OWNER] for key, _ in writes]):
             self._tenants.clear()

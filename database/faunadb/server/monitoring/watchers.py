@@ -42,6 +42,23 @@ async def log_raft_changes(node: MemberDriver, logger: Logger) -> None:
         await node.next_poll()
 
 
+async def log_mismatches(node: MemberDriver, logger: Logger) -> None:
+    """Log the transactions that did not fit this member's state."""
+    mismatches, logged_count = node.member.state.mismatches, 0
+    while True:
+        for each in mismatches.since(logged_count):
+            logger.event(
+                "transaction_mismatch",
+                level="error",
+                index=each.index,
+                txn_ts=each.ts,
+                is_duplicate=each.is_duplicate,
+                message="the leader evaluated the transaction on other data than this member has",
+            )
+        logged_count = mismatches.total
+        await node.next_poll()
+
+
 async def log_disk_changes(node: MemberDriver, compactor: Compactor, logger: Logger) -> None:
     """Log which writes this member's volume has space for, and the result of each compaction."""
     writes, completed, error = "all", 0, ""

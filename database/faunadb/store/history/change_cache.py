@@ -47,7 +47,7 @@ class ChangeCache:
         """Whether transactions are being recorded."""
         return self._since is not None
 
-    def applied(self, ts: int, writes: Iterable[tuple[bytes, bytes | None]]) -> None:
+    def applied(self, ts: int, writes: Iterable[tuple[bytes, bytes]]) -> None:
         """Record the transaction at `ts` microseconds, if the cache is active."""
         if self._since is None:
             return
@@ -55,7 +55,7 @@ class ChangeCache:
         if self._idle_transactions > IDLE_TRANSACTIONS_MAX:
             self.forget()
             return
-        keys = [key for key, raw in writes if raw is not None]
+        keys = [key for key, _ in writes]
         self._written.append((ts, keys))
         self._key_count += _weight(keys)
         while self._key_count > self._keys_max:

@@ -1,18 +1,18 @@
 """Garbage collection of versions that no snapshot at or after the horizon can see.
 
 For each key prefix, the newest version at or before the horizon is kept, unless it is a deletion or
-had expired by then. All older versions are removed. A deletion is removed only by the command that
-also removes all the versions it hides, which would otherwise reappear.
+had expired by then. All older versions are removed.
 
-The leader plans each slice of work and replicates it as a `RemoveVersions` command with an explicit
-key range and horizon. Every replica therefore removes the same keys (safety rule 12 in
-`docs/internals/safety.md`).
+The leader plans each slice of work and replicates it as a `RemoveVersions` command. Whether that
+removes a pair depends only on the pair's key (safety rule 12 in `docs/internals/safety.md`).
+
+Invariant: a version is removed together with all older versions of its prefix, including those that
+the leader lacks because a page of its state is stale. A deleted document could otherwise reappear.
 
 Note: an index entry carries the TTL of its document, so both expire by the same rule.
 """
 
-from collections.abc import Callable, Iterable
-from itertools import islice
+from collections.abc import Callable, Iterable, Iterator
 from typing import NamedTuple
 
 from faunadb.model.codec import RemoveVersions
@@ -22,8 +22,9 @@ from faunadb.store.horizon import HISTORY_MIN_US, collection_horizon, system_hor
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.keyspace.ports import Reader
 
-VISITED_KEYS_MAX = 1000  # Keys per command, which takes under 5 ms to apply.
+VISITED_KEYS_MAX = 1000  # Keys per command.
 VISITED_BYTES_MAX = 1024 * 1024  # Bytes per command, since all of them may be read from disk.
+SPAN_BYTES_MAX = 64 * 1024  # Keys in a command. A full volume pays for them from its reserve.
 # The longest query duration. Data that was readable when a query began is kept until it ends.
 QUERY_US_MAX = 600_000_000
 # The pause between sweeps, which leaves the page cache of a small member to queries.
@@ -34,53 +35,85 @@ BEHIND_FRACTION = 0.25
 SchemaAt = Callable[[Reader, int, int], Schema]  # (reader, database, time in microseconds)
 
 
-def removed_pairs(reader: Reader, command: RemoveVersions) -> list[tuple[bytes, bytes]]:
-    """Return the key-value pairs that `command` removes, visiting at most `command.keys_max`."""
-    return _scan_slice(reader, command).removable
+def removed_spans(command: RemoveVersions) -> list[tuple[bytes, bytes]]:
+    """Return the [start, end) ranges in which `command` removes every version up to its horizon."""
+    spans = [(key, keys.after(key[: -keys.SUFFIX_BYTES])) for key in command.versions]
+    return spans if command.dropped is None else [*spans, command.dropped]
 
 
-class _SliceResult(NamedTuple):
-    removable: list[tuple[bytes, bytes]]
-    visited: int
-    last_key: bytes
+class _Slice(NamedTuple):
+    """The pairs that one step has read. `next_key` follows them, or is None at the end."""
+
+    pairs: list[mvcc.Pair]
+    next_key: bytes | None
 
 
-def _scan_slice(reader: Reader, command: RemoveVersions) -> _SliceResult:
-    """Find the removable pairs in a slice. A tombstone is removable only with all that it hides."""
-    removable: list[tuple[bytes, bytes]] = []
-    tombstone: tuple[bytes, bytes] | None = None
-    visited, current_prefix, last_key = 0, b"", command.start
-    for key, raw in islice(reader.scan(command.start, command.end), command.keys_max):
-        visited, last_key = visited + 1, key
-        prefix = key[: -keys.SUFFIX_BYTES]
-        if tombstone is not None and prefix != current_prefix:
-            removable.append(tombstone)
-            tombstone = None
-        if keys.key_ts(key) > command.horizon_us:
-            continue
-        if command.everything or prefix == current_prefix:
-            removable.append((key, raw))
-            continue
-        current_prefix = prefix
-        if not mvcc.is_live(raw, command.horizon_us):
-            tombstone = (key, raw)
-    saw_all_versions = visited < command.keys_max and not command.end.startswith(current_prefix)
-    if tombstone is not None and saw_all_versions:
-        removable.append(tombstone)
-    return _SliceResult(removable, visited, last_key)
+def _read_slice(scan: Iterator[mvcc.Pair], is_late: Callable[[], bool]) -> _Slice:
+    """Read the next slice, which is shorter for large documents or a slow disk.
 
-
-def _keys_max(reader: Reader, start: bytes, end: bytes, is_late: Callable[[], bool]) -> int:
-    """Return the number of keys for the next slice, fewer for large documents or a slow disk.
-
-    The result is at least 2, so that the sweep always advances.
+    A slice that does not end the scan has at least two pairs, so that the sweep always advances.
     """
-    size = 0
-    for count, (_, raw) in enumerate(islice(reader.scan(start, end), VISITED_KEYS_MAX), 1):
-        size += len(raw)
-        if count > 1 and (size >= VISITED_BYTES_MAX or is_late()):
-            return count
-    return VISITED_KEYS_MAX
+    pairs: list[mvcc.Pair] = []
+    size_bytes = key_bytes = 0
+    for key, raw in scan:
+        key_bytes += len(key)
+        is_full = len(pairs) >= VISITED_KEYS_MAX or size_bytes >= VISITED_BYTES_MAX
+        if len(pairs) > 1 and (is_full or key_bytes > SPAN_BYTES_MAX or is_late()):
+            return _Slice(pairs, key)
+        pairs.append((key, raw))
+        size_bytes += len(raw)
+    return _Slice(pairs, None)
+
+
+def _removable_versions(pairs: Iterable[mvcc.Pair], horizon_us: int) -> dict[bytes, list[bytes]]:
+    """Return the keys, by prefix and newest first, that no snapshot from the horizon on sees."""
+    removable: dict[bytes, list[bytes]] = {}
+    last_prefix = b""
+    for key, raw in pairs:
+        if keys.key_ts(key) <= horizon_us:
+            prefix = key[: -keys.SUFFIX_BYTES]
+            if prefix == last_prefix or not mvcc.is_live(raw, horizon_us):
+                removable.setdefault(prefix, []).append(key)
+            last_prefix = prefix
+    return removable
+
+
+class _Step(NamedTuple):
+    """The command for a slice, the number of pairs that it removes, and the next start."""
+
+    command: RemoveVersions
+    removed_count: int
+    next_start: bytes | None
+
+
+def _plan_dropped(visited: _Slice, horizon_us: int) -> _Step:
+    """Plan the removal of a slice of a dropped collection, index or database."""
+    removable = [key for key, _ in visited.pairs if keys.key_ts(key) <= horizon_us]
+    dropped = (removable[0], removable[-1] + b"\0") if removable else None
+    return _Step(RemoveVersions(horizon_us, dropped=dropped), len(removable), visited.next_key)
+
+
+def _plan_history(
+    reader: Reader, visited: _Slice, horizon_us: int, is_late: Callable[[], bool]
+) -> _Step:
+    """Plan the removal of the history in a slice. No span may reach beyond the keys that were read.
+
+    A prefix that continues after the slice is left to the next one. If it fills the whole slice,
+    its history is removed from the oldest end.
+    """
+    removable, next_start = _removable_versions(visited.pairs, horizon_us), visited.next_key
+    first_key, last_key = visited.pairs[0][0], visited.pairs[-1][0]
+    prefix = last_key[: -keys.SUFFIX_BYTES]
+    if next_start is not None and next_start.startswith(prefix):
+        unfinished = removable.pop(prefix, None)
+        next_start = prefix + keys.suffix(horizon_us)
+        if unfinished and first_key.startswith(prefix):
+            oldest = _read_slice(
+                reader.scan(unfinished[0], keys.after(prefix), reverse=True), is_late
+            )
+            removable[prefix] = [key for key, _ in reversed(oldest.pairs)]
+    command = RemoveVersions(horizon_us, tuple([found[0] for found in removable.values()]))
+    return _Step(command, sum(map(len, removable.values())), next_start)
 
 
 class _GcRange(NamedTuple):
@@ -118,8 +151,7 @@ class RemovalPlanner:
     ) -> RemoveVersions | None:
         """Advance by one slice and return its command, or None if there is nothing to remove.
 
-        The slice ends early once `is_late` returns True. The command records the resulting key
-        count, so all replicas process the same slice.
+        The slice ends early once `is_late` returns True.
         """
         self.is_behind = False
         if now_us < self._paused_until_us:
@@ -138,26 +170,17 @@ class RemovalPlanner:
         start = max(self._position, gc_range.start)
         if start == gc_range.start:
             self._last_key, _ = next(reader.scan(start, gc_range.end, reverse=True))
-        command = RemoveVersions(
-            start,
-            gc_range.end,
-            gc_range.horizon_us,
-            _keys_max(reader, start, gc_range.end, is_late),
-            everything=gc_range.everything,
+        visited = _read_slice(reader.scan(start, gc_range.end), is_late)
+        command, removed_count, next_start = (
+            _plan_dropped(visited, gc_range.horizon_us)
+            if gc_range.everything
+            else _plan_history(reader, visited, gc_range.horizon_us, is_late)
         )
-        result = _scan_slice(reader, command)
-        self.is_behind = len(result.removable) >= BEHIND_FRACTION * result.visited
-        if (
-            result.visited < command.keys_max
-            or result.last_key[: -keys.SUFFIX_BYTES] > self._last_key
-        ):
-            self._position = gc_range.end
-        else:
-            # Revisit the prefix whose versions were split by the slice, unless that makes no
-            # progress.
-            prefix = result.last_key[: -keys.SUFFIX_BYTES]
-            self._position = prefix if prefix > command.start else result.last_key
-        return command if result.removable else None
+        self.is_behind = removed_count >= BEHIND_FRACTION * len(visited.pairs)
+        if next_start is None or next_start[: -keys.SUFFIX_BYTES] > self._last_key:
+            next_start = gc_range.end
+        self._position = next_start
+        return command if removed_count else None
 
     def _gc_range(self, reader: Reader, key: bytes, now_us: int) -> _GcRange:
         scope, number = keys.key_owner(key)

@@ -1,15 +1,15 @@
 """The idempotency table, which gives a retried write its first result without reapplying it.
 
 A request ID contains its creation time. The table is ordered by that time and evicts records by it
-alone. All replicas therefore evict the same records, and an ID that is too old to be in the table
-can be recognized as such. See safety rule 5 in `docs/internals/safety.md`.
+alone, so an ID that is too old to be in the table can be recognized as such. The leader names the
+end of the evicted keys in a transaction. See safety rule 5 in `docs/internals/safety.md`.
 
 The IDs that a member generates for one batch form a group: they differ only in the last byte of the
 nonce, their position. Consecutive records of a group in one log entry share a key-value pair, as
 far as they fit in a page. Its key ends with all their positions.
 
 Note: the leader must check the table before it proposes a write. A duplicate that reaches the state
-machine crashes the member.
+machine is applied and reported.
 """
 
 import hashlib
@@ -129,9 +129,9 @@ def _join(records: list[bytes]) -> bytes:
     return records[0] if len(records) == 1 else _encode(list(map(msgspec.Raw, records)))
 
 
-def split_request_key(key: bytes) -> tuple[int, bytes, bytes]:
-    """Return the creation time, the key of the group and the positions in a key of the table."""
-    return int.from_bytes(key[1:9], "big"), key[:_GROUP_KEY_BYTES], key[_GROUP_KEY_BYTES:]
+def split_request_key(key: bytes) -> tuple[bytes, bytes]:
+    """Return the key of the group and the positions in a key of the table."""
+    return key[:_GROUP_KEY_BYTES], key[_GROUP_KEY_BYTES:]
 
 
 def group_pairs(reader: Reader, group_key: bytes) -> list[tuple[bytes, bytes]]:
@@ -169,6 +169,12 @@ class RequestTable:
         return None
 
 
+def records_in(pair: tuple[bytes, bytes]) -> Iterable[tuple[int, IdempotencyRecord]]:
+    """Return the position and the record of each request in a pair of the table."""
+    _, positions = split_request_key(pair[0])
+    return zip(positions, _decode_records(pair[1], len(positions)), strict=True)
+
+
 def _decode_records(raw: bytes, count: int) -> list[IdempotencyRecord]:
     try:
         if count == 1:
@@ -194,7 +200,38 @@ def is_eviction_overdue(reader: Reader, ts: int) -> bool:
     return oldest_us is not None and oldest_us < ts - REQUEST_HORIZON_US - EVICTION_OVERDUE_US
 
 
-def expired_requests(reader: Reader, ts: int) -> list[tuple[bytes, bytes]]:
-    """Return the next batch of records that have expired at `ts`, oldest first."""
-    end = keys.REQUESTS + max(ts - REQUEST_HORIZON_US, 0).to_bytes(8, "big")
-    return list(islice(reader.scan(keys.REQUESTS, end), EVICTION_BATCH_MAX))
+def evicted_span(transaction: Transaction) -> tuple[bytes, bytes]:
+    """Return the [start, end) range of the records that a transaction evicts. It may be empty.
+
+    The range never includes a record that is still in the deduplication window.
+    """
+    return keys.REQUESTS, min(transaction.requests_end, _expired_end(transaction.ts))
+
+
+def _expired_end(ts: int) -> bytes:
+    return keys.REQUESTS + max(ts - REQUEST_HORIZON_US, 0).to_bytes(8, "big")
+
+
+class EvictionPlanner:
+    """Chooses the `requests_end` of a leader's transactions. `due_us` is the next time to ask."""
+
+    def __init__(self) -> None:
+        self.due_us = 0
+        self._evicted_end = keys.REQUESTS  # The store may still have records below it.
+
+    def next_end(self, reader: Reader, ts: int) -> bytes:
+        """Return the end of the next batch of records that have expired at `ts`, or `b""`.
+
+        The caller must propose the result.
+        """
+        end = _expired_end(ts)
+        batch = islice(reader.scan(self._evicted_end, end), EVICTION_BATCH_MAX + 1)
+        expired = [key for key, _ in batch]
+        if len(expired) > EVICTION_BATCH_MAX:
+            end = expired[-1]
+        else:
+            self.due_us = ts + EVICTION_SLACK_US
+        if not expired:
+            return b""
+        self._evicted_end = end
+        return end

@@ -42,8 +42,7 @@ WINDOW_BYTES_MAX = 64 * 1024 * 1024
 RECENT_KEYS_MAX = 2048
 _PREFIX_OVERHEAD_BYTES = 150  # An upper bound on the object and container overhead.
 
-# Maps a key to its latest write: the key, and the value or None if deleted.
-_Pairs = dict[bytes, tuple[bytes, bytes | None]]
+_Pairs = dict[bytes, bytes]
 
 
 class Overlay:
@@ -103,15 +102,10 @@ class Overlay:
 
         That transaction must be the next one appended, and the tip must not be read until then.
         """
-        pairs, new_keys, prefixes = self._pairs, [], []
-        for pair in writes:
-            key, raw = pair
-            if key not in pairs:
-                new_keys.append(key)
-            pairs[key] = pair
-            if raw is not None:  # Removing an old version cannot cause a conflict.
-                prefixes.append(key[:-SUFFIX_BYTES])
-        self._keys.add(new_keys)
+        added = dict(writes)
+        self._pairs |= added
+        self._keys.add(added)
+        prefixes = [key[:-SUFFIX_BYTES] for key in added]
         self.dead_ranges.written(prefixes)
         self._staged_prefixes += prefixes
         self._staged_count += len(writes)
@@ -124,7 +118,6 @@ class Overlay:
         self.ceiling = max(self.ceiling, transaction.ceiling)
         self.stage(transaction.writes[self._staged_count :])
         if transaction.request is not None:
-            assert transaction.request not in self._requests, "a request must be appended once"
             self._requests[transaction.request] = transaction
         self._entries.append((index, transaction))
         self.window.record(index, self._staged_prefixes)
@@ -145,13 +138,11 @@ class Overlay:
         pairs, entries, removed = self._pairs, self._entries, []
         while entries and entries[0][0] <= through:
             _, transaction = entries.popleft()
-            for pair in transaction.writes:
-                key = pair[0]
-                if pairs.get(key) is pair:  # Otherwise a later entry has written the key.
-                    del pairs[key]
-                    removed.append(key)
+            for key in dict(transaction.writes):  # A replayed transaction may repeat a key.
+                del pairs[key]
+                removed.append(key)
             if transaction.request is not None:
-                del self._requests[transaction.request]
+                self._requests.pop(transaction.request, None)  # A stale leader may repeat it.
         if removed:
             self._keys.remove(removed, pairs)
 
@@ -230,7 +221,7 @@ class TipReader:
 
     def get(self, key: bytes) -> bytes | None:
         found = self._pairs.get(key)
-        return self._base.get(key) if found is None else found[1]
+        return self._base.get(key) if found is None else found
 
     def first(self, start: bytes, end: bytes) -> tuple[bytes, bytes] | None:
         if self._keys.has_between(start, end):
@@ -259,16 +250,12 @@ class TipReader:
         for pair in stored:
             key = pair[0]
             while overlay_key is not None and (overlay_key > key if reverse else overlay_key < key):
-                raw = self._pairs[overlay_key][1]
-                if raw is not None:
-                    yield overlay_key, raw
+                yield overlay_key, self._pairs[overlay_key]
                 overlay_key = next(overlay_keys, None)
             if overlay_key != key:
                 yield pair
         while overlay_key is not None:
-            raw = self._pairs[overlay_key][1]
-            if raw is not None:
-                yield overlay_key, raw
+            yield overlay_key, self._pairs[overlay_key]
             overlay_key = next(overlay_keys, None)
 
 

@@ -22,7 +22,7 @@ from faunadb.store.keyspace.keys import SCHEMA, suffix
 # takes about 10 us, and any other pair much less.
 PART_PAIRS_MAX = 1000
 
-Writes = tuple[tuple[bytes, bytes | None], ...]  # Versioned keys and values. None is a deletion.
+Writes = tuple[tuple[bytes, bytes], ...]  # Versioned keys and their values.
 
 
 class ReadSet(msgspec.Struct, frozen=True, array_like=True):
@@ -107,7 +107,7 @@ def seal_in_parts(effects: Effects, ts: int) -> Iterator[Writes]:
         yield tuple([(prefix + end, raw) for prefix, raw in part])
 
 
-def changes_schema(writes: Iterable[tuple[bytes, bytes | None]]) -> bool:
+def changes_schema(writes: Iterable[tuple[bytes, bytes]]) -> bool:
     """Return True if the result of `seal` creates a new schema version."""
     for key, _ in writes:  # noqa: SIM110 - faster than any() for a few keys
         if key >= SCHEMA:  # Schema markers sort after all other keys.

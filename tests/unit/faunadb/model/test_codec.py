@@ -55,7 +55,7 @@ SAMPLES: list[tuple[Value, str]] = [
     (TRANSACTION_TIME, "c70005"),
 ]
 requests = st.builds(RequestId, st.integers(0, 2**62), st.binary(min_size=16, max_size=16))
-pairs = st.tuples(st.binary(max_size=20), st.one_of(st.none(), st.binary(max_size=20)))
+pairs = st.tuples(st.binary(max_size=20), st.binary(max_size=20))
 responses = st.builds(
     QueryResponse, st.integers(200, 599), st.binary(), st.text(), st.integers(0, 2**62), st.just(0)
 )
@@ -68,11 +68,10 @@ payloads: st.SearchStrategy[Payload] = st.one_of(
         st.one_of(st.none(), requests),
         st.one_of(st.none(), responses),
         st.binary(max_size=32),
+        st.binary(max_size=32),
     ),
     st.builds(RaiseCeiling, st.integers(0, 2**62)),
-    st.builds(
-        RemoveVersions, st.binary(), st.binary(), st.integers(0), st.integers(1), st.booleans()
-    ),
+    st.builds(RemoveVersions, st.integers(0), st.lists(st.binary()).map(tuple), st.none() | pairs),
     st.builds(HashPoint),
     st.builds(EnableWrites),
     st.builds(DisableWrites),

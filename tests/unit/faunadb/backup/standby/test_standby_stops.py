@@ -195,7 +195,7 @@ def replay_of(after: Standby, *changes: Any, ahead_us: int = 10) -> bytes:
     return encode_payload(Replay(replace(after, index=after.index + 1, read_ts=ts), ts, changes))
 
 
-def writing(after: Standby, key: bytes, raw: bytes | None, offset_us: int = 1) -> bytes:
+def writing(after: Standby, key: bytes, raw: bytes, offset_us: int = 1) -> bytes:
     ts = after.read_ts + offset_us
     return replay_of(after, Transaction(ts, ts, ((key and key + keys.suffix(ts), raw),)))
 
@@ -209,11 +209,11 @@ INVALID: dict[str, Callable[[Standby], bytes]] = {
     "served snapshot": lambda after: writing(after, b"d", b"", 0),
     "transaction after the read timestamp": lambda after: writing(after, b"d", b"", 11),
     "metadata written": lambda after: writing(after, keys.META, b""),
-    "metadata deleted": lambda after: writing(after, keys.META, None),
-    "empty key": lambda after: writing(after, b"", None),
+    "empty key": lambda after: writing(after, b"", b""),
     "long key": lambda after: writing(after, b"d" * 600, b""),
-    "metadata removed": lambda after: replay_of(after, RemoveVersions(b"d", b"z", 1, 1)),
-    "negative count": lambda after: replay_of(after, RemoveVersions(b"d", b"e", 1, -1)),
+    "metadata removed": lambda after: replay_of(after, RemoveVersions(1, dropped=(b"d", b"z"))),
+    "metadata as a version": lambda after: replay_of(after, RemoveVersions(1, (b"m" * 9,))),
+    "version without a prefix": lambda after: replay_of(after, RemoveVersions(1, (b"d",))),
 }
 
 

@@ -80,7 +80,7 @@ class FakeTip:
     def still_valid(self, evaluated: Evaluated, term: Term) -> bool:
         return self.valid
 
-    def seal(self, evaluated: Evaluated, ts: int) -> tuple[tuple[bytes, bytes | None], ...]:
+    def seal(self, evaluated: Evaluated, ts: int) -> tuple[tuple[bytes, bytes], ...]:
         return evaluated.effects.writes
 
     def expired(self, evaluated: Evaluated, ts: int) -> bool:
@@ -99,6 +99,9 @@ class FakeTip:
 
     def removal_step(self, ts: int) -> Evaluated | RemoveVersions | None:
         return self.removal_steps.pop() if self.removal_steps else None
+
+    def requests_end(self, ts: int) -> bytes:
+        return b""
 
     def find(self, query: Query) -> IdempotencyRecord | None:
         assert query.request is not None
@@ -471,7 +474,7 @@ def test_concurrent_attempts_share_one_log_entry() -> None:
 def test_only_background_steps_that_free_space_run_on_full_disk() -> None:
     """Removing old versions frees space, whereas building an index consumes it."""
     harness = LeaderHarness()
-    removal = RemoveVersions(b"a", b"b", NOW_US, 10)
+    removal = RemoveVersions(NOW_US)
     harness.has_space = False
     harness.tip.removal_steps = [removal]
     harness.leader.run_removal_step()

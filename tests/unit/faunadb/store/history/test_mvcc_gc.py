@@ -1,13 +1,18 @@
 """Tests that garbage collection removes only versions that no retained snapshot can see."""
 
+from random import Random
+from unittest import mock
+
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from faunadb.model.codec import RemoveVersions
-from faunadb.model.values import Time
+from faunadb.model.values import Fields, Time
 from faunadb.state_machine import describe
+from faunadb.store.history import mvcc_gc
 from faunadb.store.history.mvcc_gc import (
     QUERY_US_MAX,
+    SPAN_BYTES_MAX,
     SWEEP_PAUSE_US,
     VISITED_BYTES_MAX,
     VISITED_KEYS_MAX,
@@ -17,14 +22,12 @@ from faunadb.store.horizon import DAY_US, HISTORY_MIN_US
 from faunadb.store.keyspace import keys, mvcc
 from support.store import (
     StoreHarness,
-    collection,
     compute_state_hash,
     delete_document,
     next_index_id,
     put_document,
 )
 
-COLL = collection(("by_n", ["n"], ["n"]))
 MINUTE_US = 60_000_000
 # the history period plus the longest query that may read it
 RETENTION_US = HISTORY_MIN_US + QUERY_US_MAX
@@ -36,44 +39,83 @@ def live_versions(harness: StoreHarness, at: int) -> list[tuple[bytes, bytes]]:
         return [(version.prefix, version.raw) for version in found if version.live_at(at)]
 
 
-@settings(max_examples=150, deadline=None)
-@given(
-    st.lists(
-        st.tuples(
-            st.integers(1, 3),
-            st.one_of(st.none(), st.integers(0, 2)),
-            st.one_of(st.none(), st.integers(1, 30)),
-        ),
-        max_size=12,
+Operation = tuple[int, int | None, int | None]  # A document, its number or a deletion, and a TTL.
+operations = st.lists(
+    st.tuples(
+        st.integers(1, 3),
+        st.one_of(st.none(), st.integers(0, 2)),
+        st.one_of(st.none(), st.integers(1, 30)),
     ),
-    st.integers(0, 30),
-    st.integers(1, 40),
+    max_size=12,
 )
-@example([(1, 0, None), (1, None, None)], 4, 1)
-def test_removal_preserves_snapshots_from_horizon_on(
-    operations: list[tuple[int, int | None, int | None]], horizon: int, keys_max: int
-) -> None:
+
+
+def write_history(history: list[Operation], horizon: int) -> tuple[StoreHarness, list[int]]:
+    """Return a state, and the times to read it at. The first is `horizon` after its creation."""
     harness = StoreHarness()
-    times = []
-    for doc_id, number, ttl in operations:
+    coll = harness.define(1024, {"name": "Thing", "indexes": {"by_n": {"terms": ["n"]}}})
+    times = [harness.now_us + horizon]
+    for doc_id, number, ttl in history:
         until = None if ttl is None else Time.from_micros(harness.now_us + ttl)
         if number is None:
-            harness.run(delete_document(COLL, doc_id))
+            harness.run(delete_document(coll, doc_id))
         else:
-            harness.run(put_document(COLL, doc_id, {"n": number}, until))
-        times.append(harness.now_us)
-    at = 2_000_000_000_000_000 + horizon
-    later = [at, *(time for time in times if time >= at), at + 10_000]
-    before = [live_versions(harness, time) for time in later]
-    for _ in range(60):
-        harness.append(RemoveVersions(keys.DOCUMENTS, b"j", at, keys_max))
-        harness.apply()
-    assert before == [live_versions(harness, time) for time in later]
+            harness.run(put_document(coll, doc_id, {"n": number}, until))
+        times.append(max(harness.now_us, times[0]))
+    return harness, [*times, times[0] + 10_000]
+
+
+def sweep(planned_on: StoreHarness, horizon_us: int, keys_max: int) -> list[RemoveVersions]:
+    """Plan and apply one sweep with slices of `keys_max` keys, and return its commands."""
+    planner, commands = make_planner(planned_on), []
+    with mock.patch.object(mvcc_gc, "VISITED_KEYS_MAX", keys_max):
+        for _ in range(100):
+            with planned_on.kv.read() as reader:
+                command = planner.next(reader, horizon_us + RETENTION_US)
+            if command is not None:
+                commands.append(command)
+                planned_on.append(command)
+                planned_on.apply()
+    return commands
+
+
+@settings(max_examples=100, deadline=None)
+@given(operations, st.integers(0, 30), st.integers(1, 40))
+@example([(1, 0, None), (1, None, None), (2, 0, None)], 9, 1)
+def test_removal_preserves_snapshots_from_horizon_on(
+    history: list[Operation], horizon: int, keys_max: int
+) -> None:
+    """One sweep also removes everything else."""
+    harness, times = write_history(history, horizon)
+    before = [live_versions(harness, time) for time in times]
+
+    sweep(harness, times[0], keys_max)
+
+    assert before == [live_versions(harness, time) for time in times]
+    old = [key for key in harness.kv.pairs if key[:1] in b"di" and keys.key_ts(key) <= times[0]]
+    assert len(before[0]) == len(old)
     with harness.kv.read() as reader:
         assert compute_state_hash(reader) == describe(reader).state_hash
-        if keys_max == 40:
-            for key, raw in reader.scan(keys.DOCUMENTS, b"j"):
-                assert keys.key_ts(key) > at or mvcc.is_live(raw, at)
+
+
+@settings(max_examples=100, deadline=None)
+@given(operations, st.integers(0, 30), st.integers(1, 40), st.sets(st.integers(0, 30)))
+@example([(1, 0, None), (1, None, None)], 30, 40, {1})
+def test_stale_planner_changes_no_read_of_a_healthy_state(
+    history: list[Operation], horizon: int, keys_max: int, lost: set[int]
+) -> None:
+    """The leader lacks any of the versions of the collection and its index."""
+    healthy, times = write_history(history, horizon)
+    stale, _ = write_history(history, horizon)
+    data = [key for key in stale.kv.pairs if key[:1] in b"di" and keys.key_owner(key)[1] >= 1024]
+    for key in [key for number, key in enumerate(data) if number in lost]:
+        del stale.kv.pairs[key]
+    before = [live_versions(healthy, time) for time in times]
+
+    for command in sweep(stale, times[0], keys_max):
+        healthy.append(command)
+        healthy.apply()
+        assert before == [live_versions(healthy, time) for time in times]
 
 
 def run_planner(harness: StoreHarness, planner: RemovalPlanner, rounds: int) -> int:
@@ -83,11 +125,18 @@ def run_planner(harness: StoreHarness, planner: RemovalPlanner, rounds: int) -> 
         with harness.kv.read() as reader:
             command = planner.next(reader, harness.now_us)
         if command is not None:
-            assert command.keys_max == VISITED_KEYS_MAX, "the documents are small"
-            harness.append(command)
-            harness.apply()
+            assert sum(map(len, command.versions)) <= SPAN_BYTES_MAX
+            assert removed_count(harness, command) <= VISITED_KEYS_MAX
             commands += 1
     return commands
+
+
+def removed_count(harness: StoreHarness, command: RemoveVersions) -> int:
+    """Apply a command and return the number of pairs that it has removed."""
+    before = len(harness.kv.pairs)
+    harness.append(command)
+    harness.apply()
+    return before - len(harness.kv.pairs)
 
 
 def make_planner(harness: StoreHarness) -> RemovalPlanner:
@@ -135,7 +184,7 @@ def test_sweep_does_not_follow_new_documents_forever() -> None:
             with harness.kv.read() as reader:
                 removals.append(planner.next(reader, harness.now_us, is_late=lambda: True))
 
-    assert [keys.collection_prefix(0, 1025)] == [each.start for each in removals if each][:1]
+    assert {(0, 1025)} == {keys.key_owner(each.versions[0]) for each in removals if each}
 
 
 def test_slow_disk_shortens_slices_but_collection_finishes() -> None:
@@ -152,9 +201,7 @@ def test_slow_disk_shortens_slices_but_collection_finishes() -> None:
         with harness.kv.read() as reader:
             command = planner.next(reader, harness.now_us, is_late=lambda: True)
         if command is not None:
-            assert 2 == command.keys_max
-            harness.append(command)
-            harness.apply()
+            assert removed_count(harness, command) <= 2
 
     assert before == live_versions(harness, harness.now_us)
     assert 2 == versions(harness, 1024)
@@ -217,10 +264,10 @@ def test_many_versions_of_one_document_are_removed_in_slices() -> None:
 def test_slices_of_large_documents_are_bounded_by_bytes() -> None:
     """Reading 1,000 large documents at once takes seconds and would cost the leadership."""
     harness, slice_sizes = StoreHarness(), []
+    large: Fields = {"data": Random(1).randbytes(VISITED_BYTES_MAX // 3)}
     coll = harness.define(1024, {"name": "Thing"})
     for number in range(30):
-        for text in ("old", "new"):
-            large = {"text": text * (VISITED_BYTES_MAX // 9)}
+        for _ in range(2):
             harness.run(put_document(coll, number, large), apply=False)
     harness.apply()
     harness.now_us += RETENTION_US + MINUTE_US
@@ -228,17 +275,28 @@ def test_slices_of_large_documents_are_bounded_by_bytes() -> None:
     for _ in range(40):
         with harness.kv.read() as reader:
             command = planner.next(reader, harness.now_us)
-        if command is not None and command.start < keys.INDEXES:
-            slice_sizes.append(command.keys_max)
-            harness.append(command)
-            harness.apply()
+        if command is not None:
+            slice_sizes.append(removed_count(harness, command))
 
     assert 30 == versions(harness, 1024)
-    assert set(slice_sizes) <= {2, 3, 4, VISITED_KEYS_MAX}
-    assert VISITED_KEYS_MAX not in slice_sizes[:-1]
+    assert max(slice_sizes) <= 2
 
 
-def test_tombstone_outlives_versions_it_hides() -> None:
+def test_commands_for_long_keys_are_bounded_by_bytes() -> None:
+    harness = StoreHarness()
+    indexes = {"by_text": {"values": [{"field": "text"}]}}
+    coll = harness.define(1024, {"name": "Thing", "indexes": indexes})
+    for number in range(200):
+        harness.run(put_document(coll, number, {"text": "x" * 600}), apply=False)
+        harness.run(delete_document(coll, number), apply=False)
+    harness.apply()
+    harness.now_us += RETENTION_US + MINUTE_US
+
+    assert 3 < run_planner(harness, make_planner(harness), 20)
+    assert not any(key.startswith(keys.INDEXES) for key in harness.kv.pairs)
+
+
+def test_long_history_is_removed_from_its_oldest_end() -> None:
     """A slice that ends among the hidden versions must not make them visible again."""
     harness = StoreHarness()
     coll = harness.define(1024, {"name": "Thing"})

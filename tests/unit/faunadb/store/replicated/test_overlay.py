@@ -61,32 +61,6 @@ def test_tip_is_independent_of_apply_progress(
     assert 0 == len(harness.overlay)
 
 
-def test_deletion_in_overlay_hides_applied_key() -> None:
-    harness = StoreHarness()
-    harness.run(lambda view: view.put(COLL, 1, {"n": 1}, None))
-    keys = [key for key in harness.kv.pairs if key.startswith(b"d")]
-    now = harness.overlay.last_ts + 1
-    harness.append(Transaction(now, now, tuple((key, None) for key in keys)))
-    for reverse in (False, True):
-        with harness.kv.read() as reader:
-            assert [] == list(harness.overlay.over(reader).scan(b"d", b"e", reverse=reverse))
-            assert harness.overlay.over(reader).get(keys[0]) is None
-            assert harness.overlay.over(reader).first(b"d", b"e") is None
-    harness.apply()
-    assert not [key for key in harness.kv.pairs if key.startswith(b"d")]
-
-
-def test_key_stays_hidden_when_put_is_applied_before_its_deletion() -> None:
-    harness = StoreHarness()
-    harness.run(lambda view: view.put(COLL, 1, {"n": 1}, None), apply=False)
-    key = next(key for key, _ in harness.overlay._pairs.items() if key.startswith(b"d"))
-    harness.append(Transaction(harness.now_us + 5, 0, ((key, None),)))
-    harness.apply(1)
-    with harness.kv.read() as reader:
-        assert reader.get(key) is not None
-        assert harness.overlay.over(reader).get(key) is None
-
-
 def test_disable_writes_takes_effect_at_tip() -> None:
     """A recovered incarnation accepts no client writes until they are enabled again."""
     harness = StoreHarness()
@@ -103,7 +77,7 @@ def test_new_leader_loads_inherited_entries() -> None:
     new = Overlay(old.machine.record)
     write = Transaction(50, 900, ((b"d12345678", b"x"),), REQUEST)
     payloads: list[Payload | None] = [None, write, RaiseCeiling(950), HashPoint()]
-    payloads += [EnableWrites(), RemoveVersions(b"a", b"b", 1, 1)]
+    payloads += [EnableWrites(), RemoveVersions(1)]
     new.load(((3, number + 1), payload) for number, payload in enumerate(payloads))
     with old.kv.read() as reader:
         assert ((3, 6), 50, 950, True) == (
@@ -124,7 +98,7 @@ def test_new_leader_loads_inherited_entries() -> None:
 
 
 def test_out_of_order_append_fails_assertion() -> None:
-    """Covers an index gap, a lower term, a repeated timestamp and a duplicate request."""
+    """Covers an index gap, a lower term and a repeated timestamp."""
     for invalid_id in ((1, 3), (0, 2)):
         overlay = Overlay(StoreHarness().machine.record)
         overlay.append((1, 1), None)
@@ -134,8 +108,15 @@ def test_out_of_order_append_fails_assertion() -> None:
     overlay.append((1, 1), Transaction(5, 5, (), REQUEST))
     with pytest.raises(AssertionError, match="timestamps"):
         overlay.append((1, 2), Transaction(5, 5, ()))
-    with pytest.raises(AssertionError, match="once"):
-        overlay.append((1, 3), Transaction(6, 6, (), REQUEST))
+
+
+def test_duplicate_request_from_a_stale_leader_does_not_stop_the_next_leader() -> None:
+    overlay = Overlay(StoreHarness().machine.record)
+    overlay.load([((1, index), Transaction(index, index, (), REQUEST)) for index in (1, 2)])
+
+    overlay.prune(2)
+
+    assert 0 == len(overlay)
 
 
 @settings(max_examples=200, deadline=None)
