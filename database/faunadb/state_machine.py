@@ -35,11 +35,13 @@ from faunadb.model.codec import (
     RaiseFeatureLevel,
     RemoveVersions,
     Replay,
+    RoleEntry,
     Standby,
     Transaction,
     TransactionBatch,
     decode_payload,
     highest_us_in,
+    role_after,
     standby_after,
     transactions_in,
 )
@@ -413,10 +415,11 @@ class _Batch:
             yield
         self._move_standby(replay)
 
-    def _move_standby(self, payload: Demote | Promote | Replay) -> None:
+    def _move_standby(self, payload: RoleEntry | Replay) -> None:
         self._ceiling = max(self._ceiling, highest_us_in(payload))
         standby = standby_after(self._record.standby, self._applied, payload)
-        self._record = msgspec.structs.replace(self._record, standby=standby)
+        role = role_after(self._record.role, payload)
+        self._record = msgspec.structs.replace(self._record, role=role, standby=standby)
         if isinstance(payload, Promote):
             promotion = Promotion(self._applied[1], payload.ts, self._last_ts)
             self._record = msgspec.structs.replace(self._record, promotion=promotion)

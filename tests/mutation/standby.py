@@ -24,7 +24,7 @@ MUTATIONS = (
     Mutation(
         name="demoted source follows a successor with other data",
         file="backup/standby/replayer.py",
-        old=" and decode_payload(entry.payload) == expected:",
+        old=" and (found.ts, found.state_hash) == expected:",
         new=":",
         test=f"{ROLES}::test_old_source_with_writes_of_its_own_never_follows",
     ),

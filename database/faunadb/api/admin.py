@@ -25,12 +25,13 @@ from faunadb.net.tls import certificate_cluster_ids, certificate_roles, split_na
 from faunadb.node.admin.models import (
     AdminError,
     ConfirmClockRequest,
-    DemoteRequest,
     InitRequest,
     MembershipRequest,
     OpenRequest,
     PromoteRequest,
     ReplayRequest,
+    RoleReport,
+    RoleRequest,
     RootSecretSet,
     TransferLeaderRequest,
 )
@@ -61,6 +62,8 @@ _STATUS: dict[str, int] = {
     "voters_missing": 409,
     "promotion_pending": 409,
     "promotion_refused": 409,
+    "role_changed": 409,
+    "request_expired": 409,
     "replay_refused": 409,
     "log_gone": 410,
     "request_size_exceeded": 413,
@@ -235,17 +238,24 @@ class AdminServer:
         return _json_response({})
 
     async def _demote(self, request: web.Request) -> web.Response:
-        audit = self._auditor(request)
-        await _read_body(request, DemoteRequest)
-        token = await self._administration.standby.demote(lambda: audit("cluster.demote"))
-        return _json_response({"token": token})
+        demote = self._administration.standby.demote
+        return await self._change_role(request, "cluster.demote", RoleRequest, demote)
 
     async def _promote(self, request: web.Request) -> web.Response:
-        audit, body = self._auditor(request), await _read_body(request, PromoteRequest)
-        promotion = await self._administration.standby.promote(
-            body, lambda: audit("cluster.promote", **msgspec.structs.asdict(body))
+        promote = self._administration.standby.promote
+        return await self._change_role(request, "cluster.promote", PromoteRequest, promote)
+
+    async def _change_role(
+        self,
+        request: web.Request,
+        action: str,
+        body_type: type[_Body],
+        change: Callable[[_Body, Callable[[], None]], Awaitable[RoleReport]],
+    ) -> web.Response:
+        audit, body = self._auditor(request), await _read_body(request, body_type)
+        return _json_response(
+            await change(body, lambda: audit(action, **msgspec.to_builtins(body)))
         )
-        return _json_response({"promotion": promotion})
 
     async def _replay(self, request: web.Request) -> web.Response:
         large = request.clone(client_max_size=REPLAY_BYTES_MAX)

@@ -29,10 +29,11 @@ from faunadb.node.admin.models import (
     MembershipRequest,
     OpenRequest,
     PromoteRequest,
-    PromotionReport,
     ReadPointReport,
     ReplayRequest,
     ReplayResponse,
+    RoleReport,
+    RoleRequest,
     RootSecretSet,
     TransferLeaderRequest,
 )
@@ -130,11 +131,11 @@ class LogStream(msgspec.Struct, frozen=True):
 class RoleAdministration(Protocol):
     """The operations that make a cluster a standby or a primary. They may raise `AdminError`."""
 
-    async def demote(self, on_proposed: Callable[[], None]) -> str: ...
+    async def demote(self, request: RoleRequest, on_proposed: Callable[[], None]) -> RoleReport: ...
 
     async def promote(
         self, request: PromoteRequest, on_proposed: Callable[[], None]
-    ) -> PromotionReport | None: ...
+    ) -> RoleReport: ...
 
     async def replay(self, request: ReplayRequest) -> ReplayResponse: ...
 

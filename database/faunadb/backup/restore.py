@@ -43,6 +43,7 @@ from faunadb.disk.wal.scan import scan_log
 from faunadb.disk.wal.writer import DIRECTORY, Wal, WalLimits
 from faunadb.errors import Corrupt, Malformed
 from faunadb.model.codec import FEATURE_LEVEL, Standby
+from faunadb.model.role import SEED, Role
 from faunadb.ports import CURSOR_KEY_BYTES, Files, Identity, LogRestart
 from faunadb.raft.entries import (
     Configuration,
@@ -254,6 +255,7 @@ class Restorer:
             ceiling=max(self._ceiling(metadata), metadata.last_ts, self._options.min_timestamp_us),
             open_for_clients=False,
             leases=(),
+            role=SEED if self._options.is_standby else Role(),
             standby=self._standby(manifest, metadata) if self._options.is_standby else None,
             promotion=None,
         )

@@ -8,6 +8,7 @@ JSON response. A request that needs the leader can be sent to any member. `call`
 import asyncio
 import json
 import sys
+from collections.abc import Callable
 from contextlib import aclosing
 from functools import partial
 from pathlib import Path
@@ -118,15 +119,41 @@ def confirm_clock(**connection: Any) -> None:
     print_json(call(**connection, path="/cluster/confirm-clock", body={}))
 
 
+def role_conditions(command: Any) -> Any:
+    """Add the options that tie a change of the role to one situation."""
+    for name, default, metavar, text in (
+        ("--not-after", "", "RFC3339", "Fail without effect once the cluster's time is later."),
+        ("--expected-incarnation", 0, "NUMBER", "Fail if the cluster has another incarnation."),
+        ("--expected-role-id", "", "ID", "Fail if cluster_role.id in the status is another."),
+        ("--code", "", "TEXT", "Name of the request. A repetition succeeds and has no effect."),
+    ):
+        command = click.option(name, default=default, metavar=metavar, help=text)(command)
+    return command
+
+
+def _role_request(path: str, options: dict[str, Any]) -> Callable[..., Any]:
+    """Return a function that sends the options of a command as a request to `path`."""
+    from faunadb.backup.replay import parse_time  # noqa: PLC0415 - keeps --help fast
+
+    connection = {name: options.pop(name) for name in ("endpoint", "tls_dir", "server_name")}
+    for name in options.keys() & {"not_after", "target_ts"}:
+        try:
+            options[name] = parse_time(options[name]) if options[name] else 0
+        except ValueError as error:
+            raise click.UsageError(str(error)) from None
+    return partial(call, **connection, path=path, body=options)
+
+
 @click.command()
 @endpoint_options
-def demote(**connection: Any) -> None:
+@role_conditions
+def demote(**options: Any) -> None:
     """Make the cluster a read-only standby, and print the token for promoting its successor.
 
     Keep the archiver running, because the successor needs the last entries of the log. Only
     `faunadb promote` makes the cluster writable again.
     """
-    print_json(call(**connection, path="/cluster/demote", body={}))
+    print_json(_role_request("/cluster/demote", options)())
 
 
 @click.command()
@@ -143,31 +170,31 @@ def demote(**connection: Any) -> None:
 )
 @click.option(
     "--target-time",
+    "target_ts",
     default="",
     metavar="RFC3339",
     help="Leave out the transactions after this time, which a delayed standby has not applied.",
+)
+@click.option(
+    "--undo-demotion",
+    is_flag=True,
+    help="Resume writes after this cluster's own demotion, unless its source has been promoted.",
 )
 @click.option(
     "--force",
     is_flag=True,
     help="Promote even if the object store is unreachable or the replay has stopped.",
 )
-def promote(
-    token: str, target_time: str, *, accept_data_loss: bool, force: bool, **connection: Any
-) -> None:
+@click.option("--prepare", is_flag=True, help="Apply the archive, but do not promote.")
+@role_conditions
+def promote(**options: Any) -> None:
     """Make a standby writable, once it has applied the archive of its source.
 
     The command waits for as long as that takes. To withdraw the promotion, interrupt it.
     """
-    from faunadb.backup.replay import format_time, parse_time  # noqa: PLC0415 - keeps --help fast
+    from faunadb.backup.replay import format_time  # noqa: PLC0415 - keeps --help fast
 
-    try:
-        target_ts = parse_time(target_time) if target_time else 0
-    except ValueError as error:
-        raise click.UsageError(f"--target-time: {error}") from None
-    body = {"token": token, "accept_data_loss": accept_data_loss}
-    body |= {"target_ts": target_ts, "force": force}
-    send = partial(call, **connection, path="/cluster/promote", body=body)
+    send = _role_request("/cluster/promote", options)
     shown = ""
     while "error" in (response := send(expected_errors=("promotion_pending",))):
         if (message := response["error"]["message"]) != shown:

@@ -28,6 +28,7 @@ import msgspec
 
 from faunadb.errors import Malformed
 from faunadb.model.audit import Denial
+from faunadb.model.role import Role
 from faunadb.model.values import Date, Fields, Long, Ref, Time, TransactionTime, Uuid, Value
 
 FORMAT_VERSION = 4
@@ -306,6 +307,7 @@ class Demote(msgspec.Struct, frozen=True, tag=11, array_like=True):
     """A command that makes the cluster a standby. `ts` is the last timestamp that it has issued."""
 
     ts: int
+    role: Role
 
 
 class Promote(msgspec.Struct, frozen=True, tag=12, array_like=True):
@@ -315,9 +317,11 @@ class Promote(msgspec.Struct, frozen=True, tag=12, array_like=True):
     """
 
     ts: int
+    role: Role
     state_hash: bytes
 
 
+RoleEntry = Demote | Promote
 Change = Transaction | AuditedTransaction | TransactionBatch | RemoveVersions
 
 
@@ -341,8 +345,7 @@ Command = (
     | LeaseWorker
     | DisableWrites
     | RaiseFeatureLevel
-    | Demote
-    | Promote
+    | RoleEntry
 )
 Payload = Transaction | AuditedTransaction | TransactionBatch | Replay | Command
 _VERSION_BYTE = bytes((FORMAT_VERSION,))
@@ -398,6 +401,11 @@ def standby_after(
         case Promote():
             return None
     return standby
+
+
+def role_after(role: Role, payload: Payload | None) -> Role:
+    """Return a cluster's role after one of its own entries."""
+    return payload.role if isinstance(payload, RoleEntry) else role
 
 
 def payload_of(transactions: Sequence[Transaction]) -> Transaction | TransactionBatch:

@@ -15,6 +15,7 @@ import msgspec
 from fauna_operator.model.api.cluster import Spec
 from fauna_operator.model.api.cluster_data import Promote
 from fauna_operator.model.api.cluster_members import DEFAULT_IMAGE
+from fauna_operator.model.api.cluster_role import ClusterRole
 from fauna_operator.model.api.cluster_status import ClusterStatus
 from fauna_operator.model.backups import Micros
 from fauna_operator.model.certificates import (
@@ -262,6 +263,7 @@ class MemberResponse(msgspec.Struct, frozen=True):
     root_secrets: LoadedRootSecrets | None = None  # None if its file has no generation
     serving: str | None = None  # such as "serving", "catching_up" or "no_leader"
     blocks_election: bool = False  # it has no state, but a newer log than a candidate
+    cluster_role: ClusterRole | None = None  # None in state "waiting"
     standby: StandbyRecord | None = None  # None on a primary
     promotion: PromotionRecord | None = None
 

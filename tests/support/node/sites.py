@@ -20,6 +20,7 @@ from faunadb.backup.object_store import ObjectStore
 from faunadb.backup.standby.replayer import Replayer
 from faunadb.backup.standby.source import SourceSelector
 from faunadb.model.codec import Standby
+from faunadb.model.role import SEED
 from faunadb.node.admin import standby
 from faunadb.node.admin.models import (
     AdminError,
@@ -28,6 +29,7 @@ from faunadb.node.admin.models import (
     ReplayReport,
     ReplayRequest,
     ReplayResponse,
+    RoleRequest,
 )
 from faunadb.node.member import TICK_S
 from faunadb.node.requests import Query
@@ -65,7 +67,7 @@ class Sites:
             if follows is not None:
                 with kv.write() as writer:
                     position = Standby(follows.folder, 0, 0, 0)
-                    writer.put_many([metadata_pair(StateMetadata(standby=position))])
+                    writer.put_many([metadata_pair(StateMetadata(role=SEED, standby=position))])
             return kv
 
         site = Site(self, Cluster(size, now_s=self.now_s, make_kv=make_kv), len(self.all) + 1)
@@ -166,8 +168,13 @@ class Site:
         assert report.replay is not None
         return report.replay
 
-    def demote(self) -> str:
-        return self.sites.run(self.admin.demote(self._count_role_change))
+    def demote(self, **fields: Any) -> str:
+        """Request a demotion. Return the token, or the error with its code."""
+        try:
+            demotion = self.admin.demote(RoleRequest(**fields), self._count_role_change)
+            return self.sites.run(demotion).token
+        except AdminError as error:
+            return f"{error.code}: {error}"
 
     def promote(self, *, replays: bool = True, **fields: Any) -> str:
         """Request a promotion while the replayer runs. Return "", or the error with its code."""

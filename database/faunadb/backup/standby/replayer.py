@@ -119,8 +119,14 @@ class Replayer:
                 self._catalog = None  # It will be outdated by the next demotion.
                 return
             promotion = leader.promotion
+            if (
+                promotion
+                and promotion.id != self._status.promotion_id
+                and not leader.standby.source
+            ):
+                self._catalog = None  # The successor's archive may be newer than the last scan.
             state, message, is_complete = await self._outcome(
-                promotion.request if promotion else None
+                promotion.request if promotion and not promotion.request.undo_demotion else None
             )
             report = ReplayReport(state, message, has_later_backup=self._has_later_backup())
             self._set_status(ReplayRequest(report, promotion.id if promotion else 0, is_complete))
@@ -181,8 +187,9 @@ class Replayer:
         hint = next((each for each in hints if each.ts >= standby.read_ts), None)
         entry = await self._in_store(reader.entry, hint.entry) if hint else None
         if hint is not None and entry is not None:
-            expected = Promote(hint.ts, self._leader.state_hash)
-            if changes_role(entry.payload) and decode_payload(entry.payload) == expected:
+            found = decode_payload(entry.payload) if changes_role(entry.payload) else None
+            expected = hint.ts, self._leader.state_hash
+            if isinstance(found, Promote) and (found.ts, found.state_hash) == expected:
                 position = Standby(reader.source, entry.term, entry.index, hint.ts)
                 await self._send(Replay(position, hint.ts, ()))
                 self._log("source_joined", source=reader.source, index=entry.index)

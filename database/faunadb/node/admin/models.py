@@ -9,12 +9,12 @@ configuration, read after a ReadIndex round (safety rule 24 in `docs/internals/s
 None on a member that cannot confirm that it is the leader.
 """
 
-from typing import Annotated, Literal
+from typing import Literal
 
 import msgspec
 
 from faunadb.model.codec import Standby
-from faunadb.model.times import TIME_US_MAX
+from faunadb.model.role import Label, Operation, Role, TimeUs
 from faunadb.node.cluster.readiness import ServingState
 
 REPORT_FORMAT = 1
@@ -171,6 +171,15 @@ class PromotionReport(msgspec.Struct, frozen=True):
     last_ts: int
 
 
+class RoleReport(msgspec.Struct, frozen=True):
+    """The response to a `RoleRequest`. `token` names the demotion that ends the data, or is ""."""
+
+    cluster_role: Role
+    token: str
+    promotion: PromotionReport | None  # the latest one
+    time_us: int  # the leader's time, with which it compares `not_after`
+
+
 DrainState = Literal["serving", "draining", "drained"]
 
 
@@ -215,6 +224,7 @@ class ClusterReport(msgspec.Struct, frozen=True, kw_only=True):
     clock: ClockReport | None = None  # None until the member knows the cluster time
     drain: DrainState | None = None  # None if the member has no shutdown delay
     root_secrets: RootSecretsReport | None = None  # None if the file has no generation
+    cluster_role: Role | None = None  # None in state "waiting"
     standby: StandbyReport | None = None  # None on a primary
     promotion: PromotionReport | None = None  # the latest one
 
@@ -364,23 +374,47 @@ class TransferLeaderRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=T
     to: int | None = None
 
 
-class DemoteRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A request to make the cluster a standby. It has no fields."""
+class RoleRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A request to demote the cluster, and the conditions of every change of its role.
+
+    A condition that is "" or 0 is not checked.
+
+    - `code` is recorded with the change, and makes every repetition succeed without effect.
+    - `expected_role_id` and `expected_incarnation` must be those of the cluster.
+    - `not_after` is the last time at which the change may be proposed.
+    """
+
+    code: Label = ""
+    expected_role_id: Label = ""
+    expected_incarnation: int = 0
+    not_after: TimeUs = 0
+
+    @property
+    def operation(self) -> Operation:
+        return "Demote"
 
 
-class PromoteRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class PromoteRequest(RoleRequest, frozen=True, forbid_unknown_fields=True):
     """A request to make a standby a primary.
 
     - `token` names the demotion of the source to wait for.
     - `accept_data_loss` is the consent to do without a token.
     - `target_ts` is the time of the last transaction to keep, or 0 for all of them.
-    - `force` is the consent to do without the entries that cannot be replayed now.
+    - `undo_demotion` resumes the writes after the cluster's own demotion, instead of these three.
+    - `force` is the consent to do without what cannot be read from the source's store now.
+    - `prepare` does everything except the change itself.
     """
 
     token: str = ""
     accept_data_loss: bool = False
-    target_ts: Annotated[int, msgspec.Meta(ge=0, le=TIME_US_MAX)] = 0
+    target_ts: TimeUs = 0
+    undo_demotion: bool = False
     force: bool = False
+    prepare: bool = False
+
+    @property
+    def operation(self) -> Operation:
+        return "UndoDemotion" if self.undo_demotion else "Promote" if self.token else "Failover"
 
 
 class PendingPromotion(msgspec.Struct, frozen=True):
@@ -433,6 +467,8 @@ AdminErrorCode = Literal[
     "voters_missing",
     "promotion_pending",
     "promotion_refused",
+    "role_changed",
+    "request_expired",
     "replay_refused",
     "log_gone",
     "waiting",

@@ -160,6 +160,7 @@ class MemberAdmin:
             members=self._progress(member) if committed is not None else None,
             refused_by=self._server.refused_by(),
             clock=_clock_report(member),
+            cluster_role=state.record.role,
             standby=self.standby.report(member),
             promotion=promotion_report(state.record),
         )

@@ -5,6 +5,8 @@ promotion is a request that the leader keeps in memory while it is being repeate
 it, applies the rest of the archive, and reports that it has done so. Only then does a repetition of
 the request propose `Promote`, so a request that was withdrawn never takes effect.
 
+Invariant: a request is judged only while the log holds no change of the role that the store lacks.
+
 See safety rule 37 in `docs/internals/safety.md`.
 """
 
@@ -13,13 +15,13 @@ import math
 import re
 import secrets
 from collections.abc import AsyncIterator, Callable
-from functools import partial
 from time import monotonic
 
 import msgspec
 
 from faunadb.errors import Malformed
-from faunadb.model.codec import Demote, Promote, Replay, Standby, decode_payload
+from faunadb.model.codec import Demote, Promote, Replay, RoleEntry, Standby, decode_payload
+from faunadb.model.role import RoleChange
 from faunadb.model.times import format_time
 from faunadb.model.values import Time
 from faunadb.node.admin.models import (
@@ -29,6 +31,8 @@ from faunadb.node.admin.models import (
     PromotionReport,
     ReplayRequest,
     ReplayResponse,
+    RoleReport,
+    RoleRequest,
     StandbyReport,
 )
 from faunadb.node.driver import MemberDriver
@@ -46,7 +50,8 @@ REQUEST_LIFETIME_S = 30.0  # of a promotion that is not requested again
 REPLAYER_SILENT_S = 10.0  # it reports once a second
 POLL_S = 0.005
 _TOKEN = re.compile(r"[0-9]{1,19}-[0-9a-f]{32}")
-_USE_FORCE = "To promote without the rest of the archive, set force."
+_USE_FORCE = "To promote without the rest of the source's archive, set force."
+_USE_UNDO = "To resume the writes after this cluster's own demotion, undo the demotion instead."
 
 
 class StandbyAdmin:
@@ -76,37 +81,32 @@ class StandbyAdmin:
             standby.source, standby.index, standby.read_ts, lag_ms, record.demotion_token, replay
         )
 
-    async def demote(self, on_proposed: Callable[[], None]) -> str:
-        """Make the cluster a standby, and return the token with which its data ends, or ""."""
+    async def demote(self, request: RoleRequest, on_proposed: Callable[[], None]) -> RoleReport:
+        """Make the cluster a standby."""
         node, member = self._require_leader()
-        self._promotion = None
-        async for _ in _polls(member, COMMIT_TIMEOUT_S):
-            if _settled_standby(member):
-                return member.state.record.demotion_token
-            if (leader := _primary(member)) and node.act(leader.end_with, Demote):
+        self._promotion, new_id = None, _new_role_id()
+        async for leader in _while_requested(node, request, new_id, COMMIT_TIMEOUT_S):
+            if leader is None:
+                return _role_report(member)
+            if _propose(node, leader, request, new_id):
                 on_proposed()
         raise AdminError("outcome_unknown", "the demotion has not committed; repeat the request")
 
-    async def promote(
-        self, request: PromoteRequest, on_proposed: Callable[[], None]
-    ) -> PromotionReport | None:
-        """Make the cluster a primary if it is ready for that, and return its latest promotion."""
+    async def promote(self, request: PromoteRequest, on_proposed: Callable[[], None]) -> RoleReport:
+        """Make the cluster a primary if it is ready for that."""
         node, member = self._require_leader()
-        reason = "the last change has not committed yet"
-        async for _ in _polls(member, PROMOTE_WAIT_S):
-            record = member.state.record
-            if _primary(member) and record.standby is None:
-                self._promotion = None
-                return promotion_report(record)
-            if record.standby is None:
+        reason, new_id = "the last change has not committed yet", _new_role_id()
+        async for leader in _while_requested(node, request, new_id, PROMOTE_WAIT_S):
+            if leader is None:
+                return _role_report(member)
+            if obstacle := self._obstacle(request, member.state.record):
+                reason = obstacle
+            elif not _settled_standby(member):
                 continue
-            if refusal := promotion_refusal(request, record):
+            elif request.prepare:
+                return _role_report(member)
+            elif _propose(node, leader, request, new_id):
                 self._promotion = None
-                raise AdminError("promotion_refused", refusal)
-            obstacle = self._obstacle(self._renew(request), record)
-            reason = obstacle or reason
-            leader, entry = _settled_standby(member), partial(Promote, state_hash=record.state_hash)
-            if leader and not obstacle and node.act(leader.end_with, entry):
                 on_proposed()
         raise AdminError("promotion_pending", reason)
 
@@ -132,6 +132,8 @@ class StandbyAdmin:
         return self._promotion if monotonic() < self._repeated_s + REQUEST_LIFETIME_S else None
 
     def _renew(self, request: PromoteRequest) -> PendingPromotion:
+        """Keep a promotion pending. Its commit continues its preparation."""
+        request = msgspec.structs.replace(request, prepare=False, not_after=0)
         promotion = self._pending()
         if promotion is None or promotion.request != request:
             promotion = self._promotion = PendingPromotion(secrets.randbits(62) + 1, request)
@@ -139,12 +141,94 @@ class StandbyAdmin:
         self._repeated_s = monotonic()
         return promotion
 
-    def _obstacle(self, promotion: PendingPromotion, record: StateMetadata) -> str:
+    def _obstacle(self, request: PromoteRequest, record: StateMetadata) -> str:
+        """Return what a promotion waits for, or "". Raises `AdminError` if it is refused."""
+        promotion = self._renew(request)
         silent_s = monotonic() - max(self._reported_s, self._requested_s)
-        is_recent = monotonic() - self._reported_s < REPLAYER_SILENT_S
-        return promotion_obstacle(
-            promotion, record, self._replayer if is_recent else None, silent_s
+        replayer = self._replayer if monotonic() - self._reported_s < REPLAYER_SILENT_S else None
+        if refusal := _refusal(promotion, record, replayer):
+            self._promotion = None
+            raise AdminError("promotion_refused", refusal)
+        return promotion_obstacle(promotion, record, replayer, silent_s)
+
+
+async def _while_requested(
+    node: MemberDriver, request: RoleRequest, new_id: str, timeout_s: float
+) -> AsyncIterator[Leader | None]:
+    """Yield the leader whenever it may propose the change, and None once the request is met.
+
+    `new_id` is the ID that the caller gives the new role. Raises `AdminError` if a condition fails.
+    """
+    member = node.member
+    # Without a quorum, a later leader may have carried out the request in time.
+    has_expired = _is_late(request, member) and await _is_confirmed(node, timeout_s)
+    async for _ in _polls(member, timeout_s):
+        if (leader := _steady_leader(member)) is None:
+            continue
+        if leader.role.id == new_id or _is_met(request, member):
+            yield None
+        elif has_expired:
+            message = f"the request expired at {_format(request.not_after)} and had no effect"
+            raise AdminError("request_expired", f"{message}; make a new one")
+        elif _is_late(request, member):
+            raise AdminError("outcome_unknown", "the request is overdue; repeat it for its outcome")
+        elif not request.not_after or member.leadership.now_us():
+            yield leader
+
+
+def _is_met(request: RoleRequest, member: Member) -> bool:
+    """Return whether a request needs no change. Raises `AdminError` if it is not meant for now."""
+    role, incarnation = member.state.record.role, member.identity.incarnation
+    if role.has_applied(request.code):
+        return True
+    has_role = role.is_primary == isinstance(request, PromoteRequest)
+    if (
+        request.expected_role_id not in ("", role.id)
+        or request.expected_incarnation not in (0, incarnation)
+        or (has_role and request.code)
+    ):
+        raise AdminError(
+            "role_changed",
+            f"the request does not apply to a {'primary' if role.is_primary else 'standby'} with "
+            f"the role ID {role.id} in incarnation {incarnation}; read the status again",
         )
+    return has_role
+
+
+def _is_late(request: RoleRequest, member: Member) -> bool:
+    return 0 < request.not_after < member.leadership.now_us()
+
+
+async def _is_confirmed(node: MemberDriver, timeout_s: float) -> bool:
+    """Return whether a quorum confirms this member as the leader."""
+    results: list[bool] = []
+    if leader := node.member.leadership.leader:
+        node.act(leader.read_index.join, results.append)
+        async for _ in _polls(node.member, timeout_s):
+            if results:
+                return results[0]
+    return False
+
+
+def _new_role_id() -> str:
+    return secrets.token_hex(8)
+
+
+def _propose(node: MemberDriver, leader: Leader, request: RoleRequest, new_id: str) -> bool:
+    """Propose the entry that carries out a request, or return False if it has to wait."""
+    record = node.member.state.record
+
+    def entry_at(ts: int, written_ts: int) -> RoleEntry:
+        change = RoleChange(request.operation, request.code, ts, max(written_ts, record.last_ts))
+        role = record.role.after(change, new_id)
+        return Promote(ts, role, record.state_hash) if role.is_primary else Demote(ts, role)
+
+    return bool(node.act(leader.end_with, entry_at))
+
+
+def _role_report(member: Member) -> RoleReport:
+    record, now_us = member.state.record, member.leadership.now_us()
+    return RoleReport(record.role, record.demotion_token, promotion_report(record), now_us)
 
 
 def promotion_report(record: StateMetadata) -> PromotionReport | None:
@@ -153,17 +237,48 @@ def promotion_report(record: StateMetadata) -> PromotionReport | None:
     return PromotionReport(*msgspec.structs.astuple(promotion)) if promotion else None
 
 
-def promotion_refusal(request: PromoteRequest, record: StateMetadata) -> str:
+def _refusal(
+    promotion: PendingPromotion, record: StateMetadata, replayer: ReplayRequest | None
+) -> str:
     """Return why waiting will not make a standby's promotion possible, or ""."""
-    assert record.standby is not None
+    request = promotion.request
+    # The replayer starts in `waiting_for_source`, so only a pass for this request is evidence.
+    has_passed = replayer is not None and replayer.promotion_id == promotion.id
+    state = replayer.report.state if replayer and has_passed and not request.force else ""
+    if request.undo_demotion:
+        return _undo_refusal(request, record, is_succeeded=state == "diverged")
+    if refusal := _request_refusal(request, record):
+        return refusal
+    if not request.token and _ends_with_own_demotion(record) and state == "waiting_for_source":
+        return f"The source's store shows no promotion after this cluster's demotion. {_USE_UNDO}"
+    return ""
+
+
+def _ends_with_own_demotion(record: StateMetadata) -> bool:
+    is_following = record.standby is not None and bool(record.standby.source)
+    return not is_following and record.role.was_demoted_at(record.demoted_us)
+
+
+def _undo_refusal(request: PromoteRequest, record: StateMetadata, *, is_succeeded: bool) -> str:
+    if request.token or request.target_ts or request.accept_data_loss:
+        return "undoing a demotion takes no token, no target time and no consent to data loss"
+    if is_succeeded or not _ends_with_own_demotion(record):
+        return (
+            "there is no demotion to undo: the source has a later history, or this cluster's data "
+            "does not end with its own demotion; switch over with a token, or fail over"
+        )
+    return ""
+
+
+def _request_refusal(request: PromoteRequest, record: StateMetadata) -> str:
     if request.token and not _TOKEN.fullmatch(request.token):
         return "the token is malformed; copy all of it from the status of the demoted cluster"
     if request.token and request.target_ts:
         return "a token and a target time are mutually exclusive"
-    if request.token and request.token == record.demotion_token and not record.standby.source:
+    if request.token and record.role.was_demoted_at(int(request.token.partition("-")[0])):
         return (
-            "this is the token of this cluster's own demotion, and another cluster may have been "
-            "promoted with it; to undo the demotion, accept data loss instead of passing a token"
+            "This is the token of this cluster's own demotion, and another cluster may have been "
+            f"promoted with it. {_USE_UNDO}"
         )
     if not request.token and not request.accept_data_loss:
         return (
@@ -197,14 +312,15 @@ def promotion_obstacle(
             f"The standby has not reached the demotion with this token. Its data ends at "
             f"{_format(record.standby.read_ts)}, with {found}.{problem}"
         )
-    if not record.standby.source:
-        return ""  # Its own demotion is being undone.
+    if request.undo_demotion and request.force:
+        return ""
     if replayer is None or report is None:
         is_given_up = request.force and silent_s >= REPLAYER_SILENT_S
         return "" if is_given_up else f"No replayer is running. {_USE_FORCE}"
     has_passed = replayer.promotion_id == promotion.id
     if has_passed or report.state == "store_unavailable":
-        is_allowed = request.force or (has_passed and replayer.is_complete)
+        is_unused = request.undo_demotion and report.state == "waiting_for_source"
+        is_allowed = request.force or (has_passed and (replayer.is_complete or is_unused))
         return "" if is_allowed else f"The replay is incomplete.{problem} {_USE_FORCE}"
     return f"The standby is applying the archive, and is at {_format(record.standby.read_ts)}."
 
@@ -235,10 +351,11 @@ async def _commit(node: MemberDriver, after: Standby, replay: Replay, size_bytes
     raise AdminError("replay_refused", "a member's disk is nearly full; expand the volumes")
 
 
-def _primary(member: Member) -> Leader | None:
-    """Return the leader if its log ends as that of a primary."""
+def _steady_leader(member: Member) -> Leader | None:
+    """Return the leader if the store has every change of the role that is in its log."""
     leader = member.leadership.leader
-    return None if not leader or leader.final_index or isinstance(leader, StandbyLeader) else leader
+    is_steady = leader and not leader.final_index and leader.role == member.state.record.role
+    return leader if is_steady else None
 
 
 def _settled_standby(member: Member) -> StandbyLeader | None:

@@ -41,11 +41,10 @@ from faunadb.fql.runtime.budget import OverBudget
 from faunadb.model.codec import (
     AuditedTransaction,
     Command,
-    Demote,
-    Promote,
     QueryResponse,
     RemoveVersions,
     RequestId,
+    RoleEntry,
     Transaction,
 )
 from faunadb.node.cluster.clock import ClusterClock
@@ -174,7 +173,8 @@ class Leader:
         self.reservations = Reservations(reservation_counts)
         self._held: list[Work] = []  # waits for the lease, or for the staged transaction
         self.removal_index = Index(0)  # the entry of the latest removal step
-        self.final_index = Index(0)  # the `Demote` or `Promote` after which this object is replaced
+        self.role = tip.role  # before the entry at `final_index`
+        self.final_index = Index(0)  # the `RoleEntry` after which this object is replaced
         self._is_staging = False  # a large transaction, or that entry
         self._waiting_for_space: list[_WriteWaitingForSpace] = []
         self.has_lease = False
@@ -230,14 +230,16 @@ class Leader:
         """Add a command to the current batch and to the tip."""
         self._tip.append(self.proposals.append(command), command)
 
-    def end_with(self, command_at: Callable[[int], Demote | Promote]) -> bool:
-        """Propose to change the cluster's role at a new timestamp, and hold all further work.
+    def end_with(self, command_at: Callable[[int, int], RoleEntry]) -> bool:
+        """Propose to change the cluster's role, and hold all further work.
 
+        `command_at` gets a new timestamp, and that of the last transaction that a client wrote.
         Does nothing and returns False while a transaction is being staged.
         """
         if self._is_staging:
             return False
-        self.propose(command_at(self.timestamps.issue(self._cluster_clock.now_us())))
+        ts = self.timestamps.issue(self._cluster_clock.now_us())
+        self.propose(command_at(ts, self._tip.last_ts))
         self.final_index, self._is_staging = self.last, True
         return True
 

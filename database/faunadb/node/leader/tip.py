@@ -18,6 +18,7 @@ import msgspec
 from faunadb.errors import FaunaError, QuotaExceeded
 from faunadb.fql.runtime.budget import OverBudget
 from faunadb.model.codec import Command, QueryResponse, RemoveVersions, Standby, Transaction
+from faunadb.model.role import Role
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.query.metered_reader import MeteredReader
 from faunadb.node.query.program_cache import is_large
@@ -245,6 +246,15 @@ class LeaderTip:
     def is_open(self) -> bool:
         """Whether client writes are enabled (safety rule 26)."""
         return self._overlay.open_for_clients
+
+    @property
+    def role(self) -> Role:
+        return self._overlay.role
+
+    @property
+    def last_ts(self) -> int:
+        """The timestamp of the last transaction."""
+        return self._overlay.last_ts
 
     @property
     def standby(self) -> Standby | None:

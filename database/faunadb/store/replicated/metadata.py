@@ -14,12 +14,13 @@ import msgspec
 
 from faunadb.errors import Malformed, check_format
 from faunadb.model.codec import FEATURE_LEVEL_BASE, Standby
+from faunadb.model.role import Role
 from faunadb.store.keyspace.ids import WORKERS_MAX
 from faunadb.store.keyspace.keys import META, REQUESTS
 from faunadb.store.keyspace.ports import Reader, stored_bytes
 
 _KEY = META + b"state"
-_FORMAT = 2
+_FORMAT = 3
 LEASES_MAX = 512  # Half of the worker numbers always stay free.
 
 
@@ -53,7 +54,8 @@ class StateMetadata(msgspec.Struct, frozen=True, array_like=True):
     - `stored_bytes` is the space that all other pairs take in a compacted state file.
     - `key_bytes` is the length of their keys, which their tombstones would repeat.
     - `request_bytes` is the part of `stored_bytes` that idempotency records take.
-    - `standby` is None on a primary. `promotion` is the latest one, if there has been any.
+    - `role` is the cluster's role, and `standby` is its position. That is None on a primary.
+    - `promotion` is the latest one since the cluster was created or restored, if there is any.
     """
 
     applied: tuple[int, int] = (0, 0)
@@ -69,6 +71,7 @@ class StateMetadata(msgspec.Struct, frozen=True, array_like=True):
     stored_bytes: int = 0
     key_bytes: int = 0
     request_bytes: int = 0
+    role: Role = Role()
     standby: Standby | None = None
     promotion: Promotion | None = None
 

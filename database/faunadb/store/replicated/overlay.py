@@ -28,6 +28,7 @@ from faunadb.model.codec import (
     RequestId,
     Transaction,
     highest_us_in,
+    role_after,
     standby_after,
     transactions_in,
 )
@@ -48,8 +49,9 @@ _Pairs = dict[bytes, bytes]
 class Overlay:
     """The unapplied tail of the leader's log. Entry IDs are (term, index).
 
-    `last`, `last_ts`, `ceiling`, `open_for_clients` and `standby` are the values that the state
-    metadata will have once the whole tail is applied. `dead_ranges` holds for snapshots after it.
+    `last`, `last_ts`, `ceiling`, `open_for_clients`, `role` and `standby` are the values that the
+    state metadata will have once the whole tail is applied. `dead_ranges` holds for snapshots after
+    it.
     """
 
     def __init__(self, applied: StateMetadata, window_bytes: int = WINDOW_BYTES_MAX) -> None:
@@ -57,7 +59,7 @@ class Overlay:
         self.last_ts = applied.last_ts
         self.ceiling = applied.ceiling
         self.open_for_clients = applied.open_for_clients
-        self.standby = applied.standby
+        self.role, self.standby = applied.role, applied.standby
         self._window_bytes = window_bytes
         self.window = ConflictWindow(applied.applied_index, window_bytes)
         self.dead_ranges = DeadRanges()
@@ -95,6 +97,7 @@ class Overlay:
                 self.open_for_clients = False
             case _:
                 self.ceiling = max(self.ceiling, highest_us_in(payload))
+                self.role = role_after(self.role, payload)
                 self.standby = standby_after(self.standby, entry, payload)
 
     def stage(self, writes: Writes) -> None:

@@ -32,11 +32,12 @@ from faunadb.node.admin.models import (
     MembershipRequest,
     OpenRequest,
     PromoteRequest,
-    PromotionReport,
     ReadPointReport,
     ReplayReport,
     ReplayRequest,
     ReplayResponse,
+    RoleReport,
+    RoleRequest,
     RootSecretSet,
     StandbyReport,
     TransferLeaderRequest,
@@ -105,15 +106,13 @@ class FakeAdministration:
         self._record({})
         return msgspec.convert(EXAMPLES["answer confirm-clock"]["clock"], ClockReport)
 
-    async def demote(self, on_proposed: Callable[[], None]) -> str:
-        self._change_role({}, on_proposed)
-        return str(EXAMPLES["answer demote"]["token"])
-
-    async def promote(
-        self, request: PromoteRequest, on_proposed: Callable[[], None]
-    ) -> PromotionReport:
+    async def demote(self, request: RoleRequest, on_proposed: Callable[[], None]) -> RoleReport:
         self._change_role(request, on_proposed)
-        return msgspec.convert(EXAMPLES["answer promote"]["promotion"], PromotionReport)
+        return msgspec.convert(EXAMPLES["answer demote"], RoleReport)
+
+    async def promote(self, request: PromoteRequest, on_proposed: Callable[[], None]) -> RoleReport:
+        self._change_role(request, on_proposed)
+        return msgspec.convert(EXAMPLES["answer promote"], RoleReport)
 
     def _change_role(self, request: object, on_proposed: Callable[[], None]) -> None:
         if request not in self.requests:

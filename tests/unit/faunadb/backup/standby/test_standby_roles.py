@@ -7,6 +7,8 @@ import pytest
 
 from faunadb.errors import ReadOnlyStandby
 from faunadb.model.codec import Demote, QueryResponse
+from faunadb.model.role import HISTORY_MAX, SEED
+from faunadb.node.admin.models import RoleRequest
 from faunadb.node.admin.standby import REPLAYER_SILENT_S, REQUEST_LIFETIME_S
 from support.node.cluster import query
 from support.node.helpers import request, run_workers, statuses, value
@@ -14,6 +16,7 @@ from support.node.sites import Site, Sites, served
 
 COUNT, CREATE = "A.all().count()", "A.create({}).id"
 LARGE = "Set.sequence(0, 1500).forEach(n => A.create({n: n}))"
+UNDO: dict[str, Any] = {"replays": False, "undo_demotion": True, "force": True}
 
 
 def count(site: Site) -> object:
@@ -40,7 +43,7 @@ def test_writes_around_a_demotion_are_acknowledged_and_kept_or_plainly_refused(
     cluster.others(leader)[0].member.flush_batch()
     leader.deliver()
     assert leader.member.leadership.leader is not None
-    leader.member.leadership.leader.end_with(Demote)
+    leader.member.leadership.leader.end_with(lambda ts, _: Demote(ts, SEED))
     after = [host.submit(query(CREATE)) for host in cluster.hosts]
     cluster.pump()
     run_workers(leader)
@@ -63,7 +66,7 @@ def test_long_write_commits_before_a_demotion_or_not_at_all(
     for step in (deliver, host.member.flush_batch, host.member.flush_batch)[:steps]:
         step()
 
-    demotion = sites.loop.create_task(east.admin.demote(lambda: None))
+    demotion = sites.loop.create_task(east.admin.demote(RoleRequest(), lambda: None))
     sites.loop.run_until_complete(asyncio.sleep(0))
     if not steps:
         deliver()
@@ -95,8 +98,10 @@ def test_demotion_survives_leader_changes_and_is_undone_only_with_consent(east: 
     assert [ReadOnlyStandby] == statuses([served(east.leader, query(CREATE))])
     assert east.promote(replays=False).startswith("promotion_refused")
     assert east.promote(replays=False, token=token).startswith("promotion_refused")
-    assert "" == east.promote(replays=False, accept_data_loss=True)
-    assert "" == east.promote(replays=False, accept_data_loss=True)
+    assert "No replayer is running" in east.promote(replays=False, accept_data_loss=True)
+    assert "No replayer is running" in east.promote(replays=False, undo_demotion=True)
+    assert "" == east.promote(**UNDO)
+    assert "" == east.promote(**UNDO)
     assert write(east) > int(token.partition("-")[0])
     assert 2 == east.role_changes
 
@@ -115,7 +120,7 @@ def test_token_waits_for_exactly_its_demotion(east: Site, west: Site) -> None:
     undone = east.demote()
     assert "has not reached the demotion" in west.promote(token=undone, force=True)
 
-    east.promote(replays=False, accept_data_loss=True)
+    east.promote(**UNDO)
     write(east)
     token = east.demote()
     east.archive()
@@ -306,3 +311,113 @@ def test_second_standby_changes_to_the_promoted_one(sites: Sites, east: Site, we
 
     assert "replaying" == north.replay().state
     assert 2 == count(north)
+
+
+def test_failover_to_a_demoted_cluster_applies_the_writes_of_its_successor(
+    east: Site, west: Site
+) -> None:
+    switch_over(east, west)
+    write(west)
+    west.archive()
+    east.follow(west.store)
+
+    assert "" == east.promote(accept_data_loss=True)
+    assert 2 == count(east)
+    assert ["Demote", "Failover"] == [each.operation for each in east.record.role.history]
+
+
+@pytest.mark.parametrize("operation", ["accept_data_loss", "undo_demotion"])
+@pytest.mark.parametrize("source", ["empty", "standby", "successor", "other data", "unreadable"])
+def test_demotion_is_undone_only_on_request_and_only_without_a_successor(
+    east: Site, west: Site, source: str, operation: str
+) -> None:
+    write(east)
+    east.follow(west.store)
+    token = east.demote()
+    east.replay()  # It lists the store before the source has written to it.
+    if source != "other data":
+        east.archive()
+    west.replay()
+    if source in ("successor", "other data"):
+        assert "" == west.promote(
+            token=token if source == "successor" else "", accept_data_loss=True
+        )
+    if source != "empty":
+        west.archive()
+    if source == "unreadable":
+        west.store.failing.add("read")
+
+    error = east.promote(**{operation: True})
+
+    allowed = ("empty", "standby") if operation == "undo_demotion" else ("successor",)
+    assert (source in allowed) == east.record.role.is_primary == (not error)
+
+
+def test_prepared_promotion_drains_the_archive_and_changes_no_role(
+    sites: Sites, east: Site
+) -> None:
+    delayed = sites.add(follows=east, delay_s=3600)
+
+    assert "" == delayed.promote(accept_data_loss=True, prepare=True, code="a")
+    assert (SEED, east.record.last_ts) == (delayed.record.role, delayed.record.last_ts)
+
+    not_after = delayed.leader.member.leadership.now_us() + 60_000_000
+    assert "" == delayed.promote(
+        replays=False, accept_data_loss=True, code="a", not_after=not_after
+    )
+
+
+@pytest.mark.parametrize("is_demotion", [True, False])
+@pytest.mark.parametrize(
+    ("condition", "code"),
+    [
+        ({"expected_role_id": "other"}, "role_changed"),
+        ({"expected_incarnation": 2}, "role_changed"),
+        ({"not_after": 1}, "request_expired"),
+    ],
+)
+def test_request_whose_condition_fails_has_no_effect(
+    east: Site, west: Site, condition: dict[str, Any], code: str, *, is_demotion: bool
+) -> None:
+    if is_demotion:
+        error = east.demote(**condition)
+    else:
+        error = west.promote(accept_data_loss=True, **condition)
+
+    assert error.startswith(code)
+    assert 0 == east.role_changes + west.role_changes
+
+
+def test_request_takes_effect_once_whatever_happens_before_its_repetition(east: Site) -> None:
+    first = {"code": "a", "expected_role_id": "initial", "expected_incarnation": 1}
+    last_ts = write(east)
+    east.demote(**first)
+    assert east.demote(code="b").startswith("role_changed")
+    assert "" == east.promote(**UNDO, expected_role_id=east.record.role.id)
+    east.change_leader()
+
+    assert "" == east.demote(**first, not_after=1)
+
+    role = east.record.role
+    assert role.is_primary
+    assert [("a", last_ts), ("", last_ts)] == [(each.code, each.last_ts) for each in role.history]
+
+
+def test_leader_without_a_quorum_does_not_report_a_request_as_expired(east: Site) -> None:
+    east.cluster.isolate(east.leader)
+
+    assert east.demote(not_after=1).startswith("outcome_unknown")
+
+
+def test_history_is_bounded_and_every_change_has_a_new_id_and_a_later_time(sites: Sites) -> None:
+    site, roles = sites.add(), []
+    for _ in range(HISTORY_MAX):
+        site.demote()
+        roles.append(site.record.role)
+        site.promote(**UNDO)
+        roles.append(site.record.role)
+
+    assert HISTORY_MAX == len(roles[-1].history)
+    assert len(roles) == len({role.id for role in roles})
+    assert sorted({role.changed_us for role in roles}) == [role.changed_us for role in roles]
+    assert sorted({role.epoch for role in roles[1:]}) == [role.epoch for role in roles[1::2]]

@@ -1,0 +1,26 @@
+"""The role in a cluster's replicated state, as the admin API reports it."""
+
+import msgspec
+
+
+class RoleChangeRecord(msgspec.Struct, frozen=True):
+    """One change of the role at `ts`, after the transaction at `last_ts`, both in microseconds."""
+
+    operation: str  # "Demote", "Promote", "Failover" or "UndoDemotion"
+    code: str = ""  # of the request that caused it
+    ts: int = 0
+    last_ts: int = 0
+
+
+class ClusterRole(msgspec.Struct, frozen=True):
+    """A cluster's role. The default is that of a new primary."""
+
+    id: str = "initial"  # new with every change
+    is_primary: bool = True
+    changed_us: int = 0  # the time of the last change, or 0
+    epoch: int = 0  # names the cluster's latest period as a primary
+    history: tuple[RoleChangeRecord, ...] = ()  # the latest changes, oldest first
+
+    def change(self, code: str) -> RoleChangeRecord | None:
+        """Return the change that the request with this code caused, or None."""
+        return next((each for each in self.history if code and each.code == code), None)
