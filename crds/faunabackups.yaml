@@ -81,7 +81,8 @@ spec:
           metadata:
             type: object
           spec:
-            description: The backup to take. The spec is immutable.
+            description: >-
+              The backup to take. Only `deletionPolicy` and `keep` can be changed.
             type: object
             required:
             - clusterRef
@@ -412,21 +413,40 @@ spec:
                 default: 0
               deletionPolicy:
                 description: >-
-                  What happens to the stored data when the FaunaBackup is deleted. `Delete`
-                  removes it and `Retain` keeps it.
+                  What happens to the stored backup when you delete the FaunaBackup. `Retain`
+                  leaves it in the store and `Delete` removes it. Retention applies with either
+                  value.
                 type: string
                 enum:
                 - Delete
                 - Retain
-                default: Delete
+                default: Retain
+              keep:
+                description: >-
+                  Exempt the stored backup from retention and from `deletionPolicy: Delete`.
+                type: boolean
+                default: false
               allowUnhealthyCluster:
                 description: >-
                   Attempt the backup even if the cluster's Available condition is not True.
                 type: boolean
                 default: false
             x-kubernetes-validations:
-            - rule: self == oldSelf
-              message: spec is immutable; create another FaunaBackup
+            - rule: >-
+                has(self.clusterRef) == has(oldSelf.clusterRef) && (!has(self.clusterRef) ||
+                self.clusterRef == oldSelf.clusterRef) && has(self.storage) == has(oldSelf.storage)
+                && (!has(self.storage) || self.storage == oldSelf.storage) && has(self.target)
+                == has(oldSelf.target) && (!has(self.target) || self.target == oldSelf.target)
+                && has(self.verify) == has(oldSelf.verify) && (!has(self.verify) || self.verify
+                == oldSelf.verify) && has(self.timeout) == has(oldSelf.timeout) && (!has(self.timeout)
+                || self.timeout == oldSelf.timeout) && has(self.backoffLimit) == has(oldSelf.backoffLimit)
+                && (!has(self.backoffLimit) || self.backoffLimit == oldSelf.backoffLimit) &&
+                has(self.bandwidthMiBPerSecond) == has(oldSelf.bandwidthMiBPerSecond) && (!has(self.bandwidthMiBPerSecond)
+                || self.bandwidthMiBPerSecond == oldSelf.bandwidthMiBPerSecond) && has(self.allowUnhealthyCluster)
+                == has(oldSelf.allowUnhealthyCluster) && (!has(self.allowUnhealthyCluster) ||
+                self.allowUnhealthyCluster == oldSelf.allowUnhealthyCluster)
+              message: >-
+                only deletionPolicy and keep can be changed; create another FaunaBackup
           status:
             description: The progress and result of the backup.
             type: object
@@ -553,6 +573,11 @@ spec:
                 description: >-
                   Whether this resource stands for the backup that its annotation `fauna.dev/record`
                   describes. Its Job then verifies that backup and takes no new one.
+                type: boolean
+              expired:
+                description: >-
+                  Whether retention has selected the backup. The operator then deletes the FaunaBackup
+                  and its data, unless `spec.keep` is true.
                 type: boolean
               observedGeneration:
                 description: The `metadata.generation` that this status describes.

@@ -446,13 +446,20 @@ spec:
                         default: 0
                       deletionPolicy:
                         description: >-
-                          What happens to the stored data when the FaunaBackup is deleted. `Delete`
-                          removes it and `Retain` keeps it.
+                          What happens to the stored backup when you delete the FaunaBackup.
+                          `Retain` leaves it in the store and `Delete` removes it. Retention
+                          applies with either value.
                         type: string
                         enum:
                         - Delete
                         - Retain
-                        default: Delete
+                        default: Retain
+                      keep:
+                        description: >-
+                          Exempt the stored backup from retention and from `deletionPolicy:
+                          Delete`.
+                        type: boolean
+                        default: false
                       allowUnhealthyCluster:
                         description: >-
                           Attempt the backup even if the cluster's Available condition is not
@@ -516,8 +523,8 @@ spec:
               retention:
                 description: >-
                   Which old backups are deleted. The most recent completed backup and the most
-                  recent verified backup of each cluster ID are always kept, and so is any backup
-                  that a restore is reading.
+                  recent verified backup of each cluster ID are always kept. So is a backup
+                  that has `spec.keep`, or that a restore is reading.
                 type: object
                 properties:
                   keepLast:

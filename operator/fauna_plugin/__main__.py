@@ -22,7 +22,7 @@ from fauna_plugin.client_commands.importing import import_
 from fauna_plugin.client_commands.schema import schema
 from fauna_plugin.client_commands.shell import shell
 from fauna_plugin.kubectl import Kubectl, NotFound, Refused
-from fauna_plugin.listing import backups, prune_backups
+from fauna_plugin.listing import backups, delete_backup, prune_backups
 from fauna_plugin.member_client import confirm_clocks, transfer_leadership
 from fauna_plugin.namespaces import finish_namespace_deletion, rebind_volumes
 from fauna_plugin.report import report
@@ -345,6 +345,7 @@ def logs(
 
 for _command in (
     backups,
+    delete_backup,
     prune_backups,
     finish_namespace_deletion,
     rebind_volumes,

@@ -1,11 +1,14 @@
-"""The commands `backups` and `prune-backups`, which reach a store through a temporary pod."""
+"""The commands that list and delete backups. They reach a store through a temporary pod."""
 
+import re
 import time
+from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
 
 import click
 import msgspec
+from msgspec.structs import replace
 
 from fauna_operator.model import Spec
 from fauna_operator.model.api.backup import BackupStatus
@@ -16,9 +19,9 @@ from fauna_operator.model.containers import CONTAINER, termination
 from fauna_operator.model.objects import Manifest, Object
 from fauna_operator.model.problems import PERSISTENT_REASONS, pod_problem
 from fauna_operator.model.results.failure import Failure, last_line
-from fauna_operator.model.results.jobs import PruneResult
+from fauna_operator.model.results.jobs import DeletionResult, PruneResult
 from fauna_operator.render.customize import template_error
-from fauna_operator.render.listing import listing_pod, pruning_pod
+from fauna_operator.render.listing import deletion_pod, listing_pod, pruning_pod
 from fauna_plugin.kubectl import Kubectl, NotFound, Refused
 from fauna_plugin.output import has_ended
 from fauna_plugin.report import operator_pods
@@ -27,6 +30,7 @@ from fauna_plugin.stores import BACKUP, CLUSTER, StoreOptions, parse_image, stor
 POLL_S = 0.5
 MEMBER_IMAGE_FLAG = "--member-image="
 RESTORE = "faunarestores.fauna.dev"
+BACKUP_FOLDER = re.compile(r"(?:(copy-[0-9a-f]{8})/)?([0-9a-f]{32})/([A-Za-z0-9][\w.-]*)")
 
 _timeout_option = partial(
     click.option,
@@ -68,6 +72,83 @@ def backups(kubectl: Kubectl, /, name: str, output: str, timeout_s: int, **optio
         click.echo("\n".join(line for line in lines if not line.startswith("{")))
 
 
+@click.command("delete-backup")
+@click.argument("backup", metavar="NAME|[SUBFOLDER/]CLUSTER_ID/BACKUP_ID")
+@store_options
+@click.option("--accept-data-loss", is_flag=True, help="Delete the data. This cannot be undone.")
+@_timeout_option(default=900)
+@click.pass_obj
+def delete_backup(
+    kubectl: Kubectl, /, backup: str, timeout_s: int, *, accept_data_loss: bool, **options: str
+) -> None:
+    """Delete one backup from its store, and its FaunaBackup if it has one.
+
+    Give the name of a FaunaBackup, or the IDs that `kubectl fauna backups` lists. A backup that is
+    kept, running or being restored is refused, and so is a backup of a cluster with deletion
+    protection. Without --accept-data-loss, the command changes nothing.
+    """
+    spec, cluster_id, backup_id = _locate_backup(kubectl, backup, StoreOptions(**options))
+    assert spec.backup.storage is not None, "checked by _parse_spec"
+    uri = f"{spec.backup.storage.location}/{cluster_id}/{backup_id}"
+    resources = [e for e in kubectl.find(BACKUP) if stored_status(e, BackupStatus).uri == uri]
+    for item in (*resources, *_clusters_and_restores(kubectl, "")):
+        if obstacle := _deletion_obstacle(item, cluster_id, backup_id, resources):
+            name = "{namespace}/{name}".format_map(item["metadata"])
+            raise Refused(f"cannot delete {uri}: {item['kind']} {name} {obstacle}")
+    if not accept_data_loss:
+        click.echo(f"Nothing was changed. Add --accept-data-loss to delete {uri}.")
+        return
+    arguments = ["--log-format=json", f"--cluster-id={cluster_id}", f"--backup-id={backup_id}"]
+    log = _run_pod(kubectl, deletion_pod(spec, arguments, timeout_s), timeout_s)
+    [line] = (each for each in log.splitlines() if each.startswith('{"cluster_id"'))
+    if not msgspec.json.decode(line, type=DeletionResult).objects_removed and not resources:
+        raise Refused(f"{uri} does not exist; kubectl fauna backups lists the store")
+    for item in resources:
+        kubectl.text("delete", BACKUP, item["metadata"]["name"], "--wait=false")
+    click.echo(f"deleted {uri}")
+
+
+def _locate_backup(kubectl: Kubectl, backup: str, given: StoreOptions) -> tuple[Spec, str, str]:
+    """Return a spec with the backup's store, its cluster ID and its backup ID."""
+    if folder := BACKUP_FOLDER.fullmatch(backup):
+        spec = _pod_spec(kubectl, given, "")
+        assert spec.backup.storage is not None, "checked by _parse_spec"
+        settings = replace(spec.backup, storage=spec.backup.storage.below(folder[1] or ""))
+        return replace(spec, backup=settings), folder[2], folder[3]
+    resource = next((e for e in kubectl.find(BACKUP) if e["metadata"]["name"] == backup), None)
+    if resource is None:
+        raise Refused(
+            f"FaunaBackup {backup} not found; for a backup without one, pass CLUSTER_ID/BACKUP_ID "
+            "as kubectl fauna backups lists them"
+        )
+    record = stored_status(resource, BackupStatus)
+    if record.storage is None or record.is_rejected_claim:
+        raise Refused(f"FaunaBackup {backup} has no data; remove it with kubectl delete")
+    fields = given.spec(kubectl, resource["spec"]["clusterRef"]["name"])
+    recorded = {"podTemplates": {"backup": record.pod_template}} if record.pod_template else {}
+    fields = {**recorded, **fields, "backup": {"storage": record.storage.as_dict}}
+    return _usable_spec(kubectl, fields), record.cluster_id, record.backup_id
+
+
+def _deletion_obstacle(
+    item: Object, cluster_id: str, backup_id: str, resources: Sequence[Object]
+) -> str:
+    """Return why `item` forbids deleting the backup that `resources` stand for, or ""."""
+    if item["kind"] == "FaunaBackup":
+        if not stored_status(item, BackupStatus).completed_at:
+            return "is still running; wait for it, or stop it with kubectl delete"
+        return "is kept; set its spec.keep to false first" if item["spec"].get("keep") else ""
+    is_protected = item["spec"].get("deletionProtection")
+    if is_protected and cluster_status(item).get("clusterID") == cluster_id:
+        return "is protected; set its spec.deletionProtection to false first"
+    named = item["metadata"]["namespace"], item["spec"].get("source", {}).get("backupName")
+    is_named = any(named == (e["metadata"]["namespace"], e["metadata"]["name"]) for e in resources)
+    is_read = {(cluster_id, backup_id), (cluster_id, "")} & set(_sources(item))
+    if is_read or (is_named and not has_ended(item)):
+        return "is restoring it; wait until the restore has ended"
+    return ""
+
+
 @click.command("prune-backups")
 @click.argument("folder", metavar="[SUBFOLDER/]CLUSTER_ID")
 @store_options
@@ -95,7 +176,7 @@ def prune_backups(
     """Delete all backups and the log archive of an earlier cluster from a store.
 
     `kubectl fauna backups` lists the cluster IDs. The FaunaBackups of that data in the namespace
-    are deleted too, whatever their deletionPolicy. The ID of a FaunaCluster that exists is refused.
+    are deleted too, even those with spec.keep. The ID of a FaunaCluster that exists is refused.
     Without --accept-data-loss, the command reports what it would delete and changes nothing.
     """
     folder = folder.lower()
@@ -133,35 +214,46 @@ def prune_backups(
 
 def _require_unused(kubectl: Kubectl, cluster_id: str, recorded_namespace: str) -> None:
     """Raise `Refused` if a FaunaCluster has this ID, or a restore is reading its data."""
-    try:
-        items = [e for kind in (CLUSTER, RESTORE) for e in kubectl.find(kind, everywhere=True)]
-    except Refused:  # the user must be allowed to read at least the namespace that wrote the data
-        scopes = [kubectl]
-        scopes += [kubectl.with_options(namespace=recorded_namespace)] if recorded_namespace else []
-        items = [e for kind in (CLUSTER, RESTORE) for scope in scopes for e in scope.find(kind)]
-    for item in items:
+    for item in _clusters_and_restores(kubectl, recorded_namespace):
         metadata = item["metadata"]
-        if cluster_id in _cluster_ids_in_use(item):
+        own = cluster_status(item).get("clusterID") if item["kind"] == "FaunaCluster" else None
+        if cluster_id in (own, *(source for source, _ in _sources(item))):
             raise Refused(
                 f"cluster ID {cluster_id} is in use by {item['kind']} {metadata['namespace']}/"
                 f"{metadata['name']}; only the data of a cluster that is gone can be pruned"
             )
 
 
-def _cluster_ids_in_use(item: Object) -> list[str | None]:
-    """Return the IDs of the clusters whose data a FaunaCluster or an unfinished restore uses."""
+def _clusters_and_restores(kubectl: Kubectl, recorded_namespace: str) -> list[Object]:
+    """Return those of all namespaces or, if that is forbidden, of this and the recorded one."""
+    try:
+        return [e for kind in (CLUSTER, RESTORE) for e in kubectl.find(kind, everywhere=True)]
+    except Refused:  # the user must be allowed to read at least the namespace that wrote the data
+        scopes = [kubectl]
+        scopes += [kubectl.with_options(namespace=recorded_namespace)] if recorded_namespace else []
+        return [e for kind in (CLUSTER, RESTORE) for scope in scopes for e in scope.find(kind)]
+
+
+def _sources(item: Object) -> list[tuple[str, str]]:
+    """Return the cluster and backup IDs that a new FaunaCluster or an unfinished restore reads.
+
+    The backup ID is "" until the restore has selected one.
+    """
     if item["kind"] != "FaunaCluster":
         source = stored_status(item, RestoreStatus).source
-        return [source.cluster_id] if source is not None and not has_ended(item) else []
+        return [] if source is None or has_ended(item) else [(source.cluster_id, source.backup_id)]
     status, bootstrap = cluster_status(item), item["spec"].get("bootstrap", {})
     sources = status.get("bootstrapSource", {}), bootstrap.get("restore", {})
     pending = () if status.get("bootstrapped") else sources
-    return [status.get("clusterID"), *(each.get("clusterID") for each in pending)]
+    return [(each.get("clusterID", ""), each.get("backupID", "")) for each in pending]
 
 
 def _pod_spec(kubectl: Kubectl, given: StoreOptions, name: str) -> Spec:
     """Return the store and the pod settings with which to reach the backups of cluster `name`."""
-    fields = given.locate(kubectl, name)
+    return _usable_spec(kubectl, given.locate(kubectl, name))
+
+
+def _usable_spec(kubectl: Kubectl, fields: Manifest) -> Spec:
     spec = _parse_spec({**fields, "image": _complete_image(kubectl, fields.get("image", {}))})
     _check_dependencies(kubectl, spec)
     return spec

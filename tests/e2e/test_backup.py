@@ -215,7 +215,8 @@ def test_backup_to_pvc_completes_and_can_be_deleted(env: BackupEnv) -> None:
         "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}},
     }
     env.cluster.apply(claim)
-    env.backup("filed", storage={"pvc": {"claimName": "nas", "subPath": "orders"}})
+    storage = {"pvc": {"claimName": "nas", "subPath": "orders"}}
+    env.backup("filed", storage=storage, deletionPolicy="Delete")
     status = env.await_phase("filed", "Completed", "Failed")
 
     assert "Completed" == status["phase"], status
@@ -271,7 +272,7 @@ def test_backup_finalizer_does_not_block_namespace_deletion(
 ) -> None:
     """The operator runs in the deleted namespace. The backup data is retained."""
     with backup_env(kubernetes, namespace, tmp_path_factory.mktemp("gone"), replicas=1) as found:
-        found.backup("last")
+        found.backup("last", deletionPolicy="Delete")
         assert "Completed" == found.await_phase("last", "Completed", "Failed")["phase"]
         folder = found.folder("last")
         kubernetes.kubectl("delete", "namespace", namespace, "--wait=false")

@@ -109,7 +109,7 @@ def exercise_backups(env: BackupEnv) -> None:
     metadata = {"name": "nas", "namespace": env.namespace}
     kind = {"apiVersion": "v1", "kind": "PersistentVolumeClaim"}
     env.cluster.apply({**kind, "metadata": metadata, "spec": volume})
-    env.backup("filed", storage={"pvc": {"claimName": "nas"}})
+    env.backup("filed", storage={"pvc": {"claimName": "nas"}}, deletionPolicy="Delete")
     env.await_phase("filed", "Completed")
     delete(env, "filed")
 

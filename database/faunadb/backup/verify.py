@@ -102,6 +102,12 @@ def missing_part(objects: ObjectStore, manifest: Manifest) -> Part | None:
     return None
 
 
+def object_names(objects: ObjectStore, cluster_id: str, backup_id: str) -> set[str]:
+    """Return the names of the objects in a backup's folder."""
+    listed = objects.list(backup_folder(cluster_id, backup_id))
+    return {stored.key.rpartition("/")[2] for stored in listed}
+
+
 def discard(objects: ObjectStore, cluster_id: str, backup_id: str) -> int:
     """Delete a complete or partial backup and return its number of objects. Idempotent."""
     folder = backup_folder(cluster_id, backup_id)

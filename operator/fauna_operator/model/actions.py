@@ -117,6 +117,18 @@ class Delete(msgspec.Struct, frozen=True, tag=True):
         return f"delete {self.kind} {self.name} ({self.why})"
 
 
+class Expire(msgspec.Struct, frozen=True, tag=True):
+    """Mark an unchanged FaunaBackup as expired. Its controller then deletes it with its data."""
+
+    name: str
+    uid: str
+    resource_version: str
+    why: str
+
+    def __str__(self) -> str:
+        return f"expire FaunaBackup {self.name} ({self.why})"
+
+
 class CreateCa(msgspec.Struct, frozen=True, tag=True):
     """Generate the cluster's CA and store it in the Secret `name`."""
 

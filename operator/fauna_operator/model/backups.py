@@ -138,19 +138,41 @@ class Backup(msgspec.Struct, frozen=True):
         return self.claim is not None or self.record.inherited
 
     @property
+    def is_deleting(self) -> bool:
+        """Whether the resource is being deleted, or retention is about to delete it."""
+        return self.deleted is not None or self.record.expired
+
+    @property
+    def reason_to_retain(self) -> str:
+        """Why a complete backup outlives this resource, or "" if it is deleted with it."""
+        if self.spec.keep:
+            return "spec.keep is true"
+        is_retained = self.spec.deletion_policy == "Retain" and not self.record.expired
+        return "deletionPolicy is Retain" if is_retained else ""
+
+    @property
+    def needs_finalizer(self) -> bool:
+        """Whether deleting the resource has to remove data, if only an incomplete upload."""
+        if self.record.phase == BackupPhase.COMPLETED:
+            return not self.reason_to_retain
+        has_ended_empty = self.record.phase == BackupPhase.FAILED and not self.record.started_at
+        return not (self.inherited or has_ended_empty)
+
+    @property
     def has_finalizer(self) -> bool:
         """Whether the resource carries the operator's finalizer."""
         return FINALIZER in self.finalizers
 
     @property
     def backup_id(self) -> str:
-        """The ID in the store. A resource that is created again finds its data under the same ID.
+        """The ID under which this resource takes a backup. A reused name gets another ID."""
+        return f"{self.name}-{hashlib.sha256(self.uid.encode()).hexdigest()[:8]}"
 
-        The ID depends on the deletion policy, so that reusing a name cannot delete retained data.
-        Users can choose `restore`, so its digest is too long to search for another backup's ID.
-        """
-        digest = hashlib.sha256(f"{self.spec.deletion_policy}/{self.restore}".encode()).hexdigest()
-        return f"{self.name}-{digest[: 16 if self.restore else 8]}"
+    @property
+    def stored_id(self) -> str:
+        """The ID of the data that the resource stands for, or claims to."""
+        claimed = self.claim.uri.rpartition("/")[2] if self.claim is not None else ""
+        return self.record.backup_id or claimed or self.backup_id
 
     @property
     def backup_job_name(self) -> str:

@@ -147,12 +147,15 @@ def _anti_affinity(cluster: str) -> Manifest:
     return {"podAntiAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": terms}}
 
 
-def delete_job(backup: Backup, cluster: SourceCluster | None = None) -> Manifest:
+def delete_job(
+    backup: Backup, cluster: SourceCluster | None = None, *, only_incomplete: bool = False
+) -> Manifest:
     """Return the Job that deletes the backup data. It works even if the cluster is gone."""
+    flags = ["--only-incomplete"] if only_incomplete else []
     pod = _store_pod(
         _recorded_settings(backup.record),
         _recorded_storage(backup.record).without_keys,
-        ["delete-backup", *_backup_id_args(backup)],
+        ["delete-backup", *_backup_id_args(backup), *flags],
         [],
         [],
     )

@@ -1,4 +1,4 @@
-"""The manifests of the pods with which the plugin lists and prunes a backup store.
+"""The manifests of the pods with which the plugin lists a backup store and deletes from it.
 
 They run in the namespace, because the store's endpoint, its credentials and its PVC are
 often usable only from there. They have no cluster label, so the operator ignores them.
@@ -27,6 +27,11 @@ def listing_pod(spec: Spec, arguments: Sequence[str], timeout_s: int) -> Manifes
 def pruning_pod(spec: Spec, arguments: Sequence[str], timeout_s: int) -> Manifest:
     """Return a pod that runs `faunadb prune-backups ARGUMENTS` on `spec.backup.storage`."""
     return _store_pod(spec, "prune-backups", arguments, timeout_s, writes=True)
+
+
+def deletion_pod(spec: Spec, arguments: Sequence[str], timeout_s: int) -> Manifest:
+    """Return a pod that runs `faunadb delete-backup ARGUMENTS` on `spec.backup.storage`."""
+    return _store_pod(spec, "delete-backup", arguments, timeout_s, writes=True)
 
 
 def _store_pod(

@@ -126,6 +126,15 @@ class ResourceWriter:
         namespace = self.resource["metadata"]["namespace"]
         await self._kube.delete(kind, namespace, target.name, preconditions, force=force)
 
+    async def update_status_of(self, kind: str, target: ObservedVersion, fields: Object) -> None:
+        """Set fields in the status of another resource. Raises `Stale` if that has changed."""
+        found = await self._kube.get(kind, self.resource["metadata"]["namespace"], target.name)
+        version = found and (found["metadata"]["uid"], found["metadata"]["resourceVersion"])
+        if found is None or version != (target.uid, target.resource_version):
+            raise Stale(f"{kind} {target.name} has changed")
+        other = self.for_resource(found)
+        await other.replace_status({**other.status, **fields})
+
     async def emit(self, event: Event, labels: Mapping[str, str], now: float) -> None:
         """Write an Event about the resource, ignoring any failure. `now` is in Unix seconds."""
         with suppress(OperatorError):

@@ -7,14 +7,17 @@ from typing import Any
 
 import pytest
 
+from devcluster.api import Refused
 from devcluster.commands import wait_for
 from support.k8s.apiserver import ApiServer, free_ports, process, standalone_api_server
 from support.k8s.fake_cluster import resource
+from support.k8s.fake_jobs import STORAGE, backup
 
 pytestmark = [pytest.mark.process, pytest.mark.extended]
 
 TIMEOUT_S = 90.0
 CLUSTERS = "/apis/fauna.dev/v1alpha1/namespaces/default/faunaclusters"
+BACKUPS = "/apis/fauna.dev/v1alpha1/namespaces/default/faunabackups"
 PVCS = "/api/v1/namespaces/default/persistentvolumeclaims"
 
 
@@ -48,6 +51,18 @@ def test_only_clusters_with_allowed_images_and_endpoints_are_created(tmp_path: P
 
         claims = api_server.call("GET", PVCS)["items"]
         assert ["data-good-1"] == [claim["metadata"]["name"] for claim in claims]
+
+
+def test_only_deletion_policy_and_keep_of_a_backup_can_be_changed(tmp_path: Path) -> None:
+    with standalone_api_server(tmp_path) as api_server:
+        path = f"{BACKUPS}/one?fieldManager=script"
+        api_server.call("PATCH", path, backup())
+
+        api_server.call("PATCH", path, backup(deletionPolicy="Delete", keep=True))
+
+        for change in ({"storage": STORAGE}, {"verify": "None"}, {"clusterRef": {"name": "other"}}):
+            with pytest.raises(Refused, match="only deletionPolicy and keep"):
+                api_server.call("PATCH", path, backup(**change))
 
 
 def test_deeply_nested_objects_do_not_stop_the_operator(tmp_path: Path) -> None:

@@ -24,6 +24,7 @@ NAMESPACE, CLUSTER = "default", "orders"
 CLUSTER_ID = "6f1c2b0e9a7d4f53b8e1d2c3a4f5e607"
 STORAGE = {"s3": {"bucket": "backups", "credentials": {"secretName": "s3"}}}
 LABELS = {names.CLUSTER: CLUSTER, names.MANAGED_BY: names.OPERATOR}
+MUTABLE_STATUS = ("phase", "conditions", "observedGeneration", "expired")  # of a finished backup
 PARTS = 3  # a backup pod writes this many parts, then the manifest
 
 
@@ -85,7 +86,7 @@ class BackupEnvironment(FaultyApiServer):
         self._check_preconditions(live, resource["metadata"])
         old, new = live.get("status", {}), resource["status"]
         if old.get("completedAt") and not has_foreign_status(live):
-            frozen_fields = {k: v for k, v in old.items() if k not in ("phase", "conditions")}
+            frozen_fields = {k: v for k, v in old.items() if k not in MUTABLE_STATUS}
             self._check_invariant(
                 frozen_fields.items() <= new.items(), "the status of a finished backup was changed"
             )
@@ -252,7 +253,8 @@ class BackupEnvironment(FaultyApiServer):
                 not any(each[names.BACKUP] == args["name"] for each in self._writers()),
                 "backup data deleted while a pod is writing it",
             )
-            self.store.pop(backup, None)
+            if "--only-incomplete" not in args or self.store.get(backup, 0) <= PARTS:
+                self.store.pop(backup, None)
             _terminate(pod, 0, msgspec.json.encode(example("delete-backup")).decode())
         elif args["verb"] == "verify":
             level = "restore" if "--restore" in args else "checksum"

@@ -10,7 +10,7 @@ from fauna_operator.model import ClusterIdentity, Desired, Pvc
 from fauna_operator.model.api.cluster_members import DEFAULT_IMAGE
 from fauna_operator.model.api.restore import ExternalBackup
 from fauna_operator.model.api.stores import BackupStore, S3Store
-from fauna_operator.model.backups import Backup
+from fauna_operator.model.backups import FINALIZER, Backup
 from fauna_operator.policy import DEFAULT_POLICY
 from fauna_operator.render import member_pod
 from fauna_operator.render.backups import archive_deployment, backup_job, delete_job, parse_cluster
@@ -33,7 +33,9 @@ def cluster(**spec: Any) -> Object:
 def first_step(resource: Object) -> tuple[Backup, Any]:
     """Return a new backup of the cluster and the plan for it."""
     env = fake_jobs.new_environment()
-    backup = Backup.from_resource(env.put(fake_jobs.backup(deletionPolicy="Retain")))
+    manifest = fake_jobs.backup()
+    manifest["metadata"]["finalizers"] = [FINALIZER]
+    backup = Backup.from_resource(env.put(manifest))
     return backup, plan(
         backup, Observation(parse_cluster(resource, DEFAULT_IMAGE)), env.now, DEFAULT_POLICY
     )

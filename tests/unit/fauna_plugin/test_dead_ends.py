@@ -12,6 +12,7 @@ from fauna_plugin import listing, waiting
 from fauna_plugin.kubectl import Kubectl, NotFound, Refused
 from fauna_plugin.manifests import copied_spec
 from fauna_plugin.namespaces import finish_namespace_deletion, rebind_volumes
+from support.job_results import example
 
 Object = dict[str, Any]
 CLUSTER_ID = "ab" * 16
@@ -118,6 +119,47 @@ def test_prune_needs_confirmation_and_an_unused_cluster_id(
     deletes = is_confirmed and not user
     assert bool(user) == isinstance(result.exception, Refused)
     assert deletes == ("--accept-data-loss" in str(run_pod.call_args_list))
+    assert ["delete faunabackups"] * deletes == kubectl.verbs()
+
+
+SOURCE = {"clusterID": CLUSTER_ID, "backupID": "b-1"}
+DELETION_OBSTACLES = {
+    "": item("FaunaCluster", "o", {}, {"clusterID": CLUSTER_ID}),
+    "is protected": item("FaunaCluster", "o", {"deletionProtection": True}, SOURCE),
+    "FaunaCluster shop/o is restoring": item("FaunaCluster", "o", {}, {"bootstrapSource": SOURCE}),
+    "shop/r is restoring": item("FaunaRestore", "r", {}, {"source": SOURCE}),
+    "shop/n is restoring": item("FaunaRestore", "n", {"source": {"backupName": "b"}}, {}),
+    "is kept": {},
+    "is still running": {},
+}
+
+
+@pytest.mark.parametrize("is_confirmed", [True, False])
+@pytest.mark.parametrize("target", ["b", f"{CLUSTER_ID}/b-1"])
+@pytest.mark.parametrize("obstacle", DELETION_OBSTACLES)
+def test_delete_backup_needs_confirmation_and_an_unused_backup(
+    monkeypatch: pytest.MonkeyPatch, obstacle: str, target: str, is_confirmed: bool
+) -> None:
+    run_pod = Mock(return_value=json.dumps(example("delete-backup")))
+    monkeypatch.setattr(listing, "_run_pod", run_pod)
+    status = {
+        **SOURCE,
+        "uri": f"s3://backups/{CLUSTER_ID}/b-1",
+        "storage": {"s3": {"bucket": "backups"}},
+        "completedAt": "" if "running" in obstacle else "2027-01-01T00:00:00Z",
+    }
+    spec = {"clusterRef": {"name": "gone"}, "keep": "kept" in obstacle}
+    other = DELETION_OBSTACLES[obstacle]
+    others = {f"{other['kind'].lower()}s": [other]} if other else {}
+    kubectl = FakeKubectl(faunabackups=[item("FaunaBackup", "b", spec, status)], **others)
+    flags = ["--accept-data-loss"] * is_confirmed
+
+    result = CliRunner().invoke(listing.delete_backup, [target, *STORE, *flags], obj=kubectl)
+
+    deletes = is_confirmed and not obstacle
+    assert (Refused if obstacle else type(None)) is type(result.exception)
+    assert obstacle in str(result.exception)
+    assert deletes == ("--backup-id=b-1" in str(run_pod.call_args_list))
     assert ["delete faunabackups"] * deletes == kubectl.verbs()
 
 

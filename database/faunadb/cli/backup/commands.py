@@ -335,6 +335,11 @@ def find_cluster(**options: Any) -> None:
 @_cluster_id_option
 @_backup_id_option
 @_store_options
+@click.option(
+    "--only-incomplete",
+    is_flag=True,
+    help="Delete only the parts of an interrupted backup, and leave a complete one.",
+)
 def delete_backup(**options: Any) -> None:
     """Delete a backup from the object store.
 

@@ -225,9 +225,12 @@ def run_delete_backup(options: dict[str, Any]) -> None:
     """Run `faunadb delete-backup` and exit."""
 
     def work(context: BackupContext) -> DeletionResult:
-        cluster_id, backup_id = options["cluster_id"], options["backup_id"]
-        removed = verify.discard(context.objects, cluster_id, backup_id)
-        return DeletionResult(cluster_id, backup_id, removed)
+        objects, ids = context.objects, (options["cluster_id"], options["backup_id"])
+        if not options["only_incomplete"]:
+            return DeletionResult(*ids, verify.discard(objects, *ids))
+        if manifest.MANIFEST in verify.object_names(objects, *ids):
+            return DeletionResult(*ids, 0)
+        return DeletionResult(*ids, verify.discard_unfinished(objects, *ids))
 
     _run("delete-backup", options, work)
 

@@ -9,6 +9,8 @@ from fauna_operator.clients.kube import KubernetesReader
 from fauna_operator.controllers.archive.plan import Action, IssueClientCertificate
 from fauna_operator.errors import Stale
 from fauna_operator.model import Apply, Create, Delete, Desired, names
+from fauna_operator.model.actions import Expire
+from fauna_operator.model.backups import KIND
 from fauna_operator.model.objects import secret_data
 from fauna_operator.render.ownership import belongs_to_cluster
 from fauna_operator.runtime.writer import ResourceWriter
@@ -32,6 +34,8 @@ class Actor:
                 await self.writer.apply(action.manifest)
             case Create():
                 await self.writer.create(action.manifest)
+            case Expire():
+                await self.writer.update_status_of(KIND, action, {"expired": True})
             case Delete():
                 await self.writer.delete(action.kind, action)
             case _:

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 
 from fauna_operator.controllers.archive.model import Observation, listed_windows
 from fauna_operator.model import Create, Delete
-from fauna_operator.model.actions import Event
+from fauna_operator.model.actions import Event, Expire
 from fauna_operator.model.backups import (
     KIND,
     TERMINAL_PHASES,
@@ -27,15 +27,14 @@ HISTORY_MAX = 3  # completed base backups that are always kept, and as many fail
 CLOCK_MARGIN_S = 120.0  # after a restore, transaction times run ahead of the clock
 
 
-def plan_base_backups(observed: Observation, now: float) -> tuple[Create | Delete, ...]:
+def plan_base_backups(observed: Observation, now: float) -> tuple[Create | Delete | Expire, ...]:
     """Return the deletions of surplus base backups, and the creation of one that is due."""
     settings, recovery = observed.desired.spec.backup, observed.recovery(now)
     if not recovery.checked_us or not (settings.archive.enabled or settings.auto_restore.enabled):
         return ()
-    deletions = (*_superseded(observed), *_surplus(observed, now))
+    deletions: list[Delete | Expire] = [*_superseded(observed), *_surplus(observed, now)]
     if not recovery.needs_backup or obstacle(observed, now):
-        return deletions
-    # A name is never reused, because a backup finds the data of an earlier one with its name.
+        return tuple(deletions)
     name = f"{observed.desired.name[:38].rstrip('-')}-{int(now):08x}-base"
     return (Create(base_backup(observed.desired, name, requires_health=True)), *deletions)
 
@@ -78,11 +77,12 @@ def _superseded(observed: Observation) -> Iterator[Delete]:
     for backup in _base_backups(observed):
         is_own = backup.record.cluster_id == observed.source.cluster_id
         if is_own and _is_unfinished(backup) and not observed.is_in_store(backup):
-            yield from _delete(backup, "spec.backup.storage has changed")
+            why = "spec.backup.storage has changed"
+            yield Delete(KIND, backup.name, backup.uid, backup.resource_version, why)
 
 
-def _surplus(observed: Observation, now: float) -> Iterator[Delete]:
-    """Delete the older base backups in the current store that no listed range can depend on.
+def _surplus(observed: Observation, now: float) -> Iterator[Expire]:
+    """Expire the older base backups in the current store that no listed range can depend on.
 
     A failed backup can have left usable data, so it is treated like a completed one.
     """
@@ -107,8 +107,9 @@ def _surplus(observed: Observation, now: float) -> Iterator[Delete]:
                 for first, last in windows
                 if first / 1e6 <= end + CLOCK_MARGIN_S and start <= last / 1e6
             }
-            if position >= HISTORY_MAX and uses <= covered:
-                yield from _delete(backup, "no recoverable range depends on it")
+            if position >= HISTORY_MAX and uses <= covered and not backup.spec.keep:
+                why = "no recoverable range depends on it"
+                yield Expire(backup.name, backup.uid, backup.resource_version, why)
             covered |= uses
 
 
@@ -116,14 +117,9 @@ def _base_backups(observed: Observation) -> list[Backup]:
     return [
         backup
         for backup in observed.backups
-        if backup.name in observed.base_backups and backup.deleted is None
+        if backup.name in observed.base_backups and not backup.is_deleting
     ]
 
 
 def _is_unfinished(backup: Backup) -> bool:
     return backup.record.phase not in TERMINAL_PHASES and not backup.inherited
-
-
-def _delete(backup: Backup, why: str) -> Iterator[Delete]:
-    if backup.spec.deletion_policy != "Retain":
-        yield Delete(KIND, backup.name, backup.uid, backup.resource_version, why)

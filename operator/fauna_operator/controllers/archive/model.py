@@ -124,7 +124,7 @@ class Observation(msgspec.Struct, frozen=True):
         """
         for backup in () if self.archive_enabled else self.backups:
             record = backup.record
-            is_stored = self.is_in_store(backup) and backup.deleted is None
+            is_stored = self.is_in_store(backup) and not backup.is_deleting
             if record.phase == BackupPhase.COMPLETED and record.snapshot_time and is_stored:
                 was_listed = epoch(record.completed_at) + 1 <= found.checked_us / 1e6
                 if was_listed and epoch(record.snapshot_time) > found.windows[-1][1] / 1e6:

@@ -9,6 +9,7 @@ import msgspec
 from fauna_operator.controllers.archive.base_backups import plan_base_backups
 from fauna_operator.controllers.archive.model import Observation
 from fauna_operator.model import Apply, Create, Delete
+from fauna_operator.model.actions import Expire
 from fauna_operator.model.certificates import BACKUP, RENEW_BEFORE_S, REPLAY
 from fauna_operator.model.names import TEMPLATE_HASH, client_secret
 from fauna_operator.model.objects import Object
@@ -28,7 +29,7 @@ class IssueClientCertificate(msgspec.Struct, frozen=True, tag=True):
         return f"issue certificate {self.name}"
 
 
-Action = IssueClientCertificate | Apply | Create | Delete
+Action = IssueClientCertificate | Apply | Create | Delete | Expire
 
 
 def plan(observed: Observation, now: float) -> tuple[Action, ...]:

@@ -20,7 +20,7 @@ from fauna_operator.controllers.archive.status import (
 )
 from fauna_operator.errors import Refused
 from fauna_operator.model import Apply, Create, Delete, Desired, names
-from fauna_operator.model.actions import Event
+from fauna_operator.model.actions import Event, Expire
 from fauna_operator.model.api.cluster_status import ClusterStatus, cluster_status
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.dates import epoch
@@ -117,7 +117,7 @@ class ArchiveReconciler(Reconciler):
             if isinstance(action, Create):
                 event = Event(EventReason.BASE_BACKUP_REFUSED, str(refused), warning=True)
                 await writer.emit(event, names.labels(desired), now)
-            if isinstance(action, Create | Delete):
+            if isinstance(action, Create | Delete | Expire):
                 raise
             log.warning("%s/%s: cannot %s: %s", *self._key, action, refused)
             name = action.manifest["metadata"]["name"] if isinstance(action, Apply) else action.name

@@ -2,6 +2,6 @@
 
 A backup is taken by a Job that runs `faunadb backup` against the members' admin API. The last line
 of that command's output is the only source of the results in the status. A second Job deletes the
-data when the FaunaBackup is deleted. This controller never modifies a member, its pod or its
-volume.
+data of a FaunaBackup that has expired, or is deleted with `deletionPolicy: Delete`. This controller
+never modifies a member, its pod or its volume.
 """

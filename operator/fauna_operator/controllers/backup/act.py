@@ -16,15 +16,17 @@ from fauna_operator.controllers.backup.status import status
 from fauna_operator.model import names
 from fauna_operator.model.actions import Blocked, Create, Delete, Event
 from fauna_operator.model.api.backup import Record
-from fauna_operator.model.backups import FINALIZER, Backup, record_annotation
+from fauna_operator.model.backups import FINALIZER, KIND, Backup, record_annotation
 from fauna_operator.model.enums import BackupPhase, EventReason
 from fauna_operator.model.objects import Object
 from fauna_operator.runtime.writer import ResourceWriter
 
 
-def event_for_action(action: Action) -> Event | None:
+def event_for_action(action: Action, before: Record) -> Event | None:
     """Return the Event for a completed action, or None if the action is routine."""
     match action:
+        case PersistRecord() if before.completed_at:
+            return None
         case PersistRecord(record=record) if record.phase == BackupPhase.COMPLETED:
             verification = f"verified: {record.verified}" if record.verified_at else "not verified"
             return Event(
@@ -62,17 +64,20 @@ class Actor:
                 await self.writer.set_finalizer(FINALIZER, present=False)
             case PersistRecord():
                 # An inherited annotation is kept, so that its verification can be repeated.
-                if action.record.completed_at and not action.record.inherited:
+                has_ended = action.record.completed_at and not self.backup.record.completed_at
+                if has_ended and not action.record.inherited:
                     saved = record_annotation(self.backup.name, action.record)
                     await self.writer.annotate({names.RECORD: saved})
                 await self.writer.replace_status(self._status(action.record, None))
             case Create():
                 await self.writer.create(action.manifest)
+            case Delete() if action.kind == KIND:  # the status write may have changed its version
+                await self.writer.delete(KIND, Backup.from_resource(self.writer.resource))
             case Delete():
                 await self.writer.delete(action.kind, action)
             case _:
                 assert_never(action)
-        event = event_for_action(action)
+        event = event_for_action(action, self.backup.record)
         if event is not None:
             labels = {names.CLUSTER: self.backup.spec.cluster_ref.name}
             await self.writer.emit(event, labels, self.now)

@@ -166,17 +166,13 @@ def _may_bootstrap_from(cluster: Object, backup: Backup) -> bool:
     if status.get("bootstrapped") or "deletionTimestamp" in cluster["metadata"]:
         return False
     if source := status.get("bootstrapSource") or bootstrap.get("restore"):
-        return bool(source.get("backupID") == _stored_id(backup))
+        return bool(source.get("backupID") == backup.stored_id)
     is_selecting = bootstrap.get("existingBackups") == "Restore" and not status.get("clusterID")
     return is_selecting and cluster["metadata"]["name"] == backup.spec.cluster_ref.name
 
 
 def _restores_from(status: RestoreStatus, backup: Backup) -> bool:
-    return status.source is not None and status.source.backup_id == _stored_id(backup)
-
-
-def _stored_id(backup: Backup) -> str:
-    return backup.record.backup_id or backup.backup_id
+    return status.source is not None and status.source.backup_id == backup.stored_id
 
 
 async def _read_delete_job(kube: KubernetesReader, backup: Backup) -> Object | None:

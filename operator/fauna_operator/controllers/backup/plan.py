@@ -7,6 +7,9 @@ reported on the FaunaBackup and does not affect the cluster.
 
 A resource with a `Claim` takes no new backup. Its Job verifies the claimed one, with the cluster's
 store, credentials and keys, and the record is built from that Job's result.
+
+Invariant: a complete backup is deleted only if it has expired or its FaunaBackup is deleted with
+`deletionPolicy: Delete`, and never while `spec.keep` is true.
 """
 
 import re
@@ -30,6 +33,7 @@ from fauna_operator.model.api.stores import BackupStore
 from fauna_operator.model.api.units import seconds
 from fauna_operator.model.backups import (
     ARCHIVE_VERDICTS,
+    KIND,
     TERMINAL_PHASES,
     VERIFY_LEVELS,
     Backup,
@@ -45,7 +49,6 @@ from fauna_operator.policy import OperatorPolicy
 from fauna_operator.render.backups import backup_job, delete_job
 from fauna_operator.render.customize import SUPERSEDED, supersedes
 
-CLOCK_SKEW_S_MAX = 5.0  # between the operator and a Job
 COPY_SUBPATH = r"copy-[0-9a-f]{1,32}"  # the form of `ClusterIdentity.backup_subpath`
 DELETE_RETRY_S_MAX = 3_600.0  # once deletion has taken this long, a failed Job is not retried
 
@@ -156,10 +159,11 @@ def remove_finalizer(view: View) -> RuleResult:
     if not view.backup.has_finalizer:
         return _wait(Reason.DELETING, "waiting for the finalizers of other controllers")
     backup, job = view.backup, view.observed.delete_job
+    is_retained = bool(backup.reason_to_retain) and backup.record.phase == BackupPhase.COMPLETED
     reasons = (
         (not backup.record.started_at, RemoveFinalizer("the backup never started")),
-        (backup.spec.deletion_policy == "Retain", _retain(view, "deletionPolicy is Retain")),
         (job is not None and job.state == "Complete", RemoveFinalizer("the data was deleted")),
+        (is_retained, _retain(view, backup.reason_to_retain)),
         (not view.owns_data, _retain(view, "the data belongs to the cluster that was copied")),
         (
             view.deleted_s > DELETE_RETRY_S_MAX and job is not None and job.state == "Failed",
@@ -171,7 +175,11 @@ def remove_finalizer(view: View) -> RuleResult:
 
 
 def delete_data(view: View) -> RuleResult:
-    """Run a Job that deletes the data of a deleted backup, and recreate the Job if it fails."""
+    """Run a Job that deletes the data of a deleted backup, and recreate the Job if it fails.
+
+    A running or failed backup may have written its manifest. If complete data is to be retained,
+    the Job therefore deletes only an incomplete upload.
+    """
     if view.backup.deleted is None:
         return None
     job = view.observed.delete_job
@@ -180,26 +188,39 @@ def delete_data(view: View) -> RuleResult:
     backup, cluster = view.backup, view.observed.cluster
     if cluster is not None and view.policy.restrictions.image_error(backup.record.image, {}):
         backup = msgspec.structs.replace(backup, record=with_pod_settings(backup.record, cluster))
+    wanted = delete_job(backup, cluster, only_incomplete=bool(backup.reason_to_retain))
     if job is None:
-        return (Create(delete_job(backup, cluster)),)
-    if job.blocked_hash and supersedes(delete_job(backup, cluster), job.blocked_hash):
+        return (Create(wanted),)
+    if job.blocked_hash and supersedes(wanted, job.blocked_hash):
         return (_delete(job, SUPERSEDED),)
     if job.state == "Failed" and not job.deleting:
         return (_delete(job, f"the Job failed: {job.message or job.reason}"),)
     return _wait_for_job(job, Reason.DELETING, "deleting the data")
 
 
+def ensure_finalizer(view: View) -> RuleResult:
+    """Hold the finalizer exactly while deleting the resource has to remove data."""
+    backup = view.backup
+    if backup.needs_finalizer == backup.has_finalizer:
+        return None
+    return (AddFinalizer() if backup.needs_finalizer else RemoveFinalizer("no data to delete"),)
+
+
+def delete_when_expired(view: View) -> RuleResult:
+    """Delete a resource that retention has selected, unless `spec.keep` has been set since."""
+    backup = view.backup
+    if not backup.record.expired:
+        return None
+    if backup.spec.keep:
+        kept = msgspec.structs.replace(backup.record, expired=False)
+        return (PersistRecord(kept, "cancel the expiry (spec.keep is true)"),)
+    return (Delete(KIND, backup.name, backup.uid, backup.resource_version, "it has expired"),)
+
+
 def stop_when_finished(view: View) -> RuleResult:
     """Leave a completed or failed backup unchanged."""
     record = view.backup.record
     return _wait(record.phase, record.error) if record.phase in TERMINAL_PHASES else None
-
-
-def ensure_finalizer(view: View) -> RuleResult:
-    """Add the finalizer before any data is written, if the deletion policy is Delete."""
-    if view.backup.spec.deletion_policy == "Delete" and not view.backup.has_finalizer:
-        return (AddFinalizer(),)
-    return None
 
 
 def record_claim(view: View) -> RuleResult:
@@ -239,14 +260,14 @@ def _claimed_place(
 ) -> tuple[BackupStore, str] | None:
     """Return the store and the cluster ID to verify, or None if the claim points elsewhere.
 
-    The claim selects only the cluster ID and the subfolder of a copy. The backup ID follows from
-    the resource, so a claim cannot take over, and later delete, the data of another FaunaBackup.
+    The claim selects the cluster ID, the subfolder of a copy and a backup of the resource's name.
+    It must have the manifest's digest, so knowing a name is not enough to take over retained data.
     """
     root = view.backup.spec.storage or cluster.root_storage
-    if root is None or not view.storage_is_allowed:
+    if root is None or not view.storage_is_allowed or not claim.manifest_sha256:
         return None
     folders = rf"(?:/({COPY_SUBPATH}))?/([0-9a-f]{{32}})/"
-    pattern = re.escape(root.location) + folders + re.escape(view.backup.backup_id)
+    pattern = re.escape(root.location) + folders + re.escape(view.backup.name) + "-[0-9a-f]{8}"
     match = re.fullmatch(pattern, claim.uri)
     return (root.below(match[1] or "").with_keys_of(cluster.storage), match[2]) if match else None
 
@@ -272,10 +293,10 @@ def record_start(view: View) -> RuleResult:
 
 def _started(view: View, cluster: SourceCluster, storage: BackupStore, cluster_id: str) -> Record:
     record = Record(
-        backup_id=view.backup.backup_id,
+        backup_id=view.backup.stored_id,
         cluster_id=cluster_id,
         storage=storage,
-        uri=f"{storage.location}/{cluster_id}/{view.backup.backup_id}",
+        uri=f"{storage.location}/{cluster_id}/{view.backup.stored_id}",
         started_at=iso(view.now),
     )
     return with_pod_settings(record, cluster)
@@ -382,14 +403,13 @@ def _check_result(view: View, job: Job, result: BackupResult) -> PersistRecord:
     verified = result.verified.capitalize()
     if VERIFY_LEVELS.get(verified, -1) < VERIFY_LEVELS[requested]:
         return _failed(view, f"Job {job.name} verified at level {verified}, not {requested}")
-    # The data of an earlier resource with this name keeps its time, and never passes as recent.
-    created = epoch(result.created) if result.created else view.now
-    existed = created < epoch(record.started_at) - CLOCK_SKEW_S_MAX
+    # An inherited backup keeps its time, and never passes as recent.
+    taken_s = min(epoch(result.created), view.now) if record.inherited and result.created else 0.0
     finished = msgspec.structs.replace(
         record,
         attempts=job.failed + 1,
-        started_at=iso(created) if existed else record.started_at,
-        completed_at=iso(created if existed else view.now),
+        started_at=iso(taken_s) if taken_s else record.started_at,
+        completed_at=iso(taken_s or view.now),
         incarnation=result.incarnation or record.incarnation,
         member=result.member,
         snapshot_index=result.index,
@@ -425,8 +445,9 @@ RULES = (
     Rule("stop_job_when_deleted", stop_job_when_deleted),
     Rule("remove_finalizer", remove_finalizer),
     Rule("delete_data", delete_data),
-    Rule("stop_when_finished", stop_when_finished),
     Rule("ensure_finalizer", ensure_finalizer),
+    Rule("delete_when_expired", delete_when_expired),
+    Rule("stop_when_finished", stop_when_finished),
     Rule("record_claim", record_claim),
     Rule("record_start", record_start),
     Rule("ensure_job", ensure_job),

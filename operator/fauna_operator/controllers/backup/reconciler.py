@@ -79,10 +79,13 @@ class BackupReconciler(Reconciler):
 
 
 def is_finished(resource: Object) -> bool:
-    """Return whether a FaunaBackup has completed or failed, and is not being deleted."""
-    ended = bool(stored_status(resource, BackupStatus).completed_at)
+    """Return whether a FaunaBackup has completed or failed, and needs no further action."""
+    status = stored_status(resource, BackupStatus)
+    if not status.completed_at or has_foreign_status(resource):
+        return False
+    backup = Backup.from_resource(resource)
     return (
-        ended
-        and not has_foreign_status(resource)
-        and "deletionTimestamp" not in resource["metadata"]
+        not backup.is_deleting
+        and backup.has_finalizer == backup.needs_finalizer
+        and status.observed_generation == backup.generation
     )

@@ -272,7 +272,7 @@ def _resolve_source(
         return _with_default_name(request, requested.external)
     if observed.backup is None:
         return f"FaunaBackup {requested.backup_name} not found"
-    record, deleted = observed.backup.record, observed.backup.deleted is not None
+    record, deleted = observed.backup.record, observed.backup.is_deleting
     if deleted or record.phase == BackupPhase.FAILED:
         state = "is being deleted" if deleted else "failed"
         message = f"FaunaBackup {requested.backup_name} {state}"
@@ -454,7 +454,7 @@ def _safety_backup_manifest(request: RestoreRequest, observed: Observation) -> M
     """Return the safety backup. It uses the cluster's storage, or else that of the source."""
     source, target = request.status.source, observed.target
     assert source is not None, "the source is stored when the restore leaves Pending"
-    spec: Manifest = {"clusterRef": {"name": request.cluster}, "deletionPolicy": "Retain"}
+    spec: Manifest = {"clusterRef": {"name": request.cluster}, "keep": True}
     cluster_storage = (
         (target.spec.get("backup") or {}).get("storage") if target is not None else None
     )
@@ -467,7 +467,7 @@ def _safety_backup_manifest(request: RestoreRequest, observed: Observation) -> M
             "name": request.status.safety_backup_name,
             "namespace": request.namespace,
             "labels": {names.CLUSTER: request.cluster, names.MANAGED_BY: names.OPERATOR},
-            "annotations": {names.RESTORE: request.uid},  # never resumes an earlier safety backup
+            "annotations": {names.RESTORE: request.uid},
         },
         "spec": spec,
     }

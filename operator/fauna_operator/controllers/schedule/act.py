@@ -1,4 +1,4 @@
-"""API writes for a FaunaScheduledBackup: its status, and creating and deleting backups."""
+"""API writes for a FaunaScheduledBackup: its status, and creating and expiring backups."""
 
 from dataclasses import dataclass
 from typing import assert_never
@@ -6,8 +6,9 @@ from typing import assert_never
 import msgspec
 
 from fauna_operator.controllers.schedule.plan import Action, Observation, Schedule, SkipRuns, status
-from fauna_operator.model.actions import Blocked, Create, Delete
+from fauna_operator.model.actions import Blocked, Create, Delete, Expire
 from fauna_operator.model.api.schedule import ScheduleRecord
+from fauna_operator.model.backups import KIND
 from fauna_operator.model.dates import iso
 from fauna_operator.model.objects import Object
 from fauna_operator.runtime.writer import ResourceWriter
@@ -35,6 +36,8 @@ class Actor:
                 await self._skip_runs(action)
             case Create():
                 await self.writer.create(action.manifest)
+            case Expire():
+                await self.writer.update_status_of(KIND, action, {"expired": True})
             case Delete():
                 await self.writer.delete(action.kind, action)
             case _:

@@ -16,7 +16,7 @@ import msgspec
 from fauna_operator.controllers.cron import MINUTE_S, CronSchedule, InvalidSchedule
 from fauna_operator.controllers.schedule.retention import ScheduledBackup, backups_to_delete
 from fauna_operator.model import names
-from fauna_operator.model.actions import Blocked, Create, Delete
+from fauna_operator.model.actions import Blocked, Create, Delete, Expire
 from fauna_operator.model.api.schedule import (
     Retention,
     ScheduleRecord,
@@ -89,7 +89,7 @@ class SkipRuns(msgspec.Struct, frozen=True, tag=True):
         return f"skip to {iso(self.last)}, {self.missed} missed ({self.why})"
 
 
-Action = SkipRuns | Create | Delete
+Action = SkipRuns | Create | Delete | Expire
 PlanResult = tuple[Action, ...] | Blocked
 
 
@@ -103,8 +103,7 @@ def plan(schedule: Schedule, observed: Observation, now: float) -> PlanResult:
         return Blocked(Reason.INVALID_SCHEDULE, str(error))
     if expired := _expired(schedule.spec.retention, observed, cron, now):
         return tuple(
-            Delete(KIND, backup.name, backup.uid, backup.resource_version, why)
-            for backup, why in expired
+            Expire(backup.name, backup.uid, backup.resource_version, why) for backup, why in expired
         )
     return _next_run(schedule, observed, cron, now)
 

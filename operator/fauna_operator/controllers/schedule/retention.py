@@ -1,7 +1,7 @@
 """The retention policy for the backups that a schedule has created.
 
 Only completed and failed backups are deleted. The newest completed backup, the newest verified
-backup and any backup that is being restored are always kept.
+backup, any backup with `spec.keep` and any backup that is being restored are always kept.
 
 Note: "newest" applies to each cluster ID. A cluster that is created again without its volumes is
 empty, and its backups must not displace the last backups of its predecessor.
@@ -29,6 +29,7 @@ class ScheduledBackup(msgspec.Struct, frozen=True):
     completed_at: str = ""
     verified_at: str = ""
     deleting: bool = False
+    keep: bool = False
     progress: str = ""  # the phase, followed by what an unfinished backup is waiting for
     reason: AnyReason | None = None  # of Ready; it equals the phase unless the backup is blocked
     cluster_id: str = ""  # "" until the backup has started
@@ -51,7 +52,8 @@ def backups_to_delete(
     failed = [backup for backup in newest_first if backup.phase == BackupPhase.FAILED]
     newest = {backup.cluster_id: backup.name for backup in reversed(completed)}
     verified = {each.cluster_id: each.name for each in reversed(completed) if each.verified_at}
-    protected = {*newest.values(), *verified.values(), *in_use}
+    kept = (backup.name for backup in newest_first if backup.keep)
+    protected = {*newest.values(), *verified.values(), *kept, *in_use}
     expired = [
         (backup, f"exceeds retention.keepLast of {retention.keep_last}")
         for backup in completed[retention.keep_last :]

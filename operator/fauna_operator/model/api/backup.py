@@ -39,7 +39,7 @@ class ClusterRef(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class BackupSpec(msgspec.Struct, frozen=True, rename="camel"):
-    """The backup to take. The spec is immutable."""
+    """The backup to take. Only `deletionPolicy` and `keep` can be changed."""
 
     cluster_ref: ClusterRef
     """The FaunaCluster to back up."""
@@ -77,9 +77,12 @@ class BackupSpec(msgspec.Struct, frozen=True, rename="camel"):
     )
     """The maximum read or write rate of each step, in MiB per second. 0 means no limit."""
 
-    deletion_policy: Literal["Delete", "Retain"] = "Delete"
-    """What happens to the stored data when the FaunaBackup is deleted. `Delete` removes it and
-    `Retain` keeps it."""
+    deletion_policy: Literal["Delete", "Retain"] = "Retain"
+    """What happens to the stored backup when you delete the FaunaBackup. `Retain` leaves it in the
+    store and `Delete` removes it. Retention applies with either value."""
+
+    keep: bool = False
+    """Exempt the stored backup from retention and from `deletionPolicy: Delete`."""
 
     allow_unhealthy_cluster: bool = False
     """Attempt the backup even if the cluster's Available condition is not True."""
@@ -186,6 +189,10 @@ class Record(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
     """Whether this resource stands for the backup that its annotation `fauna.dev/record` describes.
     Its Job then verifies that backup and takes no new one."""
 
+    expired: bool = False
+    """Whether retention has selected the backup. The operator then deletes the FaunaBackup and its
+    data, unless `spec.keep` is true."""
+
     @classmethod
     def from_resource(cls, resource: Mapping[str, Any]) -> "Record":
         """Return the record in a FaunaBackup's status, unless that belongs to another UID."""
@@ -233,15 +240,24 @@ class BackupStatus(Record, frozen=True, rename="camel", omit_defaults=True):
     """The backup's conditions, Succeeded and Verified."""
 
 
+def _immutable_except(*mutable: str) -> Rule:
+    fields = (each for each in msgspec.structs.fields(BackupSpec) if each.name not in mutable)
+    unchanged = (
+        f"has(self.{name}) == has(oldSelf.{name})"
+        f" && (!has(self.{name}) || self.{name} == oldSelf.{name})"
+        for name in (each.encode_name for each in fields)
+    )
+    advice = "create another FaunaBackup"
+    return Rule(" && ".join(unchanged), f"only deletionPolicy and keep can be changed; {advice}")
+
+
 FAUNA_BACKUP = CustomResource(
     kind="FaunaBackup",
     short_name="fbackup",
     description=(
         "A FaunaBackup is one backup of a FaunaCluster, stored in an object store or on a volume."
     ),
-    spec=Annotated[
-        BackupSpec, Rule("self == oldSelf", "spec is immutable; create another FaunaBackup")
-    ],
+    spec=Annotated[BackupSpec, _immutable_except("deletion_policy", "keep")],
     status=BackupStatus,
     rules=(
         Rule(

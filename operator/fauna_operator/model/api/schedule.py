@@ -83,7 +83,8 @@ class ScheduleSpec(msgspec.Struct, frozen=True, rename="camel"):
 
     retention: Retention = Retention()
     """Which old backups are deleted. The most recent completed backup and the most recent verified
-    backup of each cluster ID are always kept, and so is any backup that a restore is reading."""
+    backup of each cluster ID are always kept. So is a backup that has `spec.keep`, or that a
+    restore is reading."""
 
 
 class ScheduleRecord(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):

@@ -84,6 +84,12 @@ class InspectionResult(msgspec.Struct, frozen=True):
         return self.incarnation, self.last_term, self.last_index
 
 
+class DeletionResult(msgspec.Struct, frozen=True):
+    """The result of `faunadb delete-backup`, which the plugin runs."""
+
+    objects_removed: int
+
+
 class PruneResult(msgspec.Struct, frozen=True):
     """The result of `faunadb prune-backups`, which the plugin runs."""
 

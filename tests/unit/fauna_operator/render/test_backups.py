@@ -57,7 +57,7 @@ def test_backup_job_arguments() -> None:
         "--members=orders-1.orders-members.default.svc:8444,orders-3.orders-members.default.svc:8444",
         "--tls-dir=/etc/faunadb/tls",
         f"--cluster-id={CLUSTER_ID}",
-        "--backup-id=one-c4abb398",
+        "--backup-id=one-af6f5e15",
         "--cluster-name=default/orders",
         "--verify=checksum",
         "--prefer=follower",

@@ -1,4 +1,4 @@
-encrypted: {archive: 101496cf7d35, backup: 5abc2030a75d, delete: f3b94f3de286, inspect: fc6345c84368,
+encrypted: {archive: 101496cf7d35, backup: b6d4b03e8961, delete: 111854d60aba, inspect: fc6345c84368,
   listing: 8efb164c953b, restore: 6c099883af5e, validate: 5af24ea3bf56}
 minimal:
   archive:
@@ -66,7 +66,7 @@ minimal:
     apiVersion: batch/v1
     kind: Job
     metadata:
-      annotations: {fauna.dev/template-hash: 52d266d9dcd2}
+      annotations: {fauna.dev/template-hash: ca448647eb2e}
       labels: {app.kubernetes.io/managed-by: fauna-operator, fauna.dev/backup: one, fauna.dev/cluster: orders,
         fauna.dev/component: backup}
       name: one-backup
@@ -108,7 +108,7 @@ minimal:
           automountServiceAccountToken: false
           containers:
           - args: [backup, '--members=orders-1.orders-members.default.svc:8444,orders-2.orders-members.default.svc:8444,orders-3.orders-members.default.svc:8444',
-              --tls-dir=/etc/faunadb/tls, --cluster-id=6f1c2b0e9a7d4f53b8e1d2c3a4f5e607, --backup-id=one-c0c8b954,
+              --tls-dir=/etc/faunadb/tls, --cluster-id=6f1c2b0e9a7d4f53b8e1d2c3a4f5e607, --backup-id=one-e38ca4d2,
               --cluster-name=default/orders, --verify=checksum, --prefer=follower, --scratch-dir=/scratch,
               '--store=s3://backups', --credentials-dir=/etc/faunadb/store]
             image: faunadb:latest
@@ -152,7 +152,7 @@ minimal:
     apiVersion: batch/v1
     kind: Job
     metadata:
-      annotations: {fauna.dev/template-hash: a1886e459f86}
+      annotations: {fauna.dev/template-hash: f6f7178d2513}
       labels: {app.kubernetes.io/managed-by: fauna-operator, fauna.dev/backup: one, fauna.dev/cluster: orders,
         fauna.dev/component: delete}
       name: one-delete
@@ -180,7 +180,7 @@ minimal:
         spec:
           automountServiceAccountToken: false
           containers:
-          - args: [delete-backup, --cluster-id=6f1c2b0e9a7d4f53b8e1d2c3a4f5e607, --backup-id=one-c0c8b954,
+          - args: [delete-backup, --cluster-id=6f1c2b0e9a7d4f53b8e1d2c3a4f5e607, --backup-id=one-e38ca4d2,
               '--store=s3://backups', --credentials-dir=/etc/faunadb/store]
             image: faunadb:latest
             imagePullPolicy: IfNotPresent
@@ -409,9 +409,9 @@ minimal:
             name: data
           - emptyDir: {sizeLimit: 256Mi}
             name: tmp
-scheduled: {archive: 8af93f40b61b, backup: 5ae000600067, delete: 52242b53ca09, inspect: de83a2c52c48,
+scheduled: {archive: 8af93f40b61b, backup: 697855b6fa2a, delete: cac4a856b2d7, inspect: de83a2c52c48,
   listing: 1fa45ed13911, restore: 2d69cefc88c5, validate: 67a3b38973eb}
-templated: {archive: af87a6f87699, backup: 49a1acb8a554, delete: c27139f37a51, inspect: 3826efa0c16f,
+templated: {archive: af87a6f87699, backup: 3b4991d18d4f, delete: 4c8c1e90b133, inspect: 3826efa0c16f,
   listing: 8d3d7581a087, restore: 3c0500a4eb3d, validate: f59ac74a43ae}
-volume: {archive: a88906674a2f, backup: 05ecc9ef0fce, delete: c7211bf853a6, inspect: fc6345c84368, listing: 031ab4366534,
+volume: {archive: a88906674a2f, backup: fb37c052ac8f, delete: 67d73538f54b, inspect: fc6345c84368, listing: 031ab4366534,
   restore: 8cb2f40c942c, validate: 0e385b57e40c}

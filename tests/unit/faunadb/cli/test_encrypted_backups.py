@@ -115,6 +115,15 @@ def test_listing_and_deletion_need_no_key(env: Env) -> None:
     assert 2 == result(env.run(*delete, keys=False))["objects_removed"]
 
 
+def test_only_incomplete_leaves_a_backup_that_has_a_manifest(env: Env) -> None:
+    env.fill()
+    delete = ("delete-backup", f"--cluster-id={CLUSTER_ID}", "--backup-id=b2", "--only-incomplete")
+
+    assert 0 == result(env.run(*delete, keys=False))["objects_removed"]
+    next(env.root.rglob(MANIFEST)).unlink()
+    assert 1 == result(env.run(*delete, keys=False))["objects_removed"]
+
+
 @pytest.mark.parametrize("arguments", [BY_ID, (), ("--dry-run",)])
 def test_restore_without_key_names_the_key(env: Env, arguments: tuple[str, ...]) -> None:
     env.fill()

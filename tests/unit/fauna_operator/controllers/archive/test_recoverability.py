@@ -28,6 +28,11 @@ def windows(*ranges: tuple[float, float]) -> list[list[int]]:
     return [[round((START + end) * 1e6) for end in each] for each in ranges]
 
 
+def unexpired(cluster: ArchivedCluster) -> list[str]:
+    backups = named(cluster, "FaunaBackup")
+    return [name for name in backups if not cluster.env.status(name).get("expired")]
+
+
 def add_backup(
     cluster: ArchivedCluster, name: str, at_s: float, *, base: bool = False, **status: Any
 ) -> dict[str, Any]:
@@ -254,7 +259,7 @@ def test_attempts_back_off_across_restarts_and_leave_few_objects(outcome: str) -
     cluster.reconcile()
 
     assert delays == [later - earlier for earlier, later in itertools.pairwise(starts)]
-    assert len(named(cluster, "FaunaBackup")) <= HISTORY_MAX
+    assert len(unexpired(cluster)) <= HISTORY_MAX
     cluster.recovery = {"reason": "", "windows": windows((0, 1))}
     cluster.reconcile()
     assert "baseBackupAttempts" not in cluster.status["backup"]
@@ -267,7 +272,7 @@ def test_only_base_backups_that_nothing_needs_are_deleted() -> None:
         add_backup(cluster, name, -100, base=True)
     add_backup(cluster, "in-a-range", -9000, base=True)
     add_backup(cluster, "manual", -5000)
-    add_backup(cluster, "retained", -5000, base=True)["spec"]["deletionPolicy"] = "Retain"
+    add_backup(cluster, "retained", -5000, base=True)["spec"]["keep"] = True
     add_backup(cluster, "earlier-cluster", -5000, base=True, clusterID="0" * 32)
     add_backup(cluster, "earlier-store", -5000, base=True, storage=OTHER_STORE)
     kept = named(cluster, "FaunaBackup")
@@ -276,11 +281,11 @@ def test_only_base_backups_that_nothing_needs_are_deleted() -> None:
 
     cluster.recovery = {"reason": "StoreUnavailable"}
     cluster.reconcile()
-    assert [*kept, "unusable", "unfinished"] == named(cluster, "FaunaBackup")
+    assert [*kept, "unusable", "unfinished"] == unexpired(cluster)
 
     cluster.recovery = {"reason": "", "windows": windows((-9000, -8000), (-100, 0))}
     cluster.reconcile()
-    assert kept == named(cluster, "FaunaBackup")
+    assert kept == unexpired(cluster)
 
 
 def test_older_backup_does_not_stand_in_for_a_lost_newest_one() -> None:
@@ -305,4 +310,4 @@ def test_base_backups_are_kept_while_the_store_has_some_that_need_another_key() 
 
     cluster.reconcile()
 
-    assert "old-key" in named(cluster, "FaunaBackup")
+    assert "old-key" in unexpired(cluster)

@@ -2,16 +2,41 @@
 - name: new backup gets the finalizer first
   finalizer: false
   actions: [add finalizer]
-- name: Retain policy starts without a finalizer
+- name: Retain policy also gets the finalizer, for an incomplete upload
   spec: {deletionPolicy: Retain}
   finalizer: false
-  actions: [start one-c0c8b954 at s3://backups/CLUSTER/one-c0c8b954]
+  actions: [add finalizer]
+- name: completed backup with the Retain policy loses the finalizer
+  spec: {deletionPolicy: Retain}
+  started_s: 5
+  finished: true
+  actions: [remove finalizer (no data to delete)]
+- name: expired backup gets the finalizer before it is deleted
+  spec: {deletionPolicy: Retain}
+  started_s: 5
+  finished: true
+  expired: true
+  finalizer: false
+  actions: [add finalizer]
+- name: expired backup is deleted
+  spec: {deletionPolicy: Retain}
+  started_s: 5
+  finished: true
+  expired: true
+  actions: [delete FaunaBackup one (it has expired)]
+- name: keep cancels an expiry
+  spec: {keep: true}
+  started_s: 5
+  finished: true
+  expired: true
+  finalizer: false
+  actions: [cancel the expiry (spec.keep is true)]
 - name: backup is recorded in status before its Job is created
-  actions: [start one-c4abb398 at s3://backups/CLUSTER/one-c4abb398]
+  actions: [start one-af6f5e15 at s3://backups/CLUSTER/one-af6f5e15]
 - name: backup storage overrides cluster storage
   cluster: {allow_storage_override: true}
   spec: {storage: {pvc: {claimName: nas, subPath: a}}}
-  actions: [start one-c4abb398 at pvc://nas/a/CLUSTER/one-c4abb398]
+  actions: [start one-af6f5e15 at pvc://nas/a/CLUSTER/one-af6f5e15]
 - name: waits for a missing cluster
   observed: {cluster: null}
   blocked: NoCluster
@@ -31,7 +56,7 @@
 - name: allowUnhealthyCluster starts without a majority
   spec: {allowUnhealthyCluster: true}
   cluster: {available: false}
-  actions: [start one-c4abb398 at s3://backups/CLUSTER/one-c4abb398]
+  actions: [start one-af6f5e15 at s3://backups/CLUSTER/one-af6f5e15]
 - name: waits for missing credentials
   observed: {missing: Secret s3 not found}
   blocked: DependencyMissing
@@ -68,7 +93,7 @@
 - name: completed Job with a result completes the backup
   started_s: 5
   run: {state: Complete, result: {}}
-  actions: [complete one-c4abb398 at index 812]
+  actions: [complete one-af6f5e15 at index 812]
 - name: completed Job without a result is rerun
   started_s: 5
   run: {state: Complete}
@@ -86,7 +111,7 @@
   spec: {verify: None}
   started_s: 5
   run: {state: Complete, result: {verified: checksum}}
-  actions: [complete one-c4abb398 at index 812]
+  actions: [complete one-af6f5e15 at index 812]
 - name: finished backup ignores its Job
   started_s: 5
   finished: true

@@ -4,7 +4,8 @@ Each case in `cases.yaml` describes a state and the expected plan. Anything that
 healthy. The keys are:
 
 - `spec`, `cluster`, `observed`: overrides of the backup's spec, its cluster and the observation.
-- `finalizer`, `finished`: whether the backup has the finalizer, and whether it has finished.
+  The spec has `deletionPolicy: Delete`.
+- `finalizer`, `finished`, `expired`: whether the backup has the finalizer, has finished or expired.
 - `age_s`, `started_s`, `deleted_s`: seconds since the backup was created, started and deleted.
 - `run`, `discard`: the backup Job and the deletion Job. `result` overrides the Job's result.
 - `actions`, `blocked`: the expected actions, and the expected reason for waiting.
@@ -46,7 +47,7 @@ def test_plan_matches_case(case: dict[str, Any]) -> None:
 
 
 def build_backup(case: dict[str, Any]) -> Backup:
-    resource = backup(**case.get("spec", {}))
+    resource = backup(**{"deletionPolicy": "Delete", **case.get("spec", {})})
     metadata = {
         "uid": UID,
         "resourceVersion": "7",
@@ -66,6 +67,7 @@ def build_backup(case: dict[str, Any]) -> Backup:
         uri=BUCKET.location,
         started_at=iso(NOW - case["started_s"]),
         completed_at=iso(NOW) if case.get("finished") else "",
+        expired=case.get("expired", False),
     )
     return msgspec.structs.replace(found, record=record)
 
@@ -95,6 +97,6 @@ def build_job(name: str, given: dict[str, Any] | None) -> Job | None:
         return None
     overrides = dict(given)
     if "result" in given:
-        reported = result("one-c4abb398", "checksum") | overrides.pop("result")
+        reported = result("one-af6f5e15", "checksum") | overrides.pop("result")
         overrides["output"] = msgspec.json.encode(reported).decode()
     return msgspec.convert({"name": name, "uid": "j1", "resource_version": "1", **overrides}, Job)

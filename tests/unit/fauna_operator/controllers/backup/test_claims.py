@@ -2,9 +2,7 @@
 
 import asyncio
 import copy
-import hashlib
 from typing import Any
-from unittest.mock import Mock
 
 import msgspec
 import pytest
@@ -16,7 +14,6 @@ from fauna_operator.controllers.restore.observe import observe as observe_restor
 from fauna_operator.controllers.schedule.reconciler import ScheduleReconciler
 from fauna_operator.model import RestoreRequest, names
 from fauna_operator.model.api.backup import Record
-from fauna_operator.model.backups import Backup
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.objects import Manifest
 from fauna_operator.policy import DEFAULT_POLICY
@@ -72,7 +69,7 @@ def claim(
 ) -> None:
     annotations = {names.RECORD: msgspec.json.encode({"name": name, "record": record}).decode()}
     metadata = {"name": name, "annotations": annotations, "labels": labels or {}}
-    env.put({**backup(name), "metadata": metadata})
+    env.put({**backup(name, deletionPolicy="Delete"), "metadata": metadata})
 
 
 @pytest.fixture(scope="module")
@@ -121,11 +118,12 @@ def test_claim_is_verified_with_the_clusters_store_and_keys_while_it_has_no_memb
 @pytest.mark.parametrize(
     "forgery",
     [
-        {"uri": f"s3://other/{CLUSTER_ID}/one-c4abb398"},
-        {"uri": f"s3://backups/../{CLUSTER_ID}/one-c4abb398"},
-        {"uri": f"s3://backups/{CLUSTER_ID}/kept-c0c8b954"},  # another FaunaBackup's data
-        {"uri": f"s3://backups/{'0' * 32}/one-c4abb398"},  # no such data
+        {"uri": f"s3://other/{CLUSTER_ID}/ONE"},
+        {"uri": f"s3://backups/../{CLUSTER_ID}/ONE"},
+        {"uri": f"s3://backups/{CLUSTER_ID}/KEPT"},  # another FaunaBackup's data
+        {"uri": f"s3://backups/{'0' * 32}/ONE"},  # no such data
         {"manifestSHA256": "0" * 64},
+        {"manifestSHA256": ""},
         {"error": "forged"},
     ],
     ids=str,
@@ -134,7 +132,11 @@ def test_forged_claim_is_not_restored_reported_or_deleted(
     lost: tuple[BackupEnvironment, Manifest], forgery: Manifest
 ) -> None:
     env, record = copy.deepcopy(lost)
-    take(env, "kept", deletionPolicy="Retain")
+    take(env, "kept")
+    ids = {"ONE": record["backupID"], "KEPT": env.status("kept")["backupID"]}
+    if "uri" in forgery:
+        folder, _, backup_id = forgery["uri"].rpartition("/")
+        forgery = {"uri": f"{folder}/{ids[backup_id]}"}
     stored, env.now = dict(env.store), env.now + 60
     claim(env, "one", {**record, "completedAt": FUTURE, "verifiedAt": FUTURE, **forgery})
     spec = {"source": {"backupName": "one"}, "target": {"inPlace": {"clusterName": CLUSTER}}}
@@ -209,22 +211,7 @@ def test_verifications_queue_but_delay_neither_a_new_backup_nor_a_restore() -> N
     restore = {"kind": "FaunaRestore", "metadata": {"name": "r"}}
     env.put({**restore, "spec": {"source": {"backupName": "c"}}})
 
-    run(env, 3)
+    run(env, 2)
 
     phases = [env.status(name)["phase"] for name in ("a", "b", "c", "new")]
     assert ["Running", "Pending", "Running", "Running"] == phases
-
-
-def test_restore_annotation_cannot_select_the_id_of_retained_data(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    """Anyone can search for an annotation whose digest starts with 32 chosen bits."""
-    digests = ("0" * 8 + digit * 56 for digit in "12")
-    monkeypatch.setattr(hashlib, "sha256", lambda _: Mock(hexdigest=lambda: next(digests)))
-
-    def backup_id(policy: str, annotations: Manifest) -> str:
-        manifest = backup("one", deletionPolicy=policy)
-        manifest["metadata"] = {**manifest["metadata"], "annotations": annotations}
-        return Backup.from_resource(BackupEnvironment().put(manifest)).backup_id
-
-    assert backup_id("Retain", {}) != backup_id("Delete", {names.RESTORE: "found by a search"})

@@ -113,7 +113,7 @@ def test_backup_completes_and_status_reports_job_result() -> None:
 
 def test_finalizer_is_added_before_job_is_created() -> None:
     """Otherwise a Job could write data that is never cleaned up."""
-    env = with_backup(new_environment())
+    env = with_backup(new_environment(), deletionPolicy="Delete")
 
     run(env)
 
@@ -310,7 +310,7 @@ def test_backup_fails_if_verification_is_weaker_than_requested() -> None:
 
 
 def test_deleting_backup_deletes_its_data_even_without_cluster() -> None:
-    env = with_backup(new_environment())
+    env = with_backup(new_environment(), deletionPolicy="Delete")
     run(env)
     env.remove("FaunaCluster", CLUSTER)
 
@@ -321,8 +321,9 @@ def test_deleting_backup_deletes_its_data_even_without_cluster() -> None:
     assert {} == env.store
 
 
-def test_retain_policy_adds_no_finalizer_and_keeps_data() -> None:
-    env = with_backup(new_environment(), deletionPolicy="Retain")
+@pytest.mark.parametrize("spec", [{}, {"deletionPolicy": "Delete", "keep": True}], ids=str)
+def test_retained_backup_has_no_finalizer_and_keeps_its_data(spec: dict[str, Any]) -> None:
+    env = with_backup(new_environment(), **spec)
     run(env)
     assert not has_finalizer(env)
 
@@ -352,7 +353,7 @@ def test_deleting_running_backup_stops_its_job_first() -> None:
 
 
 def test_deletion_without_credentials_removes_resource_and_keeps_data() -> None:
-    env = with_backup(new_environment())
+    env = with_backup(new_environment(), deletionPolicy="Delete")
     run(env)
     env.remove("Secret", "s3")
 
@@ -364,7 +365,7 @@ def test_deletion_without_credentials_removes_resource_and_keeps_data() -> None:
 
 
 def test_failing_data_deletion_is_abandoned_after_an_hour() -> None:
-    env = with_backup(new_environment())
+    env = with_backup(new_environment(), deletionPolicy="Delete")
     run(env)
     env.forced_exits = [(74, '{"reason": "store", "detail": "refused"}')] * 1000
 
@@ -386,7 +387,7 @@ def test_failing_data_deletion_is_abandoned_after_an_hour() -> None:
 @pytest.mark.parametrize("parts", [0, 2, PARTS + 2])
 def test_backup_does_not_block_namespace_deletion(parts: int) -> None:
     """A terminating namespace accepts no deletion Job, so the data is retained."""
-    env = with_backup(new_environment())
+    env = with_backup(new_environment(), deletionPolicy="Delete")
 
     async def scenario() -> None:
         reconciler = new_reconcilers(env, "one")["one"]
@@ -404,7 +405,7 @@ def test_backup_does_not_block_namespace_deletion(parts: int) -> None:
 
 
 def test_data_deletion_waits_for_running_restore() -> None:
-    env = with_backup(new_environment())
+    env = with_backup(new_environment(), deletionPolicy="Delete")
     run(env)
     restore = {
         "kind": "FaunaRestore",
@@ -428,7 +429,7 @@ def test_data_deletion_waits_for_running_restore() -> None:
     "reader", ["selecting", "selected", "selected another", "explicit", "restore by name"]
 )
 def test_data_deletion_waits_for_a_restore_from_the_store(reader: str) -> None:
-    env = with_backup(new_environment())
+    env = with_backup(new_environment(), deletionPolicy="Delete")
     run(env)
     backup_id = env.objects["FaunaBackup", "one"]["status"]["backupID"]
     source = {"clusterID": CLUSTER_ID, "backupID": backup_id, "index": 1, "time": ""}
@@ -463,7 +464,7 @@ def events(env: BackupEnvironment) -> list[tuple[str, str]]:
 
 def test_each_event_is_recorded_once() -> None:
     """There is one Event per finished backup, and one when data is retained."""
-    env = with_backup(with_backup(new_environment()), "two", backoffLimit=0)
+    env = with_backup(with_backup(new_environment()), "two", deletionPolicy="Delete")
     env.forced_exits = [(74, '{"reason": "store", "detail": "full"}')]
     run(env, "one")
     run(env, "one", "two")
@@ -485,13 +486,26 @@ def recreate(env: BackupEnvironment, *, annotations: bool) -> None:
     env.step()
 
 
-@pytest.mark.parametrize("annotations", [False, True])
-def test_recreated_backup_is_the_same_backup_and_still_owns_its_data(annotations: bool) -> None:
-    env = with_backup(new_environment())
+def test_reused_name_takes_a_new_backup_and_never_deletes_the_earlier_one() -> None:
+    env = with_backup(new_environment(), deletionPolicy="Delete")
+    run(env)
+    earlier = dict(env.store)
+
+    recreate(env, annotations=False)
+    run(env)
+
+    assert {**earlier, env.status("one")["backupID"]: PARTS + 1} == env.store != earlier
+    env.remove("FaunaBackup", "one")
+    run(env)
+    assert earlier == env.store
+
+
+def test_backup_recreated_with_its_annotation_is_the_same_backup_and_owns_its_data() -> None:
+    env = with_backup(new_environment(), deletionPolicy="Delete")
     run(env)
     before = env.status("one")
 
-    recreate(env, annotations=annotations)
+    recreate(env, annotations=True)
     run(env)
 
     assert ("Completed", before["uri"]) == (env.status("one")["phase"], env.status("one")["uri"])
@@ -503,7 +517,7 @@ def test_recreated_backup_is_the_same_backup_and_still_owns_its_data(annotations
 
 @pytest.mark.parametrize("cluster", ["a copy", "missing"])
 def test_restored_backup_never_deletes_the_data_of_the_original(cluster: str) -> None:
-    env = with_backup(new_environment())
+    env = with_backup(new_environment(), deletionPolicy="Delete")
     run(env)
     stored = dict(env.store)
     env.objects["FaunaCluster", CLUSTER]["status"]["backupSubpath"] = "copy-1"
@@ -535,7 +549,7 @@ def test_backup_with_a_restored_status_never_touches_the_data_of_the_original(
     finished: bool,
 ) -> None:
     """The cluster has its original's status too, until it has adopted the copied volumes."""
-    env = with_backup(new_environment())
+    env = with_backup(new_environment(), deletionPolicy="Delete")
     run(env)
     restored, cluster = env.objects["FaunaBackup", "one"], env.objects["FaunaCluster", CLUSTER]
     if not finished:

@@ -365,8 +365,10 @@ def test_failed_backups_are_pruned_and_last_verified_is_kept() -> None:
         await scenario.advance(HOUR + 60)
         scenario.env.forced_exits = [(64, "")] * 1000
         spec = scenario.env.objects["FaunaScheduledBackup", "nightly"]["spec"]["template"]["spec"]
-        spec |= {"backoffLimit": 0, "deletionPolicy": "Retain"}
+        spec["backoffLimit"] = 0
         await scenario.advance(6 * HOUR)
+        scenario.env.forced_exits = []  # they also fail the Jobs that delete the data
+        await scenario.reconcile_all()
 
     asyncio.run(main())
 
@@ -449,15 +451,15 @@ def test_recreated_base_backup_keeps_its_place_in_the_retention_order() -> None:
     assert backup_names(1, 2) == sorted(scenario.backups())
 
 
-@pytest.mark.parametrize("protection", ["other cluster ID", "Retain"])
+@pytest.mark.parametrize("protection", ["other cluster ID", "keep"])
 def test_retention_never_deletes_protected_data(protection: str) -> None:
     env = with_schedule(new_environment(), immediate=True, retention={"keepLast": 3})
     scenario = Scenario(env)
     asyncio.run(scenario.advance(2 * HOUR + 600))
     protected = set(env.store)
     for (kind, *_), item in env.objects.items():
-        if kind == "FaunaBackup" and protection == "Retain":
-            item["spec"]["deletionPolicy"] = "Retain"
+        if kind == "FaunaBackup" and protection == "keep":
+            item["spec"]["keep"] = True
         elif kind == "FaunaBackup":
             item["status"]["clusterID"] = "0a" * 16
 
