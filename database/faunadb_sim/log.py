@@ -15,7 +15,7 @@ from typing import Protocol
 
 from faunadb.disk.wal.reader import LogReader
 from faunadb.disk.wal.writer import CONFIRM_AFTER_S, FRAME_BYTES_MAX, Wal
-from faunadb.ports import Files, LogRestart
+from faunadb.ports import LogRestart
 from faunadb.raft.entries import Index
 from faunadb.raft.events import LogRead, ReadLog, Token, Write
 from faunadb_sim.scheduler import US_PER_MS, US_PER_S, Scheduler
@@ -167,12 +167,12 @@ class SimStoredLog:
     def __init__(
         self,
         scheduler: Scheduler,
-        files: Files,
+        reader: LogReader,
         later: Later,
         act: Callable[[Callable[[], None]], None],
     ) -> None:
         self._scheduler, self._later, self._act = scheduler, later, act
-        self._reader = LogReader(files)
+        self._reader = reader
 
     def read(self, request: ReadLog, done: Callable[[LogRead], None]) -> None:
         def respond() -> None:

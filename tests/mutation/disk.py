@@ -5,6 +5,7 @@ from mutation.model import Mutation
 TESTS = "tests/unit/faunadb/disk"
 FAIL_EVERY_OPERATION = f"{TESTS}/test_faults.py::test_fail_every_operation"
 COPIES = "tests/unit/faunadb/server/test_copied_directories.py"
+LOG_START = f"{TESTS}/wal/test_log_start.py"
 FORMATS = "tests/unit/faunadb/test_format_versions.py"
 
 MUTATIONS = (
@@ -123,6 +124,48 @@ MUTATIONS = (
         old="count = max(0, commit - self._expected + 1)",
         new="count = len(self._pending)",
         test=f"{TESTS}/wal/test_reader.py::test_uncommitted_entries_are_not_returned",
+    ),
+    Mutation(
+        name="log may end before its start in the checkpoint",
+        file="disk/wal/scan.py",
+        old="        _check_reaches(scan, log_start)\n",
+        new="        pass\n",
+        test=f"{LOG_START}::test_lost_tail_that_includes_log_start_is_refused[False]",
+    ),
+    Mutation(
+        name="term and vote are lost with the frames before a lost confirming frame",
+        file="disk/wal/scan.py",
+        old="log_start.is_empty and not scan.skipped",
+        new="log_start.is_empty",
+        test=f"{LOG_START}::test_confirming_frame_is_needed_only_after_damage",
+    ),
+    Mutation(
+        name="log start lies after an entry that the checkpoint lacks",
+        file="disk/wal/writer.py",
+        old="if each.previous_index <= applied",
+        new="if each.previous_index <= applied + 1",
+        test=f"{LOG_START}::test_log_start_precedes_the_entries_after_the_checkpoint",
+    ),
+    Mutation(
+        name="log start moves while the log may conflict with a received state",
+        file="disk/checkpoint.py",
+        old="if not self.is_received:  # otherwise",
+        new="if True:  # otherwise",
+        test=f"{LOG_START}::test_installation_keeps_log_start_while_the_log_may_conflict",
+    ),
+    Mutation(
+        name="rebuilt state keeps the log start of the damaged one",
+        file="disk/recovery.py",
+        old="None if is_rebuilt else checkpoint.log_start",
+        new="checkpoint.log_start",
+        test=f"{LOG_START}::test_rebuilt_state_needs_the_whole_log",
+    ),
+    Mutation(
+        name="replay stops at damage that the scan has skipped",
+        file="disk/recovery.py",
+        old="if scan.skipped and checkpoint",
+        new="if False and checkpoint",
+        test=f"{LOG_START}::test_damage_is_fatal_only_from_log_start_on[0]",
     ),
     Mutation(
         name="start does not return to the checkpoint",

@@ -92,7 +92,7 @@ def _describe_log(files: Files, identity: Identity) -> dict[str, Any]:
     """
     try:
         checkpoint = read_checkpoint(files)
-        scan = scan_log(files, identity, WalLimits())
+        scan = scan_log(files, identity, WalLimits(), log_start=checkpoint.log_start)
     except UnsupportedFormat:
         raise
     except Corrupt as error:
@@ -109,6 +109,7 @@ def _describe_log(files: Files, identity: Identity) -> dict[str, Any]:
             "term": scan.hard_state.term,
             "vote": scan.hard_state.vote,
             "joined": scan.joined,
+            **({"skipped": scan.skipped} if scan.skipped else {}),
         },
         "configuration": None if configuration is None else _describe_configuration(configuration),
     }

@@ -27,9 +27,10 @@ from faunadb.disk.marker_files import (
 )
 from faunadb.disk.ports import Describe, Description, Engine, Pin, StateImage
 from faunadb.disk.state_dirs import state_path
-from faunadb.disk.wal.writer import WalPosition
+from faunadb.disk.wal.writer import FrameStart, WalPosition
 from faunadb.errors import Corrupt, Malformed
 from faunadb.ports import Files
+from faunadb.raft.entries import Index
 
 NAME = "CHECKPOINT"
 MAGIC = b"FaunaCKP"
@@ -51,6 +52,7 @@ class Checkpoint(msgspec.Struct, frozen=True):
     image: StateImage = StateImage()
     description: Description = Description()  # it remains when the state is deleted
     is_received: bool = False  # the log may not have been restarted after the applied entry yet
+    log_start: FrameStart | None = None  # the member needs no earlier frame of the log
     log_end: WalPosition | None = None  # set by a clean shutdown
     archived: int | None = None  # the last index in the log archive, if an archiver reports it
     is_suspect: bool = False  # damage was found, and no scrub has completed since
@@ -85,6 +87,8 @@ class Checkpointer:
 
     `lost` is None unless the member has no state. `state` is then an empty placeholder, and every
     checkpoint repeats `lost`, which describes the state that the member had.
+
+    Checkpoints repeat `log_start` until `frame_after` is replaced with that method of the open log.
     """
 
     def __init__(
@@ -98,10 +102,13 @@ class Checkpointer:
         archived: int | None = None,
         is_suspect: bool = False,
         lost: Checkpoint | None = None,
+        log_start: FrameStart | None = None,
     ) -> None:
         self._files, self._state, self._describe = files, state, describe
         self._due_bytes = due_bytes
         self.run: Runner = _run_now
+        self.frame_after: Callable[[Index], FrameStart | None] = lambda _: None
+        self._log_start = log_start
         self.is_received = is_received  # the mark for the checkpoints that begin from now on
         self.archived, self.is_suspect = archived, is_suspect  # likewise
         self._is_scrubbed = False
@@ -196,9 +203,14 @@ class Checkpointer:
             description = self._describe(reader)
         self._pins.append(pin := state.engine.pin())
         current = Checkpoint(state.number, pin.image, description, is_suspect=self.is_suspect)
+        subject = current if self._received or not self.lost else self.lost
+        if not self.is_received:  # otherwise the log may still conflict with the state
+            applied = subject.description.applied.index
+            self._log_start = self.frame_after(applied) or self._log_start
         return msgspec.structs.replace(
-            current if self._received or not self.lost else self.lost,
+            subject,
             is_received=self.is_received,
+            log_start=self._log_start,
             log_end=log_end,
             archived=self.archived,
         )

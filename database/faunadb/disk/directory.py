@@ -56,6 +56,7 @@ class DataDirectory:
     """An open data directory: the WAL, the state and its checkpoints.
 
     Everything in `recovered` is durable. `notes` holds messages from recovery for the process log.
+    Readers of the WAL need `log_shortcut`.
     """
 
     def __init__(
@@ -66,7 +67,7 @@ class DataDirectory:
         self.wal: Wal = result.wal
         self.state: LiveState = result.state
         self.checkpoints: Checkpointer = result.checkpoints
-        self.notes = result.notes
+        self.notes, self.log_shortcut = result.notes, result.shortcut
         self._states: StateDirs = result.states
         self._replaced: list[BuiltState] = []
 

@@ -10,8 +10,8 @@
 6. Reopen the WAL with a new segment that repeats the last frame. Everything recovered is then
    durable before the member acts on it.
 
-Three things prove that a log entry was once durable: the commit index in an earlier frame, the end
-of the log at a clean shutdown, and the applied index of the checkpoint.
+Four things prove that a part of the log was once durable: the commit index in an earlier frame, the
+end of the log at a clean shutdown, and the applied index and the `log_start` of the checkpoint.
 
 Note: a *received* checkpoint that is ahead of the log is no such proof. Its installation was
 interrupted before the log recorded it, and recovery completes the installation.
@@ -32,7 +32,8 @@ from faunadb.disk.space import checkpoint_bytes, last_reserve_bytes
 from faunadb.disk.state_dirs import StateDirs, state_path
 from faunadb.disk.stream.incoming import remove_incoming
 from faunadb.disk.wal.format import Restart
-from faunadb.disk.wal.scan import LogScan, entry_id_at, scan_log
+from faunadb.disk.wal.reader import Shortcut
+from faunadb.disk.wal.scan import LogScan, entry_id_at, is_damage, scan_log
 from faunadb.disk.wal.writer import DIRECTORY, NEW_TMP, PREALLOCATED_TMP, Wal, WalLimits
 from faunadb.errors import Corrupt, UnsupportedFormat
 from faunadb.ports import Files, Identity, Recovered
@@ -58,6 +59,7 @@ class RecoveryResult(msgspec.Struct, frozen=True):
     checkpoints: Checkpointer
     states: StateDirs
     notes: tuple[str, ...]
+    shortcut: Shortcut | None  # past the damage that the scan of the log has skipped
 
 
 def recover(
@@ -74,11 +76,9 @@ def recover(
     """Recover and open a member's data directory. Raises `Corrupt` or OSError."""
     files.make_directory(DIRECTORY)
     files.fsync_directory("")
-    notes: list[str] = []
     states, checkpoint = StateDirs(files, engines), read_checkpoint(files)
-    scan = scan_log(files, identity, limits, checkpoint.description.applied.index)
-    if scan.torn_tail:
-        notes.append(scan.torn_tail)
+    scan = _scan_needed_log(files, identity, limits, checkpoint)
+    notes = [note for note in (scan.skipped, scan.torn_tail) if note]
     _remove_temporary_files(files)  # only now that the formats of the other files are known
     if scan.newest is None and (states.newest() or checkpoint.state):
         raise Corrupt("log", "the directory contains a state but no log")
@@ -92,6 +92,8 @@ def recover(
     opener = _StateOpener(files, engines, describe, notes, has_peers=has_peers)
     state, lost = opener.open(checkpoint, scan, verify=verify)
     states.remove(lambda other: other > state.number)  # a partial copy may have filled the disk
+    is_rebuilt = lost is None and state.number != checkpoint.state  # it needs the whole log
+    log_start = None if is_rebuilt else checkpoint.log_start
     checkpoints = Checkpointer(
         files,
         state,
@@ -102,6 +104,7 @@ def recover(
         is_suspect=state.number == checkpoint.state
         and (checkpoint.is_suspect or has_crashed(files)),
         lost=lost,
+        log_start=log_start,
     )
     states.remove(lambda other: other not in {state.number, checkpoints.durable.state})
     description = checkpoints.durable.description
@@ -110,6 +113,7 @@ def recover(
         notes.append(note)
     if wal is None:  # opened late so that a corrupt directory gets no new segment
         wal = Wal(files, identity, scan.start, random_bytes, limits)
+    checkpoints.frame_after = wal.frame_after
     if checkpoints.is_received:  # the mark would hide a later loss of the log
         checkpoints.is_received = False
         checkpoints.request()
@@ -123,7 +127,27 @@ def recover(
         state_applied=description.applied,
         has_state=lost is None,
     )
-    return RecoveryResult(recovered, wal, state, checkpoints, states, tuple(notes))
+    shortcut = None
+    if scan.skipped and checkpoint.log_start is not None:
+        shortcut = Shortcut(checkpoint.log_start, description.applied)
+    return RecoveryResult(recovered, wal, state, checkpoints, states, tuple(notes), shortcut)
+
+
+def _scan_needed_log(
+    files: Files, identity: Identity, limits: WalLimits, checkpoint: Checkpoint
+) -> LogScan:
+    """Scan the log after `checkpoint`. An error for damage names the way out."""
+    needed = checkpoint.description.applied.index
+    try:
+        return scan_log(files, identity, limits, needed, checkpoint.log_start)
+    except Corrupt as error:
+        if not is_damage(error):
+            raise
+        raise Corrupt(
+            error.reason,
+            f"{error.detail}. The member needs this part of its log. Replace the member, or"
+            " restore a backup if it is the only voter",
+        ) from error
 
 
 def _snapshot_meta(state: Description) -> SnapshotMeta | None:

@@ -120,7 +120,9 @@ class AdminService(MemberAdmin):
 
     async def log(self, start: int) -> LogStream:
         """Stream the committed log from index `start`. Raises `AdminError`."""
-        return await open_wal_stream(self.node, self._context.opener.files, start)
+        running = self._context.running
+        shortcut = None if running is None else running.directory.log_shortcut
+        return await open_wal_stream(self.node, self._context.opener.files, start, shortcut)
 
     def record_archived(self, incarnation_salt: str, index: int) -> None:
         """Keep the log after `index` for the archiver, or all of it if the salt differs."""

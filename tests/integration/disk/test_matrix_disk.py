@@ -21,6 +21,9 @@ from random import Random
 
 import pytest
 
+from faunadb.disk.checkpoint import read_checkpoint
+from faunadb.disk.files import DirectoryFiles
+from faunadb.disk.wal.writer import segment_path
 from faunadb.server.process.exit_codes import IDENTITY_OR_CORRUPTION, IO_ERROR
 from kind_test_helpers.bad_disk import BadDisk, Call, compile_shim, failing
 from support.e2e.workload import Workload
@@ -202,17 +205,20 @@ def restart_until_serving(member: MemberProcess, saved: SavedDirectories) -> int
 
 
 def test_member_with_corrupt_wal_exits_and_can_be_replaced(saved: SavedDirectories) -> None:
-    """A corrupt frame causes exit code 78 at every start."""
+    """A corrupt frame that the checkpoint needs causes exit code 78 at every start."""
     member, fresh = saved.clean, saved.members.members[-1]
     with restored_directory(member, saved.folder / "clean"):
-        segment = max(member.data_dir.glob("wal/0*.wal"))
+        with contextlib.closing(DirectoryFiles(member.data_dir, read_only=True)) as files:
+            start = read_checkpoint(files).log_start
+        assert start is not None
+        segment = member.data_dir / segment_path(start.seq)
         block = bytearray(segment.read_bytes())
-        block[block.index(b"PROOF-")] ^= 1
+        block[start.offset + 20] ^= 1
         segment.write_bytes(block)
         for _ in range(2):
             member.start()
             assert IDENTITY_OR_CORRUPTION == member.exit_code()
-            assert "frame" == member.last_line()["reason"]
+            assert member.last_line()["reason"] in {"frame", "tail"}
         saved.killed.start()
         fresh.start()
         wait_until(fresh.status, "the new member responds")

@@ -185,6 +185,25 @@ def test_damage_to_last_write_of_idle_member_is_detected(member: MemberProcess) 
     assert f"bytes at byte {last} of wal/{segment.name}" in member.log.read_text()
 
 
+def test_single_member_starts_despite_damage_that_its_checkpoint_covers(
+    member: MemberProcess,
+) -> None:
+    assert member.query('Collection.create({name: "A"})').status == 200
+    assert member.query(f'A.create({{id: 1, text: "{MARKER}"}})').status == 200
+    assert member.query("A.create({id: 2})").status == 200
+    member.signal(signal.SIGTERM)
+    assert 0 == member.exit_code()
+    (segment,) = member.data_dir.glob("wal/0*.wal")
+    segment.write_bytes(segment.read_bytes().replace(MARKER.encode(), MARKER.upper().encode()))
+
+    member.start()
+
+    wait_until(lambda: _responds(member), "the member has restarted")
+    assert MARKER == member.query("A.byId(1)!.text").data
+    assert member.query("A.create({id: 3})").status == 200
+    assert "skipped damage" in member.log.read_text()
+
+
 def _responds(member: MemberProcess) -> bool:
     try:
         return member.query("1").status == 200

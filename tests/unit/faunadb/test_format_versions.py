@@ -176,7 +176,7 @@ def test_inspect_and_restore_refuse_a_directory_in_another_format(
     ("pattern", "reason"), [("IDENTITY", "identity-file"), ("wal/0*", "header")]
 )
 def test_damaged_version_number_is_corruption(directory: Path, pattern: str, reason: str) -> None:
-    path = min(directory.glob(pattern))
+    path = max(directory.glob(pattern))
     block = bytearray(path.read_bytes())
     block[8] ^= 4
     path.write_bytes(block)

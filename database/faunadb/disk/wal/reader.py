@@ -7,7 +7,8 @@ after a restart (both through `LogReader`), and to the log archiver
 A read starts at the last segment that begins before the requested entry and replays frames from
 there. An entry is returned only after a frame marks it as committed, so an entry that was later
 truncated is never returned. The read ends at the first invalid frame. The remaining entries are
-still in memory or being written.
+still in memory or being written, or the frame is damaged. A `Shortcut` leads past the damaged
+frames that the startup scan has skipped.
 
 Invariants: this module only reads. Its calls block, so they must not run on the event loop.
 
@@ -36,7 +37,7 @@ from faunadb.disk.wal.format import (
     decode_frame,
     decode_header,
 )
-from faunadb.disk.wal.writer import list_segments, segment_path
+from faunadb.disk.wal.writer import FrameStart, list_segments, segment_path
 from faunadb.errors import Malformed
 from faunadb.ports import Files
 from faunadb.raft.entries import NO_ENTRY, Entry, EntryId, Index, MemberId
@@ -61,7 +62,16 @@ class EntryBatch(NamedTuple):
     entries: tuple[Entry, ...]
 
 
-def read_committed(files: Files, start: Index, bytes_max: int) -> Iterator[EntryBatch]:
+class Shortcut(NamedTuple):
+    """A frame at which a read of the entries after the committed entry `after` can begin."""
+
+    frame: FrameStart
+    after: EntryId
+
+
+def read_committed(
+    files: Files, start: Index, bytes_max: int, shortcut: Shortcut | None = None
+) -> Iterator[EntryBatch]:
     """Yield committed entries from `start` on, in batches of up to `bytes_max`.
 
     A larger entry forms a batch by itself. Iteration ends early, possibly without any batch, if the
@@ -71,8 +81,13 @@ def read_committed(files: Files, start: Index, bytes_max: int) -> Iterator[Entry
     earlier = [at for at, header in enumerate(headers) if header.first_index < start]
     if not earlier and not (headers and headers[0].first_index == start):
         return
-    replay = _Replay(start, bytes_max)
-    for frame in _all_frames(files, headers[earlier[-1] if earlier else 0 :]):
+    headers = headers[earlier[-1] if earlier else 0 :]
+    replay, first = _Replay(start, bytes_max), None
+    if shortcut and shortcut.after.index < start and headers[0].seq <= shortcut.frame.seq:
+        first = shortcut.frame
+        headers = [header for header in headers if header.seq >= first.seq]
+        replay.record_prev(shortcut.after)
+    for frame in _all_frames(files, headers, first):
         if not replay.data(frame):
             break
         while replay.ready_bytes >= bytes_max:
@@ -88,8 +103,8 @@ class LogReader:
     after probing where the logs match.
     """
 
-    def __init__(self, files: Files) -> None:
-        self._files = files
+    def __init__(self, files: Files, shortcut: Shortcut | None = None) -> None:
+        self._files, self._shortcut = files, shortcut
         self._cursors: dict[MemberId, tuple[LogRead, Iterator[EntryBatch]]] = {}
 
     def read(self, request: ReadLog) -> LogRead:
@@ -99,7 +114,8 @@ class LogReader:
             continues = read is not None and read.entries[-1].index == request.after
             batch = next(batches, None) if continues else None
             if batch is None:
-                batches = read_committed(self._files, Index(request.after + 1), APPEND_BYTES_MAX)
+                start = Index(request.after + 1)
+                batches = read_committed(self._files, start, APPEND_BYTES_MAX, self._shortcut)
                 batch = next(batches, None)
             if batch is None or batch.prev is None:
                 return LogRead(request.to, request.after, None, ())
@@ -138,22 +154,27 @@ def _read_header(files: Files, seq: int) -> bytes:
         file.close()
 
 
-def _all_frames(files: Files, headers: Sequence[SegmentHeader]) -> Iterator[Frame]:
+def _all_frames(
+    files: Files, headers: Sequence[SegmentHeader], first: FrameStart | None
+) -> Iterator[Frame]:
+    """Yield the DATA frames of the segments, beginning with `first` unless that is None."""
     chain: list[SegmentHeader | None] = [*headers, None]
     for header, successor in pairwise(chain):
         assert header is not None, "only the last element of the chain is None"
-        if not (yield from _frames(files, header, successor)):
+        if not (yield from _frames(files, header, successor, first)):
             return  # the missing frames may have truncated the entries read so far
 
 
 def _frames(
-    files: Files, header: SegmentHeader, successor: SegmentHeader | None
+    files: Files, header: SegmentHeader, successor: SegmentHeader | None, first: FrameStart | None
 ) -> Generator[Frame, None, bool]:
     """Yield the DATA frames of a segment, except one that its successor repeats.
 
     Returns whether the end was reached, which fails if the segment is compacted during the read.
     """
     window, at, number = _Window(files, header), HEADER_BYTES, 0
+    if first is not None and first.seq == header.seq:
+        at, number = first.offset, first.number
     while successor is None or at < successor.previous_end:
         frame = window.frame(at)
         if frame is None or frame.number != number:
@@ -249,21 +270,21 @@ class _Replay:
                 return True
             case Restart(id_):
                 self._pending.clear()
-                self._record_prev(id_)
+                self.record_prev(id_)
                 return id_.index < self._expected
         raise AssertionError(operation)
 
     def _append(self, entries: Sequence[Entry]) -> bool:
         known = max(0, self._expected - entries[0].index)
         if known:
-            self._record_prev(entries[min(known, len(entries)) - 1].id)
+            self.record_prev(entries[min(known, len(entries)) - 1].id)
         wanted = entries[known:]
         if wanted and wanted[0].index != self._expected + len(self._pending):
             return False
         self._pending += wanted
         return True
 
-    def _record_prev(self, id_: EntryId) -> None:
+    def record_prev(self, id_: EntryId) -> None:
         """Record the entry that precedes the first batch, replacing any earlier record."""
         if id_.index == self._expected - 1 and not self._ready:
             self._prev = id_

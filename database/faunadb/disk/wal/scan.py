@@ -9,7 +9,11 @@ committed data. An invalid frame is classified as follows:
     any other valid frame after it        corrupt: the later frame proves that it was synced
     in a sealed segment                   corrupt
 
-The scan only reads. It describes a torn tail in `LogScan.torn_tail`, for the process log.
+The member does not need the frames before the checkpoint's `log_start`. If one of them is damaged,
+the scan begins again at `log_start`, and the earlier entries are unavailable. It never skips a
+later frame, which may have held a vote or a truncation.
+
+The scan only reads. It describes a torn tail and skipped damage in `LogScan`, for the process log.
 
 Note: the last frame may be in the page cache but not on disk (safety rule 14,
 docs/internals/safety.md). `LogScan.start` therefore repeats it in a new segment, whose header
@@ -45,13 +49,14 @@ from faunadb.disk.wal.writer import (
     PAGE_BYTES,
     PREALLOCATED,
     SEQ_FIRST,
+    FrameStart,
     SealedSegment,
     WalLimits,
     WalStart,
     list_segments,
     segment_path,
 )
-from faunadb.errors import Corrupt, Malformed
+from faunadb.errors import Corrupt, Malformed, UnsupportedFormat
 from faunadb.ports import File, Files, Identity
 from faunadb.raft.entries import Entry, EntryId, EntryKind, HardState, Index
 
@@ -69,17 +74,62 @@ class LogScan(msgspec.Struct, frozen=True):
     newest: tuple[int, int, int] | None  # seq, end and last checksum of the newest segment
     incarnation: int  # of the newest segment; 0 without one
     torn_tail: str  # describes the data that follows the last valid frame; "" if there is none
+    skipped: str = ""  # describes the damage before `log_start`; "" if there is none
 
 
-def scan_log(files: Files, identity: Identity, limits: WalLimits, needed: int = 0) -> LogScan:
-    """Read the log from the entry `needed` on. Raises `Corrupt` if synced data is damaged.
+def scan_log(
+    files: Files,
+    identity: Identity,
+    limits: WalLimits,
+    needed: int = 0,
+    log_start: FrameStart | None = None,
+) -> LogScan:
+    """Read the log from the entry `needed` on. Raises `Corrupt` if needed data is damaged.
 
-    Earlier segments are kept only for others, so they are verified when they are read.
+    Earlier segments are kept only for others, so they are verified when they are read. `log_start`
+    is that of the checkpoint.
     """
+    try:
+        scan = _scan(files, identity, limits, needed)
+    except Corrupt as error:
+        if not is_damage(error) or log_start is None or log_start.seq not in list_segments(files):
+            raise
+        scan = msgspec.structs.replace(
+            _scan(files, identity, limits, log_start),
+            skipped=f"skipped damage in a part of the WAL that the checkpoint covers"
+            f" ({error.detail}). This member may be unable to send the entries up to"
+            f" {log_start.previous_index} to other members or the log archive; check the disk",
+        )
+    if log_start is not None:
+        _check_reaches(scan, log_start)
+    return scan
+
+
+def is_damage(error: Corrupt) -> bool:
+    """Return False if the log is intact, but belongs to another member or has another format."""
+    return error.reason != "identity" and not isinstance(error, UnsupportedFormat)
+
+
+def _check_reaches(scan: LogScan, log_start: FrameStart) -> None:
+    """Raise `Corrupt` if the frame at `log_start` was lost with the end of the log.
+
+    An empty frame is not needed if the frame before it has supplied the term and the vote.
+    """
+    may_be_lost = log_start.is_empty and not scan.skipped
+    end_min = log_start.offset if may_be_lost else log_start.offset + 1
+    if scan.newest is not None and scan.newest[:2] < (log_start.seq, end_min):
+        raise Corrupt(
+            "tail",
+            f"frame {log_start.number} at byte {log_start.offset} of segment {log_start.seq} was"
+            " synced, but the log ends before it",
+        )
+
+
+def _scan(files: Files, identity: Identity, limits: WalLimits, since: int | FrameStart) -> LogScan:
+    """Read the log from the frame `since`, or from a segment that begins by the entry `since`."""
     older = list_segments(files)
     headers: list[SegmentHeader] = []
-    # The newest segment can be without a frame, and then the previous one has the hard state.
-    while older and (len(headers) < 2 or headers[0].first_index > needed):
+    while older and not _is_enough(headers, since):
         headers.insert(0, _read_header(files, older.pop(), identity))
     for before, after in itertools.pairwise(headers):
         _check_chain(before, after)
@@ -87,7 +137,8 @@ def scan_log(files: Files, identity: Identity, limits: WalLimits, needed: int = 
     replay.sealed = _unread_segments(files, identity, older, replay.last_index)
     for at, header in enumerate(headers):
         successor = headers[at + 1] if at + 1 < len(headers) else None
-        _read_segment(files, replay, header, successor)
+        first = since if at == 0 and isinstance(since, FrameStart) else None
+        _read_segment(files, replay, header, successor, first)
     if replay.hard_state.commit > replay.last_index:
         raise Corrupt(
             "tail",
@@ -95,6 +146,14 @@ def scan_log(files: Files, identity: Identity, limits: WalLimits, needed: int = 
             f" but the log ends at {replay.last_index}",
         )
     return replay.result(_has_preallocated(files, limits))
+
+
+def _is_enough(headers: list[SegmentHeader], since: int | FrameStart) -> bool:
+    """Return whether a scan needs no segment before those of `headers`."""
+    if isinstance(since, FrameStart):
+        return bool(headers) and headers[0].seq == since.seq
+    # The newest segment can be without a frame, and then the previous one has the hard state.
+    return len(headers) >= 2 and headers[0].first_index <= since
 
 
 def _unread_segments(
@@ -190,6 +249,10 @@ class _Replay:
         self._last_frame_start = (HEADER_BYTES, 0)
         self._index_max = 0
 
+    def skip_to(self, first: FrameStart) -> None:
+        """Leave out the frames of the first segment that precede `first`."""
+        self.last_index = self._index_max = first.previous_index
+
     def data(self, frame: Frame, offset: int, crc_before: int) -> None:
         hard_state, operations = decode_data(frame.payload)
         self._operations, self._first_index = operations, self.last_index + 1
@@ -276,13 +339,22 @@ class _Replay:
 
 
 def _read_segment(
-    files: Files, replay: _Replay, header: SegmentHeader, successor: SegmentHeader | None
+    files: Files,
+    replay: _Replay,
+    header: SegmentHeader,
+    successor: SegmentHeader | None,
+    first: FrameStart | None,
 ) -> None:
-    """Replay a segment up to the end recorded in `successor`, or up to its torn tail."""
+    """Replay a segment up to the end recorded in `successor`, or up to its torn tail.
+
+    The replay begins at the frame `first`, or at the header if that is None.
+    """
     replay.begin(header)
     file = files.open(segment_path(header.seq))
     try:
         scanner = _SegmentScanner(replay, header, file)
+        if first is not None:
+            scanner.skip_to(first)
         if successor is None:
             scanner.scan_newest()
         else:
@@ -303,6 +375,10 @@ class _SegmentScanner:
         self._replay, self._header, self._file = replay, header, file
         self._ahead = memoryview(b"")  # read-ahead buffer that starts at offset `at`
         self._seed = crc_seed(header.salt)
+
+    def skip_to(self, first: FrameStart) -> None:
+        self.at, self.crc, self._number = first.offset, first.previous_crc, first.number
+        self._replay.skip_to(first)
 
     def scan_sealed(self, successor: SegmentHeader) -> None:
         """Read a sealed segment. All its frames were synced, so all must be valid."""

@@ -16,6 +16,7 @@ thread. No other method that changes the log may.
 import errno
 import re
 import threading
+from collections import deque
 from collections.abc import Callable, Sequence
 from itertools import takewhile
 
@@ -55,6 +56,7 @@ PREALLOCATE_STEP_BYTES = 4 * 1024 * 1024  # preallocation is written and synced 
 CACHE_DROP_BYTES = 1024 * 1024
 PAGE_BYTES = 4096
 CONFIRM_AFTER_S = 0.2  # idle time before the confirming frame; see `Wal.needs_confirmation`
+FRAME_STARTS_MAX = 4096  # the newest frames among which a checkpoint finds its `log_start`
 SALT_BYTES = 8
 SEQ_FIRST = 1
 _SEGMENT_NAME = re.compile(r"([0-9a-f]{16})\.wal")
@@ -83,6 +85,17 @@ class WalPosition(msgspec.Struct, frozen=True):
     end: int
     crc: int
     last_index: int
+
+
+class FrameStart(msgspec.Struct, frozen=True):
+    """The start of a synced data frame, from which the log can be read without earlier frames."""
+
+    seq: int
+    offset: int
+    number: int
+    previous_crc: int  # the checksum of the frame before it, or 0
+    previous_index: int  # the log's last index before the frame
+    is_empty: bool = False  # the frame changes neither the entries nor the term nor the vote
 
 
 class WalStart(msgspec.Struct, frozen=True):
@@ -141,7 +154,9 @@ class Wal:
         self._index_max = 0
         self._unsynced = self._unconfirmed = False
         self._cache_dropped_to = 0  # offset up to which the segment's pages were evicted
+        self._frame_start = FrameStart(start.seq, HEADER_BYTES, 0, 0, start.first_index - 1)
         self._file = self._open_with_first_frame(start)
+        self._synced_frames = deque([self._frame_start], FRAME_STARTS_MAX)
         self._synced_seq = self._seq
         if self._sealed:
             self._trim_last_sealed(start.previous_end)
@@ -210,6 +225,10 @@ class Wal:
             self._roll(first_index, length)
         self._unsynced, self._unconfirmed = True, bool(operations)
         self._index_max = max(self._index_max, *_highest_indexes(operations))
+        is_empty = not (operations or mirror)
+        self._frame_start = FrameStart(
+            self._seq, self._offset, self._number, self._crc, first_index - 1, is_empty
+        )
         block = self._encode(payload, mirror=mirror)
         del payload  # the padding makes another copy of a large entry
         self._file.pwrite(block + self._padding(length), self._offset)
@@ -239,6 +258,8 @@ class Wal:
         self._file.fdatasync()
         self._unsynced = False
         self._synced_seq = self._seq
+        with self._lock:
+            self._synced_frames.append(self._frame_start)
         cached_bytes = self._offset - self._cache_dropped_to
         if cached_bytes >= CACHE_DROP_BYTES:
             self._file.drop_cache(
@@ -250,6 +271,15 @@ class Wal:
         """Return the end of the log, which must be fully synced."""
         assert not self._unsynced
         return WalPosition(self._seq, self._offset, self._crc, self._last_index)
+
+    def frame_after(self, applied: Index) -> FrameStart | None:
+        """Return the latest synced frame before which the log had no entry after `applied`.
+
+        Returns None if that frame is no longer known. Any thread may call this.
+        """
+        with self._lock:
+            frames = reversed(self._synced_frames)
+            return next((each for each in frames if each.previous_index <= applied), None)
 
     def close(self) -> None:
         """Close the current segment without syncing it."""

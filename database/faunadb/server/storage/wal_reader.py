@@ -9,7 +9,6 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
 from faunadb.disk.wal.reader import LogReader
-from faunadb.ports import Files
 from faunadb.raft.events import LogRead, ReadLog
 
 
@@ -22,12 +21,12 @@ class WalReaderThread:
 
     def __init__(
         self,
-        files: Files,
+        reader: LogReader,
         call_soon_threadsafe: Callable[[Callable[[], None]], object],
         act: Callable[[Callable[[], None]], None],
         on_fatal: Callable[[BaseException], None],
     ) -> None:
-        self._reader = LogReader(files)
+        self._reader = reader
         self._call_soon_threadsafe, self._act, self._on_fatal = call_soon_threadsafe, act, on_fatal
         self._thread = ThreadPoolExecutor(1, "log-reader")
 

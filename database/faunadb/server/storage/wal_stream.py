@@ -11,7 +11,7 @@ import asyncio
 from collections.abc import AsyncGenerator, Iterator
 
 from faunadb.api.ports import LogStream
-from faunadb.disk.wal.reader import EntryBatch, oldest_index, read_committed
+from faunadb.disk.wal.reader import EntryBatch, Shortcut, oldest_index, read_committed
 from faunadb.node.admin.models import AdminError
 from faunadb.node.driver import MemberDriver
 from faunadb.ports import Files
@@ -23,7 +23,9 @@ BATCH_ENTRIES_MAX = 500  # takes about 1 ms to encode
 BATCH_BYTES_MAX = 256 * 1024
 
 
-async def open_wal_stream(node: MemberDriver | None, files: Files, start: int) -> LogStream:
+async def open_wal_stream(
+    node: MemberDriver | None, files: Files, start: int, shortcut: Shortcut | None = None
+) -> LogStream:
     """Stream the committed entries from index `start`.
 
     Raises `AdminError` if the member has not joined a cluster or the entry has been compacted.
@@ -37,7 +39,7 @@ async def open_wal_stream(node: MemberDriver | None, files: Files, start: int) -
     chunks = _from_memory(core, Index(start - 1), through)
     if start <= core.base.index:
         await chunks.aclose()
-        batches = read_committed(files, Index(start), BATCH_BYTES_MAX)
+        batches = read_committed(files, Index(start), BATCH_BYTES_MAX, shortcut)
         batch = await asyncio.to_thread(next, batches, None)
         if batch is None:
             raise await _compacted_error(core, files, start)

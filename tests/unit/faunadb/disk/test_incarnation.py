@@ -10,6 +10,7 @@ from random import Random
 
 import pytest
 
+from faunadb.disk.checkpoint import read_checkpoint
 from faunadb.disk.directory import (
     DataDirectory,
     ExpectedIdentity,
@@ -19,6 +20,7 @@ from faunadb.disk.directory import (
 from faunadb.disk.identity import read_identity
 from faunadb.disk.incarnation import BeginIncarnation
 from faunadb.disk.stream.blocks import Offer
+from faunadb.disk.wal.writer import segment_path
 from faunadb.errors import Corrupt, Malformed
 from faunadb.ports import Identity
 from faunadb.raft.core import force_new_cluster, restore
@@ -203,8 +205,9 @@ def test_recovery_rejects_wrong_incarnation_or_missing_data() -> None:
 def test_corrupt_survivor_keeps_its_incarnation() -> None:
     """The log is verified before the commit point, so another survivor can still be chosen."""
     storage = survivor()
-    segment = next(path for path in storage.disk.list("wal") if path.endswith(".wal"))
-    storage.disk.flip_bit(f"wal/{segment}", 514)
+    start = read_checkpoint(storage.disk).log_start
+    assert start is not None
+    storage.disk.flip_bit(segment_path(start.seq), start.offset + 2)
 
     assert recovery_error(storage.disk, 1, 2).startswith("frame: ")
     assert 1 == stored_identity(storage.disk).incarnation
