@@ -168,6 +168,15 @@ MUTATIONS = (
         test=f"{LOG_START}::test_damage_is_fatal_only_from_log_start_on[0]",
     ),
     Mutation(
+        name="truncated state file is read",
+        file="disk/lmdb_engine.py",
+        old="if size < size_min:",
+        new="if False:",
+        test=f"{TESTS}/test_crash_marker.py"
+        "::test_state_that_is_truncated_while_open_raises_corrupt[read-50]",
+        fails_with="Failed",
+    ),
+    Mutation(
         name="start does not return to the checkpoint",
         file="disk/recovery.py",
         old="self._engines.revert(path, checkpoint.image)",

@@ -105,14 +105,26 @@ class LmdbEngine:
         # Linux reports a write error to the descriptors that were open when it happened.
         self._file = DirectoryFile(os.open(root / path / DATA_NAME, os.O_RDWR | os.O_CLOEXEC))
         os.posix_fadvise(self._file.fd, 0, 0, os.POSIX_FADV_RANDOM)  # no read-ahead here either
+        self._size_min = self._file.size()
+
+    def _check_size(self) -> None:
+        """Raise `Corrupt` if the data file has shrunk. Reading a lost page would raise SIGBUS."""
+        size_min = self._size_min  # first, because another thread may grow the file
+        size = os.lseek(self._file.fd, 0, os.SEEK_END)  # cheaper than fstat
+        if size < size_min:
+            raise Corrupt("state", f"{self.path} has {size} bytes, expected {size_min}")
+        self._size_min = size
 
     def read(self) -> "LmdbReader":
+        self._check_size()
         return LmdbReader(self._env, self._file)
 
     def read_in_bulk(self) -> "LmdbBulkReader":
+        self._check_size()
         return LmdbBulkReader(self._env, self._file)
 
     def write(self) -> "LmdbWriter":
+        self._check_size()
         return LmdbWriter(self, self._env)
 
     def force_sync(self) -> None:
@@ -124,6 +136,7 @@ class LmdbEngine:
         self._file.fdatasync()
 
     def pin(self) -> "LmdbPin":
+        self._check_size()
         status = os.fstat(self._file.fd)
         head = self._file.pread(META_PAGES * int(self._env.stat()["psize"]), 0)
         # The file ends before the last page if LMDB has allocated pages that it never wrote.
@@ -131,14 +144,15 @@ class LmdbEngine:
         return LmdbPin(self._env, StateImage(head, size, status.st_ino))
 
     def data_bytes(self) -> int:
+        self._check_size()
         info = self._env.info()
         return int(info["last_pgno"] + 1) * int(self._env.stat()["psize"])
 
     def usage(self) -> Usage:
-        stat = self._env.stat()
+        file_bytes, stat = self.data_bytes(), self._env.stat()
         pages = META_PAGES + stat["branch_pages"] + stat["leaf_pages"] + stat["overflow_pages"]
         return Usage(
-            file_bytes=self.data_bytes(),
+            file_bytes=file_bytes,
             used_bytes=pages * stat["psize"],
             leaf_bytes=stat["leaf_pages"] * stat["psize"],
             pairs=stat["entries"],
@@ -160,6 +174,7 @@ class LmdbEngine:
 
     def count_written(self, byte_count: int, places: int) -> None:
         """Count a commit that stored `byte_count` bytes and changed the tree in so many places."""
+        self._check_size()
         stat = self._env.stat()
         leaves = min(places, stat["leaf_pages"])
         branches = min(places * max(0, stat["depth"] - 1), stat["branch_pages"])

@@ -204,6 +204,18 @@ def test_single_member_starts_despite_damage_that_its_checkpoint_covers(
     assert "skipped damage" in member.log.read_text()
 
 
+@pytest.mark.extended
+def test_state_that_is_truncated_under_a_member_gives_a_message(member: MemberProcess) -> None:
+    """A transaction that is open at that instant still ends in SIGBUS, which is rare."""
+    assert member.query('Collection.create({name: "A"})').status == 200
+    assert 0 == member.query("A.all().count()").data
+    (state,) = member.data_dir.glob("state-*/data.mdb")
+    os.truncate(state, 4096)
+
+    assert (CORRUPTION, "state") == (member.exit_code(), member.last_line()["reason"])
+    assert "has 4096 bytes, expected" in member.last_line()["detail"]
+
+
 def _responds(member: MemberProcess) -> bool:
     try:
         return member.query("1").status == 200

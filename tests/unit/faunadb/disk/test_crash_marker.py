@@ -1,9 +1,11 @@
 """Tests that a state which crashes its reader or cannot be opened is rebuilt at startup."""
 
+import os
 import signal
 import subprocess
 import sys
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 from random import Random
 
@@ -91,6 +93,22 @@ def test_state_that_crashes_its_reader_does_not_crash_the_check_at_startup(
     member.crash()
 
     assert f"exited with {-signal.SIGBUS}" in notes[0]
+
+
+@pytest.mark.parametrize("pages", [0, 1, 2, 50])
+@pytest.mark.parametrize("use", ["read", "read_in_bulk", "write", "pin", "usage", "data_bytes"])
+def test_state_that_is_truncated_while_open_raises_corrupt(
+    tmp_path: Path, use: str, pages: int
+) -> None:
+    with closing(LmdbEngine(tmp_path, "state")) as engine:
+        with engine.write() as writer:
+            writer.put_many((b"k%06d" % n, bytes(1000)) for n in range(1000))
+        data = tmp_path / "state/data.mdb"
+        message = f"has {pages * 4096} bytes, expected {data.stat().st_size}"
+        os.truncate(data, pages * 4096)
+
+        with pytest.raises(Corrupt, match=message):
+            getattr(engine, use)()
 
 
 def test_invalid_page_raises_corrupt(member: StoredMember, tmp_path: Path) -> None:
