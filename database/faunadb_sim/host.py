@@ -25,7 +25,6 @@ from faunadb.disk.directory import (
     recover_single,
 )
 from faunadb.disk.identity import create_identity, read_identity
-from faunadb.disk.wal.reader import LogReader
 from faunadb.disk.wal.writer import WalLimits, segment_path
 from faunadb.errors import Corrupt
 from faunadb.model.codec import DisableWrites, RaiseCeiling, encode_payload
@@ -188,9 +187,7 @@ class Process:
             engine=host.query_engine,
             workers=workers,
             log=self.log,
-            stored_log=SimStoredLog(
-                scheduler, LogReader(host.disk, directory.log_shortcut), host.later, host.act
-            ),
+            stored_log=SimStoredLog(scheduler, directory.log_reader(), host.later, host.act),
             peers=SimPeers(host.network, member_id, nonce, host.checker.sent),
             snapshots=self.snapshots,
             clock=host.clock,

@@ -31,6 +31,7 @@ from faunadb.disk.recovery import RecoveryResult, recover
 from faunadb.disk.state_dirs import StateDirs, state_path
 from faunadb.disk.stream.blocks import Offer
 from faunadb.disk.stream.incoming import IncomingState
+from faunadb.disk.wal.reader import LogReader
 from faunadb.disk.wal.writer import DIRECTORY, Wal, WalLimits
 from faunadb.errors import Corrupt
 from faunadb.ports import Files, Identity, Recovered
@@ -85,6 +86,10 @@ class DataDirectory:
     def snapshot_index_min(self) -> Index:
         """The lowest index at which a received snapshot may end. The log continues from there."""
         return self.checkpoints.durable.description.applied.index
+
+    def log_reader(self) -> LogReader:
+        """Return a new reader of the entries in the WAL."""
+        return LogReader(self._files, self.log_shortcut)
 
     def offer(self, size_bytes: int) -> Offer:
         """Return the offer of a snapshot of this directory's state."""

@@ -21,7 +21,6 @@ from faunadb.cache import CACHES, MEMO
 from faunadb.disk.directory import DataDirectory
 from faunadb.disk.lmdb_engine import LmdbEngine, is_failed_state_write
 from faunadb.disk.stream.sender import SenderLimits
-from faunadb.disk.wal.reader import LogReader
 from faunadb.disk.wal.writer_thread import WalThread
 from faunadb.errors import Corrupt
 from faunadb.fql.executor.cursors import KEY_BYTES
@@ -114,10 +113,7 @@ class RunningMember:
             self.directory.wal, self._loop.call_soon_threadsafe, self._on_persisted, self.fatal
         )
         self._stored_log = WalReaderThread(
-            LogReader(opener.files, self.directory.log_shortcut),
-            self._loop.call_soon_threadsafe,
-            self._act,
-            self.fatal,
+            self.directory.log_reader(), self._loop.call_soon_threadsafe, self._act, self.fatal
         )
         self._checkpoints = CheckpointThread(self.directory.checkpoints, self._act, self.fatal)
         self.snapshots = self._create_storage_manager(transfer)

@@ -8,7 +8,6 @@ import pytest
 from faunadb.disk.checkpoint import read_checkpoint
 from faunadb.disk.crash_marker import record_damage
 from faunadb.disk.wal.format import SECTOR_BYTES
-from faunadb.disk.wal.reader import LogReader
 from faunadb.disk.wal.writer import FrameStart, list_segments, segment_path
 from faunadb.errors import Corrupt
 from faunadb.raft.entries import Index, MemberId
@@ -72,7 +71,7 @@ def zero_from(storage: Storage, seq: int, offset: int) -> None:
 
 def replayed_indexes(storage: Storage) -> list[int]:
     """Return the indexes of the entries after the checkpoint that the WAL returns."""
-    reader, found = LogReader(storage.disk, storage.opened.log_shortcut), [storage.applied]
+    reader, found = storage.opened.log_reader(), [storage.applied]
     while (read := reader.read(ReadLog(MemberId(1), Index(found[-1])))).entries:
         assert read.prev in storage.reported.ids
         assert all(entry.id in storage.reported.ids for entry in read.entries)
