@@ -140,6 +140,7 @@ nav:
       - runbooks/FaunaMemberDiverged.md
       - runbooks/FaunaMemberInternalErrors.md
       - runbooks/FaunaMemberNoLeader.md
+      - runbooks/FaunaMemberScrubOverdue.md
       - runbooks/FaunaOperatorFailing.md
       - runbooks/FaunaOperatorNoLeader.md
       - runbooks/FaunaOperatorWatchStalled.md

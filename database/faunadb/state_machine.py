@@ -10,18 +10,18 @@ other key (safety rule 12 in `docs/internals/safety.md`). Damage therefore does 
 
 The state hash is the sum, modulo 2^128, of the BLAKE2b hashes of all key-value pairs except the
 metadata record. Members compare it at each `HashPoint` entry to detect divergence. The hash is
-updated incrementally, so `verify_hash` also recomputes it from the stored pairs (safety rule 18).
+updated incrementally, so the scrub also recomputes it from the stored pairs (safety rule 18).
 
 Note: members split the log into different batches, so no result may depend on batch boundaries.
 """
 
 import struct
-from collections.abc import Generator, Iterable, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from typing import Protocol, assert_never
 
 import msgspec
 
-from faunadb.errors import Corrupt, Malformed, UnsupportedFormat
+from faunadb.errors import Malformed, UnsupportedFormat
 from faunadb.model.codec import (
     FEATURE_LEVEL,
     Command,
@@ -71,6 +71,9 @@ _HASH_MODULUS = 2**128
 _VERSIONED = b"dis"
 _NOT_A_VERSION = "a written key is not a version with the transaction's timestamp"
 _pack_length = struct.Struct(">H").pack
+
+HashChange = tuple[bytes, int]  # a key, and the amount that its put or deletion adds to the hash
+HashListener = Callable[[Sequence[HashChange]], None]
 
 
 class LogEntry(Protocol):
@@ -194,16 +197,21 @@ class StateMachine:
     """Applies log entries to `kv`. Only one instance may use a given store at a time.
 
     `supported_level` is the highest feature level that this program supports. Raises `Corrupt`
-    ("too-new") if the stored state requires a higher one.
+    ("too-new") if the stored state requires a higher one. `on_hash_changes` is called directly
+    before each commit.
     """
 
-    def __init__(self, kv: KeyValue, supported_level: int = FEATURE_LEVEL) -> None:
+    def __init__(
+        self,
+        kv: KeyValue,
+        supported_level: int = FEATURE_LEVEL,
+        on_hash_changes: HashListener = lambda _: None,
+    ) -> None:
         self._kv, self._supported_level = kv, supported_level
+        self._on_hash_changes = on_hash_changes
         with kv.read() as reader:
             self._record = read_metadata(reader)
         check_feature_level(self._record.feature_level, supported_level)
-        self._verified_end = b""  # `_verified_hash` covers the pairs with lower keys
-        self._verified_hash = 0
 
     @property
     def record(self) -> StateMetadata:
@@ -243,32 +251,9 @@ class StateMachine:
                 yield
             check_feature_level(batch.record().feature_level, self._supported_level)
             batch.finish()
-        if end := self._verified_end:
-            self._verified_hash += sum([change for key, change in batch.changes if key < end])
+            self._on_hash_changes(batch.changes)
         self._record = batch.record()
         return (*outcomes, *batch.mismatches)
-
-    def verify_hash(self, start: bytes, end: bytes | None) -> bool:
-        """Add a range of keys to a recomputation of the state hash, which begins at `b""`.
-
-        Entries may be applied between calls. The last range has no `end`, and raises `Corrupt` if
-        the result is not the recorded hash. Returns False if the range does not continue the
-        previous one, in which case the caller must begin again.
-        """
-        if start and start != self._verified_end:
-            return False
-        with self._kv.read() as reader:
-            pairs = _data_pairs(reader, start, end)
-            total = _sum_hashes(pairs) + (self._verified_hash if start else 0)
-        self._verified_end, self._verified_hash = end or b"", total
-        found = (total % _HASH_MODULUS).to_bytes(16, "big")
-        if end is None and found != self._record.state_hash:
-            raise Corrupt(
-                "state",
-                f"the state at index {self._record.applied_index} hashes to {found.hex()}, but its"
-                f" recorded state hash is {self._record.state_hash.hex()}",
-            )
-        return True
 
 
 def describe(reader: Reader) -> StateMetadata:
@@ -334,9 +319,9 @@ class StateHash:
         return (self._total % _HASH_MODULUS).to_bytes(16, "big")
 
 
-def _data_pairs(reader: Reader, start: bytes, end: bytes | None) -> Iterator[tuple[bytes, bytes]]:
-    """Yield the pairs in [start, end), except the metadata record."""
-    return (pair for pair in reader.scan(start, end) if not pair[0].startswith(keys.META))
+def add_to_hash(digest: bytes, amount: int) -> bytes:
+    """Return a state hash, or the part of it for a range of keys, after a change by `amount`."""
+    return ((int.from_bytes(digest, "big") + amount) % _HASH_MODULUS).to_bytes(16, "big")
 
 
 def _sum_hashes(pairs: Iterable[tuple[bytes, bytes]]) -> int:
@@ -344,7 +329,7 @@ def _sum_hashes(pairs: Iterable[tuple[bytes, bytes]]) -> int:
     return sum([value for _, value in _hash_pairs(pairs, 1)])
 
 
-def _hash_pairs(pairs: Iterable[tuple[bytes, bytes]], sign: int) -> list[tuple[bytes, int]]:
+def _hash_pairs(pairs: Iterable[tuple[bytes, bytes]], sign: int) -> list[HashChange]:
     """Return each key with the pair's contribution to the state hash, multiplied by `sign`."""
     digest, to_int = keys.digest, int.from_bytes
     return [(key, sign * to_int(digest(_pack_length(len(key)) + key + raw))) for key, raw in pairs]
@@ -358,7 +343,7 @@ class _Batch:
         self._record = record
         self.mismatches: list[Mismatch] = []
         self._puts: list[tuple[bytes, bytes]] = []
-        self.changes: list[tuple[bytes, int]] = []  # The effect of each key on the state hash.
+        self.changes: list[HashChange] = []
         self._positions: dict[bytes, set[int]] = {}  # The applied requests, by group.
         self._hash = int.from_bytes(record.state_hash, "big")
         self._applied = record.applied

@@ -467,6 +467,9 @@ class SimReader:
         for key in reversed(found) if reverse else found:
             yield key, values[key]
 
+    def scan_disk(self, start: bytes) -> Iterator[tuple[bytes, bytes]]:
+        return self.scan(start, None)
+
 
 class SimWriter(SimReader):
     """A write transaction. Its changes are undone if the block raises an exception."""
@@ -506,6 +509,8 @@ class SimWriter(SimReader):
 class SimEngine:
     """An in-memory `Engine`. Readers opened before a commit do not see it."""
 
+    has_direct_reads = True
+
     def __init__(self, disk: SimDisk, path: str, state: SimState) -> None:
         self._disk, self._path, self._state = disk, path, state
         self._readers: dict[int, int] = {}  # number of open readers, by the ID of their map
@@ -513,6 +518,9 @@ class SimEngine:
         self._written = self._commits = 0
 
     def read(self) -> SimReader:
+        return SimReader(self)
+
+    def read_for_scrub(self) -> SimReader:
         return SimReader(self)
 
     def read_in_bulk(self) -> SimReader:

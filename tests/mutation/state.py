@@ -162,15 +162,6 @@ MUTATIONS = (
         "::test_step_beyond_the_bounds_fails_the_build_with_a_reason",
     ),
     Mutation(
-        name="scrub does not compare the state hash",
-        file="state_machine.py",
-        old="if end is None and found != self._record.state_hash:",
-        new="if False:",
-        test="tests/unit/faunadb/test_state_machine.py"
-        "::test_recomputed_hash_detects_damage_that_checksums_miss[missing]",
-        fails_with="Failed",
-    ),
-    Mutation(
         name="index with another collation is used",
         file="store/indexes/entries.py",
         old="if index.values and index.collation != COLLATION_VERSION:",

@@ -278,6 +278,13 @@ groups:
         annotations:
           summary: '{{ $labels.namespace }}/{{ $labels.pod }} cannot use {{ $value }} indexes until they are rebuilt'
           runbook_url: RUNBOOKS/FaunaMemberCollationMismatch.md
+      - alert: FaunaMemberScrubOverdue
+        expr: 'faunadb_scrub_age_seconds > 86400'
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.pod }} has not verified a part of its data for {{ $value | humanizeDuration }}'
+          runbook_url: RUNBOOKS/FaunaMemberScrubOverdue.md
       - alert: FaunaMemberBackgroundPaused
         expr: 'faunadb_background_work_paused == 1 and faunadb_is_leader == 1'
         for: 1h

@@ -26,6 +26,7 @@ from faunadb.disk.marker_files import (
     replace_atomically,
 )
 from faunadb.disk.ports import Describe, Description, Engine, Pin, StateImage
+from faunadb.disk.range_hashes import HashRange, RangeHashes
 from faunadb.disk.state_dirs import state_path
 from faunadb.disk.wal.writer import FrameStart, WalPosition
 from faunadb.errors import Corrupt, Malformed
@@ -57,6 +58,7 @@ class Checkpoint(msgspec.Struct, frozen=True):
     archived: int | None = None  # the last index in the log archive, if an archiver reports it
     is_suspect: bool = False  # damage was found, and no scrub has completed since
     is_damaged: bool = False  # the state is not used, and is kept only until it has been replaced
+    ranges: tuple[HashRange, ...] = ()  # the state hash by key range, and the scrub's progress
 
 
 def read_checkpoint(files: Files) -> Checkpoint:
@@ -102,6 +104,7 @@ class Checkpointer:
         archived: int | None = None,
         is_suspect: bool = False,
         lost: Checkpoint | None = None,
+        ranges: RangeHashes | None = None,
         log_start: FrameStart | None = None,
     ) -> None:
         self._files, self._state, self._describe = files, state, describe
@@ -112,7 +115,7 @@ class Checkpointer:
         self.is_received = is_received  # the mark for the checkpoints that begin from now on
         self.archived, self.is_suspect = archived, is_suspect  # likewise
         self._is_scrubbed = False
-        self.lost = lost
+        self.lost, self.ranges = lost, ranges or RangeHashes()
         self._received: LiveState | None = None  # it is about to replace `state`
         self.durable = lost or Checkpoint()
         self._durable_page_bytes = 0  # the state's `page_bytes` at the durable checkpoint
@@ -132,8 +135,8 @@ class Checkpointer:
         self._begin_if_due()
 
     def request_if_changed(self) -> None:
-        """Begin a checkpoint if there are commits since the last one, and none is running."""
-        if self._unsynced_bytes() and not self._is_running:
+        """Begin a checkpoint if there were commits or scrubbed ranges, and none is running."""
+        if (self._unsynced_bytes() or self.ranges.has_progress) and not self._is_running:
             self._begin()
 
     def begin_install(self, received: LiveState, done: Callback, *, keeps_log: bool) -> None:
@@ -163,8 +166,8 @@ class Checkpointer:
         The state stays suspect until it has been written too, because only a write finds damage
         to the list of free pages.
         """
-        self._is_scrubbed = True
-        if self.is_suspect:
+        was_scrubbed, self._is_scrubbed = self._is_scrubbed, True
+        if self.is_suspect and not was_scrubbed:
             self.request()
 
     def take_last(self, log_end: WalPosition) -> None:
@@ -202,7 +205,10 @@ class Checkpointer:
         with state.read() as reader:
             description = self._describe(reader)
         self._pins.append(pin := state.engine.pin())
-        current = Checkpoint(state.number, pin.image, description, is_suspect=self.is_suspect)
+        ranges, self.ranges.has_progress = self.ranges.ranges(), False
+        current = Checkpoint(
+            state.number, pin.image, description, is_suspect=self.is_suspect, ranges=ranges
+        )
         subject = current if self._received or not self.lost else self.lost
         if not self.is_received:  # otherwise the log may still conflict with the state
             applied = subject.description.applied.index

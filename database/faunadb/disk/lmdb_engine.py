@@ -42,7 +42,13 @@ import lmdb
 from crc32c import crc32c
 
 from faunadb.disk.files import DirectoryFile
-from faunadb.disk.lmdb_pages import LMDB_MAJOR_VERSION, PageScan, ReadAhead
+from faunadb.disk.lmdb_pages import (
+    LMDB_MAJOR_VERSION,
+    DirectPageScan,
+    PageScan,
+    ReadAhead,
+    open_direct,
+)
 from faunadb.disk.ports import CAPACITY_BYTES_MAX, DATA_NAME, PACE_BYTES, StateImage, Usage
 from faunadb.errors import Corrupt
 from faunadb.store.keyspace.blocks import BlockSource, growing_blocks
@@ -55,7 +61,6 @@ LOCK_NAME = "lock.mdb"
 WRITE_OUT_STEPS_MAX = 32  # so that the cost of a sync does not grow with the file
 CHECK_IN_PROCESS_BYTES_MAX = 16 << 20  # larger copies are checked in a subprocess
 CHECK_SLICE_BYTES = 4 << 20  # reading a slice may map up to 16 times as much
-SCRUB_BYTES_MAX = 1 << 20  # value bytes checked per `scrub` call
 READ_AHEAD_FROM_PAIRS = 256  # a shorter scan in blocks reads only the pages that it needs
 CRC_BYTES = 4
 _CRC, _VALUE = slice(CRC_BYTES), slice(CRC_BYTES, None)  # the two parts of a stored value
@@ -106,6 +111,11 @@ class LmdbEngine:
         self._file = DirectoryFile(os.open(root / path / DATA_NAME, os.O_RDWR | os.O_CLOEXEC))
         os.posix_fadvise(self._file.fd, 0, 0, os.POSIX_FADV_RANDOM)  # no read-ahead here either
         self._size_min = self._file.size()
+        self._direct = open_direct(root / path / DATA_NAME)
+
+    @property
+    def has_direct_reads(self) -> bool:
+        return self._direct is not None
 
     def _check_size(self) -> None:
         """Raise `Corrupt` if the data file has shrunk. Reading a lost page would raise SIGBUS."""
@@ -122,6 +132,10 @@ class LmdbEngine:
     def read_in_bulk(self) -> "LmdbBulkReader":
         self._check_size()
         return LmdbBulkReader(self._env, self._file)
+
+    def read_for_scrub(self) -> "LmdbScrubReader":
+        self._check_size()
+        return LmdbScrubReader(self._env, self._file, self._direct)
 
     def write(self) -> "LmdbWriter":
         self._check_size()
@@ -171,6 +185,8 @@ class LmdbEngine:
     def close(self) -> None:
         self._env.close()
         self._file.close()
+        if self._direct is not None:
+            self._direct.close()
 
     def count_written(self, byte_count: int, places: int) -> None:
         """Count a commit that stored `byte_count` bytes and changed the tree in so many places."""
@@ -287,6 +303,27 @@ class LmdbBulkReader(LmdbReader):
     ) -> Iterator[tuple[bytes, bytes]]:
         if end is not None or reverse:
             return super().scan(start, end, reverse=reverse)
+        return _verified_pairs(self._pages.pairs(start))
+
+
+class LmdbScrubReader(LmdbReader):
+    """Implements `ScrubReader`. `direct` is the file opened with `O_DIRECT`, if that works."""
+
+    __slots__ = ("_direct", "_pages")
+
+    def __init__(self, env: Any, file: DirectoryFile, direct: DirectoryFile | None) -> None:
+        super().__init__(env, file)
+        self._direct = direct
+
+    def __enter__(self) -> Self:
+        super().__enter__()
+        assert self._file is not None
+        version = self._file.fd, self._env.stat()["psize"], self._txn.id()
+        direct = self._direct
+        self._pages = PageScan(*version) if direct is None else DirectPageScan(*version, direct.fd)
+        return self
+
+    def scan_disk(self, start: bytes) -> Iterator[tuple[bytes, bytes]]:
         return _verified_pairs(self._pages.pairs(start))
 
 
@@ -481,25 +518,6 @@ def check_in_subprocess(path: Path, *, is_ordered: bool = False) -> int:
             "snapshot", f"integrity check of {path.name} exited with {process.returncode}: {last}"
         )
     return int(process.stdout)
-
-
-def scrub(reader: Reader, start: bytes, pairs_max: int) -> bytes | None:
-    """Verify up to `pairs_max` keys from `start`. Return the next key, or None at the end.
-
-    Raises `Corrupt` for a checksum mismatch, a key that is not reachable from the root, or a
-    corrupt page (safety rule 18).
-    """
-    size = 0
-    try:
-        for count, (key, value) in enumerate(reader.scan(start, None)):
-            if count == pairs_max or size > SCRUB_BYTES_MAX:
-                return key
-            if reader.get(key) is None:
-                raise Corrupt("state", f"key {key.hex()} is not reachable from the tree root")
-            size += len(value)
-    except lmdb.Error as error:
-        raise Corrupt("state", f"the scrub found a corrupt page: {error}") from error
-    return None
 
 
 def _open_copy(path: Path, *, is_ordered: bool) -> Any:

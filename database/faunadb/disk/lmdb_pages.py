@@ -4,6 +4,7 @@ A scan through LMDB's mapping keeps every page that it reads in memory. If the s
 memory, that evicts the pages that queries need and blocks the event loop on disk reads. In
 measurements, it caused a leader election every two seconds. `PageScan` drops each page that it had
 to read from the disk. It reads adjacent pages together, and does not release the GIL for each pair.
+`DirectPageScan` bypasses the page cache, which can hide a write that the disk has lost.
 
 The layout is that of LMDB 0.9 on a 64-bit little-endian machine (`MDB_page`, `MDB_node` and
 `MDB_meta` in its source).
@@ -11,19 +12,26 @@ The layout is that of LMDB 0.9 on a 64-bit little-endian machine (`MDB_page`, `M
 Invariants: a read transaction on the scanned version stays open, so no page of it is overwritten.
 """
 
+import errno
+import mmap
 import os
 import resource
 import struct
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
+from contextlib import ExitStack
 from itertools import groupby
+from pathlib import Path
 
+from faunadb.disk.files import DirectoryFile
 from faunadb.errors import Corrupt
+from faunadb.store.keyspace.ports import KEY_BYTES_MAX
 
 LMDB_MAJOR_VERSION = 0  # the binding also has LMDB 1.0, whose pages differ
 BATCH_BYTES = 256 * 1024  # requested from the disk at once
 VALUE_BYTES_MAX = 64 * 1024 * 1024  # more than any transaction can write
 DEPTH_MAX = 32
+_AFTER_ALL_KEYS = b"\xff" * (KEY_BYTES_MAX + 1)
 _PAGE = struct.Struct("<QxxHHxx")  # number, flags, end of the node offsets
 _NODE = struct.Struct("<IHH")  # value size or low page number, flags or high page number, key size
 _META = struct.Struct("<128xQ8xQ")  # root page, transaction
@@ -31,6 +39,7 @@ _META_DEPTH = struct.Struct("<94xH32xQ8xQ")  # the levels of the tree, root page
 _BRANCH, _LEAF, _IN_OVERFLOW_PAGES, _NO_PAGE = 1, 2, 1, 2**64 - 1
 
 _Extent = tuple[int, int]  # offset and length
+_Subtree = tuple[int, bytes, bytes]  # a page, and the bounds [low, high) of the keys below it
 
 
 class PageScan:
@@ -49,24 +58,31 @@ class PageScan:
     def pairs(self, start: bytes) -> Iterator[tuple[bytes, bytes]]:
         """Yield the stored pairs from `start` on. The caller must verify their checksums and order.
 
+        Each leaf must lie within the keys of the branches above it, so that a search finds it too.
         Raises `Corrupt` or OSError.
         """
+        roots = [] if self._root == _NO_PAGE else [(self._root, b"", _AFTER_ALL_KEYS)]
         try:
-            yield from self._walk([] if self._root == _NO_PAGE else [self._root], start, DEPTH_MAX)
+            yield from self._walk(roots, start, DEPTH_MAX)
         except (struct.error, OverflowError) as error:
             raise Corrupt("state", f"a page of the LMDB database is corrupt: {error}") from error
 
-    def _walk(self, numbers: list[int], start: bytes, depth: int) -> Iterator[tuple[bytes, bytes]]:
-        extents = [(number * self._page_bytes, self._page_bytes) for number in numbers]
-        for number, page in zip(numbers, self._read(extents, self._page_bytes), strict=True):
+    def _walk(
+        self, subtrees: list[_Subtree], start: bytes, depth: int
+    ) -> Iterator[tuple[bytes, bytes]]:
+        extents = [(number * self._page_bytes, self._page_bytes) for number, _, _ in subtrees]
+        pages = self._read(extents, self._page_bytes)
+        for (number, low, high), page in zip(subtrees, pages, strict=True):
             found, flags, end = _PAGE.unpack_from(page)
             if found != number or flags not in {_BRANCH, _LEAF} or end <= _PAGE.size or not depth:
                 raise Corrupt("state", f"page {number} of the LMDB database is corrupt")
             offsets = _offsets(page)
-            if flags == _LEAF:
+            if flags == _BRANCH:
+                yield from self._walk(_children(page, offsets, start, low, high), start, depth - 1)
+            elif low <= _key(page, offsets[0]) and _key(page, offsets[-1]) < high:
                 yield from self._leaf_pairs(page, offsets, start)
             else:
-                yield from self._walk(_children(page, offsets, start), start, depth - 1)
+                raise Corrupt("state", f"the keys of page {number} are not reachable from the root")
 
     def _leaf_pairs(
         self, page: bytes, offsets: Sequence[int], start: bytes
@@ -83,6 +99,8 @@ class PageScan:
                 number = int.from_bytes(page[at : at + 8], "little")
                 extents.append((number * self._page_bytes + _PAGE.size, min(size, VALUE_BYTES_MAX)))
                 pairs.append((key, None))
+            elif flags:
+                raise Corrupt("state", f"the pair of key {key.hex()} has the unknown flags {flags}")
             else:
                 pairs.append((key, page[at : at + size]))
         large_values = self._read(extents, BATCH_BYTES)
@@ -106,6 +124,8 @@ class PageScan:
         runs: list[list[_Extent]] = []
         next_page = None
         for offset, length in extents:
+            if offset + length >= 2**62:
+                raise Corrupt("state", f"the LMDB database has the impossible offset {offset}")
             if offset // self._page_bytes != next_page:
                 runs.append([])
             runs[-1].append((offset, length))
@@ -132,14 +152,55 @@ class PageScan:
 
     def _read_cached(self, offset: int, length: int) -> bytes | None:
         """Return an extent, or None if it is not in memory or the file system cannot tell."""
-        if offset + length >= 2**63:
-            raise Corrupt("state", f"the LMDB database refers to the impossible offset {offset}")
         buffer = bytearray(length)
         try:
             count = os.preadv(self._fd, [buffer], offset, os.RWF_NOWAIT)
         except OSError:
             return None
         return bytes(buffer) if count == length else None
+
+
+class DirectPageScan(PageScan):
+    """A scan that reads all but the meta page through `direct_fd`, a result of `open_direct`.
+
+    Linux writes a dirty page out before such a read, so the result is always the disk's.
+    """
+
+    def __init__(self, fd: int, page_bytes: int, transaction: int, direct_fd: int) -> None:
+        super().__init__(fd, page_bytes, transaction)
+        self._direct_fd = direct_fd
+        self._buffer = mmap.mmap(-1, mmap.PAGESIZE)  # direct reads need aligned memory
+
+    def _read_spans(self, extents: list[_Extent]) -> list[bytes]:
+        return [self._read_direct(*extent) for extent in extents]
+
+    def _read_direct(self, offset: int, length: int) -> bytes:
+        before = offset % self._page_bytes
+        size = -(-(before + length) // self._page_bytes) * self._page_bytes
+        if size > len(self._buffer):
+            self._buffer = mmap.mmap(-1, size)
+        try:
+            count = os.preadv(self._direct_fd, [memoryview(self._buffer)[:size]], offset - before)
+        except OSError as error:
+            if error.errno != errno.EIO:
+                raise
+            raise Corrupt("state", f"the disk cannot read the state at byte {offset}") from error
+        return self._buffer[before : min(count, before + length)]
+
+
+def open_direct(path: Path) -> DirectoryFile | None:
+    """Open a file for `DirectPageScan`, or return None if its file system does not support that."""
+    with ExitStack() as on_error:
+        try:
+            file = DirectoryFile(os.open(path, os.O_RDONLY | os.O_DIRECT | os.O_CLOEXEC))
+            on_error.callback(file.close)
+            os.preadv(file.fd, [mmap.mmap(-1, mmap.PAGESIZE)], 0)
+        except OSError as error:
+            if error.errno != errno.EINVAL:
+                raise
+            return None
+        on_error.pop_all()
+    return file
 
 
 class ReadAhead:
@@ -215,7 +276,16 @@ def _branch(page: bytes, offsets: Sequence[int]) -> tuple[list[int], list[bytes]
     return numbers, lowest_keys
 
 
-def _children(page: bytes, offsets: Sequence[int], start: bytes) -> list[int]:
-    """Return the pages below a branch that can hold keys from `start` on."""
+def _key(page: bytes, offset: int) -> bytes:
+    at = offset + _NODE.size
+    return page[at : at + _NODE.unpack_from(page, offset)[2]]
+
+
+def _children(
+    page: bytes, offsets: Sequence[int], start: bytes, low: bytes, high: bytes
+) -> list[_Subtree]:
+    """Return the subtrees of a branch for [low, high) that can hold keys from `start` on."""
     numbers, lowest_keys = _branch(page, offsets)
-    return numbers[bisect_right(lowest_keys, start, lo=1) - 1 :]
+    first = bisect_right(lowest_keys, start, lo=1) - 1
+    bounds = [low, *[min(max(key, low), high) for key in lowest_keys[1:]], high]
+    return list(zip(numbers, bounds, bounds[1:], strict=False))[first:]

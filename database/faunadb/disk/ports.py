@@ -61,8 +61,25 @@ class Pin(Protocol):
 Describe = Callable[[Reader], Description]
 
 
+class ScrubReader(Reader, Protocol):
+    """A reader that can also return its version of the state as the disk has it."""
+
+    def scan_disk(self, start: bytes) -> Iterator[tuple[bytes, bytes]]:
+        """Yield the pairs from `start` on. Only a hash proves that none is missing or stale."""
+        ...
+
+
 class Engine(KeyValue, Protocol):
     """An open state database."""
+
+    @property
+    def has_direct_reads(self) -> bool:
+        """False if the file system makes `ScrubReader.scan_disk` use the page cache."""
+        ...
+
+    def read_for_scrub(self) -> AbstractContextManager[ScrubReader]:
+        """Return a reader for the scrub. Enter it on the thread that commits."""
+        ...
 
     def read_in_bulk(self) -> AbstractContextManager[Reader]:
         """Return a reader for a copy of the whole state, which spares the pages that queries need.

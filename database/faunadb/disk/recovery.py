@@ -17,7 +17,6 @@ Note: a *received* checkpoint that is ahead of the log is no such proof. Its ins
 interrupted before the log recorded it, and recovery completes the installation.
 """
 
-import sys
 from collections.abc import Callable
 from contextlib import ExitStack, closing
 
@@ -28,6 +27,8 @@ from faunadb.disk.crash_marker import clear_crash_marker, has_crashed
 from faunadb.disk.incarnation import BeginIncarnation, begin_incarnation, needs_new_incarnation
 from faunadb.disk.live_state import LiveState
 from faunadb.disk.ports import Describe, Description, Engines
+from faunadb.disk.range_hashes import RangeHashes, Urgency
+from faunadb.disk.scrub import verify_state
 from faunadb.disk.space import checkpoint_bytes, last_reserve_bytes
 from faunadb.disk.state_dirs import StateDirs, state_path
 from faunadb.disk.stream.incoming import remove_incoming
@@ -47,7 +48,6 @@ from faunadb.raft.entries import (
     Term,
     decode_configuration,
 )
-from faunadb.state_machine import StateMachine
 
 
 class RecoveryResult(msgspec.Struct, frozen=True):
@@ -104,6 +104,7 @@ def recover(
         is_suspect=state.number == checkpoint.state
         and (checkpoint.is_suspect or has_crashed(files)),
         lost=lost,
+        ranges=_range_hashes(files, checkpoint) if state.number == checkpoint.state else None,
         log_start=log_start,
     )
     states.remove(lambda other: other not in {state.number, checkpoints.durable.state})
@@ -148,6 +149,17 @@ def _scan_needed_log(
             f"{error.detail}. The member needs this part of its log. Replace the member, or"
             " restore a backup if it is the only voter",
         ) from error
+
+
+def _range_hashes(files: Files, checkpoint: Checkpoint) -> RangeHashes:
+    """Return the checkpoint's range hashes, or only their sum after damage was found.
+
+    The state has then been verified as a whole, but a bad read may have entered the table.
+    """
+    ranges = RangeHashes(checkpoint.ranges)
+    if has_crashed(files) or checkpoint.is_damaged:
+        ranges.join_all(Urgency.SUSPECT)
+    return ranges
 
 
 def _snapshot_meta(state: Description) -> SnapshotMeta | None:
@@ -333,9 +345,8 @@ class _StateOpener:
                 found = self._describe(reader)
             if found != checkpoint.description:
                 raise Corrupt("state", f"the state at {found.applied} differs from its checkpoint")
-            # `describe` has checked the feature level.
-            if verify and (machine := StateMachine(engine, sys.maxsize)).record.applied_index:
-                machine.verify_hash(b"", None)
+            if verify:
+                verify_state(engine)
             on_error.pop_all()
         return LiveState(engine, checkpoint.state)
 

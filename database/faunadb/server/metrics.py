@@ -171,6 +171,16 @@ def _storage_metrics(running: RunningMember) -> Iterator[Metric]:
         "compactions", "Completed compactions of the state file.", policy.compactor.completed
     )
     yield _gauge(
+        "scrub_age_seconds",
+        "Time within which the scrub has verified every part of the state on the disk.",
+        running.snapshots.scrubber.age_s,
+    )
+    yield _gauge(
+        "scrub_direct_reads",
+        "1 if the scrub bypasses the page cache. 0 if the file system has no direct I/O.",
+        running.directory.engine.has_direct_reads,
+    )
+    yield _gauge(
         "collation_mismatch_indexes",
         "Indexes that were built with another collation or text analysis and must be rebuilt.",
         len(running.collation.mismatches),

@@ -108,6 +108,7 @@ class RunningMember:
             change_cache_keys=settings.tuning.change_cache_keys,
             conflict_window_bytes=plan.conflict_window_bytes,
             is_disk_behind=self.directory.checkpoints.is_behind,
+            on_hash_changes=self.directory.checkpoints.ranges.add,
         )
         self.wal = WalThread(
             self.directory.wal, self._loop.call_soon_threadsafe, self._on_persisted, self.fatal
@@ -147,7 +148,6 @@ class RunningMember:
             self.wal,
             transfer=transfer,
             swapped=self._on_state_swapped,
-            verify_hash=self.state.verify_hash,
             act=self._act,
             on_fatal=self.fatal,
             log_memory_bytes=self.memory_plan.log_memory_bytes,

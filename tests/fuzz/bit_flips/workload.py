@@ -6,7 +6,7 @@ from contextlib import suppress
 from itertools import zip_longest
 from random import Random
 
-from faunadb.disk.lmdb_engine import LmdbEngine, is_failed_state_write, scrub
+from faunadb.disk.lmdb_engine import LmdbEngine, is_failed_state_write
 from faunadb.errors import Corrupt
 from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.ports import Reader
@@ -89,11 +89,8 @@ class Workload:
 
     def is_found_by_scrub(self) -> bool:
         """Return whether a scrub fails, or sees other pairs than those of the state hash."""
-        with suppress(Corrupt), self._engine.read() as reader:
-            start: bytes | None = b""
-            while start is not None:
-                start = scrub(reader, start, len(self._model.keys))
-            return list(reader.scan(b"", None)) != self._model.pairs(b"", b"\xff")
+        with suppress(Corrupt), self._engine.read_for_scrub() as reader:
+            return list(reader.scan_disk(b"")) != self._model.pairs(b"", b"\xff")
         return True
 
     def _attempt(self, operation: Callable[..., None], *arguments: object) -> None:

@@ -29,6 +29,7 @@ from faunadb.backup.parts import PartWriter, read_part
 from faunadb.disk.checkpoint import Checkpoint
 from faunadb.disk.marker_files import decode_marker, encode_marker
 from faunadb.disk.ports import Description, StateImage
+from faunadb.disk.range_hashes import HashRange
 from faunadb.disk.stream import blocks
 from faunadb.disk.wal import format as wal
 from faunadb.disk.wal.scan import scan_log
@@ -82,7 +83,10 @@ IDENTITY = Identity(b"c" * 16, MEMBER_ID, b"n" * 16, 1, b"s" * 16, b"k" * 32)
 STATE = HardState(TERM, MEMBER_ID, Index(9))
 REQUEST = RequestId(1_700_000_000_000_000, b"r" * 16)
 CHECKPOINT = Checkpoint(
-    1, StateImage(b"head", 8192, 7), Description(ENTRY_ID, CONFIGURATION, ENTRY_ID)
+    1,
+    StateImage(b"head", 8192, 7),
+    Description(ENTRY_ID, CONFIGURATION, ENTRY_ID),
+    ranges=(HashRange(b"", b"h" * 16, 4096, 1.7e9),),
 )
 PAYLOADS: list[codec.Payload] = [
     codec.Transaction(

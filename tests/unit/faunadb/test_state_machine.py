@@ -42,14 +42,17 @@ from faunadb.state_machine import (
     CeilingRaised,
     ConfigurationApplied,
     FeatureLevelRaised,
+    HashChange,
     Hashed,
     Mismatch,
     NoopApplied,
+    StateHash,
     StateMachine,
     VersionsRemoved,
     WorkerLeased,
     WritesDisabled,
     WritesEnabled,
+    add_to_hash,
     describe,
 )
 from faunadb.store.keyspace.keys import META, REQUESTS, REQUESTS_END, document_prefix, suffix
@@ -172,41 +175,20 @@ def test_applying_commutes_with_restricting_to_any_keys(
 
 
 @settings(max_examples=50, deadline=None)
-@given(steps, st.integers(0, 25))
-def test_hash_is_recomputed_while_entries_are_applied(
-    log_steps: list[tuple[int, int, int]], applied_first: int
+@given(steps, st.integers(1, 25))
+def test_reported_hash_changes_sum_to_the_hash_of_each_pair(
+    log_steps: list[tuple[int, int, int]], batch_size: int
 ) -> None:
-    """Entries add and remove pairs on both sides of the position that the scan has reached."""
-    log, kv = build_log(log_steps), MemoryKeyValue()
-    machine = StateMachine(kv)
-    machine.apply(log[:applied_first])
-    position = b""
-    for item in log[applied_first:]:
-        end = min((key for key in kv.pairs if key > position), default=position)
-        assert machine.verify_hash(position, end)
-        machine.apply([item])
-        position = end
+    log, kv, changes = build_log(log_steps), MemoryKeyValue(), list[HashChange]()
+    machine = StateMachine(kv, on_hash_changes=changes.extend)
+    for first in range(0, len(log), batch_size):
+        machine.apply(log[first : first + batch_size])
 
-    assert machine.verify_hash(position, None)
-
-
-@pytest.mark.parametrize("damage", ["missing", "stale", "extra"])
-def test_recomputed_hash_detects_damage_that_checksums_miss(damage: str) -> None:
-    kv, write = MemoryKeyValue(), transaction(START, {1: 1, 2: 2})
-    machine = StateMachine(kv)
-    machine.apply([entry(1, write)])
-    assert machine.verify_hash(b"", None)
-    key = write.writes[0][0]
-    with kv.write() as writer:
-        if damage == "missing":
-            writer.delete_many([key])
-        else:
-            writer.put_many([(key if damage == "stale" else key + b"x", _raw(9))])
-
-    assert machine.verify_hash(b"", b"e")
-    assert not StateMachine(kv).verify_hash(b"e", None), "a replaced state starts again"
-    with pytest.raises(Corrupt, match="recorded state hash"):
-        machine.verify_hash(b"e", None)
+    for key in {key for key, _ in changes} | {key for key in kv.pairs if key[:1] != META}:
+        expected = StateHash()
+        expected.add([(key, kv.pairs[key])] if key in kv.pairs else [])
+        total = sum(change for changed, change in changes if changed == key)
+        assert expected.digest() == add_to_hash(b"", total)
 
 
 def test_every_entry_kind_returns_its_outcome_in_log_order() -> None:

@@ -41,7 +41,7 @@ from faunadb.raft.entries import (
     Index,
     decode_configuration,
 )
-from faunadb.state_machine import Applied, Hashed, Mismatch, StateMachine
+from faunadb.state_machine import Applied, Hashed, HashListener, Mismatch, StateMachine
 from faunadb.state_machine import Outcome as EntryOutcome
 from faunadb.store.history.change_cache import KEYS_MAX, ChangeCache
 from faunadb.store.history.changes import Change, EventPosition, KeyRange
@@ -79,9 +79,11 @@ class AppliedState:
         change_cache_keys: int = KEYS_MAX,
         conflict_window_bytes: int = WINDOW_BYTES_MAX,
         is_disk_behind: Callable[[], bool] = lambda: False,
+        on_hash_changes: HashListener = lambda _: None,
     ) -> None:
         self.supported_feature_level = supported_feature_level
         self._clock, self.process, self._is_disk_behind = clock, process, is_disk_behind
+        self._on_hash_changes = on_hash_changes
         self.hashes = RecentHashes()
         self.mismatches = RecentMismatches()
         self.transactions_total = 0  # stored since this process started
@@ -99,7 +101,7 @@ class AppliedState:
     def reopen(self, kv: KeyValue) -> None:
         """Switch to the store `kv`, for example after a snapshot was installed."""
         self.kv = kv
-        self._machine = StateMachine(kv, self.supported_feature_level)
+        self._machine = StateMachine(kv, self.supported_feature_level, self._on_hash_changes)
         self._applied = Index(self._machine.record.applied_index)
         assert not self._unflushed, "flush before replacing the store"
         self.schemas = SchemaCache()
@@ -279,10 +281,6 @@ class AppliedState:
     def worker_number(self) -> int:
         """The worker number that this process has leased for document IDs, or 0 if it has none."""
         return lease.worker if (lease := self.lease) is not None else 0
-
-    def verify_hash(self, start: bytes, end: bytes | None) -> bool:
-        """Continue a recomputation of the state hash. See `StateMachine.verify_hash`."""
-        return self._machine.verify_hash(start, end)
 
     def cached_changes(
         self,

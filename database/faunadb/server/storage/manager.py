@@ -6,7 +6,7 @@ the event loop. Snapshots are sent to one member at a time.
 
 Note: installing a snapshot closes the previous storage engine, which must have no readers by then.
 The member has already closed its read views, and every other reader runs on the snapshot thread
-or in the `BlockReader`.
+or in the `BlockReader` or the `Scrubber`.
 """
 
 import asyncio
@@ -18,6 +18,7 @@ from functools import partial
 from typing import Protocol, TypeVar
 
 from faunadb.disk.directory import DataDirectory
+from faunadb.disk.scrub import Scrub
 from faunadb.disk.stream.sender import SenderLimits
 from faunadb.disk.wal.writer import LOG_MEMORY_BYTES
 from faunadb.errors import Corrupt
@@ -28,7 +29,7 @@ from faunadb.raft.events import SendSnapshot
 from faunadb.server.storage.block_reader import BlockReader
 from faunadb.server.storage.compactor import Pause
 from faunadb.server.storage.policy import SENDS_QUEUED_MAX, StoragePolicy
-from faunadb.server.storage.scrubber import Scrubber, VerifyHash
+from faunadb.server.storage.scrubber import Scrubber
 from faunadb.store.keyspace.ports import KeyValue, Reader
 
 COMPACTION_PAUSE_S = 0.005  # after each block, because the copy shares the GIL with the event loop
@@ -58,7 +59,6 @@ class StorageManager:
         *,
         transfer: Transfer | None,
         swapped: Callable[[KeyValue], None],
-        verify_hash: VerifyHash,
         act: Callable[[Callable[[], None]], None],
         on_fatal: Callable[[BaseException], None],
         log_memory_bytes: int = LOG_MEMORY_BYTES,
@@ -79,10 +79,7 @@ class StorageManager:
         self._act, self._on_fatal = act, on_fatal
         self._executor = ThreadPoolExecutor(1, "snapshots")
         self.block_reader = BlockReader(on_fatal)
-        self.scrubber = Scrubber(lambda: directory.engine, verify_hash)
-        self.scrubber.on_completed = partial(act, directory.checkpoints.clear_suspicion)
-        if directory.checkpoints.is_suspect:
-            self.scrubber.hurry()
+        self.scrubber = Scrubber(Scrub(directory.state, directory.checkpoints, time.time), act)
         self._may_compact = asyncio.Event()
         self._sends = asyncio.Queue[tuple[SendSnapshot, Callable[[bool], None]]](SENDS_QUEUED_MAX)
         # Installs and discards, in order. Raft limits their number.
@@ -168,12 +165,13 @@ class StorageManager:
                     self._send_loop(),
                     self._replace_loop(loop),
                     self._expire_loop(),
-                    self.scrubber.run(self._executor),
+                    self.scrubber.run(),
                 ):
                     group.create_task(self._report_fatal_errors(work))
         finally:
             self._directory.state.abort_senders("the sender is shutting down")
             self.block_reader.close()
+            self.scrubber.close()
             self._executor.shutdown(wait=True)
 
     async def _compact_loop(self, loop: asyncio.AbstractEventLoop) -> None:
@@ -226,6 +224,7 @@ class StorageManager:
         self._act(partial(self._directory.checkpoints.request, is_durable.set))
         await is_durable.wait()
         await self.block_reader.finish_reads()
+        await self.scrubber.finish_read()
         await loop.run_in_executor(self._executor, self.policy.remove_old)
 
     async def _report_fatal_errors(self, work: Coroutine[None, None, None]) -> None:

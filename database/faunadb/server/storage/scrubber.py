@@ -1,100 +1,100 @@
-"""Background scrubbing: a slow scan that verifies every checksum and the state hash.
+"""The thread of the scrub, and its pace. `disk/scrub.py` chooses and verifies the batches.
 
-Values are verified whenever they are read. The scrubber finds corruption in data that is rarely
-read, and pairs that are missing, stale or extra although every checksum is valid (safety rule 18 in
-`docs/internals/safety.md`). It reads about 1,000 pairs or 4 MiB per second, or as much faster as is
-necessary to finish within `SCAN_S_MAX`, and pauses for an hour between scans. Two scans and the
-pause between them take less than a day, so no pair stays unverified for longer.
-
-A batch is first verified on the snapshot thread, which brings its pages into memory. It is then
-hashed on the event loop, where it is ordered with the application of log entries.
-
-Note: each batch holds a read transaction, which prevents page reuse, so batches must be short.
+The thread shares the GIL with the event loop and the disk with the log, so it pauses after each
+batch. It works half of the time while there is a sign of damage, or while ranges are due and the
+event loop is idle. Otherwise it works 2% of the time, or as much more as a pass needs to end within
+`PASS_S_MAX`. Two passes and the hour between them take less than a day.
 """
 
 import asyncio
 import contextlib
-from collections.abc import Callable
-from concurrent.futures import Executor
+import time
+from collections.abc import Callable, Iterable
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 
-from faunadb.disk.lmdb_engine import SCRUB_BYTES_MAX, scrub
-from faunadb.disk.ports import Engine, Usage
+from faunadb.disk.checkpoint import Callback
+from faunadb.disk.scrub import BATCH_BYTES, Batch, Queue, Scrub
 
-BATCH_PAIRS = 256
-BATCH_INTERVAL_S = 0.25
-HURRIED_BATCH_INTERVAL_S = 0.02
-SCAN_INTERVAL_S = 3600.0
-SCAN_S_MAX = 10 * 3600.0
-VerifyHash = Callable[[bytes, bytes | None], bool]  # see `StateMachine.verify_hash`
+BACKGROUND_SHARE = 0.02
+PASS_S_MAX = 10 * 3600.0
+POLL_S = 15.0  # while no range needs to be read
+IDLE_CPU_SHARE = 0.15  # an event loop that uses less of a core is idle
+LOAD_WINDOW_S = 1.0
 
 
 class Scrubber:
-    """Scans the state. `engine` returns the current engine, which a snapshot install replaces."""
+    """Drives `scrub`. `act` runs a callback in the member's context.
+
+    `cpu_time_s` returns the CPU time that the calling thread has used.
+    """
 
     def __init__(
         self,
-        engine: Callable[[], Engine],
-        verify_hash: VerifyHash,
-        *,
-        batch_interval_s: float = BATCH_INTERVAL_S,
-        scan_interval_s: float = SCAN_INTERVAL_S,
+        scrub: Scrub,
+        act: Callable[[Callback], None],
+        cpu_time_s: Callable[[], float] = time.thread_time,
     ) -> None:
-        self._engine, self._batch_interval_s, self._scan_interval_s = (
-            engine,
-            batch_interval_s,
-            scan_interval_s,
-        )
-        self._verify_hash = verify_hash
-        self.completed_scans = 0
-        self.on_completed: Callable[[], None] = lambda: None
-        self._hurried_scans = 0  # the next scans that run at a higher rate and without a pause
-        self._is_scanning = False
+        self._scrub, self._act, self._cpu_time_s = scrub, act, cpu_time_s
+        self._executor = ThreadPoolExecutor(1, "scrub")
         self._wake = asyncio.Event()
+        self._is_loop_idle = True
+        self._load_sample = 0.0, 0.0  # the time, and the CPU time of the event loop
+
+    @property
+    def age_s(self) -> float:
+        """The time since the least recently verified range was read."""
+        return self._scrub.age_s
 
     def hurry(self) -> None:
         """Verify the whole state soon, because there is a sign of damage."""
-        self._hurried_scans = 2 if self._is_scanning else 1  # this scan may have passed the damage
+        self._scrub.verify_all()
         self._wake.set()
 
-    async def run(self, executor: Executor) -> None:
-        """Scrub on `executor` until cancelled. Raises `Corrupt` if the state is damaged."""
-        while True:
-            self._is_scanning = True
-            await self._scan(executor)
-            self._is_scanning = False
-            self.completed_scans += 1
-            self.on_completed()
-            self._hurried_scans = max(0, self._hurried_scans - 1)
-            if not self._hurried_scans:
-                self._wake.clear()
-                with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(self._scan_interval_s):
-                        await self._wake.wait()
+    def verify_first(self, prefixes: Iterable[bytes], done: Callback | None = None) -> None:
+        """Verify the keys with these prefixes before all others, and then call `done`."""
+        self._scrub.verify_first(prefixes, done)
+        self._wake.set()
 
-    async def _scan(self, executor: Executor) -> None:
-        """Verify every pair. If the state is replaced, begin again but keep the deadline."""
+    async def run(self) -> None:
+        """Scrub until cancelled. Raises `Corrupt` if the state is damaged."""
         loop = asyncio.get_running_loop()
-        deadline_s, start, batches = loop.time() + SCAN_S_MAX, b"", 0
+        self._load_sample = loop.time(), self._cpu_time_s()
         while True:
-            engine, began_s = self._engine(), loop.time()
-            end, usage = await loop.run_in_executor(executor, self._scrub_batch, start)
-            if engine is not self._engine() or not self._verify_hash(start, end):
-                start, batches = b"", 0
-            elif end is None:
-                return
-            else:
-                start, batches = end, batches + 1
-            due_s = began_s + (deadline_s - began_s) / _batches_left(usage, batches)
-            interval_s = HURRIED_BATCH_INTERVAL_S if self._hurried_scans else self._batch_interval_s
-            await asyncio.sleep(min(interval_s, due_s - loop.time()))
+            self._wake.clear()
+            began_s, pause_s = loop.time(), POLL_S
+            if (batch := self._scrub.begin_batch()) is not None:
+                # A cancelled read must still run, because that ends its transaction.
+                await asyncio.shield(loop.run_in_executor(self._executor, batch.read))
+                self._act(partial(self._scrub.end_batch, batch))
+                work_s = loop.time() - began_s
+                pause_s = self._pause_s(batch, work_s)
+                await asyncio.sleep(min(work_s, pause_s))  # `_wake` does not shorten this part
+                pause_s -= work_s
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(pause_s):
+                    await self._wake.wait()
+            self._measure_load(loop.time())
 
-    def _scrub_batch(self, start: bytes) -> tuple[bytes | None, Usage]:
-        engine = self._engine()
-        with engine.read() as reader:
-            return scrub(reader, start, BATCH_PAIRS), engine.usage()
+    async def finish_read(self) -> None:
+        """Wait for the read that has begun, so that a replaced state can be closed."""
+        await asyncio.get_running_loop().run_in_executor(self._executor, lambda: None)
 
+    def close(self) -> None:
+        """Stop the thread after the read that has begun."""
+        self._executor.shutdown()
 
-def _batches_left(usage: Usage, batches_done: int) -> float:
-    """Estimate the rest of a scan. The minimum covers pairs that were deleted behind the scan."""
-    total = 1 + usage.pairs / BATCH_PAIRS + usage.used_bytes / SCRUB_BYTES_MAX
-    return max(total - batches_done, total / 8)
+    def _pause_s(self, batch: Batch, work_s: float) -> float:
+        is_due = Queue.DUE in batch.waiting
+        is_fast = Queue.URGENT in batch.waiting or (is_due and self._is_loop_idle)
+        period_s = 2 * work_s if is_fast else work_s / BACKGROUND_SHARE
+        # The due ranges may get only every second batch.
+        period_s_max = PASS_S_MAX / 2 * BATCH_BYTES / max(BATCH_BYTES, batch.state_bytes)
+        return min(period_s, period_s_max, POLL_S + work_s) - work_s
+
+    def _measure_load(self, now_s: float) -> None:
+        sampled_s, sampled_cpu_s = self._load_sample
+        if now_s - sampled_s >= LOAD_WINDOW_S:
+            cpu_s = self._cpu_time_s()
+            self._is_loop_idle = cpu_s - sampled_cpu_s < IDLE_CPU_SHARE * (now_s - sampled_s)
+            self._load_sample = now_s, cpu_s

@@ -476,6 +476,17 @@ FaunaMemberCollationMismatch:
     series:
       faunadb_collation_mismatch_indexes{MEMBER}: 0
 
+FaunaMemberScrubOverdue:
+  - name: more than a day
+    at: 61
+    series:
+      faunadb_scrub_age_seconds{MEMBER}: 90000+60x61
+    fires: MEMBER
+  - name: a member that catches up after two days of downtime
+    at: 61
+    series:
+      faunadb_scrub_age_seconds{MEMBER}: 172800+60x30 1800+60x30
+
 FaunaMemberBackgroundPaused:
   - name: the leader
     at: 61

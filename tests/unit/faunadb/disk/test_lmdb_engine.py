@@ -23,7 +23,6 @@ from faunadb.disk.lmdb_engine import (
     LmdbEngine,
     LmdbEngines,
     check_in_subprocess,
-    scrub,
 )
 from faunadb.errors import Corrupt
 from faunadb.store.keyspace import blocks as pair_blocks
@@ -201,14 +200,14 @@ def test_corrupt_value_is_never_returned(engine: LmdbEngine, tmp_path: Path) -> 
     data.write_bytes(block)
     damaged = LmdbEngines(tmp_path, map_bytes=MAP_BYTES).open("state-1")
 
-    with damaged.read() as reader:
+    with damaged.read_for_scrub() as reader:
         assert b"innocent" == reader.get(b"a")
         for read in (
             lambda: reader.get(b"b"),
             lambda: reader.first(b"b", b"c"),
             lambda: list(reader.scan(b"", None)),
             lambda: list(reader.scan_blocks(b"", None, 1)),
-            lambda: scrub(reader, b"", 10),
+            lambda: list(reader.scan_disk(b"")),
         ):
             with pytest.raises(Corrupt):
                 read()
@@ -240,23 +239,32 @@ def test_integrity_check_detects_unreachable_keys(engine: LmdbEngine, tmp_path: 
             reopened = LmdbEngines(tmp_path, map_bytes=MAP_BYTES).open("state-1")
             with reopened.read() as reader:
                 assert all(reader.get(key) is not None for key in keys), byte
-                assert scrub(reader, b"", len(keys)) is None
             reopened.close()
         except Corrupt:
             continue
 
 
+def test_scan_of_the_disk_detects_unreachable_keys(engine: LmdbEngine, tmp_path: Path) -> None:
+    keys = [b"k%06d" % number for number in range(1000)]
+    with engine.write() as writer:
+        writer.put_many([(key, b"v" * 100) for key in keys])
+    data = tmp_path / "state-1" / "data.mdb"
+    original = data.read_bytes()
+    page = next(at for at in range(8192, len(original), 4096) if _is_branch(original[at:]))
+    with data.open("r+b", buffering=0) as file:
+        for at in range(original.index(b"k00", page), page + 4096, 3):
+            os.pwrite(file.fileno(), bytes([original[at] ^ 1]), at)
+            with engine.read_for_scrub() as reader:
+                try:
+                    found = [key for key, _ in reader.scan_disk(b"")]
+                except Corrupt:
+                    found = []
+                assert all(reader._txn.get(key) is not None for key in found), at
+            os.pwrite(file.fileno(), original[at : at + 1], at)
+
+
 def _is_branch(page: bytes) -> bool:
     return page[10] == 1  # P_BRANCH, in the flags of a page header
-
-
-def test_scrub_returns_the_start_of_the_next_slice(engine: LmdbEngine) -> None:
-    with engine.write() as writer:
-        writer.put_many([(b"%d" % i, b"") for i in range(10)])
-    with engine.read() as reader:
-        assert b"4" == scrub(reader, b"", 4)
-        assert b"8" == scrub(reader, b"4", 4)
-        assert scrub(reader, b"8", 4) is None
 
 
 def test_garbage_data_file_raises_corrupt(tmp_path: Path) -> None:

@@ -36,6 +36,15 @@ def change(engine: LmdbEngine, rng: Random, count: int) -> None:
         )
 
 
+def test_direct_scan_returns_unsynced_pairs_of_all_sizes(engine: LmdbEngine) -> None:
+    change(engine, Random(1), 300)
+    expected = list(pairs_of(engine).items())
+    with engine.read_for_scrub() as reader:
+        change(engine, Random(2), 100)
+        assert expected == list(reader.scan_disk(b""))
+        assert expected[100:] == list(reader.scan_disk(expected[100][0]))
+
+
 def test_scan_returns_the_pairs_of_its_transaction_from_any_key(engine: LmdbEngine) -> None:
     rng = Random(1)
     for count in (1, 5, 100, 600, 0):

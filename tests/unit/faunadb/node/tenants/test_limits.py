@@ -21,6 +21,7 @@ from faunadb.store.keyspace.ports import stored_bytes
 from support.node import Cluster, Host
 from support.node.cluster import query
 from support.node.helpers import SECONDS, statuses
+from support.store import compute_state_hash
 from support.texts import incompressible_text
 
 LONG = "Set.sequence(0, 20000).fold(0, (a, b) => a + b)"
@@ -147,9 +148,9 @@ def test_usage_equals_the_stored_pairs_and_falls_when_history_expires(one: Host)
     with one.kv.read() as reader:
         owned = [pair for pair in reader.scan(b"d", None) if pair[0][1:5] == b"\0\0\0\1"]
         assert reader.get(keys.usage_key(2)) is None
+        assert compute_state_hash(reader) == one.state.record.state_hash
     assert stored_bytes(owned) == usage(one)
     assert [("t", usage(one))] == one.member.reads.storage_by_database()
-    assert one.state.verify_hash(b"", None)
 
 
 def test_index_build_fails_over_quota(one: Host) -> None:

@@ -8,6 +8,7 @@ import threading
 from collections.abc import AsyncIterator, Callable
 from contextlib import aclosing, asynccontextmanager
 from random import Random
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -22,7 +23,6 @@ from faunadb.ports import LogRestart, SpaceVerdict, WriteCost
 from faunadb.raft.entries import Index, MemberId, SnapshotMeta
 from faunadb.raft.events import SendSnapshot, Write
 from faunadb.server.storage.manager import StorageManager, Transfer
-from faunadb.server.storage.scrubber import Scrubber
 from faunadb.store.keyspace.ports import KeyValue
 from faunadb_sim.disk import SimDisk
 from support.disk.member import Storage
@@ -88,7 +88,6 @@ class Harness:
             self.log,
             transfer=None if transfer_succeeds is None else chosen,
             swapped=self.swapped.append,
-            verify_hash=lambda _start, _end: True,
             act=self._act,
             on_fatal=self.fatal.append,
         )
@@ -124,12 +123,11 @@ class Harness:
 @asynccontextmanager
 async def running(harness: Harness) -> AsyncIterator[Harness]:
     """Run the manager's tasks. If they crash, the test fails instead of waiting forever."""
+    # The simulated engine is not thread-safe, and the tests write around the state machine.
+    harness.manager.scrubber.run = AsyncMock()  # type: ignore[method-assign]
     try:
         async with asyncio.TaskGroup() as group:
             task = group.create_task(harness.manager.run())
-            # The simulated engine is not thread-safe, so the scrubber's initial scan on the
-            # snapshot thread must finish before the test writes.
-            await until(lambda: harness.manager.scrubber.completed_scans)
             yield harness
             task.cancel()
     finally:
@@ -378,30 +376,11 @@ def test_install_can_keep_the_log() -> None:
     asyncio.run(run())
 
 
-def test_scrubber_scans_the_state_repeatedly() -> None:
-
-    async def run() -> None:
-        harness = Harness()
-        harness.apply_writes(300)
-        scrubber = Scrubber(
-            lambda: harness.directory.engine,
-            lambda _start, _end: True,
-            batch_interval_s=0.0,
-            scan_interval_s=0.001,
-        )
-        executor = harness.manager._executor
-        task = asyncio.create_task(scrubber.run(executor))
-        await until(lambda: scrubber.completed_scans >= 3)
-        task.cancel()
-
-    asyncio.run(run())
-
-
 def test_checksum_mismatch_in_the_state_is_fatal() -> None:
     """The member exits and rebuilds the state at its next start (safety rule 18)."""
 
     class CorruptEngine:
-        def read(self) -> object:
+        def read_for_scrub(self) -> object:
             raise Corrupt("state", "the value of key 00 does not match its checksum")
 
     async def run() -> None:

@@ -1,19 +1,17 @@
-"""Tests of the scrubber's schedule, in virtual time and for states of any size."""
+"""Tests of the scrubber's pace, in virtual time."""
 
 import asyncio
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
-from itertools import pairwise
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
-from faunadb.disk.ports import Usage
-from faunadb.server.storage import scrubber as module
-from faunadb.server.storage.scrubber import BATCH_INTERVAL_S, SCAN_INTERVAL_S, Scrubber
+from faunadb.disk.scrub import BATCH_BYTES, Queue
+from faunadb.server.storage.scrubber import Scrubber
 
-DAY_S = 24 * 3600.0
-SLOW_INTERVAL_S = 100.0  # at this rate, a scan of 1,000 batches would take more than a day
+BATCHES = 2000
+IDLE, BUSY = 0.01, 0.5
 
 
 class VirtualLoop(asyncio.SelectorEventLoop):
@@ -35,74 +33,66 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         return asyncio.sleep(self._batch_s, func(*args))
 
 
-class CountingScrubber(Scrubber):
-    """A scrubber of an imaginary state of `batches` batches. `starts` has the time of each scan."""
+class ImaginaryScrub:
+    """An endless scrub of `BATCHES` batches a pass, whose `waiting` queues are not empty."""
 
-    def __init__(self, batches: int, usage: Usage, interval_s: float) -> None:
-        engine: Any = object()
-        super().__init__(lambda: engine, lambda _start, _end: True, batch_interval_s=interval_s)
-        self._batches, self._usage = batches, usage
-        self.starts: list[float] = []
-        self.ends: list[float] = []
+    def __init__(self, *waiting: Queue) -> None:
+        self.waiting, self.batches = frozenset(waiting), 0
 
-    def _scrub_batch(self, start: bytes) -> tuple[bytes | None, Usage]:
-        done, now_s = int(start or 0) + 1, asyncio.get_running_loop().time()
-        if not start:
-            self.starts.append(now_s)
-        if done == self._batches:
-            self.ends.append(now_s)
-        return None if done == self._batches else b"%d" % done, self._usage
+    def begin_batch(self) -> Any:
+        batch = SimpleNamespace(
+            read=lambda: None, waiting=self.waiting, state_bytes=BATCHES * BATCH_BYTES
+        )
+        return batch if self.waiting else None
+
+    def end_batch(self, _batch: object) -> None:
+        self.batches += 1
+
+    def verify_all(self) -> None:
+        self.waiting = frozenset({Queue.URGENT})
 
 
-def run_for(
-    scrubber: Scrubber, seconds: float, batch_s: float, hurry_s: float | None = None
-) -> None:
+def count_batches(
+    scrub: Any, seconds: float, batch_s: float, load: float, hurry_s: float | None = None
+) -> int:
+    """Run for `seconds` beside an event loop that uses the share `load` of a core."""
+
     async def run() -> None:
-        if hurry_s is not None:
-            asyncio.get_running_loop().call_later(hurry_s, scrubber.hurry)
-        task = asyncio.create_task(scrubber.run(ThreadPoolExecutor(1)))
-        await asyncio.sleep(seconds)
+        loop = asyncio.get_running_loop()
+        scrubber = Scrubber(scrub, lambda event: event(), lambda: load * loop.time())
+        task = asyncio.create_task(scrubber.run())
+        for _ in range(round(seconds / (hurry_s or seconds))):
+            await asyncio.sleep(hurry_s or seconds)
+            scrubber.hurry()
         task.cancel()
 
     with asyncio.Runner(loop_factory=lambda: VirtualLoop(batch_s)) as runner:
         runner.run(run())
+    return int(scrub.batches)
 
 
-def small_pairs(batches: int) -> Usage:
-    return Usage(0, 100 * batches * module.BATCH_PAIRS, 0, batches * module.BATCH_PAIRS)
-
-
-def large_pairs(batches: int) -> Usage:
-    return Usage(0, batches << 20, 0, batches)
-
-
-@pytest.mark.parametrize("usage", [small_pairs, large_pairs])
-@pytest.mark.parametrize("batch_s", [0.001, 15.0])
-def test_large_state_is_scrubbed_within_a_day(
-    usage: Callable[[int], Usage], batch_s: float
+@pytest.mark.parametrize(
+    ("queue", "load", "share"),
+    [
+        (Queue.DUE, IDLE, 0.5),
+        (Queue.DUE, BUSY, 0.02),
+        (Queue.WRITTEN, IDLE, 0.02),
+        (Queue.URGENT, BUSY, 0.5),
+    ],
+)
+def test_share_of_the_time_depends_on_the_queue_and_the_load(
+    queue: Queue, load: float, share: float
 ) -> None:
-    scrubber = CountingScrubber(2000, usage(2000), SLOW_INTERVAL_S)
-
-    run_for(scrubber, DAY_S, batch_s)
-
-    assert len(scrubber.ends) >= 2
+    batches = count_batches(ImaginaryScrub(queue), 500, 0.1, load)
+    assert share == pytest.approx(batches * 0.1 / 500, rel=0.1)
 
 
-def test_small_state_is_scrubbed_slowly_with_pauses() -> None:
-    scrubber = CountingScrubber(5, small_pairs(5), BATCH_INTERVAL_S)
-
-    run_for(scrubber, 2.5 * SCAN_INTERVAL_S, 0.0)
-
-    gaps_s = [later - earlier for earlier, later in pairwise(scrubber.starts)]
-    assert gaps_s == pytest.approx([SCAN_INTERVAL_S + 4 * BATCH_INTERVAL_S] * 2)
+def test_large_state_is_scrubbed_within_a_day() -> None:
+    """The written ranges take every second batch."""
+    batches = count_batches(ImaginaryScrub(Queue.DUE, Queue.WRITTEN), 11 * 3600, 1.0, BUSY)
+    assert batches / 2 >= BATCHES
 
 
-@pytest.mark.parametrize("hurry_s", [10.0, 1000.0], ids=["during-scan", "during-pause"])
-def test_hurry_is_followed_by_one_whole_fast_scan(hurry_s: float) -> None:
-    scrubber = CountingScrubber(100, small_pairs(100), BATCH_INTERVAL_S)
-
-    run_for(scrubber, SCAN_INTERVAL_S, 0.0, hurry_s)
-
-    assert len(scrubber.starts) == 2
-    assert hurry_s <= scrubber.starts[1]
-    assert scrubber.ends[1] < hurry_s + 5
+def test_sign_of_damage_ends_a_pause_but_leaves_half_of_the_time_free() -> None:
+    batches = count_batches(ImaginaryScrub(), 10, 0.1, BUSY, hurry_s=0.01)
+    assert 45 <= batches <= 51

@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator
 from contextlib import aclosing, asynccontextmanager, closing
 from pathlib import Path
 from random import Random
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -41,10 +41,11 @@ class Side:
             Mock(submit=lambda _: self.manager.end_install()),
             transfer=None,
             swapped=lambda _: None,
-            verify_hash=lambda _start, _end: True,
             act=lambda event: event(),
             on_fatal=lambda error: pytest.fail(str(error)),
         )
+        # The tests write around the state machine, which the scrub would report as damage.
+        self.manager.scrubber.run = AsyncMock()  # type: ignore[method-assign]
         log = TransferLog(Logger("json", "m"))
         self.sink = IncomingSnapshots(self.directory, self.manager, log, self._on_received)
 
