@@ -148,6 +148,7 @@ nav:
       - runbooks/FaunaStandbyLagging.md
       - runbooks/FaunaStandbyNotReplaying.md
       - runbooks/FaunaTLSNotReady.md
+      - runbooks/FaunaTransactionMismatch.md
   - Reference:
       - reference/fql.md
       - reference/fsl.md

@@ -220,6 +220,7 @@ def metrics() -> Iterator[str]:
         "faunadb_memory_refusals": ("kind",),
         "faunadb_memory_share_bytes": ("share",),
         "faunadb_memory_used_bytes": ("share",),
+        "faunadb_transaction_mismatch_timestamp_seconds": ("txn_ts", "documents"),
     }
     yield _metric_table(
         render_metrics(member, member, member, member, member, standby=member), member_labels

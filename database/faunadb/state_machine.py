@@ -64,6 +64,7 @@ from faunadb.store.replicated.metadata import (
     metadata_pair,
     read_metadata,
 )
+from faunadb.store.replicated.mismatches import Mismatch, VersionCheck, replaced_versions
 
 NOOP, DATA, CONFIGURATION = 0, 1, 2  # The values of `raft.entries.EntryKind`.
 STEP_PAIRS_MAX = 32  # Pairs written in one step. Each may need a page that is not in memory.
@@ -165,18 +166,6 @@ class NoopApplied(msgspec.Struct, frozen=True):
     index: int
 
 
-class Mismatch(msgspec.Struct, frozen=True):
-    """An additional outcome of the transaction at `ts`, which the leader evaluated on other data.
-
-    Either the leader's state or this member's is wrong. `is_duplicate` means that its request had
-    already been applied.
-    """
-
-    index: int
-    ts: int
-    is_duplicate: bool = False
-
-
 Outcome = (
     Applied
     | ConfigurationApplied
@@ -253,7 +242,7 @@ class StateMachine:
             batch.finish()
             self._on_hash_changes(batch.changes)
         self._record = batch.record()
-        return (*outcomes, *batch.mismatches)
+        return (*outcomes, *batch.mismatches(outcomes))
 
 
 def describe(reader: Reader) -> StateMetadata:
@@ -280,6 +269,8 @@ def check_replay(replay: Replay, after: Standby) -> None:
         if not last_ts < transaction.ts <= read_ts or transaction.ceiling > TIME_US_MAX:
             raise Malformed(f"the timestamp {transaction.ts} is not in ({last_ts}, {read_ts}]")
         last_ts, suffix = transaction.ts, keys.suffix(transaction.ts)
+        if not all(map(keys.is_document_key, replaced_versions(transaction))):
+            raise Malformed("a replaced version does not belong to a document")
         for key, _ in transaction.writes:
             if not _is_versioned(key) or not key.endswith(suffix):
                 raise Malformed(_NOT_A_VERSION)
@@ -341,7 +332,8 @@ class _Batch:
     def __init__(self, writer: Writer, record: StateMetadata) -> None:
         self._writer = writer
         self._record = record
-        self.mismatches: list[Mismatch] = []
+        self._duplicates: list[Mismatch] = []
+        self._versions = VersionCheck(writer)
         self._puts: list[tuple[bytes, bytes]] = []
         self.changes: list[HashChange] = []
         self._positions: dict[bytes, set[int]] = {}  # The applied requests, by group.
@@ -361,6 +353,18 @@ class _Batch:
             ceiling=self._ceiling,
             state_hash=state_hash,
         )
+
+    def mismatches(self, outcomes: Sequence[Outcome]) -> list[Mismatch]:
+        """Return the mismatches of a finished batch, whose entries had these `outcomes`."""
+        if not (found := self._versions.found):
+            return self._duplicates
+        return self._duplicates + [
+            Mismatch(outcome.index, each.ts, tuple(found[each.ts]))
+            for outcome in outcomes
+            if isinstance(outcome, Applied)
+            for each in outcome.transactions
+            if each.ts in found
+        ]
 
     def finish(self) -> None:
         self._flush()
@@ -465,6 +469,7 @@ class _Batch:
             self._last_ts = ts
             self._ceiling = max(self._ceiling, transaction.ceiling, ts)
             suffix = keys.suffix(ts)
+            self._versions.expected |= replaced_versions(transaction)
             for pair in transaction.writes:
                 if not pair[0].endswith(suffix) or pair[0][0] not in _VERSIONED:
                     raise Malformed(_NOT_A_VERSION)
@@ -493,9 +498,10 @@ class _Batch:
 
     def _report_duplicates(self, pair: tuple[bytes, bytes], applied: set[int]) -> None:
         """Report the requests in a pair of the table whose positions are already `applied`."""
+        group, _ = split_request_key(pair[0])
         for position, record in records_in(pair):
             if position in applied:
-                self.mismatches.append(Mismatch(self._applied[1], record.ts, is_duplicate=True))
+                self._duplicates.append(Mismatch(self._applied[1], record.ts, duplicate=group))
             applied.add(position)
 
     def _delete_span(self, start: bytes, end: bytes) -> None:
@@ -529,5 +535,7 @@ class _Batch:
     def _flush(self) -> None:
         if self._puts:
             self._update_hash(self._puts, 1)
-            self._writer.put_many(self._puts)
+            next_keys = self._writer.put_many(self._puts)
+            if self._versions.expected:
+                self._versions.stored(next_keys)
             self._puts = []

@@ -24,6 +24,7 @@ import msgspec
 
 from faunadb.disk.ports import StateImage, Usage
 from faunadb.errors import Corrupt
+from faunadb.store.keyspace.ports import AFTER_ALL_KEYS
 
 SECTOR_BYTES = 512
 COMMIT_BYTES = 4096  # the pages that a commit writes besides its pairs
@@ -494,11 +495,18 @@ class SimWriter(SimReader):
                     self._pairs.put(key, value)
         self._engine.end_write(self._byte_count)
 
-    def put_many(self, pairs: Iterable[tuple[bytes, bytes]]) -> None:
-        for key, value in pairs:
+    def put_many(self, pairs: Iterable[tuple[bytes, bytes]]) -> dict[bytes, bytes]:
+        written = dict(pairs)
+        for key, value in written.items():
             self._undo.setdefault(key, self._pairs.values.get(key))
             self._pairs.put(key, bytes(value))
             self._byte_count += len(key) + len(value)
+        return {key: self._key_after(key) for key in sorted(written)}
+
+    def _key_after(self, key: bytes) -> bytes:
+        keys = self._pairs.keys
+        position = bisect_left(keys, key) + 1
+        return keys[position] if position < len(keys) else AFTER_ALL_KEYS
 
     def delete_many(self, keys: Iterable[bytes]) -> None:
         for key in keys:

@@ -310,7 +310,7 @@ MUTATIONS = (
         name="write does not verify its position",
         file="disk/lmdb_engine.py",
         old="return _put_verified(cursor, pairs)",
-        new="return cursor.putmulti(pairs)[1]",
+        new="return cursor.putmulti(pairs)[1], {}",
         test=f"{TESTS}/test_damaged_keys.py::test_damaged_key_never_misplaces_a_write[put]",
     ),
     Mutation(

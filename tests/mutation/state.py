@@ -21,6 +21,21 @@ MUTATIONS = (
         test=f"{MACHINE}::test_duplicate_request_is_applied_and_reported",
     ),
     Mutation(
+        name="replaced versions are not compared",
+        file="state_machine.py",
+        old="self._versions.stored(next_keys)",
+        new="pass",
+        test=f"{STORE}/replicated/test_mismatches.py"
+        "::test_write_is_reported_exactly_if_the_live_versions_differ",
+    ),
+    Mutation(
+        name="removed deletion counts as a mismatch",
+        file="store/writes/document_writes.py",
+        old="if base is None or not (base.raw[0] & mvcc.NO_TTL or base.live_at(ts)):",
+        new="if base is None:",
+        test=f"{STORE}/replicated/test_mismatches.py::test_healthy_member_reports_no_mismatch",
+    ),
+    Mutation(
         name="removed pairs remain in the state hash",
         file="state_machine.py",
         old="        self._update_hash(pairs, -1)\n",

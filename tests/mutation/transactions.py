@@ -76,6 +76,7 @@ MUTATIONS = (
         old="elif self._handle_retry(write, now_us):",
         new="elif False:",
         test=f"{NODE}/test_member.py::test_two_attempts_of_long_write_are_applied_once",
+        fails_with="KeyError",  # when the second proposal of the request is released
     ),
     Mutation(
         name="response to a retry is not recorded",

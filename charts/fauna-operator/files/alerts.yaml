@@ -247,6 +247,13 @@ groups:
         annotations:
           summary: 'The state hash of a member differs from that of {{ $labels.namespace }}/{{ $labels.pod }}'
           runbook_url: RUNBOOKS/FaunaMemberDiverged.md
+      - alert: FaunaTransactionMismatch
+        expr: 'time() - faunadb_transaction_mismatch_timestamp_seconds < 86400'
+        for: 0m
+        labels: {severity: critical}
+        annotations:
+          summary: 'Transaction {{ $labels.txn_ts }} did not fit the data of {{ $labels.namespace }}/{{ $labels.pod }}: {{ $labels.documents }}'
+          runbook_url: RUNBOOKS/FaunaTransactionMismatch.md
       - alert: FaunaMemberInternalErrors
         expr: 'increase(faunadb_internal_errors_total[15m]) > 0'
         for: 0m

@@ -94,10 +94,10 @@ class _RecordingWriter:
     ) -> Iterator[tuple[bytes, bytes]]:
         return self._writer.scan(start, end, reverse=reverse)
 
-    def put_many(self, pairs: Iterable[tuple[bytes, bytes]]) -> None:
+    def put_many(self, pairs: Iterable[tuple[bytes, bytes]]) -> dict[bytes, bytes]:
         pairs = list(pairs)
-        self._writer.put_many(pairs)
         self.changes += pairs
+        return self._writer.put_many(pairs)
 
     def delete_many(self, keys: Iterable[bytes]) -> None:
         keys = list(keys)

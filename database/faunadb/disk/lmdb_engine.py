@@ -32,7 +32,7 @@ import sys
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator
 from contextlib import closing, contextmanager
-from itertools import chain
+from itertools import chain, pairwise
 from operator import add, itemgetter, lt
 from pathlib import Path
 from types import TracebackType
@@ -52,7 +52,7 @@ from faunadb.disk.lmdb_pages import (
 from faunadb.disk.ports import CAPACITY_BYTES_MAX, DATA_NAME, PACE_BYTES, StateImage, Usage
 from faunadb.errors import Corrupt
 from faunadb.store.keyspace.blocks import BlockSource, growing_blocks
-from faunadb.store.keyspace.ports import KEY_BYTES_MAX, Reader
+from faunadb.store.keyspace.ports import AFTER_ALL_KEYS, Reader
 
 READERS_MAX = 512
 CACHED_READERS = 16
@@ -64,8 +64,7 @@ CHECK_SLICE_BYTES = 4 << 20  # reading a slice may map up to 16 times as much
 READ_AHEAD_FROM_PAIRS = 256  # a shorter scan in blocks reads only the pages that it needs
 CRC_BYTES = 4
 _CRC, _VALUE = slice(CRC_BYTES), slice(CRC_BYTES, None)  # the two parts of a stored value
-_crc_of, _value_of = itemgetter(_CRC), itemgetter(_VALUE)
-_AFTER_ALL_KEYS = b"\xff" * (KEY_BYTES_MAX + 1)
+_key_of, _crc_of, _value_of = itemgetter(0), itemgetter(_CRC), itemgetter(_VALUE)
 _NO_GAP = b"", b""
 _pack_crc = struct.Struct("<I").pack
 
@@ -262,19 +261,19 @@ class LmdbReader(BlockSource):
             _verify_gap(self._txn, below, above)
         except _CORRUPTION_ERRORS as error:
             raise _as_corrupt(error) from error
-        self._gap = below, above or _AFTER_ALL_KEYS
+        self._gap = below, above or AFTER_ALL_KEYS
         return None
 
     def scan(
         self, start: bytes, end: bytes | None, *, reverse: bool = False
     ) -> Iterator[tuple[bytes, bytes]]:
         scan = _scan_backward if reverse else _scan_forward
-        return scan(self._txn, start, _AFTER_ALL_KEYS if end is None else end)
+        return scan(self._txn, start, AFTER_ALL_KEYS if end is None else end)
 
     def scan_blocks(
         self, start: bytes, end: bytes | None, count: int
     ) -> Iterator[list[tuple[bytes, bytes]]]:
-        end = _AFTER_ALL_KEYS if end is None else end
+        end = AFTER_ALL_KEYS if end is None else end
         read_count, ahead = count, None  # A scan that resumes with large blocks is a long one.
         for block in _scan_blocks(self._txn, start, end, count):
             read_count += len(block)
@@ -372,18 +371,20 @@ class LmdbWriter(LmdbReader):
             raise _as_oserror(error) from error
         self._engine.count_written(self._byte_count, self._places)
 
-    def put_many(self, pairs: Iterable[tuple[bytes, bytes]]) -> None:
+    def put_many(self, pairs: Iterable[tuple[bytes, bytes]]) -> dict[bytes, bytes]:
         stored = [(key, _pack_crc(crc32c(key + value)) + value) for key, value in pairs]
         try:
-            self._places += self._put_sorted(sorted(dict(stored).items()))
+            places, next_keys = self._put_sorted(sorted(dict(stored).items()))
         except _CORRUPTION_ERRORS as error:
             raise _as_corrupt(error) from error
         except lmdb.Error as error:
             raise _as_oserror(error) from error
+        self._places += places
         self._byte_count += sum(map(len, chain.from_iterable(stored)))
+        return next_keys
 
-    def _put_sorted(self, pairs: list[tuple[bytes, bytes]]) -> int:
-        """Store pairs in key order, and return the number of places at which the tree changed.
+    def _put_sorted(self, pairs: list[tuple[bytes, bytes]]) -> tuple[int, dict[bytes, bytes]]:
+        """Store pairs in key order, and return the same as `_put_verified`.
 
         Pairs after the last key are appended, which fills each page. Ordinary splits would make a
         copy of a state up to twice as large as its `stored_bytes`, which predict its size.
@@ -391,10 +392,10 @@ class LmdbWriter(LmdbReader):
         cursor = self._txn.cursor()
         if not pairs or cursor.set_range(pairs[0][0]):
             return _put_verified(cursor, pairs)
-        is_last = self.first(pairs[0][0], _AFTER_ALL_KEYS) is None
+        is_last = self.first(pairs[0][0], AFTER_ALL_KEYS) is None
         if not is_last or cursor.putmulti(pairs, append=True) != (len(pairs), len(pairs)):
             raise _misplaced(pairs[0][0])
-        return 1
+        return 1, dict(pairwise([*map(_key_of, pairs), AFTER_ALL_KEYS]))
 
     def delete_many(self, keys: Iterable[bytes]) -> None:
         try:
@@ -488,7 +489,7 @@ def _check_slice(txn: Any, after: bytes) -> tuple[int, bytes]:
     Each key is also looked up from the root, because a corrupt branch page can hide an intact leaf.
     """
     count, size, last = 0, 0, after
-    for key, value in _scan_forward(txn, after, _AFTER_ALL_KEYS):
+    for key, value in _scan_forward(txn, after, AFTER_ALL_KEYS):
         if key == after:
             continue
         if txn.get(key) is None:
@@ -656,16 +657,17 @@ def _verify_gap(txn: Any, below: bytes, above: bytes) -> None:
             raise _misplaced(above)
 
 
-def _put_verified(cursor: Any, pairs: list[tuple[bytes, bytes]]) -> int:
+def _put_verified(cursor: Any, pairs: list[tuple[bytes, bytes]]) -> tuple[int, dict[bytes, bytes]]:
     """Store pairs that are in key order, and verify the neighbours between which each one lands.
 
     Each is verified after it is stored, because an earlier search could take another path through
-    the tree. Returns the number of runs of adjacent pairs. Raises `Corrupt`, which must abort the
-    transaction.
+    the tree. Returns the number of runs of adjacent pairs, and the key that follows each pair.
+    Raises `Corrupt`, which must abort the transaction.
     """
     last: tuple[bytes, bytes] | None = None
     above = b""  # the key after `last`
     runs = 0
+    next_keys: dict[bytes, bytes] = {}
     for pair in pairs:
         key = pair[0]
         replaced = cursor.replace(*pair)
@@ -678,14 +680,17 @@ def _put_verified(cursor: Any, pairs: list[tuple[bytes, bytes]]) -> int:
                 _verified_value(*below)
                 if below[0] >= key:
                     raise _misplaced(below[0])
-            above = _AFTER_ALL_KEYS
+            above = AFTER_ALL_KEYS
             if (cursor.first() if below is None else cursor.next()) and cursor.next():
                 above, stored = cursor.item()
                 _verified_value(above, stored)
             if above <= key:
                 raise _misplaced(above)
+        else:
+            next_keys[below[0]] = key
+        next_keys[key] = above
         last = pair
-    return runs
+    return runs, next_keys
 
 
 def _verified_value(key: bytes, stored: bytes) -> bytes:

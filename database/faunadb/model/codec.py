@@ -212,6 +212,8 @@ class Transaction(msgspec.Struct, frozen=True, tag=1, array_like=True):
     - `response` is the response to return for a retry. It is None if it exceeds 4 KiB or contains a
       secret, and `response_digest` then holds its SHA-256. A query without writes has neither.
     - `requests_end` evicts the expired idempotency records with lower keys. It is usually empty.
+    - `replaces` has a pair for each written document: its position in `writes`, and the timestamp
+      of the version that the query saw. That is 0 if the document was absent, deleted or expired.
     """
 
     ts: int
@@ -221,6 +223,7 @@ class Transaction(msgspec.Struct, frozen=True, tag=1, array_like=True):
     response: QueryResponse | None = None
     response_digest: bytes = b""
     requests_end: bytes = b""
+    replaces: tuple[tuple[int, int], ...] = ()
 
 
 class AuditedTransaction(Transaction, frozen=True, tag=9, array_like=True):

@@ -24,6 +24,7 @@ from faunadb.net.tls import Credentials
 from faunadb.node.admin.models import DiskReport, StandbyReport
 from faunadb.node.admin.standby import REPLAYER_SILENT_S
 from faunadb.node.member import TICK_S
+from faunadb.node.state.recent_mismatches import RecentMismatches
 from faunadb.raft.events import Role
 from faunadb.server.root_secrets import RootSecrets
 from faunadb.server.runtime import RunningMember
@@ -315,6 +316,23 @@ def _cache_metrics(running: RunningMember) -> Iterator[Metric]:
     yield lookups
 
 
+def _mismatch_metrics(mismatches: RecentMismatches) -> Iterator[Metric]:
+    yield _counter(
+        "transaction_mismatches",
+        "Transactions that the leader evaluated on other data than this member has.",
+        mismatches.total,
+    )
+    latest = GaugeMetricFamily(
+        "faunadb_transaction_mismatch_timestamp_seconds",
+        "Commit time of each of the latest 16 transactions that did not fit this member's data.",
+        labels=["txn_ts", "documents"],
+    )
+    for txn_ts, each in {each.txn_ts: each for each in mismatches.latest}.items():
+        names = ", ".join(document.name for document in each.documents) or "a repeated request"
+        latest.add_metric([str(txn_ts), shortened(names, LABEL_CHARACTERS_MAX)], txn_ts / 1e6)
+    yield latest
+
+
 def _member_metrics(running: RunningMember) -> Iterator[Metric]:
     member = running.node.member
     core = member.core
@@ -348,6 +366,7 @@ def _member_metrics(running: RunningMember) -> Iterator[Metric]:
         "Members whose state hash differs from this member's.",
         len(member.coordinator.diverged),
     )
+    yield from _mismatch_metrics(member.state.mismatches)
     yield _gauge(
         "clock_skewed_members",
         "Voters whose clock is more than 1 s off. Reported by the leader.",

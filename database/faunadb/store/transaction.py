@@ -55,7 +55,12 @@ from faunadb.store.rows import DocumentRows, IndexRows
 from faunadb.store.schema import load_schema, schema_version
 from faunadb.store.writes.buffer import Buffer
 from faunadb.store.writes.constraints import check_unique
-from faunadb.store.writes.document_writes import WrittenDocument, as_stored, encode_document
+from faunadb.store.writes.document_writes import (
+    WrittenDocument,
+    as_stored,
+    encode_document,
+    name_replaced,
+)
 from faunadb.store.writes.effects import Effects, ReadSet
 from faunadb.store.writes.freeing_writes import only_frees_space
 from faunadb.store.writes.saved_view import SavedView, look_up
@@ -583,6 +588,7 @@ class QueryView:
             stored + stored_bytes(writes),
             limits_on_path(self.ancestors, STORAGE_BYTES) if self.ancestors else (),
             database=self.schema.scope,
+            replaces=name_replaced(writes, self._written, self._buffer.ts),
         )
 
 

@@ -146,7 +146,8 @@ class StoreHarness:
         """Append the effects at the next timestamp and return it. By default, also apply them."""
         self.now_us = max(self.now_us, self.overlay.last_ts) + 1
         writes = seal(effects, self.now_us)
-        self.append(Transaction(self.now_us, self.now_us + 1_000_000, writes, request))
+        ceiling, replaces = self.now_us + 1_000_000, effects.replaces
+        self.append(Transaction(self.now_us, ceiling, writes, request, replaces=replaces))
         if apply:
             self.apply()
         return self.now_us

@@ -5,6 +5,8 @@ from contextlib import contextmanager
 
 from sortedcontainers import SortedDict
 
+from faunadb.store.keyspace.ports import AFTER_ALL_KEYS
+
 
 class Crash(Exception):
     """A simulated process crash during a write transaction."""
@@ -29,11 +31,16 @@ class MemoryTransaction:
         for key in self.pairs.irange(start, end, (True, False), reverse):
             yield key, self.pairs[key]
 
-    def put_many(self, pairs: Iterable[tuple[bytes, bytes]]) -> None:
-        for key, value in pairs:
+    def put_many(self, pairs: Iterable[tuple[bytes, bytes]]) -> dict[bytes, bytes]:
+        written = dict(pairs)
+        for key, value in written.items():
             assert len(key) <= 511
             assert isinstance(value, bytes)
             self.pairs[key] = value
+        return {
+            key: next(self.pairs.irange(key, None, (False, False)), AFTER_ALL_KEYS)
+            for key in sorted(written)
+        }
 
     def delete_many(self, keys: Iterable[bytes]) -> None:
         for key in keys:

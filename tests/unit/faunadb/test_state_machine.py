@@ -44,7 +44,6 @@ from faunadb.state_machine import (
     FeatureLevelRaised,
     HashChange,
     Hashed,
-    Mismatch,
     NoopApplied,
     StateHash,
     StateMachine,
@@ -58,6 +57,7 @@ from faunadb.state_machine import (
 from faunadb.store.keyspace.keys import META, REQUESTS, REQUESTS_END, document_prefix, suffix
 from faunadb.store.keyspace.mvcc import DELETED, encode_version
 from faunadb.store.replicated.idempotency import REQUEST_HORIZON_US, EvictionPlanner, RequestTable
+from faunadb.store.replicated.mismatches import Mismatch
 from support.store import Crash, LogEntry, MemoryKeyValue, compute_state_hash
 
 ROOT = Path(__file__).parents[3]
@@ -241,6 +241,7 @@ def test_every_entry_kind_returns_its_outcome_in_log_order() -> None:
         LogEntry(1, 1, DATA, memoryview(b"")),
         LogEntry(1, 1, DATA, memoryview(b"\x63\x92\x02\x05")),
         entry(1, Transaction(5, 5, ((b"d" + suffix(4), b"x"),))),
+        entry(1, Transaction(5, 5, (), replaces=((0, 0),))),
         entry(1, Transaction(5, 5, ((b"m" + suffix(5), b"x"),))),
     ],
 )
@@ -300,8 +301,9 @@ def test_duplicate_request_is_applied_and_reported(grouping: str) -> None:
 
     outcomes = [outcome for batch in batches for outcome in machine.apply(batch)]
 
-    expected = Mismatch(machine.record.applied_index, START + 2, is_duplicate=True)
-    assert [expected] == [each for each in outcomes if isinstance(each, Mismatch)]
+    (mismatch,) = [each for each in outcomes if isinstance(each, Mismatch)]
+    assert (machine.record.applied_index, START + 2) == (mismatch.index, mismatch.ts)
+    assert mismatch.duplicate.startswith(REQUESTS)
     assert second.writes[0] in kv.pairs.items()
     with kv.read() as reader:
         assert compute_state_hash(reader) == machine.record.state_hash

@@ -16,6 +16,7 @@ import msgspec
 from faunadb.model.codec import Standby
 from faunadb.model.role import Label, Operation, Role, TimeUs
 from faunadb.node.cluster.readiness import ServingState
+from faunadb.node.state.recent_mismatches import MismatchReport
 
 REPORT_FORMAT = 1
 
@@ -227,6 +228,7 @@ class ClusterReport(msgspec.Struct, frozen=True, kw_only=True):
     cluster_role: Role | None = None  # None in state "waiting"
     standby: StandbyReport | None = None  # None on a primary
     promotion: PromotionReport | None = None  # the latest one
+    mismatches: tuple[MismatchReport, ...] = ()  # the latest ones, oldest first
 
 
 class CompactionReport(msgspec.Struct, frozen=True):

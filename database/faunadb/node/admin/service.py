@@ -163,6 +163,7 @@ class MemberAdmin:
             cluster_role=state.record.role,
             standby=self.standby.report(member),
             promotion=promotion_report(state.record),
+            mismatches=tuple(state.mismatches.latest),
         )
 
     async def init(self, request: InitRequest) -> InitReport:

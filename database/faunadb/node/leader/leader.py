@@ -572,8 +572,16 @@ class Leader:
         response = fill_txn_time(evaluated.response, ts)
         is_stored = query.request is not None and evaluated.writes
         stored_response, digest = response_to_store(response, effects) if is_stored else (None, b"")
-        ceiling, requests_end = self.timestamps.ceiling_for(ts), self._tip.requests_end(ts)
-        fields = ts, ceiling, writes, query.request, stored_response, digest, requests_end
+        fields = (
+            ts,
+            self.timestamps.ceiling_for(ts),
+            writes,
+            query.request,
+            stored_response,
+            digest,
+            self._tip.requests_end(ts),
+            effects.replaces if writes else (),
+        )
         audit = effects.audit
         transaction = AuditedTransaction(*fields, audit) if audit else Transaction(*fields)
         index = self.proposals.add(transaction, cost, write, response, _share(query, evaluated))

@@ -179,7 +179,8 @@ class LeaderTip:
         own = dict(effects.writes)
         for prefix in own.keys() & self._overlay.window.written_after(effects.base_index):
             del own[prefix]
-        return Evaluated(step.response, msgspec.structs.replace(effects, writes=tuple(own.items())))
+        kept = msgspec.structs.replace(effects, writes=tuple(own.items()), replaces=())
+        return Evaluated(step.response, kept)
 
     def expired(self, evaluated: Evaluated, ts: int) -> bool:
         """Return whether data that the query read has expired by `ts` (safety rule 12)."""

@@ -41,12 +41,13 @@ from faunadb.raft.entries import (
     Index,
     decode_configuration,
 )
-from faunadb.state_machine import Applied, Hashed, HashListener, Mismatch, StateMachine
+from faunadb.state_machine import Applied, Hashed, HashListener, StateMachine
 from faunadb.state_machine import Outcome as EntryOutcome
 from faunadb.store.history.change_cache import KEYS_MAX, ChangeCache
 from faunadb.store.history.changes import Change, EventPosition, KeyRange
 from faunadb.store.keyspace.ports import KeyValue, Reader
 from faunadb.store.replicated.metadata import Lease, StateMetadata
+from faunadb.store.replicated.mismatches import Mismatch
 from faunadb.store.replicated.overlay import WINDOW_BYTES_MAX, Overlay
 from faunadb.store.schema import SchemaCache
 from faunadb.store.writes.dead_ranges import StoredDeadRanges
@@ -233,13 +234,17 @@ class AppliedState:
         while waiting and waiting[0][0] <= stored:
             self.run_queue.defer(*waiting.popleft()[1:])
         transactions: list[Transaction] = []
+        mismatches: list[Mismatch] = []
         for outcome in outcomes:
             if isinstance(outcome, Applied):
                 transactions += outcome.transactions
             elif isinstance(outcome, Hashed):
                 self.hashes.add(Index(outcome.index), outcome.state_hash)
             elif isinstance(outcome, Mismatch):
-                self.mismatches.add(outcome)
+                mismatches.append(outcome)
+        if mismatches:
+            with self.kv.read() as reader:
+                self.mismatches.add(mismatches, reader)
         self.transactions_total += len(transactions)
         writes = [pair for transaction in transactions for pair in transaction.writes]
         if changes_schema(writes):

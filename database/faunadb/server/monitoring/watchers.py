@@ -2,6 +2,8 @@
 
 import asyncio
 
+import msgspec
+
 from faunadb.disk.wal.writer_thread import WalThread
 from faunadb.node.driver import MemberDriver
 from faunadb.server.process.log import Logger
@@ -50,9 +52,7 @@ async def log_mismatches(node: MemberDriver, logger: Logger) -> None:
             logger.event(
                 "transaction_mismatch",
                 level="error",
-                index=each.index,
-                txn_ts=each.ts,
-                is_duplicate=each.is_duplicate,
+                **msgspec.to_builtins(each),
                 message="the leader evaluated the transaction on other data than this member has",
             )
         logged_count = mismatches.total

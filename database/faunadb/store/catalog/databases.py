@@ -14,6 +14,7 @@ Note: numbers are never reused, so a new database cannot see the remains of a de
 """
 
 from collections.abc import Iterator
+from itertools import pairwise
 
 from faunadb.model.codec import fields_decoder
 from faunadb.model.schema import ROOT, SystemCollection
@@ -105,8 +106,33 @@ def child_databases(reader: Reader, parent: int, ts: int) -> Iterator[tuple[int,
     start = keys.collection_prefix(parent, SystemCollection.DATABASE)
     for found in mvcc.scan_newest(reader, start, keys.successor(start), ts):
         if found.live_at(ts):
-            (name,) = _decode_name(found.raw[mvcc.PAYLOAD_OFFSETS[found.raw[0]] :])
-            yield keys.entry_doc_id(found.prefix), str(name)
+            yield keys.entry_doc_id(found.prefix), _name_in(found)
+
+
+def document_name(reader: Reader, prefix: bytes) -> str:
+    """Return a document's name for an administrator, such as `shop/orders/Account(500)`.
+
+    A number stands for a database or collection that has no definition.
+    """
+    scope, coll, doc_id = keys.parse_document_prefix(prefix)
+    path = () if scope == ROOT else path_numbers(reader, scope)
+    names = [
+        _defined_name(reader, parent, SystemCollection.DATABASE, child)
+        for parent, child in pairwise((ROOT, *path))
+    ]
+    system = next((each.name.title() for each in SystemCollection if each == coll), None)
+    names.append(system or _defined_name(reader, scope, SystemCollection.COLLECTION, coll))
+    return f"{'/'.join(names)}({doc_id})"
+
+
+def _defined_name(reader: Reader, scope: int, kind: SystemCollection, number: int) -> str:
+    found = mvcc.newest(reader, keys.document_prefix(scope, kind, number), keys.TS_MAX)
+    return str(number) if found is None or found.deleted else _name_in(found)
+
+
+def _name_in(definition: Version) -> str:
+    (name,) = _decode_name(definition.raw[mvcc.PAYLOAD_OFFSETS[definition.raw[0]] :])
+    return str(name)
 
 
 def _definition_prefixes(record: Version, number: int) -> list[bytes]:

@@ -77,6 +77,11 @@ def usage_key(scope: int) -> bytes:
     return _SCHEMA.pack(b"c", scope)
 
 
+def is_document_key(key: bytes) -> bool:
+    """Return whether `key` has the form of a version of a document."""
+    return key.startswith(DOCUMENTS) and len(key) == _DOC.size + SUFFIX_BYTES
+
+
 def parse_document_prefix(prefix: bytes) -> tuple[int, int, int]:
     """Return the (scope, collection ID, document ID) in a document's prefix."""
     _, scope, coll, doc_id = _DOC.unpack(prefix)

@@ -14,6 +14,7 @@ from contextlib import AbstractContextManager
 from typing import Protocol
 
 KEY_BYTES_MAX = 511  # LMDB's compiled-in limit
+AFTER_ALL_KEYS = b"\xff" * (KEY_BYTES_MAX + 1)
 PAGE_BYTES = 4096
 _PAGE_PAYLOAD_BYTES = PAGE_BYTES - 16
 _SHARED_PAIR_BYTES_MAX = _PAGE_PAYLOAD_BYTES // 2
@@ -63,7 +64,9 @@ class Writer(Reader, Protocol):
     A scan must not be continued after a write.
     """
 
-    def put_many(self, pairs: Iterable[tuple[bytes, bytes]]) -> None: ...
+    def put_many(self, pairs: Iterable[tuple[bytes, bytes]]) -> dict[bytes, bytes]:
+        """Store pairs, and return for each key the one that now follows it, or `AFTER_ALL_KEYS`."""
+        ...
 
     def delete_many(self, keys: Iterable[bytes]) -> None: ...
 

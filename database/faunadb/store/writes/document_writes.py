@@ -5,7 +5,7 @@ it. Each write therefore replaces the query's earlier write of that document, an
 entries are compared with those of the version that existed before the query.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 import msgspec
 
@@ -19,6 +19,7 @@ from faunadb.store.keyspace.mvcc import VERSION_BYTES_MAX, Version
 from faunadb.store.writes.buffer import Buffer
 
 DEPTH_MAX = 250  # Low enough that decoding fits on the stack of a deeply nested query.
+REPLACED_MAX = 20_000  # Named by one transaction. They fit beside the largest one in a log entry.
 
 
 class WrittenDocument(msgspec.Struct):
@@ -54,6 +55,21 @@ class WrittenDocument(msgspec.Struct):
             entries[prefix] = version
         self.own = list(entries)
         buffer.write(entries.items())
+
+
+def name_replaced(
+    writes: Sequence[mvcc.Pair], written: Mapping[bytes, WrittenDocument], ts: int
+) -> tuple[tuple[int, int], ...]:
+    """Return `Transaction.replaces` for the (prefix, version) `writes` of a query at `ts`."""
+    replaced = []
+    for position, (prefix, _) in enumerate(writes):
+        if prefix in written:
+            base = written[prefix].base
+            if base is None or not (base.raw[0] & mvcc.NO_TTL or base.live_at(ts)):
+                replaced.append((position, 0))
+            elif base.ts is not None:
+                replaced.append((position, base.ts))
+    return tuple(replaced[:REPLACED_MAX])
 
 
 def encode_document(data: Fields, ttl: Time | None, original_ts: int | None = None) -> bytes:

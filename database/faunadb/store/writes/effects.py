@@ -51,6 +51,7 @@ class Effects(msgspec.Struct, frozen=True, array_like=True):
     - `may_write` is False if the query is a retry and its caller has no privilege to write.
     - `audit` is the encoded `AuditRecord` of a query that changes the catalog.
     - `database` is the number of the database in which the query ran.
+    - `replaces` names the versions that `writes` replace, as in `Transaction`.
     """
 
     base: tuple[int, int]
@@ -68,6 +69,7 @@ class Effects(msgspec.Struct, frozen=True, array_like=True):
     may_write: bool = True
     audit: bytes = b""
     database: int = 0
+    replaces: tuple[tuple[int, int], ...] = ()
 
     @property
     def base_index(self) -> int:

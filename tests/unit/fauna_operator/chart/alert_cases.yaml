@@ -410,6 +410,17 @@ FaunaMemberDiverged:
     series:
       faunadb_members_diverged{MEMBER}: 0
 
+FaunaTransactionMismatch:
+  - name: a transaction a minute ago
+    at: 2
+    series:
+      faunadb_transaction_mismatch_timestamp_seconds{MEMBER, txn_ts="60000000", documents="A(1)"}: 60
+    fires: MEMBER, txn_ts="60000000", documents="A(1)"
+  - name: a transaction more than a day ago
+    at: 2
+    series:
+      faunadb_transaction_mismatch_timestamp_seconds{MEMBER, txn_ts="1", documents="A(1)"}: -86400
+
 FaunaMemberInternalErrors:
   - name: a new error
     at: 2

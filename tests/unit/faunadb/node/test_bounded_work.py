@@ -76,10 +76,11 @@ class CountingTransaction(MemoryTransaction):
             self._store.visit()
             yield pair
 
-    def put_many(self, pairs: Iterable[tuple[bytes, bytes]]) -> None:
-        for pair in pairs:
+    def put_many(self, pairs: Iterable[tuple[bytes, bytes]]) -> dict[bytes, bytes]:
+        pairs = list(pairs)
+        for _ in pairs:
             self._store.visit()
-            super().put_many([pair])
+        return super().put_many(pairs)
 
 
 def store(host: Host) -> CountingStore:

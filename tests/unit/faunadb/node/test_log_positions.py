@@ -11,6 +11,7 @@ from faunadb.raft.events import ChangeOp, ChangeRequested
 from faunadb.raft.log import READY_ENTRIES_MAX
 from faunadb.raft.messages import AppendEntries, AppendResponse
 from faunadb.store.writes.buffer import PAIR_BYTES, TRANSACTION_BYTES_MAX
+from faunadb.store.writes.document_writes import REPLACED_MAX
 from support.node import Cluster
 from support.node.cluster import query
 
@@ -94,3 +95,11 @@ def test_largest_transaction_fits_in_log_entry(prefix_bytes: int, value_bytes: i
 
     assert logged - bare <= pairs * (prefix_bytes + value_bytes + PAIR_BYTES) + 4
     assert TRANSACTION_BYTES_MAX + (1 << 20) <= ENTRY_BYTES_MAX
+
+
+def test_replaced_versions_fit_beside_the_largest_transaction() -> None:
+    replaces = ((TRANSACTION_BYTES_MAX, 1 << 60),) * REPLACED_MAX
+
+    size_bytes = len(encode_payload(Transaction(1, 1, (), replaces=replaces)))
+
+    assert size_bytes <= (ENTRY_BYTES_MAX - TRANSACTION_BYTES_MAX) / 3

@@ -200,6 +200,12 @@ def writing(after: Standby, key: bytes, raw: bytes, offset_us: int = 1) -> bytes
     return replay_of(after, Transaction(ts, ts, ((key and key + keys.suffix(ts), raw),)))
 
 
+def replacing(after: Standby, position: int) -> bytes:
+    ts = after.read_ts + 1
+    writes = ((b"d" + keys.suffix(ts), b""),)
+    return replay_of(after, Transaction(ts, ts, writes, replaces=((position, 1),)))
+
+
 INVALID: dict[str, Callable[[Standby], bytes]] = {
     "empty": lambda _: b"",
     "another kind": lambda _: encode_payload(HashPoint()),
@@ -211,6 +217,8 @@ INVALID: dict[str, Callable[[Standby], bytes]] = {
     "metadata written": lambda after: writing(after, keys.META, b""),
     "empty key": lambda after: writing(after, b"", b""),
     "long key": lambda after: writing(after, b"d" * 600, b""),
+    "replaced version without a write": lambda after: replacing(after, 1),
+    "replaced version without a document": lambda after: replacing(after, 0),
     "metadata removed": lambda after: replay_of(after, RemoveVersions(1, dropped=(b"d", b"z"))),
     "metadata as a version": lambda after: replay_of(after, RemoveVersions(1, (b"m" * 9,))),
     "version without a prefix": lambda after: replay_of(after, RemoveVersions(1, (b"d",))),
