@@ -36,6 +36,7 @@ from faunadb.model.codec import (
     RemoveVersions,
     Replay,
     RoleEntry,
+    SetRole,
     Standby,
     Transaction,
     TransactionBatch,
@@ -155,7 +156,7 @@ class FeatureLevelRaised(msgspec.Struct, frozen=True):
 
 
 class RoleChanged(msgspec.Struct, frozen=True):
-    """The outcome of a `Demote` or a `Promote`."""
+    """The outcome of a `RoleEntry`."""
 
     index: int
 
@@ -431,7 +432,7 @@ class _Batch:
 
     def _apply_command(self, index: int, payload: Command) -> Generator[None, None, Outcome]:
         match payload:
-            case Demote() | Promote():
+            case Demote() | Promote() | SetRole():
                 self._move_standby(payload)
                 return RoleChanged(index)
             case RaiseCeiling(ceiling):

@@ -3,6 +3,7 @@
 from mutation.model import Mutation
 
 READS = "tests/unit/faunadb/backup/standby/test_standby_reads.py"
+RESTORED = "tests/unit/faunadb/cli/test_restored_role.py"
 ROLES = "tests/unit/faunadb/backup/standby/test_standby_roles.py"
 STOPS = "tests/unit/faunadb/backup/standby/test_standby_stops.py"
 
@@ -27,6 +28,20 @@ MUTATIONS = (
         old=" and (found.ts, found.state_hash) == expected:",
         new=":",
         test=f"{ROLES}::test_old_source_with_writes_of_its_own_never_follows",
+    ),
+    Mutation(
+        name="failover of a demoted cluster skips the store",
+        file="node/admin/standby.py",
+        old="    if request.undo_demotion and request.force:\n",
+        new="    if not record.standby.source:\n",
+        test=f"{ROLES}::test_failover_to_a_demoted_cluster_applies_the_writes_of_its_successor",
+    ),
+    Mutation(
+        name="restore takes the role of the restored point",
+        file="cli/backup/run.py",
+        old="else Role(), recorded_role(context.objects, folders))",
+        new="else Role())",
+        test=f"{RESTORED}::test_role_of_a_name_comes_from_its_latest_cluster",
     ),
     Mutation(
         name="standby reads beyond its replayed timestamp",

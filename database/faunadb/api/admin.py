@@ -33,6 +33,7 @@ from faunadb.node.admin.models import (
     RoleReport,
     RoleRequest,
     RootSecretSet,
+    SettleRequest,
     TransferLeaderRequest,
 )
 from faunadb.raft.entries import ENTRY_BYTES_MAX
@@ -104,6 +105,7 @@ class AdminServer:
         app.router.add_post("/cluster/drain", self._drain)
         app.router.add_post("/cluster/demote", self._demote)
         app.router.add_post("/cluster/promote", self._promote)
+        app.router.add_post("/cluster/role", self._settle_role)
         app.router.add_post("/cluster/replay", self._replay)
         app.router.add_post("/root-secrets", self._root_secrets)
         app.router.add_get("/compaction", self._compaction, allow_head=False)
@@ -244,6 +246,10 @@ class AdminServer:
     async def _promote(self, request: web.Request) -> web.Response:
         promote = self._administration.standby.promote
         return await self._change_role(request, "cluster.promote", PromoteRequest, promote)
+
+    async def _settle_role(self, request: web.Request) -> web.Response:
+        settle = self._administration.standby.settle
+        return await self._change_role(request, "cluster.settle_role", SettleRequest, settle)
 
     async def _change_role(
         self,

@@ -35,6 +35,7 @@ from faunadb.node.admin.models import (
     RoleReport,
     RoleRequest,
     RootSecretSet,
+    SettleRequest,
     TransferLeaderRequest,
 )
 from faunadb.node.requests import Caller, Cancel, Query, Reply
@@ -135,6 +136,10 @@ class RoleAdministration(Protocol):
 
     async def promote(
         self, request: PromoteRequest, on_proposed: Callable[[], None]
+    ) -> RoleReport: ...
+
+    async def settle(
+        self, request: SettleRequest, on_proposed: Callable[[], None]
     ) -> RoleReport: ...
 
     async def replay(self, request: ReplayRequest) -> ReplayResponse: ...

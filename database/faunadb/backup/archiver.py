@@ -15,6 +15,7 @@ incarnation has its own folder (see `archive_format.py`).
 Invariants:
 - Each segment is durable before the next is written.
 - A read point is recorded only after every transaction before it is archived or in a gap.
+- A change of the cluster's role is recorded before the segment or the gap that holds it.
 - An unavailable store pauses reading, and no buffered entry is dropped.
 
 Note: a gap is recorded only after every known member has responded, or after waiting a minute for
@@ -60,15 +61,19 @@ from faunadb.backup.log_source import (
 from faunadb.backup.manifest import LOG, MIB
 from faunadb.backup.object_store import ObjectStore, StoreFailed
 from faunadb.backup.replay import stored_read_point
+from faunadb.backup.role_records import record_role
 from faunadb.errors import Corrupt, Malformed
 from faunadb.model.codec import (
     Payload,
     Promote,
     RaiseCeiling,
+    RoleEntry,
     changes_role,
     decode_payload,
     transactions_in,
 )
+from faunadb.model.role import Role
+from faunadb.model.role import newest as newest_role
 from faunadb.node.admin.models import ReadPointReport
 from faunadb.raft.entries import Entry, EntryKind
 
@@ -184,6 +189,7 @@ class Archiver:
         self._has_only_ceilings = False  # whether there are `_entries`, and none holds data
         self._point: ReadPointReport | None = None  # obtained but not yet recorded
         self._recorded_point = ReadPointRecord()
+        self._recorded_role = Role()
         self._skipped_index = 0  # the last entry that is missing in the archive
         self._idle_from = 1  # no archived entry from this one on holds a transaction
         self._point_due_s = 0.0
@@ -255,6 +261,10 @@ class Archiver:
         # A follower that is cut off from its leader reports an old commit index.
         if any(each.is_leader for each in members) or not survey.unreachable:
             self._lag.record_commit(self._status.commit, time.monotonic())
+        role = newest_role(self._recorded_role, *(each.cluster_role for each in members))
+        if role != self._recorded_role:
+            await asyncio.to_thread(record_role, self._objects, self._status.cluster_id, role)
+            self._recorded_role = role
         while await self._read(members, survey):
             await self._write_when_due()
         await self._write_when_due()
@@ -376,7 +386,9 @@ class Archiver:
     def _put(self, folder: str, entries: list[Entry]) -> int:
         segment, block = encode_segment(folder, entries, self._salt)
         for entry in _role_changes(entries):
-            if isinstance(payload := _payload(entry), Promote):
+            if isinstance(payload := _payload(entry), RoleEntry):
+                record_role(self._objects, self._status.cluster_id, payload.role)
+            if isinstance(payload, Promote):
                 self._objects.put(PromotionHint(entry.index, payload.ts).key(folder), b"\n")
         self._objects.put(segment.key, block)
         self._status.archived_bytes += len(block)

@@ -41,6 +41,7 @@ from faunadb.backup.object_store import ObjectExists, ObjectStore
 from faunadb.backup.parts import PartWriter, iter_copy_pairs
 from faunadb.backup.progress import Progress
 from faunadb.backup.restore import RestoreOptions, Restorer
+from faunadb.backup.role_records import record_role
 from faunadb.backup.snapshot_source import FetchedSnapshot
 from faunadb.backup.verify import (
     base_pairs,
@@ -137,6 +138,7 @@ def _make(options: BackupOptions, context: BackupContext) -> Manifest:
             read_back(objects, manifest, progress)
         elif options.verify == "restore":
             _restore_in(folder, manifest, context)
+    record_role(objects, options.cluster_id, manifest.role)
     _commit(manifest, objects)
     return manifest
 
@@ -204,6 +206,7 @@ def _build_manifest(
         last_ts=record.last_ts,
         ceiling=record.ceiling,
         open_for_clients=record.open_for_clients,
+        role=record.role,
         demoted_us=record.demoted_us,
         feature_level=record.feature_level,
         state_hash=record.state_hash.hex(),

@@ -24,6 +24,7 @@ import msgspec
 from faunadb.backup.archive_format import Incarnation
 from faunadb.backup.snapshot_source import admin_address
 from faunadb.errors import Malformed
+from faunadb.model.role import Role
 from faunadb.net.admin_client import AdminClient
 from faunadb.net.tls import RenewingContext, with_port
 from faunadb.node.admin.models import AdminError, ReadPointReport, ReplayRequest, ReplayResponse
@@ -51,12 +52,13 @@ class LogGone(Exception):
 
 
 class MemberLogStatus(NamedTuple):
-    """The incarnation, commit index and role that one member reported."""
+    """The state that one member reported."""
 
     address: str
     incarnation: Incarnation
     commit: int
     is_leader: bool
+    cluster_role: Role = Role()
 
 
 class Survey(NamedTuple):
@@ -212,7 +214,8 @@ class LogSource:
 
 def _parse_status(address: str, report: dict[str, Any]) -> MemberLogStatus:
     incarnation = Incarnation(report["incarnation"], report["incarnation_salt"])
-    return MemberLogStatus(address, incarnation, report["commit"], report["role"] == "leader")
+    role = msgspec.convert(report["cluster_role"], Role)
+    return MemberLogStatus(address, incarnation, report["commit"], report["role"] == "leader", role)
 
 
 async def _read_batch(response: aiohttp.ClientResponse, bytes_max: int) -> LogBatch:

@@ -18,8 +18,9 @@ import msgspec
 
 from faunadb.backup.encryption import encrypted_size
 from faunadb.errors import Corrupt, check_format
+from faunadb.model.role import Role
 
-FORMAT = 3
+FORMAT = 4
 MIB = 1024 * 1024
 PART_BYTES = 64 * MIB  # target size; the batch that reaches it is the part's last
 PART_BYTES_MAX = 256 * MIB  # read limit; a pair is never larger than a request
@@ -70,6 +71,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     last_ts: int
     ceiling: int
     open_for_clients: bool
+    role: Role = Role()
     demoted_us: int = 0  # see `StateMetadata.demoted_us`
     feature_level: int
     state_hash: str

@@ -43,7 +43,7 @@ from faunadb.disk.wal.scan import scan_log
 from faunadb.disk.wal.writer import DIRECTORY, Wal, WalLimits
 from faunadb.errors import Corrupt, Malformed
 from faunadb.model.codec import FEATURE_LEVEL, Standby
-from faunadb.model.role import SEED, Role
+from faunadb.model.role import Role, seeded
 from faunadb.ports import CURSOR_KEY_BYTES, Files, Identity, LogRestart
 from faunadb.raft.entries import (
     Configuration,
@@ -79,6 +79,9 @@ _DATA_PREFIXES = ("state-", DIRECTORY, CHECKPOINT, "FOUNDING")
 
 Replay = Callable[[KeyValue], None]
 """Applies archived log entries to a state that contains the backup. Raises `Corrupt`."""
+
+Settle = Callable[[Role], Role]
+"""Returns the role of the restored cluster, given the role at the restored point."""
 
 
 class RestoreOptions(msgspec.Struct, frozen=True):
@@ -172,10 +175,15 @@ class Restorer:
         return result
 
     def run(
-        self, manifest: Manifest, base: Iterable[list[Pair]], replay: Replay | None = None
+        self,
+        manifest: Manifest,
+        base: Iterable[list[Pair]],
+        replay: Replay | None = None,
+        settle: Settle = lambda _: Role(),
     ) -> RestoreResult:
         """Restore the key-value pairs in `base`, and apply `replay` if it is given.
 
+        Without `settle`, the result is an independent primary, unless it is seeded as a standby.
         The directory becomes a member only in the last step. Raises `Corrupt` or OSError.
         """
         check_feature_level(manifest.feature_level, FEATURE_LEVEL)
@@ -188,7 +196,7 @@ class Restorer:
             incarnation_salt=self._random_bytes(ID_BYTES),
             cursor_key=self._random_bytes(CURSOR_KEY_BYTES),
         )
-        metadata, at = self._build_state(identity, manifest, base, replay)
+        metadata, at = self._build_state(identity, manifest, base, replay, settle)
         state_hash = self._verify_state()
         if state_hash != metadata.state_hash:
             raise Corrupt(
@@ -229,6 +237,7 @@ class Restorer:
         manifest: Manifest,
         base: Iterable[list[Pair]],
         replay: Replay | None,
+        settle: Settle,
     ) -> tuple[StateMetadata, EntryId]:
         """Build the state and take its checkpoint. Return its metadata and its last entry."""
         self._files.make_directory(_STATE)
@@ -236,18 +245,21 @@ class Restorer:
             load_backup(engine, manifest, base)
             if replay is not None:
                 replay(engine)
-            metadata = self._configure(engine, identity, manifest)
+            metadata = self._configure(engine, identity, manifest, settle)
             state = LiveState(engine, _STATE_NUMBER)
             due_bytes = checkpoint_bytes(self._limits.segment_bytes)
             checkpoints = Checkpointer(self._files, state, _describe, due_bytes=due_bytes)
         return metadata, checkpoints.durable.description.applied
 
-    def _configure(self, engine: Engine, identity: Identity, manifest: Manifest) -> StateMetadata:
-        """Make this member the only voter and disable client writes."""
+    def _configure(
+        self, engine: Engine, identity: Identity, manifest: Manifest, settle: Settle
+    ) -> StateMetadata:
+        """Make this member the only voter, set the cluster's role, and disable client writes."""
         with engine.read() as reader:
             metadata = describe_state(reader)
         peer = Peer(identity.member_id, self._options.name, identity.nonce)
         single_voter = Configuration(voters=(peer,), highest_member_id=identity.member_id)
+        role = seeded(self._created_us) if self._options.is_standby else settle(metadata.role)
         metadata = msgspec.structs.replace(
             metadata,
             configuration=encode_configuration(single_voter),
@@ -255,8 +267,8 @@ class Restorer:
             ceiling=max(self._ceiling(metadata), metadata.last_ts, self._options.min_timestamp_us),
             open_for_clients=False,
             leases=(),
-            role=SEED if self._options.is_standby else Role(),
-            standby=self._standby(manifest, metadata) if self._options.is_standby else None,
+            role=role,
+            standby=None if role.is_primary else self._standby(manifest, metadata),
             promotion=None,
         )
         with engine.write() as writer:
@@ -264,10 +276,12 @@ class Restorer:
         return metadata
 
     def _standby(self, manifest: Manifest, metadata: StateMetadata) -> Standby:
+        """Return the position of a standby. Unless it is seeded, its data counts as its own."""
         incarnation = Incarnation(manifest.incarnation, manifest.incarnation_salt)
         source = f"{self._options.subfolder}/{archive_folder(manifest.cluster_id, incarnation)}"
+        source = source.lstrip("/") if self._options.is_standby else ""
         read_ts = max(metadata.last_ts, metadata.demoted_us)
-        return Standby(source.lstrip("/"), *metadata.applied, read_ts, metadata.demoted_us)
+        return Standby(source, *metadata.applied, read_ts, metadata.demoted_us)
 
     def _ceiling(self, metadata: StateMetadata) -> int:
         """Return the backup's timestamp ceiling, unless a new cluster can start at the right time.
@@ -328,6 +342,7 @@ def load_backup(engine: Engine, manifest: Manifest, base: Iterable[list[Pair]]) 
         ceiling=manifest.ceiling,
         state_hash=bytes.fromhex(manifest.state_hash),
         feature_level=manifest.feature_level,
+        role=manifest.role,
         standby=Standby("", 0, 0, 0, manifest.demoted_us) if manifest.demoted_us else None,
     )
     for pairs in base:

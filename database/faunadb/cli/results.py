@@ -12,6 +12,7 @@ from msgspec import UNSET, Struct, UnsetType, field
 
 from faunadb.backup.create import Verify
 from faunadb.backup.manifest import Manifest, encode_manifest
+from faunadb.model.role import Role
 
 ArchiveVerdict = Literal["Intact", "Damaged", "Incomplete"]
 
@@ -97,8 +98,9 @@ class SearchResult(Struct, frozen=True):
     """The result of `find-cluster`. The last three states occur only with `--for-restore`."""
 
     state: Literal["absent", "found", "archiving", "restorable", "failed"]
-    detail: str | UnsetType = UNSET  # unless it is absent
+    detail: str | UnsetType = UNSET  # unless it is absent, or with `--role-only`
     source: FoundSource | UnsetType = UNSET  # if it is restorable
+    role: Role | UnsetType = UNSET  # if it is restorable, or found with `--role-only`
 
 
 class DryRunResult(Struct, frozen=True):

@@ -294,7 +294,7 @@ class Standby(msgspec.Struct, frozen=True, array_like=True):
     """The position of a standby cluster, which accepts no writes (safety rule 37).
 
     - `source` is the folder of the log archive that it follows. It is "" after a demotion.
-    - `term` and `index` are the last replayed entry of that log, or else the `Demote` entry.
+    - `term` and `index` are the last replayed entry of that log, or else the end of its own data.
     - `read_ts` is the timestamp of its reads. It has every transaction up to that time.
     - `demoted_us` is the time of the demotion with which the data ends, or 0.
     """
@@ -324,7 +324,17 @@ class Promote(msgspec.Struct, frozen=True, tag=12, array_like=True):
     state_hash: bytes
 
 
-RoleEntry = Demote | Promote
+class SetRole(msgspec.Struct, frozen=True, tag=14, array_like=True):
+    """A command that gives a rebuilt cluster the role that it had. `ts` is as in `Demote`.
+
+    A standby that remains one keeps its position. A primary that becomes one has no token.
+    """
+
+    ts: int
+    role: Role
+
+
+RoleEntry = Demote | Promote | SetRole
 Change = Transaction | AuditedTransaction | TransactionBatch | RemoveVersions
 
 
@@ -353,7 +363,7 @@ Command = (
 Payload = Transaction | AuditedTransaction | TransactionBatch | Replay | Command
 _VERSION_BYTE = bytes((FORMAT_VERSION,))
 _AUDITED_TAG = AuditedTransaction.__struct_config__.tag
-_ROLE_TAGS = Demote.__struct_config__.tag, Promote.__struct_config__.tag
+_ROLE_TAGS = tuple(each.__struct_config__.tag for each in (Demote, Promote, SetRole))
 _payload_encoder = msgspec.msgpack.Encoder()
 _payload_decoder: msgspec.msgpack.Decoder[Payload] = msgspec.msgpack.Decoder(Payload)
 
@@ -387,7 +397,7 @@ def highest_us_in(payload: Payload | None) -> int:
     match payload:
         case RaiseCeiling() | Replay():
             return payload.ceiling
-        case Demote(ts) | Promote(ts):
+        case Demote(ts) | Promote(ts) | SetRole(ts):
             return ts
     return max([max(each.ts, each.ceiling) for each in transactions_in(payload)], default=0)
 
@@ -403,6 +413,8 @@ def standby_after(
             return payload.standby
         case Promote():
             return None
+        case SetRole(ts, role):
+            return None if role.is_primary else standby or Standby("", *entry, ts)
     return standby
 
 
@@ -422,7 +434,7 @@ def is_audited(data: bytes | memoryview) -> bool:
 
 
 def changes_role(data: bytes | memoryview) -> bool:
-    """Return whether an encoded payload is a `Demote` or a `Promote`."""
+    """Return whether an encoded payload is a `RoleEntry`."""
     return len(data) > 2 and data[0] == FORMAT_VERSION and data[2] in _ROLE_TAGS
 
 

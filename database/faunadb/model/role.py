@@ -1,6 +1,7 @@
 """The role of a cluster, primary or standby, as a value that outlives any one copy of its data.
 
-The value is part of the replicated state, and each entry that changes it carries all of it. See
+The value is part of the replicated state, and each entry that changes it carries all of it.
+Backups, the object store and the operator keep copies, and a rebuilt cluster takes the newest. See
 safety rule 37 in `docs/internals/safety.md`. Times are microseconds since the Unix epoch.
 """
 
@@ -12,7 +13,7 @@ from faunadb.model.times import TIME_US_MAX
 
 HISTORY_MAX = 16
 Operation = Literal["Demote", "Promote", "Failover", "UndoDemotion"]
-Label = Annotated[str, msgspec.Meta(max_length=128)]
+Label = Annotated[str, msgspec.Meta(max_length=64)]
 TimeUs = Annotated[int, msgspec.Meta(ge=0, le=TIME_US_MAX)]
 
 
@@ -49,8 +50,8 @@ class Role(msgspec.Struct, frozen=True):
         return Role(
             new_id,
             is_primary,
-            max(change.ts, self.changed_us + 1),
-            max(change.ts // 1_000_000, self.epoch + 1) if is_primary else self.epoch,
+            max(change.ts, _next(self.changed_us)),
+            max(change.ts // 1_000_000, _next(self.epoch)) if is_primary else self.epoch,
             (*self.history, change)[-HISTORY_MAX:],
         )
 
@@ -63,4 +64,19 @@ class Role(msgspec.Struct, frozen=True):
         return any((each.operation, each.ts) == ("Demote", ts) for each in self.history)
 
 
-SEED = Role("seed", is_primary=False)  # the role of a new standby
+def _next(number: int) -> int:
+    return min(number + 1, TIME_US_MAX)  # A larger one would make the entry undecodable.
+
+
+def seeded(now_us: int) -> Role:
+    """Return the role of a standby that is seeded now."""
+    return Role("seed", is_primary=False, changed_us=now_us)
+
+
+def newest(*roles: Role) -> Role:
+    """Return the latest of a cluster's roles. Of equally old ones, it is the first standby.
+
+    >>> newest(Role(changed_us=2), seeded(1)).is_primary, newest(Role(), seeded(0)).is_primary
+    (True, False)
+    """
+    return max(roles, key=lambda role: (role.changed_us, not role.is_primary))

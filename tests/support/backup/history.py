@@ -16,7 +16,9 @@ from faunadb.backup.archive_format import (
 from faunadb.backup.manifest import MANIFEST, backup_folder, encode_manifest
 from faunadb.backup.object_store import ObjectStore
 from faunadb.backup.replay import format_time
-from faunadb.model.codec import EnableWrites, Transaction, encode_payload
+from faunadb.backup.role_records import record_role
+from faunadb.model.codec import Demote, EnableWrites, Promote, Transaction, encode_payload
+from faunadb.model.role import Role
 from faunadb.raft.entries import Entry, EntryKind, Index, Term
 from faunadb.state_machine import DATA
 from faunadb.store.keyspace import keys
@@ -40,7 +42,7 @@ def minute(number: float) -> int:
 
 @dataclass
 class History:
-    """One timeline. Entry 1 enables writes, and each later entry creates one document."""
+    """One timeline. Entry 1 enables writes, and each write creates one document."""
 
     objects: ObjectStore
     cluster: str = "shop/orders"
@@ -61,6 +63,14 @@ class History:
             pairs = ((key, encode_version({"ts": ts}, None)),)
             payload = encode_payload(Transaction(ts, ts, pairs, None, None))
             self.log.append(LogEntry(1, len(self.log) + 1, DATA, memoryview(payload)))
+        return self
+
+    def change_role(self, role: Role) -> "History":
+        """Commit the change that led to `role`, and record it as the archiver would."""
+        ts, state_hash = role.changed_us, apply_log(MemoryKeyValue(), self.log).state_hash
+        entry = Promote(ts, role, state_hash) if role.is_primary else Demote(ts, role)
+        self.log.append(LogEntry(1, len(self.log) + 1, DATA, memoryview(encode_payload(entry))))
+        record_role(self.objects, self.cluster_id, role)
         return self
 
     def backup(

@@ -20,7 +20,7 @@ from faunadb.backup.object_store import ObjectStore
 from faunadb.backup.standby.replayer import Replayer
 from faunadb.backup.standby.source import SourceSelector
 from faunadb.model.codec import Standby
-from faunadb.model.role import SEED
+from faunadb.model.role import Role, seeded
 from faunadb.node.admin import standby
 from faunadb.node.admin.models import (
     AdminError,
@@ -30,6 +30,7 @@ from faunadb.node.admin.models import (
     ReplayRequest,
     ReplayResponse,
     RoleRequest,
+    SettleRequest,
 )
 from faunadb.node.member import TICK_S
 from faunadb.node.requests import Query
@@ -67,7 +68,9 @@ class Sites:
             if follows is not None:
                 with kv.write() as writer:
                     position = Standby(follows.folder, 0, 0, 0)
-                    writer.put_many([metadata_pair(StateMetadata(role=SEED, standby=position))])
+                    writer.put_many(
+                        [metadata_pair(StateMetadata(role=seeded(0), standby=position))]
+                    )
             return kv
 
         site = Site(self, Cluster(size, now_s=self.now_s, make_kv=make_kv), len(self.all) + 1)
@@ -193,6 +196,9 @@ class Site:
             return f"{error.code}: {error}"
         return ""
 
+    def settle(self, role: Role) -> None:
+        self.sites.run(self.admin.settle(SettleRequest(role), self._count_role_change))
+
     def _count_role_change(self) -> None:
         self.role_changes += 1
 
@@ -233,7 +239,8 @@ class _Logs:
         self._site = site
 
     async def survey(self) -> Survey:
-        return Survey((MemberLogStatus("leader", INCARNATION, len(self._site.log), True),), ())
+        commit, role = len(self._site.log), self._site.record.role
+        return Survey((MemberLogStatus("leader", INCARNATION, commit, True, role),), ())
 
     async def read(self, _address: str, start: int, _bytes_max: int) -> LogBatch:
         log = self._site.log

@@ -22,6 +22,7 @@ from faunadb.model.codec import (
     RaiseFeatureLevel,
     RemoveVersions,
     Replay,
+    SetRole,
     Standby,
     Transaction,
     TransactionBatch,
@@ -142,6 +143,6 @@ def _demoted_us(before: int, payload: Payload | None) -> int:
             return ts
         case Replay():
             return payload.standby.demoted_us
-        case Promote():
+        case Promote(role=role) | SetRole(role=role) if role.is_primary:
             return 0
     return before

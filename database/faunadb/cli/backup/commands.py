@@ -216,6 +216,13 @@ def verify(**options: Any) -> None:
     "place, or a new ID.",
 )
 @click.option(
+    "--cluster-name",
+    default="",
+    metavar="[NAMESPACE/]NAME",
+    help="Name of the restored cluster. With a new ID and the name in the backup, it keeps the "
+    "latest role of that name. Otherwise a new cluster is an independent primary.",
+)
+@click.option(
     "--incarnation",
     required=True,
     type=click.IntRange(min=1),
@@ -275,6 +282,8 @@ def restore(**options: Any) -> None:
     The directory becomes the only voter of the restored cluster. Start it with `faunadb serve`, add
     the other members, and then run `faunadb enable-writes`. If the command is repeated, it restores
     the point that its first attempt selected.
+
+    A restore in place keeps the latest role that the store shows, whatever time it restores.
     """
     from faunadb.cli.backup.run import run_restore  # noqa: PLC0415 - keeps --help fast
 
@@ -311,6 +320,11 @@ def list_backups(**options: Any) -> None:
     is_flag=True,
     help="Also check that the cluster has stopped archiving, select its latest point, and read "
     "every object that a restore of that point needs.",
+)
+@click.option(
+    "--role-only",
+    is_flag=True,
+    help="Report only the latest role of the clusters with this name, primary or standby.",
 )
 @click.option(
     "--watch",

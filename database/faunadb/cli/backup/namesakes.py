@@ -37,10 +37,15 @@ def find_namesakes(objects: ObjectStore, name: str) -> Catalog:
             f"cluster {', '.join(unknown[:LISTED_MAX])} has no readable name and may be {name}",
         )
     timelines = tuple(each for each in catalog.timelines if each.cluster == name)
-    folders = {each.folder for each in timelines}
+    folders = folders_of(catalog, name)
     # Parts without a manifest do not stop a new cluster, but they may be a newer namesake's.
     unusable = (u for u in catalog.unusable if u.folder in folders or u.folder not in known)
     return Catalog(timelines, tuple(unusable), ())
+
+
+def folders_of(catalog: Catalog, name: str) -> set[str]:
+    """Return the folders of the clusters called `name`."""
+    return {each.folder for each in catalog.timelines if each.cluster == name}
 
 
 def describe_namesakes(namesakes: Catalog) -> str:

@@ -55,10 +55,11 @@ from faunadb.backup.restore import (
     earlier_attempt,
 )
 from faunadb.backup.restore_point import RestorePoint, RestoreQuery, select
+from faunadb.backup.role_records import recorded_role
 from faunadb.backup.snapshot_source import MemberRefused, MemberSnapshotSource, NoMemberAvailable
 from faunadb.backup.standby.source import seed_catalog
 from faunadb.cli.backup.catalog_output import catalog_json, catalog_lines
-from faunadb.cli.backup.namesakes import describe_namesakes, find_active, find_namesakes
+from faunadb.cli.backup.namesakes import describe_namesakes, find_active, find_namesakes, folders_of
 from faunadb.cli.backup.prune import CLUSTER_FOLDER, PruneRefused, folder_sizes, prune
 from faunadb.cli.backup.verify_archive import check_recent, verify_archive
 from faunadb.cli.results import (
@@ -74,6 +75,7 @@ from faunadb.cli.results import (
 from faunadb.disk.files import DirectoryFiles, DirectoryInUse
 from faunadb.disk.lmdb_engine import LmdbEngines
 from faunadb.errors import Corrupt
+from faunadb.model.role import Role, newest
 from faunadb.server.process.exit_codes import IDENTITY_OR_CORRUPTION, IO_ERROR, USAGE, fail, finish
 from faunadb.server.process.log import Logger
 from faunadb.server.process.system import SystemRandom
@@ -163,9 +165,16 @@ def run_list_backups(options: dict[str, Any]) -> None:
 def run_find_cluster(options: dict[str, Any]) -> None:
     """Run `faunadb find-cluster` and exit."""
 
-    def work(context: BackupContext) -> SearchResult:
-        keyless = _open_store({**options, "encryption_key_dir": None})
-        namesakes = find_namesakes(keyless, options["cluster"])
+    name = options["cluster"]
+
+    def find_role(context: BackupContext) -> SearchResult:
+        if folders := folders_of(read_catalog(_without_keys(options)), name):
+            return SearchResult("found", role=recorded_role(context.objects, folders))
+        return SearchResult("absent")
+
+    def find_data(context: BackupContext) -> SearchResult:
+        keyless = _without_keys(options)
+        namesakes = find_namesakes(keyless, name)
         if not namesakes.timelines:
             return SearchResult("absent")
         found = describe_namesakes(namesakes)
@@ -174,13 +183,14 @@ def run_find_cluster(options: dict[str, Any]) -> None:
         if active := find_active(keyless, namesakes, options["watch"]):
             return SearchResult("archiving", f"{found}; {active.folder} is still archiving")
         try:
-            query = RestoreQuery(options["cluster"], accept_data_loss=True)
+            query = RestoreQuery(name, accept_data_loss=True)
             point = _select_readable(context, namesakes, query)
-            return SearchResult("restorable", found, _as_source(context, point))
+            role = recorded_role(context.objects, folders_of(namesakes, name))
+            return SearchResult("restorable", found, _as_source(context, point), role)
         except (TargetUnreachable, Corrupt) as error:
             return SearchResult("failed", f"{found}, but cannot restore it: {error.detail}")
 
-    _run("find-cluster", options, work)
+    _run("find-cluster", options, find_role if options["role_only"] else find_data)
 
 
 def _as_source(context: BackupContext, point: RestorePoint) -> FoundSource:
@@ -432,12 +442,36 @@ def _restore(context: BackupContext, options: dict[str, Any]) -> RestoredResult:
         target = replay.Target.parse(restore_options.target)
         plan = replay.make_plan(objects, manifest, target)
         base = verify.base_pairs(objects, manifest, context.progress)
+        settle = partial(_settle_role, context, options, manifest, restore_options.subfolder)
         restored = restorer.run(
-            manifest, base, lambda kv: replay.apply(plan, objects, kv, context.progress)
+            manifest, base, lambda kv: replay.apply(plan, objects, kv, context.progress), settle
         )
         return replace(_restore_result(restored), **fields)
     finally:
         files.close()
+
+
+def _settle_role(
+    context: BackupContext,
+    options: dict[str, Any],
+    backup: manifest.Manifest,
+    subfolder: str,
+    restored: Role,
+) -> Role:
+    """Return the newest role of the cluster that is rebuilt. Another cluster's role is ignored."""
+    own_id, name = options["cluster_id"], options["cluster_name"]
+    folder = f"{subfolder}/{backup.cluster_id}".lstrip("/")
+    if backup.cluster_id == own_id:
+        # A copy of the volumes has the cluster ID of its original, but a name of its own.
+        is_own = not (name and backup.cluster) or name == backup.cluster
+        folders = {folder} if is_own else set()
+    elif is_own := bool(name) and name == backup.cluster and options["incarnation"] == 1:
+        folders = {folder, *folders_of(read_catalog(_without_keys(options)), name)}
+    else:
+        folders = {own_id}
+    role = newest(restored if is_own else Role(), recorded_role(context.objects, folders))
+    context.progress.stage("role_settled", is_primary=role.is_primary, role_id=role.id)
+    return role
 
 
 def _dry_run(context: BackupContext, options: dict[str, Any]) -> DryRunResult:
@@ -542,6 +576,11 @@ def _on_sigterm(_number: int, _frame: object) -> None:
     signal.signal(signal.SIGALRM, lambda *_: os._exit(IO_ERROR))
     signal.alarm(CLEANUP_TIMEOUT_S)
     fail(IO_ERROR, "stopped", "received SIGTERM before the command finished; run it again")
+
+
+def _without_keys(options: dict[str, Any]) -> ObjectStore:
+    """Open the store so that it shows the names of all clusters, whatever their keys."""
+    return _open_store({**options, "encryption_key_dir": None})
 
 
 def _open_store(options: dict[str, Any]) -> ObjectStore:

@@ -173,7 +173,7 @@ class PromotionReport(msgspec.Struct, frozen=True):
 
 
 class RoleReport(msgspec.Struct, frozen=True):
-    """The response to a `RoleRequest`. `token` names the demotion that ends the data, or is ""."""
+    """The response to a change of role. `token` names the demotion that ends the data, or is ""."""
 
     cluster_role: Role
     token: str
@@ -417,6 +417,12 @@ class PromoteRequest(RoleRequest, frozen=True, forbid_unknown_fields=True):
     @property
     def operation(self) -> Operation:
         return "UndoDemotion" if self.undo_demotion else "Promote" if self.token else "Failover"
+
+
+class SettleRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A role that the cluster has had. The cluster takes it if its own is older."""
+
+    cluster_role: Role
 
 
 class PendingPromotion(msgspec.Struct, frozen=True):

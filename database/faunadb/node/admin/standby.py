@@ -20,8 +20,8 @@ from time import monotonic
 import msgspec
 
 from faunadb.errors import Malformed
-from faunadb.model.codec import Demote, Promote, Replay, RoleEntry, Standby, decode_payload
-from faunadb.model.role import RoleChange
+from faunadb.model.codec import Demote, Promote, Replay, RoleEntry, SetRole, Standby, decode_payload
+from faunadb.model.role import RoleChange, newest
 from faunadb.model.times import format_time
 from faunadb.model.values import Time
 from faunadb.node.admin.models import (
@@ -33,6 +33,7 @@ from faunadb.node.admin.models import (
     ReplayResponse,
     RoleReport,
     RoleRequest,
+    SettleRequest,
     StandbyReport,
 )
 from faunadb.node.driver import MemberDriver
@@ -109,6 +110,22 @@ class StandbyAdmin:
                 self._promotion = None
                 on_proposed()
         raise AdminError("promotion_pending", reason)
+
+    async def settle(self, request: SettleRequest, on_proposed: Callable[[], None]) -> RoleReport:
+        """Give the cluster a role that it has lost in a rebuild, unless it has a later one."""
+        node, member = self._require_leader()
+        role = request.cluster_role
+        async for _ in _polls(member, COMMIT_TIMEOUT_S):
+            if (leader := _steady_leader(member)) is None:
+                continue
+            if newest(leader.role, role) == leader.role:
+                return _role_report(member)
+            if role.is_primary and not leader.role.is_primary and member.state.is_open:
+                message = "an open standby becomes a primary only by a promotion"
+                raise AdminError("promotion_refused", message)
+            if node.act(leader.end_with, lambda ts, _: SetRole(ts, role)):
+                on_proposed()
+        raise AdminError("outcome_unknown", "the role has not committed; repeat the request")
 
     async def replay(self, request: ReplayRequest) -> ReplayResponse:
         """Record a replayer's report, and return the position once its changes are in the store."""

@@ -8,6 +8,7 @@ from typing import Any, TypeVar
 
 import msgspec
 
+from fauna_operator.model.api.cluster_role import ClusterRole
 from fauna_operator.model.api.cluster_status import BootstrapSource
 
 Result = TypeVar("Result", bound=msgspec.Struct)
@@ -64,6 +65,7 @@ class SearchResult(msgspec.Struct, frozen=True):
     state: str = ""  # "absent", "found", "archiving", "restorable" or "failed"
     detail: str = ""
     source: BootstrapSource | None = None  # if it is restorable
+    role: ClusterRole | None = None  # the latest one, if it is restorable or only that was asked
 
 
 class InspectionResult(msgspec.Struct, frozen=True):

@@ -39,6 +39,7 @@ from faunadb.node.admin.models import (
     RoleReport,
     RoleRequest,
     RootSecretSet,
+    SettleRequest,
     StandbyReport,
     TransferLeaderRequest,
 )
@@ -113,6 +114,10 @@ class FakeAdministration:
     async def promote(self, request: PromoteRequest, on_proposed: Callable[[], None]) -> RoleReport:
         self._change_role(request, on_proposed)
         return msgspec.convert(EXAMPLES["answer promote"], RoleReport)
+
+    async def settle(self, request: SettleRequest, on_proposed: Callable[[], None]) -> RoleReport:
+        self._change_role(request, on_proposed)
+        return msgspec.convert(EXAMPLES["answer demote"], RoleReport)
 
     def _change_role(self, request: object, on_proposed: Callable[[], None]) -> None:
         if request not in self.requests:
@@ -244,6 +249,7 @@ async def test_documented_cluster_reports_match_the_model(name: str) -> None:
         ("/cluster/confirm-clock", "request confirm-clock", "answer confirm-clock"),
         ("/cluster/demote", "request demote", "answer demote"),
         ("/cluster/promote", "request promote", "answer promote"),
+        ("/cluster/role", "request role", "answer demote"),
     ],
 )
 async def test_documented_requests_get_the_documented_responses(

@@ -61,6 +61,7 @@ def run_commands(folder: Path, patch: pytest.MonkeyPatch) -> Iterator[tuple[str,
 
     yield "find-cluster absent", run("find-cluster", "shop/other")
     yield "find-cluster found", run("find-cluster", "shop/orders")
+    yield "find-cluster role", run("find-cluster", "shop/orders", "--role-only")
     yield "find-cluster restorable", run(*FOR_RESTORE)
     clock = SimpleNamespace(sleep=lambda _: history.write(4).archive(5, 5))
     with patch.context() as inner:

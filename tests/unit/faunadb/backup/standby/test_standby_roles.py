@@ -5,10 +5,11 @@ from typing import Any
 
 import pytest
 
+from faunadb.backup.role_records import recorded_role
 from faunadb.errors import ReadOnlyStandby
-from faunadb.model.codec import Demote, QueryResponse
-from faunadb.model.role import HISTORY_MAX, SEED
-from faunadb.node.admin.models import RoleRequest
+from faunadb.model.codec import Demote, DisableWrites, QueryResponse
+from faunadb.model.role import HISTORY_MAX, Role, seeded
+from faunadb.node.admin.models import AdminError, RoleRequest
 from faunadb.node.admin.standby import REPLAYER_SILENT_S, REQUEST_LIFETIME_S
 from support.node.cluster import query
 from support.node.helpers import request, run_workers, statuses, value
@@ -43,7 +44,7 @@ def test_writes_around_a_demotion_are_acknowledged_and_kept_or_plainly_refused(
     cluster.others(leader)[0].member.flush_batch()
     leader.deliver()
     assert leader.member.leadership.leader is not None
-    leader.member.leadership.leader.end_with(lambda ts, _: Demote(ts, SEED))
+    leader.member.leadership.leader.end_with(lambda ts, _: Demote(ts, seeded(ts)))
     after = [host.submit(query(CREATE)) for host in cluster.hosts]
     cluster.pump()
     run_workers(leader)
@@ -359,7 +360,7 @@ def test_prepared_promotion_drains_the_archive_and_changes_no_role(
     delayed = sites.add(follows=east, delay_s=3600)
 
     assert "" == delayed.promote(accept_data_loss=True, prepare=True, code="a")
-    assert (SEED, east.record.last_ts) == (delayed.record.role, delayed.record.last_ts)
+    assert (seeded(0), east.record.last_ts) == (delayed.record.role, delayed.record.last_ts)
 
     not_after = delayed.leader.member.leadership.now_us() + 60_000_000
     assert "" == delayed.promote(
@@ -421,3 +422,45 @@ def test_history_is_bounded_and_every_change_has_a_new_id_and_a_later_time(sites
     assert len(roles) == len({role.id for role in roles})
     assert sorted({role.changed_us for role in roles}) == [role.changed_us for role in roles]
     assert sorted({role.epoch for role in roles[1:]}) == [role.epoch for role in roles[1::2]]
+
+
+@pytest.mark.parametrize("is_newer", [True, False])
+@pytest.mark.parametrize("to_primary", [True, False])
+@pytest.mark.parametrize("is_primary", [True, False])
+def test_closed_cluster_takes_a_role_only_if_it_is_newer(
+    sites: Sites, *, is_primary: bool, to_primary: bool, is_newer: bool
+) -> None:
+    site = sites.add()
+    site.demote()
+    if is_primary:
+        site.promote(**UNDO)
+    site.leader.member.leadership.propose(DisableWrites())
+    sites.tick(5)
+    before = site.record
+    known = Role("known", to_primary, before.role.changed_us + (1 if is_newer else -1))
+
+    site.settle(known)
+    site.archive()
+
+    expected = known if is_newer else before.role
+    assert expected == site.record.role == recorded_role(site.store, [site.cluster_id])
+    assert expected.is_primary == (site.record.standby is None)
+    assert ("" if expected.is_primary else before.demotion_token) == site.record.demotion_token
+
+
+def test_newer_role_stops_an_open_primary_but_never_promotes_an_open_standby(east: Site) -> None:
+    east.settle(seeded(1))
+    assert [ReadOnlyStandby] == statuses([served(east.leader, query(CREATE))])
+
+    with pytest.raises(AdminError, match="only by a promotion"):
+        east.settle(Role(changed_us=2))
+
+
+def test_demotion_is_recorded_before_its_token_can_be_used(east: Site) -> None:
+    east.demote()
+    before = {*east.store.data}
+    east.archive()
+
+    names = [key.rpartition("/")[2] for key in east.store.data if key not in before]
+    assert names[0].startswith("role-")
+    assert east.record.role == recorded_role(east.store, [east.cluster_id])

@@ -1,0 +1,55 @@
+"""The copies of a cluster's role in its object store, from which a rebuild takes that role.
+
+    {clusterID}/log/role-{changed_us:020d}.json
+
+A role is recorded before the segment or the manifest that holds it, and retention never removes a
+record. A restore therefore finds the latest role, whatever time it restores. The role of a new
+primary is not recorded. See safety rule 37 in `docs/internals/safety.md`.
+"""
+
+import re
+from collections.abc import Iterable
+
+import msgspec
+
+from faunadb.backup.manifest import LOG
+from faunadb.backup.object_store import ObjectStore
+from faunadb.errors import Corrupt
+from faunadb.model.role import Role, newest
+from faunadb.model.times import TIME_US_MAX
+
+RECORD_BYTES_MAX = 64 * 1024
+UNREADABLE = "unreadable"  # the ID of the role that stands in for a record that cannot be read
+_PREFIX = f"{LOG}/role-"
+_KEY = re.compile(rf".*/{_PREFIX}([0-9]{{20}})\.json")
+
+
+def record_role(objects: ObjectStore, cluster_id: str, role: Role) -> None:
+    """Store a copy of a cluster's role. Raises `StoreFailed`."""
+    if role != Role():
+        objects.put(f"{cluster_id}/{_PREFIX}{role.changed_us:020d}.json", msgspec.json.encode(role))
+
+
+def recorded_role(objects: ObjectStore, folders: Iterable[str]) -> Role:
+    """Return the newest role that the clusters in `folders` have recorded. Raises `StoreFailed`.
+
+    A record that is damaged or fails authentication counts as a demotion just before its change. It
+    therefore never makes a cluster writable, and any readable copy of that change overrides it.
+    """
+    roles = [Role()]
+    for folder in folders:
+        listed = objects.list(f"{folder}/{LOG}", f"{folder}/{_PREFIX}")
+        records = [(int(found[1]), each.key) for each in listed if (found := _KEY.match(each.key))]
+        if records:
+            roles.append(_read(objects, *max(records)))
+    return newest(*roles)
+
+
+def _read(objects: ObjectStore, changed_us: int, key: str) -> Role:
+    try:
+        role = msgspec.json.decode(objects.get(key, RECORD_BYTES_MAX), type=Role)
+        if role.changed_us == changed_us:
+            return role
+    except (Corrupt, msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
+        pass
+    return Role(UNREADABLE, is_primary=False, changed_us=max(min(changed_us, TIME_US_MAX) - 1, 0))
