@@ -17,6 +17,7 @@ from faunadb.api.ports import LogStream, SnapshotStream
 from faunadb.backup.archive_format import Incarnation
 from faunadb.backup.log_source import LogGone, LogSource, MemberFailed
 from faunadb.cli.dev_ca import write_dev_ca
+from faunadb.model.role import Role
 from faunadb.net.tls import server_context
 from faunadb.node.admin.models import (
     AdminError,
@@ -236,5 +237,5 @@ async def test_members_are_learned_from_the_leader(start: Start, tls: Path) -> N
     both = [f"127.0.0.1:{port}", f"127.0.0.2:{port}"]
     assert both == [status.address for status in third.members]
     assert (f"127.0.0.3:{port}",) == third.unreachable
-    assert (Incarnation(3, SALT), 40, True) == third.members[0][1:]
+    assert (Incarnation(3, SALT), 40, True, Role()) == third.members[0][1:]
     assert both[:1] == [status.address for status in fourth.members]
