@@ -145,19 +145,6 @@ class Process:
             sync_us=host.sync_us,
             persisted=self._persisted,
         )
-        self.snapshots = SimSnapshots(
-            scheduler,
-            host.options,
-            host.network,
-            directory=directory,
-            files=host.disk,
-            log=self.log,
-            own=member_id,
-            target=host.target,
-            later=host.later,
-            act=host.act,
-            swapped=self._swapped,
-        )
         recovered = directory.recovered
         restored = restore(
             recovered.hard_state,
@@ -170,6 +157,20 @@ class Process:
         nonce = directory.identity.nonce
         self.core = ObservedCore(CoreConfig(), member_id, nonce, restored)
         self.core.on_transition = self._on_transition
+        self.snapshots = SimSnapshots(
+            scheduler,
+            host.options,
+            host.network,
+            directory=directory,
+            files=host.disk,
+            log=self.log,
+            core=self.core,
+            own=member_id,
+            target=host.target,
+            later=host.later,
+            act=host.act,
+            swapped=self._swapped,
+        )
         self.snapshots.retain_log(self.core.storage, host.clock.monotonic_s)
         workers = SimWorkers(
             host.scheduler,

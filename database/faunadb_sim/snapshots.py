@@ -16,14 +16,14 @@ from functools import partial
 from typing import NamedTuple, Protocol
 
 from faunadb.disk.directory import DataDirectory
-from faunadb.disk.stream.blocks import Acceptance, Block, Offer, Position, decode, encode
-from faunadb.disk.stream.outgoing import Transfer
-from faunadb.disk.stream.sender import BlockRead, SenderLimits, StreamAborted
+from faunadb.disk.stream.blocks import Acceptance, Block, Offer, decode, encode
+from faunadb.disk.stream.outgoing import Purpose, StreamAborted, Transfer
+from faunadb.disk.stream.sender import BlockRead, SenderLimits
 from faunadb.errors import Corrupt, Malformed
 from faunadb.node.cluster.compaction_scheduler import CompactionStage
 from faunadb.node.member import Member
 from faunadb.ports import Files, SpaceVerdict, WriteCost
-from faunadb.raft.core import StorageView
+from faunadb.raft.core import Core, StorageView
 from faunadb.raft.entries import Index, MemberId, SnapshotMeta
 from faunadb.raft.events import SendSnapshot
 from faunadb.raft.messages import InstallSnapshot, Message
@@ -34,12 +34,14 @@ from faunadb.store.keyspace.ports import KeyValue
 from faunadb_sim.log import Later, SimLog
 from faunadb_sim.network import Network
 from faunadb_sim.options import Options
-from faunadb_sim.scheduler import US_PER_MS, US_PER_S, Scheduler, SimRandom, Violation
+from faunadb_sim.scheduler import US_PER_MS, US_PER_S, Scheduler, Violation
 
 INCOMING_CHECKPOINT_BYTES = 20_000
 WINDOW_BLOCKS = 4
 # Small blocks, so that many writes arrive during a transfer.
-SENDER_LIMITS = SenderLimits(pairs_bytes=3_000, block_bytes=9_000, backlog_bytes=20_000)
+SENDER_LIMITS = SenderLimits(
+    pairs_bytes=3_000, entries_bytes=6_000, burst_bytes=10_000, floor_bytes_s=1_000
+)
 
 
 class Target(Protocol):
@@ -74,6 +76,7 @@ class SimSnapshots:
         directory: DataDirectory,
         files: Files,
         log: SimLog,
+        core: Core,
         own: MemberId,
         target: Callable[[MemberId], Target | None],
         later: Later,
@@ -88,8 +91,8 @@ class SimSnapshots:
             directory,
             files,
             log,
+            recent_log=core,
             now_s=lambda: scheduler.now_us / US_PER_S,
-            random_bytes=SimRandom(scheduler).bytes,
             entries_kept=options.log_entries_kept,
             sender_limits=SENDER_LIMITS,
         )
@@ -235,15 +238,14 @@ class SimSnapshots:
         if link.transfer is None:
             after, index_min = link.acceptance.after, link.acceptance.index_min
             index_min = max(index_min, request.index_min)
-            link.transfer = self._policy.outgoing.open(after, index_min, is_for_peer=True)
+            link.transfer = self._policy.outgoing.open(Purpose.MEMBER, after, index_min)
         transfer, coverage = link.transfer, self._scheduler.coverage
-        transfer.sender.acknowledge(link.durable)
         if link.reading is not None:
             (read, block), link.reading = link.reading, None
             transfer.end_block(read)
             link.in_flight.append(encode(block))
-            coverage["snapshot block with changes"] += bool(block.changes)
-            is_resumed = block.after.resumption not in {0, block.position.resumption}
+            coverage["snapshot block with entries"] += bool(block.entries)
+            is_resumed = block.after.is_started and block.after is link.acceptance.after
             coverage["snapshot transfer resumed"] += is_resumed
         if transfer.end_index is None and len(link.in_flight) < WINDOW_BLOCKS:
             read = transfer.begin_block()
@@ -300,7 +302,6 @@ class _Link:
         self.transfer: Transfer | None = None
         self.reading: tuple[BlockRead, Block] | None = None
         self.in_flight = deque[bytes]()
-        self.durable = Position()
         self._session = 0
         self._meta: SnapshotMeta | None = None
         self._is_delivered = False
@@ -333,7 +334,7 @@ class _Link:
             self.acceptance = Acceptance(after, index_min)
         elif self.in_flight:
             block = decode(self.in_flight.popleft(), Block)
-            self.durable = directory.incoming.add(self._session, block)
+            directory.incoming.add(self._session, block)
         elif self._meta is not None:
             if self._is_delivered and self.target.member.core.installing is not self._meta:
                 self.succeeded = True

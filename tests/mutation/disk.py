@@ -374,31 +374,36 @@ MUTATIONS = (
         test=f"{TESTS}/test_space.py::test_idempotency_records_of_deletes_do_not_fill_the_volume",
     ),
     Mutation(
-        name="write during the read of a block is not recorded",
+        name="new pair is sent in its entry and in a block",
         file="disk/stream/sender.py",
-        old="next_key if self._reading is None else None",
-        new="next_key",
+        old="if start_ts == last_ts or not",
+        new="if True or not",
         test="tests/unit/faunadb/disk/stream/test_transfer.py"
-        "::test_receiver_ends_with_the_senders_state[40]",
-        fails_with="Corrupt",
+        "::test_receiver_ends_with_the_senders_state[20]",
     ),
     Mutation(
-        name="resumed transfer forgets the changes of lost blocks",
+        name="block has pairs that are newer than its entries",
         file="disk/stream/sender.py",
-        old="changed.update(self._sent.pop().changed)",
-        new="self._sent.pop()",
+        old="if is_current and self",
+        new="if self",
         test="tests/unit/faunadb/disk/stream/test_transfer.py"
-        "::test_receiver_ends_with_the_senders_state[40]",
-        fails_with="Corrupt",
+        "::test_receiver_ends_with_the_senders_state[20]",
     ),
     Mutation(
-        name="snapshot ends while changes are unsent",
-        file="disk/stream/sender.py",
-        old="if self.next_key is None and not self.unread:",
-        new="if self.next_key is None:",
+        name="removal misses the parked pairs of a snapshot",
+        file="disk/stream/partial_state.py",
+        old="[*passed, *self._parked_pairs(max(start, self._cursor), end)]",
+        new="[*passed]",
         test="tests/unit/faunadb/disk/stream/test_transfer.py"
-        "::test_receiver_ends_with_the_senders_state[40]",
-        fails_with="Corrupt",
+        "::test_receiver_ends_with_the_senders_state[20]",
+    ),
+    Mutation(
+        name="writes outrun a snapshot",
+        file="disk/stream/brake.py",
+        old="SHARE_DIVISOR = 3",
+        new="SHARE_DIVISOR = 1",
+        test="tests/unit/faunadb/disk/stream/test_transfer.py"
+        "::test_work_is_bounded_under_the_fastest_writes_that_are_admitted",
     ),
     Mutation(
         name="snapshot is not compared with its metadata record",
@@ -451,12 +456,11 @@ MUTATIONS = (
     ),
     Mutation(
         name="writes during a compaction miss the copy",
-        file="disk/live_state.py",
-        old="            sender.record(recorder.changes)",
-        new="            pass",
+        file="server/storage/compactor.py",
+        old="StateMachine(target, sys.maxsize).apply(decode_records(block.entries))",
+        new="pass",
         test="tests/unit/faunadb/server/storage/test_compactor.py"
         "::test_copy_includes_the_writes_made_during_it",
-        fails_with="Corrupt",
     ),
     Mutation(
         name="log is kept for others when disk space is low",

@@ -8,7 +8,6 @@ enforces the requirement on every other path, including unknown ones.
 """
 
 import asyncio
-import re
 from collections.abc import Awaitable, Callable
 from contextlib import aclosing
 from time import monotonic
@@ -18,7 +17,8 @@ import msgspec
 from aiohttp import web
 
 from faunadb.api.ports import Administration, Audit, SnapshotStream, no_audit
-from faunadb.disk.stream.blocks import Position
+from faunadb.disk.stream.blocks import Position, decode
+from faunadb.errors import Malformed
 from faunadb.net.http_listener import Certificate, HttpLimits, HttpListener
 from faunadb.net.listener import INTERNAL_CONNECTIONS_MAX, ServerTls
 from faunadb.net.tls import certificate_cluster_ids, certificate_roles, split_name
@@ -287,7 +287,7 @@ class AdminServer:
         stream = await self._administration.snapshot(after, fresh=_parse_fresh(request))
         response = web.StreamResponse(headers=_snapshot_headers(stream))
         try:
-            audit("snapshot.download", after_block=after.number)
+            audit("snapshot.download", after_bytes=after.done_bytes)
             await response.prepare(request)
             async with aclosing(stream.chunks) as chunks:
                 async for chunk in chunks:
@@ -399,10 +399,11 @@ def _parse_position(request: web.Request) -> Position:
     """Return the block in the `after` query parameter, or the position before the first block."""
     if "after" not in request.query:
         return Position()
-    found = re.fullmatch(r"([0-9a-f]{32})\.([0-9]{1,18})\.([0-9]{1,18})", request.query["after"])
-    if found is None:
-        raise AdminError("invalid_request", "after must have the form TRANSFER.RESUMPTION.NUMBER")
-    return Position(bytes.fromhex(found[1]), int(found[2]), int(found[3]))
+    try:
+        return decode(bytes.fromhex(request.query["after"]), Position)
+    except (ValueError, Malformed):
+        message = "after must be the encoded position of a block, in hexadecimal"
+        raise AdminError("invalid_request", message) from None
 
 
 def _parse_start_index(request: web.Request) -> int:
@@ -420,7 +421,7 @@ def _parse_fresh(request: web.Request) -> bool:
     value = request.query.get("fresh", "false")
     if value not in {"true", "false"} or request.query.keys() - {"fresh", "after"}:
         raise AdminError(
-            "invalid_request", "the only parameters are fresh=true, fresh=false and after=BLOCK"
+            "invalid_request", "the only parameters are fresh=true, fresh=false and after=POSITION"
         )
     return value == "true"
 

@@ -67,7 +67,7 @@ class SnapshotSource(Protocol):
     async def fetch(self, folder: Path, progress: Progress) -> FetchedSnapshot:
         """Download a fresh snapshot into `folder`.
 
-        Raises `NoMemberAvailable`, `MemberRefused` or OSError.
+        Raises `NoMemberAvailable`, `MemberRefused`, `BackupOutrun` or OSError.
         """
         ...
 
@@ -97,7 +97,7 @@ class BackupContext:
 def make_backup(options: BackupOptions, context: BackupContext) -> Manifest:
     """Create a backup, or verify it if it already exists, and return its manifest.
 
-    Raises `Corrupt`, `NoMemberAvailable`, `MemberRefused`, `StoreFailed` or OSError.
+    Raises `Corrupt`, `StoreFailed`, OSError or an error of `SnapshotSource.fetch`.
     """
     manifest = find_manifest(context.objects, options.cluster_id, options.backup_id)
     if manifest is None:

@@ -49,6 +49,10 @@ class Progress:
         self._started_s = time.monotonic()
         self._log(name, **fields)
 
+    def note(self, event: str, **fields: object) -> None:
+        """Log an event within the current stage."""
+        self._log(event, **fields)
+
     def advance(self, byte_count: int) -> None:
         """Count processed bytes, and sleep if necessary to stay within the bandwidth limit."""
         self._done += byte_count
@@ -65,4 +69,6 @@ class Progress:
         fields = {"elapsed_s": round(took_s), "done_mib": self._done // MIB}
         if self._total:
             fields |= {"total_mib": self._total // MIB, "percent": 100 * self._done // self._total}
+        if self._total and self._done:
+            fields["remaining_s"] = max(0, round(took_s * (self._total / self._done - 1)))
         self._log("progress", stage=self._stage, **fields)

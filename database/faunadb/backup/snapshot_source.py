@@ -5,14 +5,17 @@ and downloads `GET /snapshot?fresh=true` from the first that succeeds. The membe
 log up to a read point, so the snapshot contains every write that was acknowledged before the
 request. The blocks are written to a new state and verified as on a member (`disk/stream/`).
 
-Note: an interrupted download resumes after its last block, but only on the same member. If the
-member no longer knows that block, it sends the first block of a new snapshot.
+Note: an interrupted download resumes after its last block, on the same member or on the next one. A
+member that no longer has the log after that block sends the first block of a new snapshot.
 """
 
 import asyncio
+import errno
 import json
+import shutil
+import time
 from collections.abc import Iterable, Mapping
-from contextlib import aclosing
+from contextlib import aclosing, closing
 from dataclasses import dataclass
 from http import HTTPStatus
 from pathlib import Path
@@ -20,10 +23,11 @@ from typing import Any, Literal
 
 import aiohttp
 
+from faunadb.backup.outrun import BackupOutrun, OutrunWatch
 from faunadb.backup.progress import Progress
 from faunadb.disk.lmdb_engine import LmdbEngine
 from faunadb.disk.ports import synced_in_steps
-from faunadb.disk.stream.blocks import BLOCK_BYTES_MAX, LENGTH, Block, Position, decode
+from faunadb.disk.stream.blocks import BLOCK_BYTES_MAX, LENGTH, Block, Position, decode, encode
 from faunadb.disk.stream.receiver import Receiver
 from faunadb.errors import Corrupt, Malformed
 from faunadb.net.admin_client import AdminClient
@@ -34,7 +38,7 @@ ADMIN_PORT = 8444
 SURVEY_TIMEOUT_S = 10.0
 IDLE_TIMEOUT_S = 60.0  # without data
 ATTEMPTS_MAX = 5  # consecutive attempts without progress, per member
-RESTARTS_MAX = 5  # restarts after the member has given up the transfer
+RESTARTS_MAX = 5  # after the log that the download needs is gone
 RETRY_S = 1.0
 
 
@@ -47,7 +51,7 @@ class MemberRefused(Exception):
 
     def __init__(self, code: str, message: str) -> None:
         super().__init__(message)
-        self.code, self.message = code, message
+        self.code = code
 
 
 @dataclass(frozen=True)
@@ -108,8 +112,8 @@ class MemberSnapshotSource:
     async def fetch(self, folder: Path, progress: Progress) -> FetchedSnapshot:
         """Download a fresh snapshot into `folder`.
 
-        Raises `NoMemberAvailable`, `MemberRefused` or OSError. Raises `Corrupt` if the member's
-        pairs do not match its state hash.
+        Raises `NoMemberAvailable`, `MemberRefused`, `BackupOutrun` or OSError. Raises `Corrupt` if
+        the pairs do not match the member's state hash.
         """
         tls = RenewingContext(self.tls_dir)  # a download can outlast a rotation of the CA
         async with aclosing(AdminClient(tls.current, connect_timeout_s=SURVEY_TIMEOUT_S)) as client:
@@ -125,47 +129,39 @@ class MemberSnapshotSource:
                 for each in found
                 if each not in candidates
             ]
-            for candidate in candidates:
-                download = _Download(client, candidate, folder, progress, self.idle_timeout_s)
-                try:
-                    return await download.run()
-                except NoMemberAvailable as error:
-                    failures.append(f"{candidate.address}: {error}")
-                finally:
-                    download.close()
+            with closing(_Download(client, folder, progress, self.idle_timeout_s)) as download:
+                for candidate in candidates:
+                    try:
+                        return await download.run(candidate)
+                    except NoMemberAvailable as error:
+                        failures.append(f"{candidate.address}: {error}")
         raise NoMemberAvailable("; ".join(failures))
 
 
 class _Download:
-    """A resumable download of one snapshot from one member."""
+    """A download of one snapshot, which any member of its incarnation can continue."""
 
     def __init__(
-        self,
-        client: AdminClient,
-        candidate: Candidate,
-        folder: Path,
-        progress: Progress,
-        idle_timeout_s: float,
+        self, client: AdminClient, folder: Path, progress: Progress, idle_timeout_s: float
     ) -> None:
-        self._client, self._candidate, self._progress = client, candidate, progress
+        self._client, self._progress = client, progress
         self._folder, self._idle_timeout_s = folder, idle_timeout_s
         self._engine, self._receiver = self._create_state()
-        self._restarts = 0
 
-    async def run(self) -> FetchedSnapshot:
-        """Download with retries. Raises `NoMemberAvailable`, `MemberRefused` or `Corrupt`."""
+    async def run(self, source: Candidate) -> FetchedSnapshot:
+        """Download from one member, with retries. See `MemberSnapshotSource.fetch` for errors."""
         attempts, reason = 0, ""
         while attempts < ATTEMPTS_MAX:
             before = self._receiver.received.position
             try:
-                return await self._attempt(before)
+                return await self._attempt(source, before)
             except (aiohttp.ClientError, TimeoutError, ConnectionError, Malformed) as error:
                 reason = f"{type(error).__name__}: {error}"
             except _RetryLater as later:
                 reason = str(later)
             attempts = attempts + 1 if self._receiver.received.position == before else 0
-            self._progress.stage(
-                "snapshot_retry", level="warning", error=reason, member=self._candidate.address
+            self._progress.note(
+                "snapshot_retry", level="warning", error=reason, member=source.address
             )
             await asyncio.sleep(RETRY_S)
         raise NoMemberAvailable(reason)
@@ -173,50 +169,50 @@ class _Download:
     def close(self) -> None:
         self._engine.close()
 
-    async def _attempt(self, after: Position) -> FetchedSnapshot:
+    async def _attempt(self, source: Candidate, after: Position) -> FetchedSnapshot:
         """Request the blocks after `after`, and write them until the snapshot is complete."""
-        address, parameters = self._candidate.address, {"fresh": "true"}
-        if after.number:
-            parameters["after"] = f"{after.transfer.hex()}.{after.resumption}.{after.number}"
+        parameters, watch = {"fresh": "true"}, OutrunWatch()
+        if after.is_started:
+            parameters["after"] = encode(after).hex()
         else:
-            self._progress.stage("snapshot_request", member=address)
+            self._progress.stage("snapshot_request", member=source.address)
         timeout = aiohttp.ClientTimeout(
             sock_connect=SURVEY_TIMEOUT_S, sock_read=self._idle_timeout_s
         )
-        url = f"https://{address}/snapshot"
+        url = f"https://{source.address}/snapshot"
         async with self._client.stream(url, params=parameters, timeout=timeout) as response:
             if response.status != HTTPStatus.OK:
                 await _raise_for_error(response)
-            self._check_incarnation(response.headers)
+            _check_incarnation(source, response.headers)
             while (record := self._receiver.record) is None:
                 block = await _read_block(response.content)
-                if not block.after.number:
-                    self._begin(int(response.headers["x-fauna-snapshot-bytes"]))
-                self._write(block)
-        return FetchedSnapshot(self._candidate, *record.applied, self._engine.data_bytes())
+                if not block.after.is_started:
+                    self._begin(source, block.position)
+                self._write(source, block)
+                if self._receiver.record is None:
+                    watch.observe(block, self._receiver.received.parked_bytes, time.monotonic())
+        return FetchedSnapshot(source, *record.applied, self._engine.data_bytes())
 
-    def _check_incarnation(self, headers: Mapping[str, str]) -> None:
-        """Raise `NoMemberAvailable` if the member's incarnation has changed since the survey.
-
-        A backup with the wrong incarnation could not be used for point-in-time restore.
-        """
-        report = self._candidate.report
-        expected = (str(report["incarnation"]), report["incarnation_salt"])
-        reported = (headers.get("x-fauna-incarnation"), headers.get("x-fauna-incarnation-salt"))
-        if reported != expected:
-            raise NoMemberAvailable(
-                f"{self._candidate.address} is in incarnation {reported[0]} now; retry the backup"
-            )
-
-    def _begin(self, size_bytes: int) -> None:
+    def _begin(self, source: Candidate, first: Position) -> None:
         """Prepare for the first block of a snapshot, and discard the blocks of an earlier one."""
-        if self._receiver.received.position.number:
-            self._restarts += 1
-            if self._restarts > RESTARTS_MAX:
-                raise NoMemberAvailable(f"the member gave up the transfer {self._restarts} times")
+        if first.restarts > RESTARTS_MAX:
+            raise BackupOutrun(
+                f"the download started again {first.restarts} times, because the members no longer"
+                " had the log that it needed; raise --log-retention-mib on the members, or run the"
+                " backup when the cluster writes less"
+            )
+        if self._receiver.received.position.is_started:
             self._engine.close()
             self._engine, self._receiver = self._create_state()
-        self._progress.stage("download", size_bytes, member=self._candidate.address)
+        if first.total_bytes > (free_bytes := shutil.disk_usage(self._folder).free):
+            raise OSError(
+                errno.ENOSPC,
+                f"the snapshot needs {first.total_bytes} bytes of scratch space, but only"
+                f" {free_bytes} are free; give --scratch-dir a larger volume",
+            )
+        self._progress.stage(
+            "download", first.total_bytes, member=source.address, restarts=first.restarts
+        )
 
     def _create_state(self) -> tuple[LmdbEngine, Receiver]:
         for path in self._folder.iterdir():
@@ -224,14 +220,27 @@ class _Download:
         engine = LmdbEngine(self._folder.parent, self._folder.name)
         return engine, Receiver(engine)
 
-    def _write(self, block: Block) -> None:
+    def _write(self, source: Candidate, block: Block) -> None:
         try:
             with synced_in_steps(self._engine):
                 self._receiver.add(block)
         except Corrupt as error:
-            raise Corrupt("state_hash", f"{self._candidate.address}: {error.detail}") from error
-        # The bandwidth limit leaves out the changes, or the writes could outrun the download.
-        self._progress.advance(sum(len(key) + len(value) for key, value in block.pairs))
+            raise Corrupt("state_hash", f"{source.address}: {error.detail}") from error
+        # The bandwidth limit leaves out the entries, or the writes could outrun the download.
+        self._progress.advance(block.position.done_bytes - block.after.done_bytes)
+
+
+def _check_incarnation(source: Candidate, headers: Mapping[str, str]) -> None:
+    """Raise `NoMemberAvailable` if the member's incarnation has changed since the survey.
+
+    A backup with the wrong incarnation could not be used for point-in-time restore.
+    """
+    expected = (str(source.report["incarnation"]), source.report["incarnation_salt"])
+    reported = (headers.get("x-fauna-incarnation"), headers.get("x-fauna-incarnation-salt"))
+    if reported != expected:
+        raise NoMemberAvailable(
+            f"{source.address} is in incarnation {reported[0]} now; retry the backup"
+        )
 
 
 async def _read_block(body: aiohttp.StreamReader) -> Block:

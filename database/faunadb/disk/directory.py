@@ -133,7 +133,6 @@ class DataDirectory:
 
     def end_install(self, built: BuiltState) -> LiveState:
         """Switch `state` to `built` and return it, once the log continues that state."""
-        self.state.abort_senders("the sender has installed a snapshot")
         self.swap_state(built)
         self.checkpoints.end_install()
         return self.state
@@ -143,7 +142,6 @@ class DataDirectory:
 
         After the next checkpoint, which the caller should request, `remove_old` deletes the files.
         """
-        self.state.abort_senders("the sender has deleted its state")
         self.checkpoints.drop_state()
         return self.swap_state(empty)
 

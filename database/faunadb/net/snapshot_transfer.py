@@ -1,7 +1,7 @@
 """The protocol that transfers a snapshot between members over a dedicated connection.
 
     sender    BEGIN(offer)              BLOCK ...                  END
-    receiver           ACK(acceptance)        ACK(durable block)        DONE(outcome)
+    receiver           ACK(acceptance)        ACK(position)             DONE(outcome)
 
 Every block is acknowledged once it is written, and only a window of blocks is unacknowledged.
 Reading, sending and writing therefore overlap. The bodies are opaque here, and

@@ -145,12 +145,13 @@ def _send_heartbeat(s: State, peer: Progress, commit: Index, round_: int) -> Non
 
 
 def _log_needed_after(s: State) -> Index:
-    """Return the lowest acknowledged index among the members that do not need a snapshot.
+    """Return the lowest index after which a member may need the log.
 
-    A member that has acknowledged nothing in this term counts with the previous result.
+    A member that has acknowledged nothing in this term counts with the previous result. So does one
+    without a state, because the next leader needs the log to continue its snapshot.
     """
-    waiting = [peer for peer in s.peers.values() if peer.state is not ProgressState.SNAPSHOT]
-    return min([s.log.commit, *(peer.match or s.log_needed_after for peer in waiting)])
+    needed = [peer.match if peer.report.is_intact else 0 for peer in s.peers.values()]
+    return min([s.log.commit, *(Index(index or s.log_needed_after) for index in needed)])
 
 
 def _new_progress(s: State, member: MemberId, nonce: bytes) -> Progress:

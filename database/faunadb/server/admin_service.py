@@ -10,7 +10,7 @@ import msgspec
 from faunadb.api.ports import LogStream, SnapshotStream
 from faunadb.api.transport.server_state import ServerState
 from faunadb.disk.stream.blocks import Position
-from faunadb.disk.stream.sender import StreamAborted
+from faunadb.disk.stream.outgoing import Purpose, StreamAborted
 from faunadb.net.tls import Credentials
 from faunadb.node.admin.models import (
     AdminError,
@@ -107,7 +107,7 @@ class AdminService(MemberAdmin):
             raise AdminError("unavailable", "this member is being repaired; use another member")
         snapshots, identity = running.snapshots, running.directory.identity
         try:
-            transfer = snapshots.policy.outgoing.open(after, is_for_peer=False)
+            transfer = snapshots.policy.outgoing.open(Purpose.BACKUP, after)
         except StreamAborted as error:
             raise AdminError("unavailable", f"{error}; retry later") from error
         return SnapshotStream(

@@ -20,7 +20,6 @@ from collections.abc import Callable, Sequence
 from faunadb.cache import CACHES, MEMO
 from faunadb.disk.directory import DataDirectory
 from faunadb.disk.lmdb_engine import LmdbEngine, is_failed_state_write
-from faunadb.disk.stream.sender import SenderLimits
 from faunadb.disk.wal.writer_thread import WalThread
 from faunadb.errors import Corrupt
 from faunadb.fql.executor.cursors import KEY_BYTES
@@ -117,11 +116,12 @@ class RunningMember:
             self.directory.log_reader(), self._loop.call_soon_threadsafe, self._act, self.fatal
         )
         self._checkpoints = CheckpointThread(self.directory.checkpoints, self._act, self.fatal)
-        self.snapshots = self._create_storage_manager(transfer)
+        core = Core(_core_config(settings), identity.member_id, identity.nonce, restored)
+        self.snapshots = self._create_storage_manager(core, transfer)
         self._time_keeper = TimeKeeper(opener.files, current_boot_id(), clock, logger)
         member = Member(
             identity=identity,
-            core=Core(_core_config(settings), identity.member_id, identity.nonce, restored),
+            core=core,
             state=self.state,
             engine=self.engine,
             workers=self.workers,
@@ -141,17 +141,17 @@ class RunningMember:
         self.collation = CollationCheck(logger)
         self.node = MemberDriver(member, clock, self.fatal, time.thread_time, flush_peers)
 
-    def _create_storage_manager(self, transfer: Transfer | None) -> StorageManager:
+    def _create_storage_manager(self, core: Core, transfer: Transfer | None) -> StorageManager:
         return StorageManager(
             self.directory,
             self.files,
             self.wal,
+            recent_log=core,
             transfer=transfer,
             swapped=self._on_state_swapped,
             act=self._act,
             on_fatal=self.fatal,
             log_memory_bytes=self.memory_plan.log_memory_bytes,
-            sender_limits=SenderLimits(memory_bytes=self.memory_plan.snapshot_keys_bytes),
         )
 
     def _create_retention(self, core: Core) -> LogRetention:

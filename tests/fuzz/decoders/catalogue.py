@@ -310,8 +310,8 @@ DECODERS = [
         )
         for message in (
             blocks.Offer((b"c" * 16, 1, b"s" * 16), 1 << 20),
-            blocks.Acceptance(blocks.Position(b"t" * 16, 1, 2), 7),
-            blocks.Block(blocks.Position(), blocks.Position(), {b"a": None}, [(b"b", b"x")], b"m"),
+            blocks.Acceptance(blocks.Position(1, 2, b"d", 9, 3), 7),
+            blocks.Block(blocks.Position(), blocks.Position(), 1, b"e", [(b"d", b"x")], [], b"m"),
         )
     ),
     Decoder(

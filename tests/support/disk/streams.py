@@ -1,18 +1,36 @@
-"""States with a correct metadata record, for the tests of streamed snapshots."""
+"""States and logs for the tests of streamed snapshots."""
 
 from collections.abc import Iterator
-from random import Random
+from itertools import accumulate, takewhile
+from unittest.mock import Mock
 
 import msgspec
 
 from faunadb.disk.live_state import LiveState
-from faunadb.disk.ports import Engine
-from faunadb.disk.stream.blocks import Block
-from faunadb.disk.stream.sender import Sender, SenderLimits
+from faunadb.disk.stream.blocks import Block, Position
+from faunadb.disk.stream.outgoing import OutgoingTransfers, Purpose, Transfer
+from faunadb.disk.stream.sender import SenderLimits
+from faunadb.raft.entries import NO_ENTRY, Entry, Index
 from faunadb.state_machine import StateHash
 from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.ports import KeyValue, Writer
 from faunadb.store.replicated.metadata import metadata_pair, read_metadata
+
+
+class MemoryLog:
+    """A `RecentLog`. `entries` begins at index 1, and those up to `base` count as evicted."""
+
+    def __init__(self) -> None:
+        self.entries: list[Entry] = []
+        self.base = NO_ENTRY
+
+    def committed_after(
+        self, index: Index, through: Index, *, entries_max: int, bytes_max: int
+    ) -> tuple[Entry, ...]:
+        entries = self.entries[index:through][:entries_max]
+        assert not entries or index >= self.base.index
+        sizes = accumulate(len(entry.raw) for entry in entries)
+        return tuple(entries[: max(1, len([*takewhile(bytes_max.__ge__, sizes)]))])
 
 
 def write_metadata(writer: Writer, applied: tuple[int, int]) -> None:
@@ -36,39 +54,17 @@ def pairs_of(state: KeyValue) -> dict[bytes, bytes]:
         return dict(reader.scan(b"", None))
 
 
+def next_block(transfer: Transfer) -> Block:
+    read = transfer.begin_block()
+    block = read.run()
+    transfer.end_block(read)
+    return block
+
+
 def snapshot_blocks(state: LiveState, pairs_bytes: int = 4000) -> Iterator[Block]:
     """Yield a snapshot of a state that does not change meanwhile."""
-    sender = Sender(state, b"transfer", SenderLimits(pairs_bytes=pairs_bytes))
-    while True:
-        read = sender.begin_block(0)
-        yield read.run()
-        sender.end_block(read)
-        if read.index is not None:
-            return
-
-
-class History:
-    """Commits random transactions to `state`. `pairs[index]` is the state after each of them."""
-
-    def __init__(self, engine: Engine, rng: Random, key_count: int = 60) -> None:
-        self.state, self._rng = LiveState(engine, 1), rng
-        self._keys = [bytes([rng.choice(b"dirs")]) + rng.randbytes(2) for _ in range(key_count)]
-        self._keys += [key + b"\0" for key in self._keys[:10]]  # the next possible keys
-        self.pairs: list[dict[bytes, bytes]] = [{}]
-        self.commit(key_count)
-
-    @property
-    def index(self) -> int:
-        return len(self.pairs) - 1
-
-    def commit(self, count: int) -> None:
-        """Write or delete `count` keys in one transaction."""
-        rng = self._rng
-        with self.state.write() as writer:
-            for key in rng.choices(self._keys, k=count):
-                if rng.random() < 0.3:
-                    writer.delete_many([key])
-                else:
-                    writer.put_many([(key, rng.randbytes(rng.choice((0, 5, 5, 50, 1500))))])
-            write_metadata(writer, (1, self.index + 1))
-        self.pairs.append(pairs_of(self.state))
+    limits = SenderLimits(pairs_bytes=pairs_bytes)
+    outgoing = OutgoingTransfers(state, MemoryLog(), Mock, limits, lambda: 0.0)
+    transfer = outgoing.open(Purpose.MEMBER, Position())
+    while transfer.end_index is None:
+        yield next_block(transfer)

@@ -46,6 +46,7 @@ from faunadb.backup.object_store import (
     open_store,
     record_damage,
 )
+from faunadb.backup.outrun import BackupOutrun
 from faunadb.backup.progress import Progress
 from faunadb.backup.restore import (
     DirectoryTaken,
@@ -555,8 +556,8 @@ def _run(
         failure = (USAGE if error.reason in USAGE_ERRORS else 1, error.reason, error.detail)
     except DirectoryTaken as error:
         failure = (1, "directory_taken", str(error))
-    except MemberRefused as error:
-        failure = (1, error.code, error.message)
+    except (MemberRefused, BackupOutrun) as error:
+        failure = (1, error.code, str(error))
     except DirectoryInUse as error:
         failure = (IO_ERROR, "in-use", str(error))
     except StoreFailed as error:

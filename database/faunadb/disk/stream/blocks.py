@@ -8,7 +8,8 @@ import msgspec
 from faunadb.errors import Malformed
 from faunadb.store.keyspace.ports import KEY_BYTES_MAX
 
-FORMAT = 1
+FORMAT = 2
+END = b"\xff"  # the cursor that has passed all keys
 LENGTH = struct.Struct(">I")  # precedes each block in a download
 BLOCK_BYTES_MAX = 32 * 1024 * 1024  # a block ends with the pair that reaches its limit
 _Count = Annotated[int, msgspec.Meta(ge=0, le=2**62)]
@@ -17,30 +18,45 @@ _Message = TypeVar("_Message")
 
 
 class Position(msgspec.Struct, frozen=True, array_like=True):
-    """The identity of a block. The default is the position before the first block.
+    """The progress of a snapshot after a block. The default is the position before the first.
 
-    A block that is repeated after a resumption has other contents, so `number` alone is ambiguous.
+    - `start_ts` is the timestamp of the last transaction in the state at the start.
+    - `applied` is the index of the last entry that the receiver has applied.
+    - `cursor` is the first key that no block has passed, or `END`.
+    - `total_bytes` is the `stored_bytes` of the state at the start. `done_bytes` is the part that
+      has been sent. It jumps at the end if pairs were removed before the cursor reached them.
+    - `restarts` counts the partial states that this snapshot has discarded.
     """
 
-    transfer: Annotated[bytes, msgspec.Meta(max_length=32)] = b""
-    resumption: _Count = 0
-    number: _Count = 0
+    start_ts: _Count = 0
+    applied: _Count = 0
+    cursor: Annotated[bytes, msgspec.Meta(max_length=KEY_BYTES_MAX + 1)] = b""
+    total_bytes: _Count = 0
+    done_bytes: _Count = 0
+    restarts: _Count = 0
+
+    @property
+    def is_started(self) -> bool:
+        return bool(self.cursor)
 
 
 class Block(msgspec.Struct, frozen=True, array_like=True):
-    """One part of a snapshot, read in one transaction.
+    """One part of a snapshot, which takes the receiver from `after` to `position`.
 
-    - `after` is the block that the receiver must have written last.
-    - `changes` has the current values of keys that earlier blocks have passed. None is a deletion.
-    - `pairs` are the next pairs in key order.
-    - `metadata` is the stored metadata record in the last block, and empty in all others.
+    - `source_index` is the index that the sender's state has applied.
+    - `entries` are the next entries of the log, as records (`raft/records.py`).
+    - `pairs` are the pairs between the two cursors that existed at the start, in key order.
+    - `counters` are the usage counters, and `metadata` is the stored metadata record. Only the last
+      block has them.
     - `metadata_digest` protects that record, which the state hash does not cover.
     """
 
     position: Position
     after: Position
-    changes: dict[_Key, bytes | None] = {}
+    source_index: _Count = 0
+    entries: bytes = b""
     pairs: list[tuple[_Key, bytes]] = []
+    counters: list[tuple[_Key, bytes]] = []
     metadata: bytes = b""
     metadata_digest: bytes = b""
 

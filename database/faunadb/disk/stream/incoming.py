@@ -1,7 +1,8 @@
 """The state that a member is receiving, in the directory `incoming/`.
 
 The partial state has checkpoints of its own (`disk/checkpoint.py` explains the method), so that a
-transfer can resume after a restart. A complete state is renamed to `state-{n}` to be installed.
+transfer can resume after a restart, and from any member. A complete state is renamed to `state-{n}`
+to be installed.
 
 Invariants:
 - All methods block, and run on one thread.
@@ -76,6 +77,7 @@ class IncomingState:
         self._receiver: Receiver | None = None
         self._pins: list[Pin] = []
         self._durable = Position()
+        self._restarts = 0  # of the snapshot whose partial state an error has discarded
         self._is_finished = False  # the state waits for `move_to` or `discard`
         self._is_used = True  # since the last `discard_if_unused`
 
@@ -104,7 +106,7 @@ class IncomingState:
         with self._discarding_on_error():
             self._require_space(max(0, self.offered_bytes - self.received_bytes))
         if self._receiver is None:
-            return self._session, Position()
+            return self._session, Position(restarts=self._restarts)
         self._receiver.index_min = index_min
         return self._session, self._receiver.received.position
 
@@ -115,14 +117,13 @@ class IncomingState:
         """
         self._check_session(session)
         with self._discarding_on_error():
-            if not block.after.number:
+            if not block.after.is_started:
                 self.discard()
                 self._files.make_directory(INCOMING)
                 self._open(Received())
             if self._engine is None or self._receiver is None:
                 raise Malformed("a snapshot does not begin with its first block")
-            pairs = (*block.pairs, *block.changes.items())
-            self._require_space(sum(len(value) for _, value in pairs if value))
+            self._require_space(len(block.entries) + sum(len(value) for _, value in block.pairs))
             self._receiver.add(block)
             self.received_bytes = self._engine.data_bytes()
             if self._engine.page_bytes() - self._synced_bytes >= self.checkpoint_bytes:
@@ -152,7 +153,7 @@ class IncomingState:
         self.close()
         _remove_checkpoint(self._files)
         self._files.rename(INCOMING, path)
-        self.offered_bytes = 0
+        self.offered_bytes = self._restarts = 0
 
     def discard(self) -> None:
         """Delete the received state, if there is one."""
@@ -225,5 +226,7 @@ class IncomingState:
         try:
             yield
         except (Corrupt, OSError):
+            if self._receiver is not None:
+                self._restarts = self._receiver.received.position.restarts + 1
             self.discard()
             raise

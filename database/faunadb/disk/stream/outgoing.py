@@ -1,127 +1,197 @@
-"""The transfers that a member sends: their resumption, their expiry, and their backpressure.
+"""The transfers of a member's state: their limits, the log that they need, and their backpressure.
 
-A `Sender` outlives its connection, so that the receiver can resume. A `Transfer` is the use of a
-sender by one connection. All methods run on the member's event loop.
+A `Transfer` lasts as long as its connection. Only the receiver's position is needed to resume it.
+All methods run on the member's event loop.
 """
 
+from collections import deque
 from collections.abc import Callable
+from enum import Enum
 
 from faunadb.disk.live_state import LiveState
 from faunadb.disk.stream.blocks import Position
-from faunadb.disk.stream.sender import BlockRead, Sender, SenderLimits, StreamAborted
+from faunadb.disk.stream.brake import WriteBrake
+from faunadb.disk.stream.sender import BlockRead, RecentLog, SenderLimits, SourceLog
+from faunadb.disk.wal.reader import LogReader
 from faunadb.store.replicated.metadata import read_metadata
 
-SENDERS_MAX = 3  # one for a peer, and the others for backups
-RESUMABLE_S = 120.0  # how long a sender waits for its receiver to take a block or to return
-RESUMABLE_AFTER_END_S = 10.0  # the same after the last block
-RESPONSIVE_S = 2.0  # writes do not wait for a receiver that has taken no block for this long
+BACKUPS_MAX = 2
+STALLED_S = 30.0  # a backup that has taken no block for this long gives its place to another
+RESUMABLE_S = 120.0  # how long the log is kept for a receiver that takes no block or has gone
+INTERRUPTED_MAX = 8  # the latest interrupted transfers, for which the log is kept
 INDEX_WAIT_S = 60.0  # how long a transfer waits for the state to reach the receiver's index
+BRAKING_RESTARTS_MAX = 2  # A receiver that keeps failing must not slow the writes for ever.
+
+
+class StreamAborted(Exception):
+    """A transfer cannot begin or continue on this member."""
+
+
+class Purpose(Enum):
+    """The receiver of a transfer. Writes are never slowed for a backup."""
+
+    MEMBER = "member"
+    BACKUP = "backup"
+    COMPACTION = "compaction"
 
 
 class Transfer:
-    """One connection's use of `sender`. `end_index` is None until the last block has been read."""
+    """The blocks that one connection gets after the position `after`.
+
+    `position` follows the latest block that was read. `end_index` is None until the last block has
+    been read, which needs a state at `index_min` or later.
+    """
 
     def __init__(
-        self, sender: Sender, now_s: Callable[[], float], index_min: int, *, is_for_peer: bool
+        self,
+        state: LiveState,
+        log: SourceLog,
+        limits: SenderLimits,
+        now_s: Callable[[], float],
+        *,
+        purpose: Purpose,
+        after: Position,
+        index_min: int,
     ) -> None:
-        self.sender, self._now_s, self._index_min = sender, now_s, index_min
-        self.is_for_peer, self.is_open = is_for_peer, True
+        self._state, self._log, self._limits, self._now_s = state, log, limits, now_s
+        self.purpose, self.after, self.position, self._index_min = purpose, after, after, index_min
+        self.is_open = True
         self._opened_s = self._active_s = now_s()
         self.end_index: int | None = None
+        self.brake = WriteBrake(limits, state.written_bytes, now_s)
 
     @property
     def idle_s(self) -> float:
         """The time since the connection last took a block or was closed."""
         return self._now_s() - self._active_s
 
+    @property
+    def may_brake(self) -> bool:
+        """Whether writes wait for this transfer if they outrun it."""
+        return (
+            self.is_open
+            and self.purpose is not Purpose.BACKUP
+            and (self.end_index is None or self.purpose is Purpose.COMPACTION)
+            and self.position.restarts <= BRAKING_RESTARTS_MAX
+            and self.brake.permitted_bytes_s is not None
+        )
+
+    @property
+    def is_resumable(self) -> bool:
+        """Whether the connection has ended early, so that its receiver may return."""
+        is_partial = self.position.is_started and self.end_index is None
+        return is_partial and not self.is_open and self.purpose is not Purpose.COMPACTION
+
     def begin_block(self) -> BlockRead:
-        """Begin the next block. Raises `StreamAborted`."""
+        """Begin the next block. Those after the last have only entries. Raises `StreamAborted`."""
         if not self.is_open:
-            raise StreamAborted("the transfer was resumed on another connection")
+            raise StreamAborted("the sender has ended the transfer")
         self._active_s = self._now_s()
-        if self._active_s - self._opened_s > INDEX_WAIT_S:
-            with self.sender.state.read() as reader:
-                if (index := read_metadata(reader).applied_index) < self._index_min:
-                    raise StreamAborted(
-                        f"the receiver needs index {self._index_min}, but the state is at {index}"
-                    )
-        return self.sender.begin_block(self._index_min)
+        with self._state.read() as reader:
+            index = read_metadata(reader).applied_index
+        if not index:
+            raise StreamAborted("the sender has no state")
+        needed = max(self._index_min, self.position.applied)
+        if index < needed and self._active_s - self._opened_s > INDEX_WAIT_S:
+            raise StreamAborted(f"the receiver needs index {needed}, but the state is at {index}")
+        index_min = self._index_min if self.end_index is None else index + 1
+        return BlockRead(self._state.engine, self._log, self.position, index_min, self._limits)
 
     def end_block(self, read: BlockRead) -> None:
-        """Account for a block that has been read. Raises `StreamAborted` if it must not be sent."""
-        self.sender.end_block(read)
-        self.end_index = read.index
+        """Account for a block that has been read."""
+        self.position = read.position
+        self.brake.count(read.entries_bytes + read.passed_bytes)
+        if read.is_last:
+            self.end_index = read.position.applied
 
     def close(self) -> None:
-        self.is_open, self._active_s = False, self._now_s()
+        if self.is_open:
+            self.is_open, self._active_s = False, self._now_s()
 
 
 class OutgoingTransfers:
-    """The senders of `state` for peers and backups. `expire` must be called regularly."""
+    """The transfers of `state`, whose log is in `recent` and the WAL. Call `expire` regularly."""
 
     def __init__(
         self,
         state: LiveState,
+        recent: RecentLog,
+        log_reader: Callable[[], LogReader],
         limits: SenderLimits,
         now_s: Callable[[], float],
-        random_bytes: Callable[[int], bytes],
     ) -> None:
-        self._state, self._limits = state, limits
-        self._now_s, self._random_bytes = now_s, random_bytes
-        self._transfers: dict[bytes, Transfer] = {}  # the latest of each sender
+        self._state, self._recent, self._log_reader = state, recent, log_reader
+        self._limits, self._now_s = limits, now_s
+        self._transfers: list[Transfer] = []
+        self._interrupted = deque[tuple[int, float]](maxlen=INTERRUPTED_MAX)  # index, expiry
 
     @property
     def are_behind(self) -> bool:
-        """Whether writes must wait, because they outrun a receiver that responds."""
-        return any(
-            each.sender.is_behind and each.idle_s < RESPONSIVE_S
-            for each in self._transfers.values()
-            if each.is_open and each.end_index is None
-        )
+        """Whether writes must wait, because they outrun a member's snapshot or a compaction."""
+        return any(each.brake.is_engaged and each.may_brake for each in self._transfers)
 
     @property
     def installing_index(self) -> int | None:
         """The index of the snapshot that a peer is installing. It needs the log after that."""
-        for each in self._transfers.values():
-            if each.is_open and each.is_for_peer:
+        for each in self._transfers:
+            if each.is_open and each.purpose is Purpose.MEMBER:
                 return each.end_index
         return None
 
-    def open(self, after: Position, index_min: int = 0, *, is_for_peer: bool) -> Transfer:
-        """Continue after the receiver's last block if possible, and otherwise start again.
+    def held_index(self, *, is_short: bool) -> int | None:
+        """Return the index after which a transfer may need the log, or None if none does.
+
+        A receiver may return to any position since its connection began. If space is short, only
+        the unsent entries of the transfers that may slow the writes count.
+        """
+        if is_short:
+            indexes = [each.position.applied for each in self._transfers if each.may_brake]
+        else:
+            indexes = [each.after.applied for each in self._transfers]
+            indexes += [index for index, _ in self._interrupted]
+        return min(indexes, default=None)
+
+    def open(self, purpose: Purpose, after: Position, index_min: int = 0) -> Transfer:
+        """Continue after the receiver's last block if the log allows it, and otherwise start again.
 
         The caller must close the result, and open one at a time for peers. Raises `StreamAborted`
         if too many backups are running.
         """
-        self.expire()
-        if (previous := self._transfers.get(after.transfer)) is not None:
-            previous.close()
-        backups = [each for each in self._transfers.values() if not each.is_for_peer]
-        if not is_for_peer and sum(each.is_open for each in backups) >= SENDERS_MAX - 1:
-            raise StreamAborted(f"this member already serves {SENDERS_MAX - 1} downloads")
-        sender = self._add_sender() if previous is None else previous.sender
-        sender.resume(after)
-        transfer = Transfer(sender, self._now_s, index_min, is_for_peer=is_for_peer)
-        self._transfers[sender.transfer] = transfer
+        if purpose is Purpose.BACKUP:
+            self._make_room_for_backup()
+        transfer = Transfer(
+            self._state,
+            SourceLog(self._recent, self._log_reader()),
+            self._limits,
+            self._now_s,
+            purpose=purpose,
+            after=after,
+            index_min=index_min,
+        )
+        self._transfers.append(transfer)
         return transfer
 
     def expire(self) -> None:
-        """Forget the senders that have failed, or whose receiver has stalled or not returned."""
-        for each in list(self._transfers.values()):
-            has_ended = each.end_index is not None and not each.is_open
-            limit_s = RESUMABLE_AFTER_END_S if has_ended else RESUMABLE_S
-            if each.sender.error or each.idle_s > limit_s:
-                self._remove(each.sender)
+        """Forget closed transfers, and release the log of receivers that have stalled or gone."""
+        now_s = self._now_s()
+        for each in list(self._transfers):
+            if each.is_resumable:
+                self._interrupted.append((each.after.applied, now_s + RESUMABLE_S))
+            if not each.is_open or each.idle_s > RESUMABLE_S:
+                each.close()
+                self._transfers.remove(each)
+        while self._interrupted and self._interrupted[0][1] < now_s:
+            self._interrupted.popleft()
 
-    def _add_sender(self) -> Sender:
-        if len(self._transfers) >= SENDERS_MAX:
-            closed = [each for each in self._transfers.values() if not each.is_open]
-            self._remove(max(closed, key=lambda each: each.idle_s).sender)
-        sender = Sender(self._state, self._random_bytes(16), self._limits)
-        self._state.senders.append(sender)
-        return sender
+    def close(self) -> None:
+        """End all transfers, because the member is shutting down."""
+        for each in self._transfers:
+            each.close()
 
-    def _remove(self, sender: Sender) -> None:
-        sender.abort("the receiver has taken no block for too long")
-        del self._transfers[sender.transfer]
-        self._state.senders.remove(sender)
+    def _make_room_for_backup(self) -> None:
+        backups = [t for t in self._transfers if t.is_open and t.purpose is Purpose.BACKUP]
+        if len(backups) >= BACKUPS_MAX:
+            stalled = max(backups, key=lambda each: each.idle_s)
+            if stalled.idle_s < STALLED_S:
+                raise StreamAborted(f"this member already serves {BACKUPS_MAX} downloads")
+            stalled.close()

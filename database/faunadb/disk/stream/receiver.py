@@ -8,20 +8,26 @@ from itertools import pairwise
 
 import msgspec
 
-from faunadb.disk.stream.blocks import Block, Position
+from faunadb.disk.stream.blocks import END, Block, Position
+from faunadb.disk.stream.partial_state import PartialState
 from faunadb.errors import Corrupt, Malformed, UnsupportedFormat
 from faunadb.model.codec import FEATURE_LEVEL
-from faunadb.state_machine import StateHash, check_feature_level
+from faunadb.raft.records import decode_records
+from faunadb.state_machine import check_feature_level
 from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.ports import KeyValue, Writer
 from faunadb.store.replicated.metadata import StateMetadata, decode_metadata, metadata_pair
 
 
 class Received(msgspec.Struct, frozen=True, array_like=True):
-    """The last block in a partial state. `totals` has the hash and the sizes of its pairs."""
+    """The last block in a partial state. `totals` has the hash and the sizes of its pairs.
+
+    `parked_bytes` is the stored size of the new pairs that the cursor has not passed.
+    """
 
     position: Position = Position()
     totals: StateMetadata = StateMetadata()
+    parked_bytes: int = 0
 
 
 class Receiver:
@@ -54,11 +60,11 @@ class Receiver:
             raise Malformed(f"the snapshot block at {block.position} does not follow {last}")
         record = None
         with self._target.write() as writer:
-            totals = _write(writer, block, self.received.totals)
+            received = _write(writer, block, self.received)
             if block.metadata:
-                record = self._verified_record(block, totals)
+                record = self._verified_record(block, received.totals)
                 writer.put_many([metadata_pair(record)])
-        self.received, self.record = Received(block.position, totals), record
+        self.received, self.record = received, record
 
     def _verified_record(self, block: Block, totals: StateMetadata) -> StateMetadata:
         if keys.digest(block.metadata) != block.metadata_digest:
@@ -68,6 +74,8 @@ class Receiver:
             check_feature_level(record.feature_level, self._supported_level)
         except UnsupportedFormat as error:  # the sender's data, so this process keeps running
             raise Malformed(error.detail) from error
+        if (record.applied_index, END) != (block.position.applied, block.position.cursor):
+            raise Malformed(f"the snapshot's metadata record does not belong to {block.position}")
         if record.applied_index < self.index_min:
             raise Malformed(
                 f"the snapshot ends at index {record.applied_index}, before {self.index_min}"
@@ -81,26 +89,24 @@ class Receiver:
         return record
 
 
-def _write(writer: Writer, block: Block, totals: StateMetadata) -> StateMetadata:
-    """Write the changes and the pairs of a block, and return the new totals."""
+def _write(writer: Writer, block: Block, last: Received) -> Received:
+    """Apply the entries of a block, and then add its pairs."""
+    after, position, entries = block.after, block.position, decode_records(block.entries)
+    if entries and (entries[0].index, entries[-1].index) != (after.applied + 1, position.applied):
+        raise Malformed(f"the entries of a snapshot block do not continue index {after.applied}")
     new_keys = [key for key, _ in block.pairs]
-    if any(key[:1] == keys.META for key in (*block.changes, *new_keys)):
-        raise Malformed("a snapshot block has a metadata key among its pairs")
-    removed = [(key, old) for key in block.changes if (old := writer.get(key)) is not None]
-    added = [(key, value) for key, value in block.changes.items() if value is not None]
-    writer.delete_many([key for key, _ in removed if block.changes[key] is None])
-    writer.put_many(added)
-    if new_keys:
-        is_sorted = all(lower < higher for lower, higher in pairwise(new_keys))
-        if not is_sorted or next(writer.scan(new_keys[0], None), None) is not None:
-            raise Malformed("the pairs of a snapshot block are not in key order")
-        writer.put_many(block.pairs)
-        added += block.pairs
-    state_hash = StateHash(totals.state_hash)
-    state_hash.remove(removed)
-    state_hash.add(added)
-    totals = totals.with_sizes(removed, -1).with_sizes(added)
-    return msgspec.structs.replace(totals, state_hash=state_hash.digest())
+    is_sorted = all(lower < higher for lower, higher in pairwise([*new_keys, position.cursor]))
+    if not is_sorted or (new_keys[0] if new_keys else position.cursor) < after.cursor:
+        raise Malformed("the pairs of a snapshot block are not in key order")
+    is_misplaced = any(key[:1] in (keys.META, keys.USAGE) for key in new_keys)
+    if is_misplaced or any(key[:1] != keys.USAGE for key, _ in block.counters):
+        raise Malformed("a snapshot block has a key among the wrong kind of pairs")
+    state = PartialState(writer, after.cursor, last.totals)
+    state.apply(entries)
+    state.advance(position.cursor, block.pairs)
+    if block.metadata:
+        state.replace_counters(block.counters)
+    return Received(position, state.totals, last.parked_bytes + state.parked_bytes)
 
 
 def _summary(record: StateMetadata) -> str:

@@ -1,261 +1,182 @@
-"""The sending side of a streamed snapshot, which reads blocks from a state that keeps changing.
+"""The sending side of a streamed snapshot: the pairs that existed at its start, and the log.
 
-    begin_block() -> read      on the thread that commits
+    BlockRead(...)             on the thread that commits
     read.run() -> Block        on any thread
-    end_block(read)            on the thread that commits
 
-Invariants:
-- A key that the blocks have passed either has its current value in the receiver's state, or is in
-  `_changed`, or is in a block that is on its way.
-- The keys of a block are kept until the receiver has made it durable, so that `resume` can
-  restore the first invariant for any block that the receiver may return to. If memory is short,
-  the oldest blocks are forgotten earlier, and a receiver that returns to one starts again.
+A block depends only on the position before it and on the source's state and log. Any member of the
+incarnation can therefore continue a snapshot, if it has the entries after that position.
+
+Invariants: a block has pairs only if its entries reach the version from which the pairs were read.
+A pair that was written after the start is never sent as a pair, because its entry carries it.
 """
 
-from collections import deque
-from collections.abc import Iterable
-from contextlib import AbstractContextManager, ExitStack
-from itertools import islice
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack
+from typing import NamedTuple, Protocol
 
 import msgspec
 
-from faunadb.disk.live_state import LiveState
-from faunadb.disk.stream.blocks import Block, Position
+from faunadb.disk.ports import Engine
+from faunadb.disk.stream.blocks import END, Block, Position
+from faunadb.disk.wal.reader import LogReader
+from faunadb.raft.entries import Entry, EntryId, Index, MemberId
+from faunadb.raft.events import ReadLog
+from faunadb.raft.records import encode_records
 from faunadb.store.keyspace import keys
-from faunadb.store.keyspace.ports import Reader
+from faunadb.store.keyspace.ports import stored_bytes
+from faunadb.store.replicated.idempotency import records_in
 from faunadb.store.replicated.metadata import metadata_pair, read_metadata
 
-KEY_OVERHEAD_BYTES = 100  # the memory of a recorded key, and the work for a pair of any size
-# While the changes alone fill a block, only some blocks have next pairs. Large or throttled pairs
-# could otherwise keep the changes from being sent.
-PAIRS_EVERY_BLOCKS = 4
-NEVER_INDEX = 2**63  # as `index_min`, it keeps a block from being the last
-
-_Sizes = dict[bytes, int]  # the `pair_bytes` of each key
-
-
-class StreamAborted(Exception):
-    """A transfer cannot continue, and must start again with a new `Sender`."""
+PAIR_OVERHEAD_BYTES = 100  # the work for a pair of any size, in the limit of a block
+BLOCK_ENTRIES_MAX = 4096
 
 
 class SenderLimits(msgspec.Struct, frozen=True):
-    """The limits of a sender. A part of a block ends with the pair that reaches its limit."""
+    """The limits of a transfer. A part of a block ends with the pair or entry that reaches one."""
 
-    pairs_bytes: int = 1024 * 1024  # the next pairs of a block
-    block_bytes: int = 1536 * 1024  # those pairs and the changes together
-    backlog_bytes: int = 16 * 1024 * 1024  # unsent changes, above which writes should wait
-    memory_bytes: int = 96 * 1024 * 1024  # the recorded keys of all senders of a state together
+    pairs_bytes: int = 1024 * 1024  # the pairs that a block passes, whether it has them or not
+    entries_bytes: int = 1024 * 1024  # while more is unsent, a block has only entries
+    burst_bytes: int = 8 * 1024 * 1024  # the writes that are admitted beyond their share
+    floor_bytes_s: int = 256 * 1024  # writes are never slowed to a lower rate
 
 
-def pair_bytes(key: bytes, value: bytes | None) -> int:
-    """Return what a pair or a deletion counts against the limits of a block and of the backlog."""
-    return KEY_OVERHEAD_BYTES + len(key) + len(value or b"")
+class RecentLog(Protocol):
+    """The committed entries in a member's memory. Implemented by the Raft core."""
+
+    @property
+    def base(self) -> EntryId: ...
+
+    def committed_after(
+        self, index: Index, through: Index, *, entries_max: int, bytes_max: int
+    ) -> tuple[Entry, ...]: ...
+
+
+class SourceLog(NamedTuple):
+    """The log of a source, in memory and in the WAL, with the read position of one transfer."""
+
+    recent: RecentLog
+    stored: LogReader
 
 
 class BlockRead:
-    """The read of one block. It holds a transaction until `run` ends, so `run` must be called.
+    """The read of the block after `after`. It holds a transaction until `run`, which must follow.
 
-    Afterwards, `next_key` is the first key that no block has passed, or None at the end of the
-    state. `unread` lists the changed keys that did not fit. `index` is the applied index if the
-    block is the last, and otherwise None.
+    The block is not the last unless the state has applied `index_min`. `source_index` is the index
+    that it has applied. `run` sets the other public attributes:
+
+    - `position` is the position after the block, and `is_last` whether it completes the snapshot.
+    - `entries_bytes` is the size of its entries, and `passed_bytes` that of the pairs it passed.
     """
 
     def __init__(
-        self,
-        transaction: AbstractContextManager[Reader],
-        position: Position,
-        limits: SenderLimits,
-        *,
-        after: Position,
-        next_key: bytes | None,
-        changed: _Sizes,
-        index_min: int,
+        self, engine: Engine, log: SourceLog, after: Position, index_min: int, limits: SenderLimits
     ) -> None:
-        self._stack = ExitStack()
-        self._reader = self._stack.enter_context(transaction)
-        self.position, self.next_key, self.changed = position, next_key, changed
-        self._after, self._limits, self._index_min = after, limits, index_min
-        self.unread: list[bytes] = []
-        self.index: int | None = None
-        self.pairs_bytes = self.size_bytes = 0
+        self._log, self._after, self._index_min, self._limits = log, after, index_min, limits
+        self.position, self.is_last = after, False
+        self.entries_bytes = self.passed_bytes = 0
+        with ExitStack() as stack:
+            self._reader = stack.enter_context(engine.read_in_bulk())
+            self._record = read_metadata(self._reader)
+            self._stack = stack.pop_all()
+        self.source_index = Index(self._record.applied_index)
+        first = after.applied if after.is_started else self.source_index
+        self._evicted = min(max(first, log.recent.base.index), self.source_index)
+        self._recent = log.recent.committed_after(
+            Index(self._evicted),
+            self.source_index,
+            entries_max=BLOCK_ENTRIES_MAX,
+            bytes_max=limits.entries_bytes,
+        )
+
+    def reaches_source(self, bytes_max: int) -> bool:
+        """Return whether all unsent entries are in memory, and have at most `bytes_max`."""
+        lag = self.source_index - self._after.applied
+        return len(self._recent) == lag and _size_bytes(self._recent) <= bytes_max
 
     def run(self) -> Block:
-        """Read the block and end the transaction. Raises `Corrupt` if the state is damaged."""
+        """Read the block and end the transaction. Raises `Corrupt` or OSError.
+
+        If the log no longer has the entries after the position, this is a new first block.
+        """
         with self._stack:
-            pairs, changes = self._read_pairs(), self._read_changes()
-            if self.next_key is None and not self.unread:
-                record = read_metadata(self._reader)
-                if record.applied_index >= self._index_min:
-                    self.index, (_, raw) = record.applied_index, metadata_pair(record)
-                    return Block(self.position, self._after, changes, pairs, raw, keys.digest(raw))
-            return Block(self.position, self._after, changes, pairs)
+            after = self._after
+            entries = self._read_entries() if after.is_started else None
+            if entries is None:
+                after, entries, self.position = Position(), [], self._start()
+            elif entries:
+                self.position = msgspec.structs.replace(self.position, applied=entries[-1].index)
+            self.entries_bytes = _size_bytes(entries)
+            block = Block(self.position, after, self.source_index, encode_records(entries))
+            is_current = self.position.applied == self.source_index
+            if is_current and self.entries_bytes <= self._limits.entries_bytes:
+                return self._with_pairs(block)
+            return block
 
-    def _read_pairs(self) -> list[tuple[bytes, bytes]]:
+    def _start(self) -> Position:
+        record, after = self._record, self._after
+        return Position(
+            start_ts=record.last_ts,
+            applied=record.applied_index,
+            total_bytes=record.stored_bytes,
+            restarts=after.restarts + after.is_started,
+        )
+
+    def _read_entries(self) -> list[Entry] | None:
+        """Return the next entries that the state has applied, or None if they are gone."""
+        applied = Index(self._after.applied)
+        if applied >= self._evicted:
+            return list(self._recent)
+        stored = self._log.stored.read(ReadLog(MemberId(0), applied)).entries
+        if not stored:
+            return None
+        entries = [entry for entry in stored if entry.index <= self.source_index]
+        recent = [entry for entry in self._recent if entry.index > entries[-1].index]
+        fits = _size_bytes(entries) + _size_bytes(recent) <= self._limits.entries_bytes
+        return entries + recent if fits and entries[-1].index >= self._evicted else entries
+
+    def _with_pairs(self, block: Block) -> Block:
+        pairs, cursor = self._read_pairs()
+        position = self.position
+        self.is_last = cursor == END and position.applied >= self._index_min
+        done_bytes = position.total_bytes if cursor == END else position.done_bytes
+        done_bytes = min(position.total_bytes, done_bytes + stored_bytes(pairs))
+        self.position = msgspec.structs.replace(position, cursor=cursor, done_bytes=done_bytes)
+        block = msgspec.structs.replace(block, position=self.position, pairs=pairs)
+        if not self.is_last:
+            return block
+        _, raw = metadata_pair(self._record)
+        counters = list(self._reader.scan(keys.USAGE, keys.USAGE_END))
+        return msgspec.structs.replace(
+            block, counters=counters, metadata=raw, metadata_digest=keys.digest(raw)
+        )
+
+    def _read_pairs(self) -> tuple[list[tuple[bytes, bytes]], bytes]:
+        """Pass the next pairs. Return those that existed at the start, and the new cursor."""
         pairs: list[tuple[bytes, bytes]] = []
-        if self.next_key is None or not self._limits.pairs_bytes:
-            return pairs
-        start, self.next_key = self.next_key, None
-        for key, value in self._reader.scan(start, None):
-            if key[:1] != keys.META:
-                pairs.append((key, value))
-                self.size_bytes += pair_bytes(key, value)
-                if self.size_bytes >= self._limits.pairs_bytes:
-                    self.next_key = key + b"\0"
-                    break
-        self.pairs_bytes = self.size_bytes
-        return pairs
+        start_ts, last_ts, work_bytes = self.position.start_ts, self._record.last_ts, 0
+        for pair in self._unpassed_pairs():
+            if start_ts == last_ts or not start_ts < _written_ts(pair) <= last_ts:
+                pairs.append(pair)
+            size_bytes = len(pair[0]) + len(pair[1])
+            self.passed_bytes += size_bytes
+            work_bytes += size_bytes + PAIR_OVERHEAD_BYTES
+            if work_bytes >= self._limits.pairs_bytes:
+                return pairs, pair[0] + b"\0"
+        return pairs, END
 
-    def _read_changes(self) -> dict[bytes, bytes | None]:
-        changes: dict[bytes, bytes | None] = {}
-        for key in sorted(self.changed):
-            if self.size_bytes >= self._limits.block_bytes:
-                self.unread.append(key)
-            else:
-                value = changes[key] = self._reader.get(key)
-                self.size_bytes += pair_bytes(key, value)
-        return changes
+    def _unpassed_pairs(self) -> Iterator[tuple[bytes, bytes]]:
+        if (cursor := self.position.cursor) != END:
+            for pair in self._reader.scan(cursor, None):
+                if pair[0][:1] not in (keys.META, keys.USAGE):
+                    yield pair
 
 
-class _Sent(msgspec.Struct, frozen=True):
-    """A block to which the receiver may return, with the changed keys that it took."""
-
-    position: Position
-    next_key: bytes | None
-    changed: _Sizes
-
-
-class Sender:
-    """One transfer of `state`. `record` must receive the changes of every commit.
-
-    `transfer` must differ from that of every other sender that the receiver may have met. `error`
-    is the reason why the transfer was aborted, or empty.
-    """
-
-    def __init__(self, state: LiveState, transfer: bytes, limits: SenderLimits) -> None:
-        self.state, self.transfer, self._limits = state, transfer, limits
-        self._resumption = 0
-        self._sent = deque([_Sent(Position(), b"", {})])  # from the last durable block on
-        self._reading: BlockRead | None = None
-        self._changed: _Sizes = {}
-        self.backlog_bytes = 0  # the sum of `_changed`
-        self._backlog_bytes_max = limits.backlog_bytes
-        self.memory_bytes = 0  # of the keys in `_changed`, `_reading` and `_sent`
-        self.error = ""
-
-    @property
-    def has_sent_all_pairs(self) -> bool:
-        """Whether only changes remain to be sent."""
-        return self._sent[-1].next_key is None
-
-    @property
-    def is_behind(self) -> bool:
-        """Whether writes must wait so that the transfer can end.
-
-        Once all pairs are sent, the permitted backlog shrinks by half of each block. The writes
-        then get half of the transfer's rate, and wait entirely only for the last blocks.
-        """
-        return not self.error and self.backlog_bytes >= self._backlog_bytes_max
-
-    def record(self, changes: Iterable[tuple[bytes, bytes | None]]) -> None:
-        """Note the keys of a commit that later pairs will not cover."""
-        if self.error:
-            return
-        # The end of a block that is being read is not known yet.
-        end = self._sent[-1].next_key if self._reading is None else None
-        self._add(
-            (key, pair_bytes(key, value))
-            for key, value in changes
-            if (end is None or key < end) and key[:1] != keys.META
-        )
-        self._limit_memory()
-
-    def abort(self, reason: str) -> None:
-        """End the transfer and release its memory."""
-        self.error, self._reading = self.error or reason, None
-        self._sent, self._changed = deque([_Sent(Position(), b"", {})]), {}
-        self.memory_bytes = 0
-
-    def resume(self, position: Position) -> None:
-        """Continue after the receiver's last block, or from the start if that block is unknown."""
-        changed, self._changed = self._changed, {}
-        if self._reading is not None:
-            changed, self._reading = self._reading.changed | changed, None
-        while self._sent and self._sent[-1].position != position:
-            changed.update(self._sent.pop().changed)
-        if not self._sent:
-            self._sent.append(_Sent(Position(), b"", {}))
-        self._resumption += 1
-        self.backlog_bytes, self._backlog_bytes_max = 0, self._limits.backlog_bytes
-        self.memory_bytes = sum(_memory_bytes(sent.changed) for sent in self._sent)
-        end = self._sent[-1].next_key
-        self._add(item for item in changed.items() if end is None or item[0] < end)
-
-    def acknowledge(self, durable: Position) -> None:
-        """Forget the blocks before `durable`, to which the receiver will not return."""
-        if any(sent.position == durable for sent in self._sent):
-            while self._sent[0].position != durable:
-                self.memory_bytes -= _memory_bytes(self._sent.popleft().changed)
-
-    def begin_block(self, index_min: int) -> BlockRead:
-        """Open the transaction of the next block, and take changed keys in the same step.
-
-        The block is not the last unless the state has applied `index_min`. Raises `StreamAborted`.
-        """
-        if self.error:
-            raise StreamAborted(self.error)
-        assert self._reading is None, "one block is read at a time"
-        last, limits = self._sent[-1], self._limits
-        position = Position(self.transfer, self._resumption, last.position.number + 1)
-        if position.number % PAIRS_EVERY_BLOCKS and self.backlog_bytes >= limits.block_bytes:
-            limits = msgspec.structs.replace(limits, pairs_bytes=0)
-        taken = dict(islice(self._changed.items(), 1 + limits.block_bytes // KEY_OVERHEAD_BYTES))
-        for key in taken:
-            self.backlog_bytes -= self._changed.pop(key)
-        self._reading = BlockRead(
-            self.state.engine.read_in_bulk(),
-            position,
-            limits,
-            after=last.position,
-            next_key=last.next_key,
-            changed=taken,
-            index_min=NEVER_INDEX if self._changed else index_min,
-        )
-        return self._reading
-
-    def end_block(self, read: BlockRead) -> None:
-        """Account for a block that has been read. Raises `StreamAborted` if it must not be sent."""
-        if read is not self._reading:
-            raise StreamAborted(self.error or "the transfer was resumed on another connection")
-        self._reading, end = None, read.next_key
-        if self.has_sent_all_pairs:
-            self._backlog_bytes_max -= read.size_bytes // 2
-        unread = {key: read.changed.pop(key) for key in read.unread}
-        self.memory_bytes -= _memory_bytes(unread)
-        self._add(unread.items())
-        if end is not None:
-            ahead = [key for key in self._changed if key >= end]
-            self.memory_bytes -= _memory_bytes(ahead)
-            self.backlog_bytes -= sum([self._changed.pop(key) for key in ahead])
-        self._sent.append(_Sent(read.position, end, read.changed))
-
-    def _limit_memory(self) -> None:
-        """Use at most an equal share of the limit, or else what the other senders leave of it."""
-        others = [each.memory_bytes for each in self.state.senders if each is not self]
-        total = self._limits.memory_bytes
-        allowed = max(total // (1 + len(others)), total - sum(others))
-        while self.memory_bytes > allowed and len(self._sent) > 1:
-            self.memory_bytes -= _memory_bytes(self._sent.popleft().changed)
-        if self.memory_bytes > allowed:
-            self.abort("the receiver fell too far behind the writes")
-
-    def _add(self, sizes: Iterable[tuple[bytes, int]]) -> None:
-        changed = self._changed
-        for key, size in sizes:
-            if key not in changed:
-                self.memory_bytes += KEY_OVERHEAD_BYTES + len(key)
-            self.backlog_bytes += size - changed.get(key, 0)
-            changed[key] = size
+def _written_ts(pair: tuple[bytes, bytes]) -> int:
+    """Return the timestamp of the transaction whose entry stored a pair."""
+    if pair[0][:1] == keys.REQUESTS:
+        return next(record.ts for _, record in records_in(pair))
+    return keys.key_ts(pair[0])
 
 
-def _memory_bytes(recorded: Iterable[bytes]) -> int:
-    return sum([KEY_OVERHEAD_BYTES + len(key) for key in recorded])
+def _size_bytes(entries: Sequence[Entry]) -> int:
+    return sum([len(entry.raw) for entry in entries])

@@ -28,7 +28,6 @@ WORKER_BYTES_MIN, WORKER_BYTES_MAX = 96 * MIB, 768 * MIB  # an idle worker uses 
 EXTRA_WORKER_BYTES = 256 * MIB  # there are more than two workers only if each gets about this much
 WORKERS_COUNT_MAX = 8
 CACHE_BYTES_MAX = 128 * MIB
-SNAPSHOT_KEYS_BYTES_MAX = 96 * MIB
 TLS_CONNECTION_BYTES = 64 * 1024  # until its buffers grow
 STREAM_CHANGE_BYTES = 24
 TRIM_INTERVAL_S = 10.0
@@ -92,10 +91,6 @@ class MemoryPlan:
         self.conflict_window_bytes = min(shares["recent_writes"] * 4 // 5, WINDOW_BYTES_MAX)
         stream_bytes = shares["recent_writes"] - self.conflict_window_bytes
         self.stream_changes_max = stream_bytes // STREAM_CHANGE_BYTES
-        # Outside the shares, because it is used only while writes outrun a snapshot or compaction.
-        self.snapshot_keys_bytes = min(
-            max(limit_bytes, LIMIT_BYTES_MIN) // 16, SNAPSHOT_KEYS_BYTES_MAX
-        )
 
     def budget(self) -> MemoryBudget:
         """Return a new budget for requests in flight. A member needs exactly one."""

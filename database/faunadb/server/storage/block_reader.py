@@ -1,25 +1,22 @@
 """The thread that reads the blocks of outgoing snapshots, and their throttle.
 
 The thread keeps disk reads off the event loop, but it shares the GIL with the loop. After each
-block, a transfer therefore pauses for as long as the thread computed. Only the next pairs count for
-that, because delaying the changes would make the transfer longer without making it cheaper.
+block with pairs, a transfer therefore pauses for as long as the thread computed. Delaying a block
+of entries would make the transfer longer without making it cheaper.
 """
 
 import asyncio
 import time
-from collections import deque
 from collections.abc import AsyncGenerator, Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import aclosing
 
-from faunadb.disk.stream.blocks import LENGTH, Position, encode
-from faunadb.disk.stream.outgoing import Transfer
-from faunadb.disk.stream.sender import BlockRead, StreamAborted
+from faunadb.disk.stream.blocks import LENGTH, encode
+from faunadb.disk.stream.outgoing import StreamAborted, Transfer
+from faunadb.disk.stream.sender import BlockRead
 from faunadb.errors import Corrupt
 
 EMPTY_BLOCK_PAUSE_S = 0.02  # while the state has not reached the index that the receiver needs
-# A download can resume after this many of its latest blocks. The socket buffers hold fewer.
-DOWNLOAD_BLOCKS_KEPT = 256
 
 
 class BlockReader:
@@ -29,7 +26,7 @@ class BlockReader:
         self._on_fatal = on_fatal
         self._executor = ThreadPoolExecutor(1, "blocks")
 
-    async def blocks(self, transfer: Transfer) -> AsyncGenerator[tuple[Position, bytes], None]:
+    async def blocks(self, transfer: Transfer) -> AsyncGenerator[bytes, None]:
         """Yield the remaining blocks, encoded. Raises ConnectionError if the transfer fails."""
         loop = asyncio.get_running_loop()
         try:
@@ -38,10 +35,10 @@ class BlockReader:
                 # A cancelled read must still run, because that ends its transaction.
                 data, cpu_s = await asyncio.shield(loop.run_in_executor(self._executor, _run, read))
                 transfer.end_block(read)
-                yield read.position, data
-                if read.size_bytes:
-                    await asyncio.sleep(cpu_s * read.pairs_bytes / read.size_bytes)
-                elif transfer.end_index is None:
+                yield data
+                if read.passed_bytes:
+                    await asyncio.sleep(cpu_s)
+                elif not (read.entries_bytes or read.is_last):
                     await asyncio.sleep(EMPTY_BLOCK_PAUSE_S)
         except StreamAborted as error:
             raise ConnectionError(str(error)) from error
@@ -50,14 +47,10 @@ class BlockReader:
             raise
 
     async def download(self, transfer: Transfer) -> AsyncGenerator[bytes, None]:
-        """Yield each block after its length, for a receiver that acknowledges nothing."""
-        recent = deque[Position](maxlen=DOWNLOAD_BLOCKS_KEPT)
+        """Yield each block after its length."""
         async with aclosing(self.blocks(transfer)) as blocks:
-            async for position, data in blocks:
+            async for data in blocks:
                 yield LENGTH.pack(len(data)) + data
-                recent.append(position)
-                if len(recent) == recent.maxlen:
-                    transfer.sender.acknowledge(recent[0])
 
     async def finish_reads(self) -> None:
         """Wait for the reads that have begun, so that a replaced state can be closed."""

@@ -1,8 +1,9 @@
 """The steps of an online compaction of the state file.
 
 LMDB reuses free pages but never returns them to the file system. A compaction therefore streams a
-snapshot (`disk/stream/`) into a new, tightly packed file on the same volume. The last block is
-copied on the event loop, in the same step as the switch to the new file, so it misses no write.
+snapshot (`disk/stream/`) into a new, tightly packed file on the same volume. The new state then
+follows the log. It applies the last entries on the event loop, in the same step as the switch to
+the new file, so it misses no write.
 
 `Compactor.run` is a generator that the driver advances on the member's event loop, so that the
 simulator can run it too. Each step is short. Work that blocks on the disk is yielded as a function,
@@ -19,13 +20,18 @@ from functools import partial
 from typing import Literal
 
 from faunadb.disk.directory import BuiltState, DataDirectory
-from faunadb.disk.ports import PACE_BYTES
+from faunadb.disk.ports import PACE_BYTES, Engine
+from faunadb.disk.stream.blocks import Position
+from faunadb.disk.stream.outgoing import OutgoingTransfers, Purpose, StreamAborted, Transfer
 from faunadb.disk.stream.receiver import Receiver
-from faunadb.disk.stream.sender import NEVER_INDEX, BlockRead, Sender, SenderLimits, StreamAborted
+from faunadb.disk.stream.sender import BlockRead
 from faunadb.errors import Corrupt
+from faunadb.raft.records import decode_records
+from faunadb.state_machine import StateMachine
 from faunadb.store.replicated.metadata import read_metadata
 
-LAST_BLOCK_BYTES_MAX = 64 * 1024  # the changes that may be copied on the event loop
+LAST_BLOCK_BYTES_MAX = 64 * 1024  # the entries that may be applied on the event loop
+CATCH_UP_STEPS_MAX = 50  # if the new state has not caught up by then, writes wait for the switch
 
 
 class Pause(Enum):
@@ -41,14 +47,14 @@ Step = Callable[[], None] | Pause
 class Compactor:
     """Compacts the state of one data directory, and keeps the results for status reports."""
 
-    def __init__(self, directory: DataDirectory, limits: SenderLimits) -> None:
-        self._directory, self._limits = directory, limits
+    def __init__(self, directory: DataDirectory, outgoing: OutgoingTransfers) -> None:
+        self._directory, self._outgoing = directory, outgoing
         self.is_requested = False  # by an administrator
         self.is_running = False
         self.completed = 0
         self.error = ""  # why the last compaction failed
         self._built: BuiltState | None = None
-        self._sender: Sender | None = None
+        self._catch_up_steps = 0
         self._overhead_bytes = 0  # by how much the last compaction exceeded its estimate
 
     @property
@@ -60,7 +66,7 @@ class Compactor:
     @property
     def is_behind(self) -> bool:
         """Whether writes must wait so that the running compaction can end."""
-        return self._sender is not None and self._sender.is_behind
+        return self._catch_up_steps > CATCH_UP_STEPS_MAX
 
     def request(self) -> None:
         """Queue a compaction. One that is already running satisfies the request."""
@@ -89,15 +95,14 @@ class Compactor:
         self.is_running, self.error = True, ""
         yield partial(self._attempt, self._create)
         if (built := self._built) is not None:
-            sender = self._sender = Sender(directory.state, b"compaction", self._limits)
-            directory.state.senders.append(sender)
+            transfer = self._outgoing.open(Purpose.COMPACTION, Position())
             try:
-                is_complete = yield from self._fill(sender, built, is_cancelled)
+                is_complete = yield from self._fill(transfer, built.engine, is_cancelled)
             except StreamAborted as error:
                 is_complete = False
                 self.fail(f"the compaction was aborted: {error}")
-            directory.state.senders.remove(sender)
-            self._built = self._sender = None
+            transfer.close()
+            self._built, self._catch_up_steps = None, 0
             if is_complete:
                 directory.swap_state(built)
                 file_bytes = built.engine.usage().file_bytes
@@ -109,33 +114,26 @@ class Compactor:
         self.is_running = False
 
     def _fill(
-        self, sender: Sender, built: BuiltState, is_cancelled: Callable[[], bool]
+        self, transfer: Transfer, target: Engine, is_cancelled: Callable[[], bool]
     ) -> Generator[Step, None, bool]:
-        """Copy the state. Return True in the step in which `built` has become equal to it."""
-        target, synced_bytes = built.engine, 0
+        """Copy the state. Return True in the step in which `target` has become equal to it."""
         receiver = Receiver(target, supported_level=sys.maxsize)  # the member already runs on it
+        synced_bytes = 0
         while not (self.error or is_cancelled()):
-            is_last = sender.has_sent_all_pairs and sender.backlog_bytes <= LAST_BLOCK_BYTES_MAX
-            if is_last and self._directory.state.is_writing:
-                yield Pause.YIELD
-                continue
-            had_sent_all_pairs = sender.has_sent_all_pairs
-            read = sender.begin_block(0 if is_last else NEVER_INDEX)
-            copy = partial(self._attempt, partial(_copy, read, receiver))
-            if is_last:
+            read, is_verified = transfer.begin_block(), receiver.record is not None
+            copy = partial(self._attempt, partial(_copy, read, receiver, target))
+            is_near = is_verified and read.reaches_source(LAST_BLOCK_BYTES_MAX)
+            if is_near and not self._directory.state.is_writing:
                 copy()
-            else:
-                yield copy
-            sender.end_block(read)
-            sender.acknowledge(read.position)
-            if receiver.record is not None:
-                return True
-            is_sync_due = target.written_bytes() - synced_bytes >= PACE_BYTES
-            if is_sync_due or sender.has_sent_all_pairs != had_sent_all_pairs:
+                return not self.error
+            yield copy
+            transfer.end_block(read)
+            self._catch_up_steps += is_verified and read.position.applied == read.source_index
+            if read.is_last or target.written_bytes() - synced_bytes >= PACE_BYTES:
                 # One sync of the whole file would delay the WAL's.
                 synced_bytes = target.written_bytes()
                 yield partial(self._attempt, target.force_sync)
-            elif is_last or not had_sent_all_pairs:
+            elif read.passed_bytes or not read.entries_bytes:
                 yield Pause.YIELD
         return False
 
@@ -147,14 +145,23 @@ class Compactor:
             work()
         except OSError as error:
             self.fail(f"cannot write the new state file: {error}")
+        except StreamAborted as error:
+            self.fail(f"the compaction was aborted: {error}")
 
     def _stored_bytes(self) -> int:
         with self._directory.engine.read() as reader:
             return read_metadata(reader).stored_bytes
 
 
-def _copy(read: BlockRead, receiver: Receiver) -> None:
+def _copy(read: BlockRead, receiver: Receiver, target: Engine) -> None:
+    """Write a block to `target`. Raises `StreamAborted` if its entries are gone."""
     try:
-        receiver.add(read.run())
+        block = read.run()
+        if block.position.restarts:
+            raise StreamAborted("the writes outran it, and the log that it needs is gone")
+        if receiver.record is None:
+            receiver.add(block)
+        else:
+            StateMachine(target, sys.maxsize).apply(decode_records(block.entries))
     except Corrupt as error:  # both sides are this member's, so a mismatch is damage to its state
         raise Corrupt("state", f"a compaction failed: {error.detail}") from error

@@ -32,7 +32,7 @@ class LogRetention:
         bytes_max: int,
     ) -> None:
         self._wal, self._checkpoints = directory.wal, directory.checkpoints
-        self._raft, self._now_s, self._bytes_max = raft, now_s, bytes_max
+        self._raft, self._now_s, self.bytes_max = raft, now_s, bytes_max
         self._archived_at_s = now_s()
 
     def record_archived(self, index: Index) -> None:
@@ -56,4 +56,4 @@ class LogRetention:
             needed_after = min(needed_after, Index(archived))
         if is_short or needed_after >= through:
             return through
-        return max(needed_after, self._wal.index_keeping(self._bytes_max, through))
+        return max(needed_after, self._wal.index_keeping(self.bytes_max, through))

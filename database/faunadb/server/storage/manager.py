@@ -10,7 +10,6 @@ or in the `BlockReader` or the `Scrubber`.
 """
 
 import asyncio
-import os
 import time
 from collections.abc import Awaitable, Callable, Coroutine
 from concurrent.futures import ThreadPoolExecutor
@@ -19,7 +18,7 @@ from typing import Protocol, TypeVar
 
 from faunadb.disk.directory import DataDirectory
 from faunadb.disk.scrub import Scrub
-from faunadb.disk.stream.sender import SenderLimits
+from faunadb.disk.stream.sender import RecentLog
 from faunadb.disk.wal.writer import LOG_MEMORY_BYTES
 from faunadb.errors import Corrupt
 from faunadb.node.cluster.compaction_scheduler import CompactionStage
@@ -57,21 +56,20 @@ class StorageManager:
         files: Files,
         log: Log,
         *,
+        recent_log: RecentLog,
         transfer: Transfer | None,
         swapped: Callable[[KeyValue], None],
         act: Callable[[Callable[[], None]], None],
         on_fatal: Callable[[BaseException], None],
         log_memory_bytes: int = LOG_MEMORY_BYTES,
-        sender_limits: SenderLimits = SenderLimits(),  # noqa: B008 - frozen
     ) -> None:
         self.policy = StoragePolicy(
             directory,
             files,
             log,
+            recent_log=recent_log,
             now_s=time.monotonic,
-            random_bytes=os.urandom,
             memory_bytes=log_memory_bytes,
-            sender_limits=sender_limits,
         )
         self.sending = MemberId(0)  # the member that is receiving a snapshot, or 0
         self._directory = directory
@@ -169,7 +167,7 @@ class StorageManager:
                 ):
                     group.create_task(self._report_fatal_errors(work))
         finally:
-            self._directory.state.abort_senders("the sender is shutting down")
+            self.policy.outgoing.close()
             self.block_reader.close()
             self.scrubber.close()
             self._executor.shutdown(wait=True)

@@ -28,7 +28,7 @@ from faunadb.disk.directory import BuiltState, DataDirectory
 from faunadb.disk.ports import CAPACITY_BYTES_MAX
 from faunadb.disk.space import Space, SpaceDecision, admit, last_reserve_bytes, room_needed
 from faunadb.disk.stream.outgoing import OutgoingTransfers
-from faunadb.disk.stream.sender import SenderLimits
+from faunadb.disk.stream.sender import RecentLog, SenderLimits
 from faunadb.disk.wal.writer import LOG_MEMORY_BYTES
 from faunadb.node.cluster.compaction_scheduler import CompactionStage
 from faunadb.ports import Files, Log, LogRestart, SpaceVerdict, WriteCost
@@ -45,6 +45,7 @@ from faunadb.store.replicated.metadata import read_metadata
 LOG_ENTRIES_KEPT = 50_000
 SAMPLE_INTERVAL_BYTES = 1024 * 1024
 COMPACTION_RETRY_TICKS = 600  # the pause before a failed automatic compaction is tried again
+HELD_SEGMENTS_MIN = 2  # the log that transfers may keep, even if the retention or the space is less
 SENDS_QUEUED_MAX = 64  # the driver fails further send requests immediately
 
 
@@ -79,8 +80,8 @@ class StoragePolicy:
         files: Files,
         log: Log,
         *,
+        recent_log: RecentLog,
         now_s: Callable[[], float],
-        random_bytes: Callable[[int], bytes],
         entries_kept: int = LOG_ENTRIES_KEPT,
         memory_bytes: int = LOG_MEMORY_BYTES,
         sender_limits: SenderLimits = SenderLimits(),  # noqa: B008 - frozen
@@ -92,8 +93,10 @@ class StoragePolicy:
         self.retention: LogRetention | None = None  # None keeps no log for others
         self._install_count = 0
         self._has_old_state = False  # a replaced state has not been deleted yet
-        self.compactor = Compactor(directory, sender_limits)
-        self.outgoing = OutgoingTransfers(directory.state, sender_limits, now_s, random_bytes)
+        self.outgoing = OutgoingTransfers(
+            directory.state, recent_log, directory.log_reader, sender_limits, now_s
+        )
+        self.compactor = Compactor(directory, self.outgoing)
         self.replacement = StateReplacement(directory, now_s)
         self._compaction_pause_ticks = 0
         self._wanted_bytes = 0  # the room that writes have asked for since the last tick
@@ -162,8 +165,7 @@ class StoragePolicy:
         return fits and not self._is_outrun()
 
     def _is_outrun(self) -> bool:
-        has_senders = bool(self._directory.state.senders)
-        return has_senders and (self.outgoing.are_behind or self.compactor.is_behind)
+        return self.outgoing.are_behind or self.compactor.is_behind
 
     def _compact_log(self, applied: Index, admission: SpaceDecision) -> None:
         checkpoints = self._directory.checkpoints
@@ -177,8 +179,18 @@ class StoragePolicy:
             through = min(through, Index(sent))
         if self.retention is not None:
             through = self.retention.compaction_index(through, is_short=admission.is_short)
-        if through:
+        if through := min(through, self._held_index(through, is_short=admission.is_short)):
             self._log.compact(through)
+
+    def _held_index(self, through: Index, *, is_short: bool) -> Index:
+        """Return the index after which transfers keep the log, within their limit."""
+        if (held := self.outgoing.held_index(is_short=is_short)) is None:
+            return through
+        wal = self._directory.wal
+        bytes_max = HELD_SEGMENTS_MIN * wal.segment_bytes
+        if self.retention is not None and not is_short:
+            bytes_max = max(bytes_max, self.retention.bytes_max)
+        return max(Index(held), wal.index_keeping(bytes_max, through))
 
     def _is_compaction_due(self) -> bool:
         admission = self.admission

@@ -10,7 +10,7 @@ from functools import partial
 
 from faunadb.disk.directory import DataDirectory
 from faunadb.disk.stream.blocks import Acceptance, Block, Offer, Position, decode, encode
-from faunadb.disk.stream.outgoing import Transfer
+from faunadb.disk.stream.outgoing import Purpose, Transfer
 from faunadb.errors import Corrupt
 from faunadb.net.snapshot_transfer import Outcome
 from faunadb.raft.entries import MemberId, SnapshotMeta
@@ -19,11 +19,14 @@ from faunadb.server.storage.transfer_log import TransferLog, TransferStep
 
 
 class OutgoingSnapshot:
-    """A `BlockSource` that ends at `index_min` or later. The caller must call `close`."""
+    """A `BlockSource` that ends at `index_min` or later. The caller must call `close`.
+
+    `received` is the position that the peer has reported last.
+    """
 
     def __init__(self, manager: StorageManager, offer: Offer, index_min: int) -> None:
         self._manager, self._index_min = manager, index_min
-        self.offer = encode(offer)
+        self.offer, self.received = encode(offer), Position()
         self._transfer: Transfer | None = None
 
     @property
@@ -33,15 +36,14 @@ class OutgoingSnapshot:
 
     async def blocks(self, acceptance: bytes) -> AsyncGenerator[bytes, None]:
         accepted, manager = decode(acceptance, Acceptance), self._manager
-        index_min = max(self._index_min, accepted.index_min)
-        self._transfer = manager.policy.outgoing.open(accepted.after, index_min, is_for_peer=True)
+        index_min, self.received = max(self._index_min, accepted.index_min), accepted.after
+        self._transfer = manager.policy.outgoing.open(Purpose.MEMBER, accepted.after, index_min)
         async with aclosing(manager.block_reader.blocks(self._transfer)) as blocks:
-            async for _, data in blocks:
+            async for data in blocks:
                 yield data
 
     def acknowledge(self, body: bytes) -> None:
-        assert self._transfer is not None, "only blocks are acknowledged"
-        self._transfer.sender.acknowledge(decode(body, Position))
+        self.received = decode(body, Position)
 
     def close(self) -> None:
         if self._transfer is not None:
@@ -88,14 +90,15 @@ class _Writer:
     async def add(self, block: bytes) -> bytes:
         return encode(await self._sink.manager.run_blocking(partial(self._add, block)))
 
-    def _add(self, block: bytes) -> Position:
+    def _add(self, data: bytes) -> Position:
+        block = decode(data, Block)
         try:
-            return self._incoming.add(self._session, decode(block, Block))
+            self._incoming.add(self._session, block)
         except Corrupt as error:
             if error.reason != "snapshot":
                 raise
             self._mismatch = error.detail  # The sender must learn of it, so keep the connection.
-            return Position()
+        return block.position
 
     async def finish(self) -> Outcome:
         manager, log, step = self._sink.manager, self._sink.log, self._step

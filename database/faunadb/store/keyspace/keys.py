@@ -44,6 +44,7 @@ TERMS_HEAD_BYTES = 25  # The head plus the hash of the terms.
 VALUES_PREFIX_BYTES = KEY_BYTES_MAX - HEAD_BYTES - HASH_BYTES - HASH_BYTES - ID_BYTES - SUFFIX_BYTES
 
 META = b"m"
+USAGE, USAGE_END = b"c", b"d"
 REQUESTS, REQUESTS_END = b"r", b"s"
 SCHEMA, DOCUMENTS, INDEXES = b"s", b"d", b"i"
 
@@ -74,7 +75,7 @@ def key_ts(key: bytes) -> int:
 
 
 def usage_key(scope: int) -> bytes:
-    return _SCHEMA.pack(b"c", scope)
+    return _SCHEMA.pack(USAGE, scope)
 
 
 def is_document_key(key: bytes) -> bool:

@@ -18,7 +18,7 @@ import pytest
 from faunadb.api.admin import TEXT_CHARACTERS_MAX, AdminServer
 from faunadb.api.ports import LogStream, SnapshotStream
 from faunadb.cli.dev_ca import write_dev_ca
-from faunadb.disk.stream.blocks import Position
+from faunadb.disk.stream.blocks import Position, encode
 from faunadb.net.tls import client_context, server_context
 from faunadb.node.admin.models import (
     AdminError,
@@ -148,7 +148,9 @@ class FakeAdministration:
             yield b"two "
             yield b"blocks"
 
-        return SnapshotStream(2, "cd" * 16, 200, chunks(), lambda: self.closed.append(after.number))
+        return SnapshotStream(
+            2, "cd" * 16, 200, chunks(), lambda: self.closed.append(after.applied)
+        )
 
     def record_archived(self, incarnation_salt: str, index: int) -> None:
         self._record((incarnation_salt, index))
@@ -371,11 +373,11 @@ async def test_metrics_are_returned_unchanged(admin: AdminFixture) -> None:
 async def test_snapshot_download_can_be_resumed(admin: AdminFixture) -> None:
     status, body, headers = await admin.call("GET", "/snapshot")
     assert (200, b"two blocks", "200") == (status, body, headers["x-fauna-snapshot-bytes"])
-    assert 200 == (await admin.call("GET", f"/snapshot?after={'ab' * 16}.1.150"))[0]
-    resumed = Position(b"\xab" * 16, 1, 150)
+    resumed = Position(applied=150, cursor=b"d" * 512)
+    assert 200 == (await admin.call("GET", f"/snapshot?after={encode(resumed).hex()}"))[0]
     assert [(Position(), False), (resumed, False)] == admin.administration.requests
     assert [0, 150] == admin.administration.closed
-    for after in ("", "5", "ab.1.1", f"{'ab' * 16}.1.{'9' * 19}"):
+    for after in ("", "5", "ab.1.1", encode([-1]).hex(), encode(resumed).hex()[:-2]):
         assert 400 == (await admin.call("GET", f"/snapshot?after={after}"))[0]
 
 

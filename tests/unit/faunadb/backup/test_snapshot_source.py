@@ -2,14 +2,13 @@
 
 import asyncio
 import datetime as dt
-import os
-import time
 from collections.abc import AsyncGenerator, AsyncIterator, Iterator
 from contextlib import aclosing, asynccontextmanager, closing
 from dataclasses import replace
 from pathlib import Path
 from random import Random
 from typing import Any
+from unittest.mock import Mock
 
 import msgspec
 import pytest
@@ -17,6 +16,7 @@ import pytest
 from faunadb.api.admin import AdminServer
 from faunadb.api.ports import Administration, SnapshotStream
 from faunadb.backup import snapshot_source
+from faunadb.backup.outrun import BackupOutrun
 from faunadb.backup.progress import Progress
 from faunadb.backup.snapshot_source import (
     Candidate,
@@ -30,14 +30,14 @@ from faunadb.backup.snapshot_source import (
 from faunadb.cli.dev_ca import write_dev_ca
 from faunadb.disk.lmdb_engine import LmdbEngine
 from faunadb.disk.stream.blocks import Position
-from faunadb.disk.stream.outgoing import OutgoingTransfers, Transfer
+from faunadb.disk.stream.outgoing import Purpose, Transfer
 from faunadb.disk.stream.sender import SenderLimits
 from faunadb.errors import Corrupt
 from faunadb.net.tls import server_context
 from faunadb.node.admin.models import AdminError, ClusterReport, DiskReport
 from faunadb.server.storage.block_reader import BlockReader
-from faunadb_sim.disk import SimDisk, SimEngines
-from support.disk.streams import History, pairs_of
+from support.disk.history import History, in_memory
+from support.disk.streams import pairs_of
 
 pytestmark = pytest.mark.anyio
 CLUSTER = "6f1c2b0e9a7d4f53b8e1d2c3a4f5e607"
@@ -108,9 +108,8 @@ class FakeMember:
         self.incarnation = 1, "00" * 16
         self.forgets_on_disconnect, self.delay_s = False, 0.0
         self.requests: list[tuple[Position, bool]] = []
-        self.history = History(SimEngines(SimDisk(Random(0))).open("state"), Random(1))
-        limits = SenderLimits(pairs_bytes=400)
-        self._outgoing = OutgoingTransfers(self.history.state, limits, time.monotonic, os.urandom)
+        self.history = History(in_memory(), Random(1))
+        self._outgoing = self.history.outgoing(SenderLimits(pairs_bytes=3000))
         self.reader = BlockReader(lambda error: pytest.fail(str(error)))
 
     async def cluster(self) -> ClusterReport:
@@ -121,7 +120,7 @@ class FakeMember:
         await asyncio.sleep(self.delay_s)
         if self.errors:
             raise self.errors.pop(0)
-        transfer = self._outgoing.open(after, is_for_peer=False)
+        transfer = self._outgoing.open(Purpose.BACKUP, after)
         blocks_max = self.disconnect_at.pop(0) if self.disconnect_at else -1
         return SnapshotStream(
             *self.incarnation, 1000, self._chunks(transfer, blocks_max), transfer.close
@@ -130,11 +129,11 @@ class FakeMember:
     async def _chunks(self, transfer: Transfer, blocks_max: int) -> AsyncGenerator[bytes, None]:
         async with aclosing(self.reader.download(transfer)) as chunks:
             async for chunk in chunks:
-                self.history.commit(2)
+                self.history.commit(1)
                 if not blocks_max:
                     yield chunk[:-1]
                     if self.forgets_on_disconnect:
-                        self.history.state.abort_senders("restarted")
+                        self.history.evict(keeps_wal=False)
                     return
                 blocks_max -= 1
                 yield chunk
@@ -181,11 +180,35 @@ async def test_interrupted_download_resumes_after_its_last_block(
         fetched = await source.fetch(tmp_path, progress)
 
     assert member.history.pairs[fetched.index] == downloaded(tmp_path)
-    assert [0, 3, 3, 5] == [after.number for after, _ in member.requests]
+    cursors = [after.cursor for after, _ in member.requests]
+    assert b"" == cursors[0] < cursors[1] == cursors[2] < cursors[3]
     assert all(fresh for _, fresh in member.requests)
 
 
-async def test_download_restarts_if_the_member_has_given_up_the_transfer(
+async def test_download_continues_at_another_member(tls: Path, tmp_path: Path) -> None:
+    lost, other = (
+        FakeMember(report(2, applied=9), disconnect_at=[3] + [0] * 9),
+        FakeMember(report(3)),
+    )
+    events: list[str] = []
+    async with serving(tls, lost, other) as source:
+        other.history.commit(3)
+        fetched = await source.fetch(tmp_path, Progress(lambda event, **_: events.append(event)))
+
+    assert other.history.pairs[fetched.index] == downloaded(tmp_path)
+    assert 1 == events.count("download")
+
+
+async def test_download_fails_at_once_if_the_scratch_volume_is_too_small(
+    tls: Path, tmp_path: Path, progress: Progress, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("shutil.disk_usage", lambda _: Mock(free=1000))
+    async with serving(tls, FakeMember(report(2))) as source:
+        with pytest.raises(OSError, match="only 1000 are free"):
+            await source.fetch(tmp_path, progress)
+
+
+async def test_download_restarts_if_the_log_is_gone(
     tls: Path, tmp_path: Path, progress: Progress
 ) -> None:
     """Blocks from two different snapshots must never be mixed."""
@@ -313,11 +336,11 @@ def test_admin_port_is_optional_in_addresses() -> None:
     assert "127.0.0.1:9" == admin_address("127.0.0.1:9")
 
 
-async def test_download_fails_if_the_member_keeps_giving_up(
+async def test_download_fails_if_the_member_keeps_losing_the_log(
     tls: Path, tmp_path: Path, progress: Progress
 ) -> None:
     member = FakeMember(report(2), disconnect_at=[1] * 50)
     member.forgets_on_disconnect = True
     async with serving(tls, member) as source:
-        with pytest.raises(NoMemberAvailable, match="gave up the transfer"):
+        with pytest.raises(BackupOutrun, match="started again"):
             await source.fetch(tmp_path, progress)

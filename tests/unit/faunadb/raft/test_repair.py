@@ -282,3 +282,16 @@ def test_all_members_learn_which_entries_an_absent_member_needs() -> None:
     cluster.restart(5)
     run(cluster)
     assert core(cluster, 2).commit == core(cluster, 3).storage.log_needed_after
+
+
+def test_all_members_keep_the_log_until_a_snapshot_has_arrived() -> None:
+    """The next leader needs it to continue that snapshot."""
+    cluster = with_damaged_member()
+    started = core(cluster, 1).commit
+    write(cluster, 3)
+    run(cluster)
+    assert core(cluster, 2).storage.log_needed_after <= started
+
+    repair(cluster, 3)
+
+    assert core(cluster, 2).commit == core(cluster, 2).storage.log_needed_after

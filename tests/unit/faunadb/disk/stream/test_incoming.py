@@ -34,6 +34,11 @@ LEADER.commit_and_apply()
 BLOCKS = list(snapshot_blocks(LEADER.opened.state, pairs_bytes=400))
 
 
+def count_through(position: Position) -> int:
+    """Return the number of blocks up to `position`."""
+    return sum(block.position.cursor <= position.cursor for block in BLOCKS)
+
+
 def receive(storage: StoredMember, blocks: list[Block], acknowledged: list[Position]) -> int:
     """Send the blocks that the member lacks, and return the session."""
     incoming = storage.opened.incoming
@@ -41,7 +46,7 @@ def receive(storage: StoredMember, blocks: list[Block], acknowledged: list[Posit
     session, after = incoming.begin(LEADER.opened.offer(0), 0)
     if after == BLOCKS[-1].position:  # a sender that resumes after its last block sends another
         incoming.add(session, replace(BLOCKS[-1], after=after, pairs=[]))
-    acknowledged.extend(incoming.add(session, block) for block in blocks[after.number :])
+    acknowledged.extend(incoming.add(session, block) for block in blocks[count_through(after) :])
     return session
 
 
@@ -72,11 +77,11 @@ def test_transfer_resumes_after_a_failure_at_any_operation(fault: str) -> None:
             break
         storage.disk.crash_process() if fault == "crash" else storage.disk.lose_power()
         _, after = storage.open().incoming.begin(LEADER.opened.offer(0), 0)
-        assert fault == "error" or after.number >= acknowledged[-1].number
+        assert fault == "error" or after.cursor >= acknowledged[-1].cursor
 
         session = receive(storage, BLOCKS, [])
         assert pairs_of(LEADER.opened.state) == installed_pairs(storage, session)
-    assert acknowledged[-1].number > 3
+    assert count_through(acknowledged[-1]) > 3
 
 
 def test_transfer_into_lmdb_resumes_after_a_restart(tmp_path: Path) -> None:
@@ -142,6 +147,8 @@ def test_transfer_does_not_use_the_last_reserve() -> None:
     with pytest.raises(OSError, match="are free"):
         incoming.add(session, BLOCKS[2])
     assert INCOMING not in disk.list("")
+    disk.capacity_bytes += 2 * MIB
+    assert Position(restarts=1) == incoming.begin(LEADER.opened.offer(0), 0)[1]
 
 
 def test_large_block_is_refused_before_it_fills_the_volume() -> None:

@@ -1,110 +1,154 @@
-"""Tests of the expiry, the limits and the backpressure of outgoing transfers."""
+"""Tests of the limits of outgoing transfers, the log that they hold, and their backpressure."""
 
 from random import Random
 
 import pytest
+from msgspec.structs import replace
 
-from faunadb.disk.stream.blocks import Block, Position
+from faunadb.disk.stream.blocks import Position
+from faunadb.disk.stream.brake import RESPONSIVE_S
 from faunadb.disk.stream.outgoing import (
+    BACKUPS_MAX,
+    BRAKING_RESTARTS_MAX,
     INDEX_WAIT_S,
-    RESPONSIVE_S,
     RESUMABLE_S,
-    SENDERS_MAX,
-    OutgoingTransfers,
+    STALLED_S,
+    Purpose,
+    StreamAborted,
     Transfer,
 )
-from faunadb.disk.stream.sender import SenderLimits, StreamAborted
-from faunadb_sim.disk import SimDisk, SimEngines
-from support.disk.streams import History
+from faunadb.disk.stream.sender import SenderLimits
+from faunadb.store.keyspace import keys
+from support.disk.history import History, Source, in_memory
+from support.disk.streams import next_block
+
+LIMITS = SenderLimits(pairs_bytes=3000, entries_bytes=3000, burst_bytes=2000, floor_bytes_s=300)
 
 
 class Member:
     def __init__(self) -> None:
         self.now_s = 0.0
-        self.history = History(SimEngines(SimDisk(Random(0))).open("state"), Random(1))
-        limits = SenderLimits(pairs_bytes=4000, block_bytes=6000, backlog_bytes=2000)
-        self.outgoing = OutgoingTransfers(
-            self.history.state, limits, lambda: self.now_s, Random(2).randbytes
-        )
+        self.history = History(in_memory(), Random(1), key_count=300)
+        self.outgoing = self.history.outgoing(LIMITS, lambda: self.now_s)
 
-    def open(self, *, is_for_peer: bool = True) -> Transfer:
-        return self.outgoing.open(Position(), is_for_peer=is_for_peer)
+    def open(self, purpose: Purpose = Purpose.MEMBER) -> Transfer:
+        return self.outgoing.open(purpose, Position())
 
+    def write(self, size_bytes: int) -> None:
+        for _ in range(size_bytes // 500):
+            self.history.insert(keys.document_prefix(0, 1, 1), 500)
 
-def next_block(transfer: Transfer) -> Block:
-    read = transfer.begin_block()
-    block = read.run()
-    transfer.end_block(read)
-    return block
+    def wait(self, seconds: float) -> None:
+        self.now_s += seconds
+        self.outgoing.expire()
 
 
-@pytest.mark.parametrize(("pause_s", "number"), [(RESUMABLE_S, 2), (RESUMABLE_S + 1, 1)])
-def test_transfer_can_be_resumed_for_a_limited_time(pause_s: float, number: int) -> None:
+@pytest.mark.parametrize("is_closed", [False, True])
+def test_log_is_held_for_a_limited_time_after_the_last_block(is_closed: bool) -> None:
     member = Member()
-    first = member.open()
-    position = next_block(first).position
-    first.close()
-    member.now_s += pause_s
+    position = next_block(member.history.outgoing(LIMITS).open(Purpose.BACKUP, Position())).position
+    transfer = member.outgoing.open(Purpose.BACKUP, position)
+    member.write(1000)
+    next_block(transfer)
+    if is_closed:
+        transfer.close()
+    member.wait(0)
 
-    assert number == next_block(member.outgoing.open(position, is_for_peer=True)).position.number
-    assert 1 == len(member.history.state.senders)
-
-
-def test_resumption_ends_the_earlier_connection() -> None:
-    member = Member()
-    first = member.open(is_for_peer=False)
-    second = member.outgoing.open(next_block(first).position, is_for_peer=False)
-
+    member.wait(RESUMABLE_S)
+    assert position.applied == member.outgoing.held_index(is_short=False)
+    member.wait(1)
+    assert member.outgoing.held_index(is_short=False) is None
     with pytest.raises(StreamAborted):
-        first.begin_block()
-    first.close()
-    assert 2 == next_block(second).position.number
+        transfer.begin_block()
 
 
-def test_backups_leave_a_sender_for_a_peer() -> None:
+@pytest.mark.parametrize("purpose", Purpose)
+def test_short_volume_holds_the_log_only_for_a_transfer_that_slows_writes(purpose: Purpose) -> None:
     member = Member()
-    for _ in range(SENDERS_MAX - 1):
-        member.open(is_for_peer=False)
-    with pytest.raises(StreamAborted):
-        member.open(is_for_peer=False)
-    for _ in range(5):
-        member.open().close()
+    position = next_block(member.open(purpose)).position
 
-    assert SENDERS_MAX == len(member.history.state.senders)
+    expected = None if purpose is Purpose.BACKUP else position.applied
+    assert expected == member.outgoing.held_index(is_short=True)
+    member.wait(RESPONSIVE_S)
+    assert member.outgoing.held_index(is_short=True) is None
 
 
-def test_stalled_download_gives_up_its_place() -> None:
+def test_number_of_backups_is_limited_but_a_stalled_one_gives_up_its_place() -> None:
     member = Member()
-    stalled = [member.open(is_for_peer=False) for _ in range(SENDERS_MAX - 1)]
-    member.now_s += RESUMABLE_S + 1
+    stalled, *others = [member.open(Purpose.BACKUP) for _ in range(BACKUPS_MAX)]
+    with pytest.raises(StreamAborted, match="already serves"):
+        member.open(Purpose.BACKUP)
+    assert next_block(member.open(Purpose.MEMBER))
+    member.wait(STALLED_S)
+    assert all(map(next_block, others))
 
-    assert next_block(member.open(is_for_peer=False))
+    assert next_block(member.open(Purpose.BACKUP))
     with pytest.raises(StreamAborted):
-        stalled[0].begin_block()
+        stalled.begin_block()
 
 
-def test_writes_wait_only_for_a_receiver_that_responds() -> None:
+@pytest.mark.parametrize("purpose", Purpose)
+def test_writes_wait_for_a_receiver_that_responds_unless_it_is_a_backup(purpose: Purpose) -> None:
+    member = Member()
+    transfer = member.open(purpose)
+    next_block(transfer)
+    assert not member.outgoing.are_behind
+    member.write(LIMITS.burst_bytes)
+    assert (purpose is not Purpose.BACKUP) == member.outgoing.are_behind
+    member.wait(RESPONSIVE_S)
+    assert not member.outgoing.are_behind
+
+
+def test_receiver_that_keeps_starting_again_slows_no_writes() -> None:
+    member = Member()
+    next_block(member.outgoing.open(Purpose.MEMBER, Position(restarts=BRAKING_RESTARTS_MAX + 1)))
+    member.write(LIMITS.burst_bytes)
+
+    assert not member.outgoing.are_behind
+
+
+@pytest.mark.parametrize("block_s", [0.25, 0.5, 1.0, 2.0, 2.75, 10.0])
+def test_writes_are_never_slowed_below_the_floor(block_s: float) -> None:
+    """The clients offer ten times the floor, and the receiver takes a block every `block_s`."""
+    member, floor_bytes_s, step_s = Member(), 1000, 0.25
+    limits = replace(LIMITS, floor_bytes_s=floor_bytes_s)
+    outgoing = member.history.outgoing(limits, lambda: member.now_s)
+    transfer, before = (
+        outgoing.open(Purpose.MEMBER, Position()),
+        member.history.state.written_bytes(),
+    )
+    while member.now_s < 15:
+        if not member.now_s % block_s and transfer.end_index is None:
+            next_block(transfer)
+        if not outgoing.are_behind:
+            member.write(int(10 * floor_bytes_s * step_s))
+        member.wait(step_s)
+
+    assert member.history.state.written_bytes() - before >= 15 * floor_bytes_s
+
+
+def test_writes_during_a_stall_are_not_paid_for_afterwards() -> None:
     member = Member()
     transfer = member.open()
     next_block(transfer)
-    assert not member.outgoing.are_behind
-    member.history.commit(100)
-    assert member.outgoing.are_behind
-    member.now_s += RESPONSIVE_S
-    assert not member.outgoing.are_behind
-    transfer.close()
+    member.wait(RESPONSIVE_S)
+    member.write(10 * LIMITS.burst_bytes)
+
+    next_block(transfer)
+
+    assert transfer.may_brake
     assert not member.outgoing.are_behind
 
 
-@pytest.mark.parametrize("is_for_peer", [False, True])
-def test_log_is_needed_from_the_last_block_until_a_peer_has_installed(is_for_peer: bool) -> None:
+@pytest.mark.parametrize("purpose", [Purpose.MEMBER, Purpose.BACKUP])
+def test_log_is_needed_from_the_last_block_until_a_peer_has_installed(purpose: Purpose) -> None:
     member = Member()
-    transfer = member.open(is_for_peer=is_for_peer)
+    transfer, index = member.open(purpose), member.history.index
     while not next_block(transfer).metadata:
         assert member.outgoing.installing_index is None
-    member.history.commit(100)
+    member.write(2 * LIMITS.burst_bytes)
 
-    assert (1 if is_for_peer else None) == member.outgoing.installing_index
+    assert (index if purpose is Purpose.MEMBER else None) == member.outgoing.installing_index
     assert not member.outgoing.are_behind
     transfer.close()
     assert member.outgoing.installing_index is None
@@ -112,9 +156,16 @@ def test_log_is_needed_from_the_last_block_until_a_peer_has_installed(is_for_pee
 
 def test_transfer_fails_if_the_state_does_not_reach_the_index() -> None:
     member = Member()
-    transfer = member.outgoing.open(Position(), 5, is_for_peer=True)
-    assert not any(next_block(transfer).metadata for _ in range(20))
+    transfer = member.outgoing.open(Purpose.MEMBER, Position(), 500)
+    assert not any(next_block(transfer).metadata for _ in range(100))
     member.now_s += INDEX_WAIT_S + 1
 
-    with pytest.raises(StreamAborted, match="needs index 5"):
+    with pytest.raises(StreamAborted, match="needs index 500"):
+        transfer.begin_block()
+
+
+def test_placeholder_of_a_deleted_state_is_never_sent() -> None:
+    transfer = Source(in_memory()).outgoing(LIMITS).open(Purpose.BACKUP, Position())
+
+    with pytest.raises(StreamAborted, match="no state"):
         transfer.begin_block()

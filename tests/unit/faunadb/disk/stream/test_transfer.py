@@ -12,133 +12,150 @@ from msgspec.structs import replace
 from faunadb.disk.live_state import LiveState
 from faunadb.disk.lmdb_engine import LmdbEngine
 from faunadb.disk.ports import Engine
-from faunadb.disk.stream.blocks import Block, Position, decode, encode
+from faunadb.disk.stream.blocks import END, Block, Position, decode, encode
+from faunadb.disk.stream.outgoing import Purpose, Transfer
 from faunadb.disk.stream.receiver import Received, Receiver
-from faunadb.disk.stream.sender import BlockRead, Sender, SenderLimits, StreamAborted, pair_bytes
+from faunadb.disk.stream.sender import BlockRead, SenderLimits
 from faunadb.errors import Corrupt, Malformed
+from faunadb.raft.records import decode_records
 from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.ports import stored_bytes
 from faunadb.store.replicated.metadata import decode_metadata, metadata_pair
-from faunadb_sim.disk import SimDisk, SimEngines
-from support.disk.streams import History, pairs_of, snapshot_blocks, write_metadata
+from support.disk.history import History, Source, in_memory
+from support.disk.streams import next_block, pairs_of, snapshot_blocks, write_metadata
 
-LIMITS = SenderLimits(pairs_bytes=400, block_bytes=1200, backlog_bytes=4000)
-
-
-def in_memory() -> Engine:
-    return SimEngines(SimDisk(Random(0))).open("state")
+LIMITS = SenderLimits(pairs_bytes=1000, entries_bytes=6000, burst_bytes=10_000, floor_bytes_s=0)
 
 
-def start(history: History, limits: SenderLimits = LIMITS) -> Sender:
-    sender = Sender(history.state, b"transfer", limits)
-    history.state.senders.append(sender)
-    return sender
+def start(source: Source, limits: SenderLimits = LIMITS) -> Transfer:
+    return source.outgoing(limits).open(Purpose.MEMBER, Position())
 
 
-def next_block(sender: Sender, index_min: int = 0) -> Block:
-    read = sender.begin_block(index_min)
-    block = read.run()
-    sender.end_block(read)
-    return block
+class Copy:
+    """A snapshot whose events the test orders. Blocks of a broken connection may arrive late.
 
-
-class Transfer:
-    """A transfer whose events the test orders. Blocks of a broken connection may arrive late."""
+    It continues at the leader or at a follower that lags.
+    """
 
     def __init__(self, rng: Random, source: Engine, target: Engine) -> None:
         self.rng, self.target, self.history = rng, target, History(source, rng)
+        self.follower = Source(in_memory())
+        self.follow()
         self.index_min = rng.choice((0, 20))
-        self.sender, self.receiver = start(self.history), Receiver(target, index_min=self.index_min)
-        self.read: BlockRead | None = None
+        self.receiver = Receiver(target, index_min=self.index_min)
         self.in_flight, self.late = deque[bytes](), list[bytes]()
         self.durable: tuple[Received, dict[bytes, bytes]] = (Received(), {})
-        self.has_ended = False
+        self.start_index = 0
+        self.reconnect()
 
     def write(self) -> None:
-        if not self.sender.is_behind or self.history.index < self.index_min:
-            self.history.commit(self.rng.choice((1, 1, 1, 2, 3, 40)))
+        if not self.transfer.brake.is_engaged or self.history.index < self.index_min:
+            self.history.commit(self.rng.choice((1, 1, 1, 2, 5)))
+            if self.source.index < self.history.index - 5:
+                self.follow()
+
+    def follow(self) -> None:
+        self.follower.apply(self.history.log.entries[self.follower.index :])
+
+    def evict(self) -> None:
+        self.source.evict()
 
     def send(self) -> None:
-        if self.read is not None:
-            block = self.read.run()
-            with suppress(StreamAborted):
-                self.sender.end_block(self.read)
-                self.in_flight.append(encode(block))
-                self.has_ended = bool(block.metadata)
-            self.read = None
-        elif not self.has_ended:
-            self.read = self.sender.begin_block(self.index_min)
+        if self.transfer.end_index is None:
+            self.in_flight.append(encode(next_block(self.transfer)))
+
+    def send_during_a_write(self) -> None:
+        if self.transfer.end_index is None:
+            read: BlockRead = self.transfer.begin_block()
+            self.write()
+            self.in_flight.append(encode(read.run()))
+            self.transfer.end_block(read)
 
     def deliver(self) -> None:
         if self.in_flight:
             try:
-                self.receiver.add(decode(self.in_flight.popleft(), Block))
+                self.add(self.in_flight.popleft())
             except Malformed:
                 assert self.late, "only a late block can take the place of the next one"
                 self.reconnect()
 
     def deliver_late(self) -> None:
         with suppress(Malformed, IndexError):
-            self.receiver.add(decode(self.rng.choice(self.late[-4:]), Block))
+            self.add(self.rng.choice(self.late[-4:]))
+
+    def add(self, data: bytes) -> None:
+        """Write a block, and check the invariant of a partial state."""
+        self.receiver.add(block := decode(data, Block))
+        position = block.position
+        assert 0 == position.restarts
+        assert block.after.done_bytes <= position.done_bytes <= position.total_bytes
+        if not block.after.is_started:
+            self.start_index = position.applied
+        initial, current = (self.history.pairs[i] for i in (self.start_index, position.applied))
+        assert set(block.pairs) <= set(initial.items()), "a new pair is sent only in its entry"
+        parked = {
+            key[:1].upper() + key[1:]: value
+            for key, value in current.items()
+            if key >= position.cursor and initial.get(key) != value and key[:1] not in b"cm"
+        }
+        passed = {k: v for k, v in current.items() if k < position.cursor and k[:1] not in b"cm"}
+        stored = {k: v for k, v in pairs_of(self.target).items() if k[:1] not in b"cm"}
+        assert passed | parked == stored
+        assert stored_bytes(parked.items()) == self.receiver.received.parked_bytes
 
     def take_checkpoint(self) -> None:
         self.durable = (self.receiver.received, pairs_of(self.target))
-        if self.rng.random() < 0.7:
-            self.sender.acknowledge(self.receiver.received.position)
 
     def reconnect(self) -> None:
         self.late += self.in_flight
         self.in_flight.clear()
-        self.has_ended = False
+        self.source = self.rng.choice((self.history, self.follower))
         position = self.receiver.received.position
-        self.sender.resume(position)
-        if self.read is not None:
-            self.send()
-        self.send()
-        self.send()
-        if decode(self.in_flight[0], Block).after != position:
-            assert self.late, "the sender must know every block that it has not replaced"
-            self.durable = (Received(), {})
-            self.return_to_checkpoint()
+        self.transfer = self.source.outgoing(LIMITS).open(Purpose.MEMBER, position, self.index_min)
 
-    def return_to_checkpoint(self) -> None:
+    def restart_receiver(self) -> None:
         with self.target.write() as writer:
             writer.delete_many([key for key, _ in writer.scan(b"", None)])
             writer.put_many(self.durable[1].items())
         self.receiver = Receiver(self.target, self.durable[0], index_min=self.index_min)
-
-    def restart_receiver(self) -> None:
-        self.return_to_checkpoint()
         self.reconnect()
 
     def run(self) -> None:
         weights: dict[Callable[[], None], float] = {
             self.write: self.rng.choice((2, 10, 30)),
-            self.send: 30,
-            self.deliver: 15,
-            self.take_checkpoint: 3,
+            self.follow: 3,
+            self.evict: self.rng.choice((0, 3)),
+            self.send: 20,
+            self.send_during_a_write: 5,
+            self.deliver: 25,
+            self.take_checkpoint: 5,
             self.reconnect: 0.6,
             self.restart_receiver: 0.4,
             self.deliver_late: self.rng.choice((0, 0, 0.5)),
         }
         for event in self.rng.choices(list(weights), list(weights.values()), k=20_000):
             event()
-            if (record := self.receiver.record) is not None:
-                assert record.applied_index >= self.index_min
-                assert self.history.pairs[record.applied_index] == pairs_of(self.target)
+            if (record := self.receiver.record) is None:
+                continue
+            assert record.applied_index >= self.index_min
+            assert self.history.pairs[record.applied_index] == pairs_of(self.target)
+            if self.rng.random() < 0.7:
                 return
+            self.take_checkpoint()  # The receiver restarts before it has installed the state.
+            self.history.commit(3)
+            self.restart_receiver()
         raise AssertionError("the transfer did not end")
 
 
-@pytest.mark.parametrize("seeds", [40, pytest.param(1000, marks=pytest.mark.extended)])
+@pytest.mark.parametrize("seeds", [20, pytest.param(500, marks=pytest.mark.extended)])
 def test_receiver_ends_with_the_senders_state(seeds: int) -> None:
     for seed in range(seeds):
-        Transfer(Random(seed), in_memory(), in_memory()).run()
+        Copy(Random(seed), in_memory(), in_memory()).run()
 
 
 @pytest.mark.parametrize("seed", range(3))
 def test_transfer_between_lmdb_files(seed: int, tmp_path: Path) -> None:
-    Transfer(Random(seed), LmdbEngine(tmp_path, "source"), LmdbEngine(tmp_path, "target")).run()
+    Copy(Random(seed), LmdbEngine(tmp_path, "source"), LmdbEngine(tmp_path, "target")).run()
 
 
 @pytest.mark.parametrize("value_bytes", [300, 700, 900, 1100, 1400, 1900, 2100])
@@ -160,61 +177,86 @@ def test_received_file_has_the_size_that_the_sender_predicts(
     target.close()
 
 
-def test_transfer_ends_under_writes_that_wait_only_when_it_is_behind() -> None:
-    history = History(in_memory(), Random(1), key_count=200)
-    sender, blocks = start(history), 0
-    while not next_block(sender).metadata:
-        blocks += 1
-        assert blocks < 300
-        while not sender.is_behind and sender.backlog_bytes < 2 * LIMITS.backlog_bytes:
-            backlog_bytes = sender.backlog_bytes
-            history.commit(20)
-            if backlog_bytes == sender.backlog_bytes:
-                break
+def test_inserts_ahead_of_the_cursor_leave_the_received_file_packed(tmp_path: Path) -> None:
+    """Otherwise a snapshot would not fit a nearly full volume."""
+    rng, target = Random(1), LmdbEngine(tmp_path, "target")
+    history = History(in_memory(), rng)
+
+    def insert(count: int) -> None:
+        for _ in range(count):
+            history.insert(keys.index_prefix(9, 2000) + rng.randbytes(8), 300)
+
+    insert(150)
+    transfer = start(history, replace(LIMITS, pairs_bytes=8000, entries_bytes=1 << 20))
+    receiver = Receiver(target)
+    receiver.add(next_block(transfer))
+    insert(350)
+    while receiver.record is None:
+        receiver.add(next_block(transfer))
+
+    assert target.usage().leaf_bytes <= receiver.record.stored_bytes * 1.15
+    target.close()
 
 
-def test_block_exceeds_its_limit_by_one_pair_at_most() -> None:
+WORKLOADS: dict[str, Callable[[History, Random], None]] = {
+    "mixed": lambda history, _: history.commit(),
+    "inserts at the end": lambda history, _: history.insert(
+        keys.schema_prefix(9) + history.index.to_bytes(8), 900
+    ),
+    "inserts anywhere": lambda history, rng: history.insert(
+        keys.index_prefix(0, 1001) + rng.randbytes(8), 900
+    ),
+    "updates behind the cursor": lambda history, _: history.insert(
+        keys.document_prefix(0, 1, 1), 900
+    ),
+}
+
+
+@pytest.mark.parametrize("workload", WORKLOADS)
+def test_work_is_bounded_under_the_fastest_writes_that_are_admitted(workload: str) -> None:
+    history = History(in_memory(), rng := Random(1), key_count=300)
+    initial = sum(len(key) + len(value) for key, value in history.pairs[-1].items())
+    first_index, first_written = history.index, history.state.written_bytes()
+    transfer, receiver = start(history), Receiver(target := in_memory())
+    pairs_bytes, indexes = 0, list[int]()
+    while receiver.record is None:
+        receiver.add(block := next_block(transfer))
+        pairs_bytes += sum(len(key) + len(value) for key, value in block.pairs)
+        indexes += [entry.index for entry in decode_records(block.entries)]
+        while not transfer.brake.is_engaged:
+            WORKLOADS[workload](history, rng)
+        assert history.state.written_bytes() - first_written <= initial + 4 * LIMITS.burst_bytes
+
+    assert history.pairs[receiver.record.applied_index] == pairs_of(target)
+    assert pairs_bytes <= initial
+    assert list(range(first_index + 1, receiver.record.applied_index + 1)) == indexes
+    assert history.state.written_bytes() - first_written >= initial // 3, "writes are not starved"
+
+
+def test_block_has_only_entries_while_many_are_unsent() -> None:
     history = History(in_memory(), Random(1))
-    sender = start(history)
-    for _ in range(30):
-        history.commit(40)
-        block = next_block(sender)
-        sizes = [pair_bytes(*pair) for pair in (*block.pairs, *block.changes.items())]
-        assert sum(sizes[:-1]) < LIMITS.block_bytes
+    transfer = start(history)
+    first = next_block(transfer)
+    history.commit(60)
+
+    block = next_block(transfer)
+
+    assert (first.position.cursor, []) == (block.position.cursor, block.pairs)
+    assert first.position.applied < block.position.applied < history.index
 
 
-@pytest.mark.parametrize("is_acknowledged", [False, True])
-def test_sender_forgets_old_blocks_instead_of_exceeding_its_memory(is_acknowledged: bool) -> None:
+@pytest.mark.parametrize("keeps_wal", [True, False])
+def test_snapshot_starts_again_only_if_its_log_is_gone(keeps_wal: bool) -> None:
     history = History(in_memory(), Random(1))
-    sender, first = start(history, replace(LIMITS, memory_bytes=3000)), Position()
-    for _ in range(100):
-        history.commit(1)
-        assert sender.memory_bytes <= 3000
-        block = next_block(sender)
-        first = first if first.number else block.position
-        if is_acknowledged:
-            sender.acknowledge(block.position)
+    transfer = start(history)
+    first = next_block(transfer)
+    history.commit(5)
+    history.evict(keeps_wal=keeps_wal)
 
-    sender.resume(first)
+    block = next_block(transfer)
 
-    assert Position() == next_block(sender).after
-
-
-@pytest.mark.parametrize("stalled_count", [1, 2, 3])
-def test_stalled_senders_share_one_memory_limit_and_spare_the_others(stalled_count: int) -> None:
-    history = History(in_memory(), Random(1), key_count=200)
-    limits = replace(LIMITS, memory_bytes=8000)
-    active, *stalled = senders = [start(history, limits) for _ in range(1 + stalled_count)]
-    for sender in senders:
-        while not sender.has_sent_all_pairs:
-            next_block(sender)
-    for _ in range(300):
-        history.commit(1)
-        next_block(active)
-        assert sum(each.memory_bytes for each in senders) <= limits.memory_bytes * 11 // 10
-
-    assert not active.error
-    assert all(each.error and not each.is_behind for each in stalled)
+    expected = (first.position, 0) if keeps_wal else (Position(), 1)
+    assert expected == (block.after, block.position.restarts)
 
 
 def alterations(block: Block, rng: Random) -> Iterator[bytes]:
@@ -225,17 +267,20 @@ def alterations(block: Block, rng: Random) -> Iterator[bytes]:
     yield data[: rng.randrange(len(data))]
     for pairs in (block.pairs[1:], block.pairs * 2, block.pairs[::-1], [(b"mother", b"")]):
         yield encode(replace(block, pairs=pairs))
-    for changes in ({}, {b"": b""}, {b"d" * 512: b""}, {b"mstate": None}, dict(block.pairs)):
-        yield encode(replace(block, changes=changes))
+    for counters in ([], block.counters * 2, [(b"mstate", b"")], block.pairs):
+        yield encode(replace(block, counters=counters))
+    yield encode(replace(block, entries=b""))
+    for cursor in (b"", b"d", END):
+        yield encode(replace(block, position=replace(block.position, cursor=cursor)))
 
 
 def test_altered_block_never_yields_another_state() -> None:
     rng = Random(1)
     history = History(in_memory(), rng, key_count=12)
-    sender, blocks = start(history), list[Block]()
-    while not (blocks and blocks[-1].metadata):
-        history.commit(2)
-        blocks.append(next_block(sender))
+    transfer, blocks = start(history, replace(LIMITS, pairs_bytes=4000)), list[Block]()
+    while transfer.end_index is None:
+        history.commit()
+        blocks.append(next_block(transfer))
     for number, block in enumerate(blocks):
         for data in alterations(block, rng):
             receiver = Receiver(target := in_memory())

@@ -10,18 +10,18 @@ import pytest
 
 from faunadb.disk.files import DirectoryFiles
 from faunadb.disk.lmdb_engine import LmdbEngines
+from faunadb.disk.stream.outgoing import OutgoingTransfers
 from faunadb.disk.stream.sender import SenderLimits
 from faunadb.errors import Corrupt
+from faunadb.model.codec import RemoveVersions
+from faunadb.model.times import TIME_US_MAX
 from faunadb.server.storage.compactor import Compactor, Pause, Step
-from faunadb.store.keyspace.ports import KeyValue
+from faunadb.state_machine import StateMachine
+from faunadb.store.keyspace import keys
 from faunadb_sim.disk import PowerLoss, SimDisk
+from support.disk.history import History, Source, in_memory
 from support.disk.member import Storage, StoredMember
-from support.disk.streams import write_metadata
-
-
-def pairs_of(state: KeyValue) -> dict[bytes, bytes]:
-    with state.read() as reader:
-        return dict(reader.scan(b"", None))
+from support.disk.streams import MemoryLog, pairs_of
 
 
 def filled_storage() -> Storage:
@@ -33,8 +33,12 @@ def filled_storage() -> Storage:
     return storage
 
 
-def start(storage: StoredMember) -> tuple[Compactor, Iterator[Step]]:
-    compactor = Compactor(storage.opened, SenderLimits(pairs_bytes=500))
+def start(storage: StoredMember, source: Source | None = None) -> tuple[Compactor, Iterator[Step]]:
+    """Start a compaction. Only a state that does not change needs no `source`."""
+    state, limits = storage.opened.state, SenderLimits(pairs_bytes=2000, floor_bytes_s=0)
+    log = source.log if source else MemoryLog()
+    outgoing = OutgoingTransfers(state, log, storage.opened.log_reader, limits, lambda: 0.0)
+    compactor = Compactor(storage.opened, outgoing)
     return compactor, compactor.run(lambda: False)
 
 
@@ -54,27 +58,46 @@ def lmdb_storage(path: Path) -> StoredMember:
 
 
 def test_copy_includes_the_writes_made_during_it(tmp_path: Path) -> None:
-    rng, storage = Random(1), lmdb_storage(tmp_path)
-    state, keys = storage.opened.state, [b"%05d" % number for number in range(200)]
-    with state.write() as writer:
-        writer.put_many((key, bytes(1000)) for key in keys)
-    with state.write() as writer:
-        writer.delete_many(rng.sample(keys, 180))
-        write_metadata(writer, (1, 1))
-    file_bytes, expected = state.engine.data_bytes(), pairs_of(state)
-    compactor, steps = start(storage)
+    storage = lmdb_storage(tmp_path)
+    state = storage.opened.state
+    history, owner = History(state, Random(1)), keys.collection_prefix(0, 1)
+    history.insert(owner + bytes(8), 1_000_000)
+    history.append(RemoveVersions(TIME_US_MAX, dropped=(owner, keys.successor(owner))))
+    file_bytes = state.engine.data_bytes()
+    compactor, steps = start(storage, history)
     for step in steps:
-        assert expected == pairs_of(state)
-        with state.write() as writer:
-            writer.put_many([(rng.choice(keys), rng.randbytes(8))])
-            writer.delete_many([rng.choice(keys)])
-            write_metadata(writer, (1, 1))
-        expected = pairs_of(state)
+        assert history.pairs[-1] == pairs_of(state)
+        if step is not Pause.SWITCHED:
+            history.commit()
         finish(storage, iter([step]))
 
     assert 1 == compactor.completed
     assert state.engine.data_bytes() < file_bytes // 2
-    assert not state.senders
+
+
+def test_writes_wait_if_the_compaction_finds_no_moment_to_switch(tmp_path: Path) -> None:
+    storage = lmdb_storage(tmp_path)
+    history = History(storage.opened.state, Random(1))
+    compactor, steps = start(storage, history)
+    with storage.opened.state.write():
+        finish(storage, islice(steps, 200))
+        assert compactor.is_behind
+    finish(storage, steps)
+
+    assert (1, False) == (compactor.completed, compactor.is_behind)
+
+
+def test_compaction_fails_if_its_log_is_gone(tmp_path: Path) -> None:
+    storage = lmdb_storage(tmp_path)
+    history = History(storage.opened.state, Random(1))
+    compactor, steps = start(storage, history)
+    finish(storage, islice(steps, 3))
+    history.commit()
+    history.log.base = history.log.entries[-1].id
+    finish(storage, steps)
+
+    assert "the log that it needs is gone" in compactor.error
+    assert history.pairs[-1] == pairs_of(storage.opened.state)
 
 
 def test_compaction_reports_pairs_that_do_not_match_the_state_hash() -> None:
@@ -116,16 +139,19 @@ def test_crash_at_any_step_of_a_compaction_leaves_a_complete_state(loses_power: 
 def test_compaction_waits_for_an_open_write_transaction(tmp_path: Path) -> None:
     """The transaction began before the compaction, and commits to the old file."""
     storage = lmdb_storage(tmp_path)
-    engine = storage.opened.engine
-    compactor, steps = start(storage)
-    with storage.opened.state.write() as writer:
-        writer.put_many([(b"a", b"new")])
-        write_metadata(writer, (1, 1))
-        finish(storage, islice(steps, 50))
-        assert engine is storage.opened.engine
+    state, history = storage.opened.state, History(in_memory(), Random(1))
+    source, engine = Source(state), state.engine
+    source.apply(history.log.entries[:-1])
+    source.log.entries = history.log.entries
+    compactor, steps = start(storage, source)
+    writing = StateMachine(state).apply_in_steps(history.log.entries[-1:])
+    next(writing)
+    finish(storage, islice(steps, 100))
+    assert engine is state.engine
+    list(writing)
     finish(storage, steps)
 
-    assert (1, b"new") == (compactor.completed, pairs_of(storage.opened.state)[b"a"])
+    assert (1, history.pairs[-1]) == (compactor.completed, pairs_of(state))
 
 
 def test_failure_to_write_the_copy_leaves_the_state_in_use() -> None:

@@ -6,15 +6,16 @@ They use a simulated disk and a real event loop. "Safety rule" refers to docs/in
 import asyncio
 import threading
 from collections.abc import AsyncIterator, Callable
-from contextlib import aclosing, asynccontextmanager
+from contextlib import asynccontextmanager
 from random import Random
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from faunadb.disk.ports import CAPACITY_BYTES_MAX
 from faunadb.disk.space import MIB, last_reserve_bytes
 from faunadb.disk.stream.blocks import Position
+from faunadb.disk.stream.outgoing import Purpose
 from faunadb.disk.stream.sender import SenderLimits
 from faunadb.disk.wal.writer import LOG_MEMORY_BYTES
 from faunadb.errors import Corrupt
@@ -23,9 +24,11 @@ from faunadb.ports import LogRestart, SpaceVerdict, WriteCost
 from faunadb.raft.entries import Index, MemberId, SnapshotMeta
 from faunadb.raft.events import SendSnapshot, Write
 from faunadb.server.storage.manager import StorageManager, Transfer
+from faunadb.server.storage.policy import HELD_SEGMENTS_MIN
 from faunadb.store.keyspace.ports import KeyValue
 from faunadb_sim.disk import SimDisk
 from support.disk.member import Storage
+from support.disk.streams import MemoryLog, next_block
 
 HANG_S = 60.0
 PLENTY_BYTES = 1 << 40
@@ -86,6 +89,7 @@ class Harness:
             self.directory,
             self.disk,
             self.log,
+            recent_log=MemoryLog(),
             transfer=None if transfer_succeeds is None else chosen,
             swapped=self.swapped.append,
             act=self._act,
@@ -219,13 +223,12 @@ def test_log_is_not_compacted_beyond_a_snapshot_being_sent() -> None:
 
     async def run() -> None:
         async with running(Harness()) as harness:
-            transfer = harness.manager.policy.outgoing.open(Position(), is_for_peer=True)
+            transfer = harness.manager.policy.outgoing.open(Purpose.MEMBER, Position())
             assert [block async for block in harness.manager.block_reader.blocks(transfer)]
-            for _ in range(3):
-                harness.apply_writes()
+            harness.apply_writes(200)
             harness.storage.checkpoint()
             harness.tick(may_start=True)
-            assert transfer.end_index == max(harness.log.compactions)
+            assert transfer.end_index >= max(harness.log.compactions, default=0)
             transfer.close()
             harness.tick(may_start=True)
             assert transfer.end_index < max(harness.log.compactions)
@@ -233,16 +236,31 @@ def test_log_is_not_compacted_beyond_a_snapshot_being_sent() -> None:
     asyncio.run(run())
 
 
+@pytest.mark.parametrize("is_short", [False, True])
+def test_log_that_a_backup_holds_is_bounded(is_short: bool) -> None:
+    harness = Harness()
+    wal = harness.directory.wal
+    transfer = harness.manager.policy.outgoing.open(Purpose.BACKUP, Position(), 2**40)
+    next_block(transfer)
+    harness.apply_writes(200)
+    if is_short:
+        harness.set_free_space(SHORT_BYTES)
+
+    harness.tick(may_start=False)
+
+    wal.compact(harness.log.compactions[-1])
+    held_segments = wal.removable_bytes(Index(harness.storage.applied)) / wal.segment_bytes
+    assert held_segments <= HELD_SEGMENTS_MIN
+    assert is_short == (0 == held_segments)
+
+
 def test_slow_receiver_does_not_fill_the_disk(monkeypatch: pytest.MonkeyPatch) -> None:
-    """It holds no log before its last block. After that, writes wait until it has timed out."""
+    """While it installs a snapshot, writes wait until it has timed out."""
 
     async def run() -> None:
         async with running(Harness()) as harness:
             manager, cost = harness.manager, WriteCost(stored=50_000)
-            transfer = manager.policy.outgoing.open(Position(), is_for_peer=True)
-            harness.apply_writes(3)
-            harness.tick(may_start=True)
-            assert harness.storage.applied == max(harness.log.compactions)
+            transfer = manager.policy.outgoing.open(Purpose.MEMBER, Position())
             assert [block async for block in manager.block_reader.blocks(transfer)]
             harness.apply_writes(60)
             harness.set_free_space(SHORT_BYTES)
@@ -258,23 +276,18 @@ def test_slow_receiver_does_not_fill_the_disk(monkeypatch: pytest.MonkeyPatch) -
 
 
 def test_writes_wait_while_they_outrun_a_transfer(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("faunadb.disk.stream.outgoing.RESPONSIVE_S", HANG_S)
-
-    async def run() -> None:
-        async with running(Harness()) as harness:
-            manager, cost = harness.manager, WriteCost(stored=100)
-            harness.tick(may_start=False)
-            transfer = manager.policy.outgoing.open(Position(), 2**40, is_for_peer=True)
-            async with aclosing(manager.block_reader.blocks(transfer)) as blocks:
-                await anext(blocks)
-                assert SpaceVerdict.FITS is manager.check(cost, only_deletes=False)
-                transfer.sender.record([(b"k", bytes(SenderLimits().backlog_bytes))])
-                assert SpaceVerdict.WAIT is manager.check(cost, only_deletes=False)
-                assert not manager.has_room(cost)
-                await anext(blocks)
-                assert SpaceVerdict.FITS is manager.check(cost, only_deletes=False)
-
-    asyncio.run(run())
+    monkeypatch.setattr("faunadb.server.storage.manager.time", Mock(monotonic=lambda: 0.0))
+    harness, limits = Harness(), SenderLimits()
+    manager, cost = harness.manager, WriteCost(stored=100)
+    harness.tick(may_start=False)
+    transfer = manager.policy.outgoing.open(Purpose.MEMBER, Position())
+    transfer.brake.count(limits.pairs_bytes)
+    assert SpaceVerdict.FITS is manager.check(cost, only_deletes=False)
+    harness.directory.engine.end_write(limits.burst_bytes)  # type: ignore[attr-defined]
+    assert SpaceVerdict.WAIT is manager.check(cost, only_deletes=False)
+    assert not manager.has_room(cost)
+    transfer.brake.count(limits.pairs_bytes)
+    assert SpaceVerdict.FITS is manager.check(cost, only_deletes=False)
 
 
 @pytest.mark.parametrize(
@@ -317,7 +330,6 @@ def test_state_is_swapped_after_its_checkpoint_and_the_restart_of_the_log() -> N
         async with running(Harness()) as harness:
             directory, results = harness.directory, list[str]()
             meta, old = harness.receive(), directory.engine
-            transfer = harness.manager.policy.outgoing.open(Position(), is_for_peer=False)
             harness.manager.install(meta, lambda: results.append("installed"), keeps_log=False)
             await until(lambda: harness.log.restarts)
             assert meta.id == directory.checkpoints.durable.description.applied
@@ -325,7 +337,6 @@ def test_state_is_swapped_after_its_checkpoint_and_the_restart_of_the_log() -> N
             assert ([], old) == (results, directory.engine)
             harness.manager.end_install()
             assert (["installed"], [directory.state]) == (results, harness.swapped)
-            assert transfer.sender.error
             with directory.engine.read() as reader:
                 assert reader.get(b"k%06d" % meta.id.index)
             await until(lambda: "state-1" not in harness.disk.list(""))

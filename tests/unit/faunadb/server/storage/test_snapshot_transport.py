@@ -19,7 +19,7 @@ from faunadb.server.storage.manager import StorageManager
 from faunadb.server.storage.snapshot_transport import IncomingSnapshots, OutgoingSnapshot
 from faunadb.server.storage.transfer_log import TransferLog
 from support.disk.member import StoredMember
-from support.disk.streams import pairs_of, write_metadata
+from support.disk.streams import MemoryLog, pairs_of, write_metadata
 
 pytestmark = pytest.mark.anyio
 
@@ -39,6 +39,7 @@ class Side:
             self.directory,
             self.storage.files,
             Mock(submit=lambda _: self.manager.end_install()),
+            recent_log=MemoryLog(),
             transfer=None,
             swapped=lambda _: None,
             act=lambda event: event(),
@@ -86,16 +87,14 @@ async def transfer(leader: Side, follower: Side, blocks_max: int = -1) -> Outcom
         return await writer.finish()
 
 
-async def test_interrupted_transfer_installs_the_latest_state(tmp_path: Path) -> None:
+async def test_interrupted_transfer_is_resumed_and_installed(tmp_path: Path) -> None:
     leader, follower = Side(tmp_path / "leader"), Side(tmp_path / "follower")
     leader.write_large_values(48)
     async with running(leader, follower):
         assert await transfer(leader, follower, 2) is None
-        leader.write_large_values(4)
-        assert Outcome.STORED is await transfer(leader, follower)
+        assert Outcome.STORED is await transfer(leader, follower, 3)
 
     assert pairs_of(leader.directory.state) == pairs_of(follower.directory.state)
-    assert 1 == len(leader.directory.state.senders)
 
 
 @pytest.mark.parametrize("outcome", Outcome)
