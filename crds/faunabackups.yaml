@@ -414,8 +414,8 @@ spec:
               deletionPolicy:
                 description: >-
                   What happens to the stored backup when you delete the FaunaBackup. `Retain`
-                  leaves it in the store and `Delete` removes it. Retention applies with either
-                  value.
+                  leaves it in the store. `Delete` removes it, unless the cluster has `spec.deletionProtection`.
+                  Retention applies with either value.
                 type: string
                 enum:
                 - Delete

@@ -2130,7 +2130,9 @@ spec:
               deletionProtection:
                 description: >-
                   Reject attempts to delete this resource. This requires Kubernetes 1.30 or
-                  later and the chart's admission policies.
+                  later and the chart's admission policies. Even without them, deleting one
+                  of the cluster's FaunaBackups or FaunaDatabases then deletes no data. Retention
+                  still applies.
                 type: boolean
                 default: false
           status:

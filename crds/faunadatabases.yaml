@@ -198,7 +198,8 @@ spec:
               reclaimPolicy:
                 description: >-
                   What happens when this resource is deleted. Retain keeps the database, its
-                  keys and their Secrets. Delete removes all of them.
+                  keys and their Secrets. Delete removes all of them, unless the cluster has
+                  `spec.deletionProtection`.
                 type: string
                 enum:
                 - Retain

@@ -9,6 +9,7 @@ from collections.abc import Collection, Iterable, Mapping
 from typing import Any
 
 from fauna_operator.controllers.backup.reconciler import is_finished
+from fauna_operator.model.api.cluster_status import cluster_status
 from fauna_operator.model.api.common import stored_status
 from fauna_operator.model.api.restore import RestoreStatus
 from fauna_operator.model.enums import RestorePhase
@@ -45,6 +46,7 @@ class EventHandler:
     def __init__(self, queue: WorkQueue, changes: ChangeTracker) -> None:
         self._queue = queue
         self.changes = changes
+        self._unprotected: dict[Key, str] = {}  # the ID of each cluster without deletion protection
 
     def enqueue(self, kind: str, item: Mapping[str, Any], *, deleted: bool = False) -> None:
         """Wake the reconcilers that depend on `item`, unless this version is already known."""
@@ -69,6 +71,18 @@ class EventHandler:
             self._queue.wake("FaunaCluster", *cluster)
         if kind in ARCHIVE_INPUT_KINDS and cluster != ALL_CLUSTERS:
             self._queue.wake(ARCHIVE, *cluster)
+        if kind == "FaunaCluster":
+            self._track_protection(cluster, item, deleted=deleted)
+
+    def _track_protection(self, cluster: Key, item: Mapping[str, Any], *, deleted: bool) -> None:
+        """Wake a cluster's backups if its protection has changed. Finished ones are not polled."""
+        before = self._unprotected.pop(cluster, None)
+        if not deleted and not item["spec"].get("deletionProtection"):
+            self._unprotected[cluster] = cluster_status(item).get("clusterID", "")
+        if before != self._unprotected.get(cluster):
+            for kind, namespace, name in self.changes.known_objects(cluster):
+                if kind == "FaunaBackup":
+                    self._queue.wake(kind, namespace, name)
 
     def record_list(self, kind: str, namespace: str, items: Collection[Mapping[str, Any]]) -> None:
         """Process the complete list of a kind in a namespace ("" for all namespaces).

@@ -151,8 +151,13 @@ class Backup(msgspec.Struct, frozen=True):
         return "deletionPolicy is Retain" if is_retained else ""
 
     @property
+    def depends_on_protection(self) -> bool:
+        """Whether only the cluster's deletion protection can keep a deletion from its data."""
+        return not self.reason_to_retain and not self.record.expired
+
+    @property
     def needs_finalizer(self) -> bool:
-        """Whether deleting the resource has to remove data, if only an incomplete upload."""
+        """Whether a deletion removes data or an incomplete upload, apart from any protection."""
         if self.record.phase == BackupPhase.COMPLETED:
             return not self.reason_to_retain
         has_ended_empty = self.record.phase == BackupPhase.FAILED and not self.record.started_at
@@ -193,6 +198,7 @@ class SourceCluster(msgspec.Struct, frozen=True):
     incarnation: int = 0
     available: bool = False
     hibernated: bool = False  # according to the spec
+    protected: bool = False  # `spec.deletionProtection`
     hosts: tuple[str, ...] = ()  # the members' DNS names
     storage: BackupStore | None = None  # includes `subpath`
     root_storage: BackupStore | None = None  # as in the spec

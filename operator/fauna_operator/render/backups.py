@@ -54,6 +54,7 @@ def parse_cluster(cluster: Object | None, default_image: str) -> SourceCluster |
         incarnation=int(status.get("incarnation", 0)),
         available=has_quorum(status),
         hibernated=desired.spec.hibernated,
+        protected=desired.spec.deletion_protection,
         hosts=tuple(desired.host(int(member["memberID"])) for member in members),
         storage=desired.spec.backup.storage,
         root_storage=parse_spec(cluster["spec"], default_image).backup.storage,

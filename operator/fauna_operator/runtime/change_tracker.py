@@ -76,6 +76,10 @@ class ChangeTracker:
         }
         return {cluster for ref, cluster in deleted.items() if self.record(ref, "", cluster)}
 
+    def known_objects(self, cluster: Key) -> list[ObjectRef]:
+        """Return the recorded objects of a cluster."""
+        return [ref for ref, (_, owner) in self._known.items() if owner == cluster]
+
     def count(self, cluster: Key) -> int | None:
         """Return the cluster's change count, or None if a list is too old to rule out changes."""
         oldest = min(self._listed_at_s.values(), default=float("-inf"))

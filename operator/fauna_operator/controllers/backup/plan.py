@@ -9,7 +9,8 @@ A resource with a `Claim` takes no new backup. Its Job verifies the claimed one,
 store, credentials and keys, and the record is built from that Job's result.
 
 Invariant: a complete backup is deleted only if it has expired or its FaunaBackup is deleted with
-`deletionPolicy: Delete`, and never while `spec.keep` is true.
+`deletionPolicy: Delete`, and never while `spec.keep` is true. Deletion protection overrides
+`deletionPolicy`, by removing the finalizer, so it also holds if the cluster is deleted first.
 """
 
 import re
@@ -103,6 +104,24 @@ class View:
         )
 
     @property
+    def reason_to_retain(self) -> str:
+        """Why a complete backup outlives this resource, or "" if it is deleted with it."""
+        backup, cluster, record = self.backup, self.observed.cluster, self.backup.record
+        if not backup.depends_on_protection:
+            return backup.reason_to_retain
+        name = backup.spec.cluster_ref.name
+        if cluster is not None and cluster.protected:
+            return f"FaunaCluster {name} has spec.deletionProtection"
+        is_present = cluster is not None and cluster.cluster_id == record.cluster_id
+        was_unprotected = record.phase == BackupPhase.COMPLETED and backup.has_finalizer
+        return "" if is_present or was_unprotected else f"FaunaCluster {name} no longer exists"
+
+    @property
+    def is_retained(self) -> bool:
+        """Whether the backup is complete and outlives this resource."""
+        return self.backup.record.phase == BackupPhase.COMPLETED and bool(self.reason_to_retain)
+
+    @property
     def remaining_s(self) -> float:
         """The seconds until a started backup exceeds `spec.timeout`."""
         deadline = epoch(self.backup.record.started_at) + seconds(self.backup.spec.timeout)
@@ -159,11 +178,10 @@ def remove_finalizer(view: View) -> RuleResult:
     if not view.backup.has_finalizer:
         return _wait(Reason.DELETING, "waiting for the finalizers of other controllers")
     backup, job = view.backup, view.observed.delete_job
-    is_retained = bool(backup.reason_to_retain) and backup.record.phase == BackupPhase.COMPLETED
     reasons = (
         (not backup.record.started_at, RemoveFinalizer("the backup never started")),
         (job is not None and job.state == "Complete", RemoveFinalizer("the data was deleted")),
-        (is_retained, _retain(view, backup.reason_to_retain)),
+        (view.is_retained, _retain(view, view.reason_to_retain)),
         (not view.owns_data, _retain(view, "the data belongs to the cluster that was copied")),
         (
             view.deleted_s > DELETE_RETRY_S_MAX and job is not None and job.state == "Failed",
@@ -177,8 +195,8 @@ def remove_finalizer(view: View) -> RuleResult:
 def delete_data(view: View) -> RuleResult:
     """Run a Job that deletes the data of a deleted backup, and recreate the Job if it fails.
 
-    A running or failed backup may have written its manifest. If complete data is to be retained,
-    the Job therefore deletes only an incomplete upload.
+    A running or failed backup may have written its manifest. Unless it has expired, the Job
+    therefore deletes only an incomplete upload.
     """
     if view.backup.deleted is None:
         return None
@@ -188,7 +206,8 @@ def delete_data(view: View) -> RuleResult:
     backup, cluster = view.backup, view.observed.cluster
     if cluster is not None and view.policy.restrictions.image_error(backup.record.image, {}):
         backup = msgspec.structs.replace(backup, record=with_pod_settings(backup.record, cluster))
-    wanted = delete_job(backup, cluster, only_incomplete=bool(backup.reason_to_retain))
+    is_decided = backup.record.phase == BackupPhase.COMPLETED or backup.record.expired
+    wanted = delete_job(backup, cluster, only_incomplete=backup.spec.keep or not is_decided)
     if job is None:
         return (Create(wanted),)
     if job.blocked_hash and supersedes(wanted, job.blocked_hash):
@@ -200,10 +219,10 @@ def delete_data(view: View) -> RuleResult:
 
 def ensure_finalizer(view: View) -> RuleResult:
     """Hold the finalizer exactly while deleting the resource has to remove data."""
-    backup = view.backup
-    if backup.needs_finalizer == backup.has_finalizer:
+    is_needed = view.backup.needs_finalizer and not view.is_retained
+    if is_needed == view.backup.has_finalizer:
         return None
-    return (AddFinalizer() if backup.needs_finalizer else RemoveFinalizer("no data to delete"),)
+    return (AddFinalizer() if is_needed else RemoveFinalizer("no data to delete"),)
 
 
 def delete_when_expired(view: View) -> RuleResult:
@@ -387,7 +406,10 @@ def record_outcome(view: View) -> RuleResult:
     result = job.result(BackupResult)
     if result.backup_id is None:
         return (_delete(job, "its result is no longer available; running it again"),)
-    return (_check_result(view, job, result),)
+    outcome = _check_result(view, job, result)
+    # The finalizer goes first. On a completed backup, it shows that the cluster was unprotected.
+    is_released = view.reason_to_retain and view.backup.has_finalizer and not outcome.record.error
+    return (RemoveFinalizer("no data to delete"), outcome) if is_released else (outcome,)
 
 
 def _check_result(view: View, job: Job, result: BackupResult) -> PersistRecord:

@@ -15,7 +15,7 @@ from fauna_operator.controllers.backup.observe import observe
 from fauna_operator.controllers.backup.plan import plan
 from fauna_operator.model.api.backup import BackupStatus
 from fauna_operator.model.api.common import has_foreign_status, stored_status
-from fauna_operator.model.backups import KIND, Backup
+from fauna_operator.model.backups import KIND, TERMINAL_PHASES, Backup
 from fauna_operator.model.objects import Key, Object
 from fauna_operator.policy import DEFAULT_POLICY, OperatorPolicy
 from fauna_operator.runtime.reconciler import Reconciler
@@ -58,9 +58,11 @@ class BackupReconciler(Reconciler):
         Returns None if the backup is gone or finished, so retained backups cause no polling.
         """
         resource = await self._read(KIND)
-        if resource is None or is_finished(resource):
+        if resource is None:
             return None
         backup = Backup.from_resource(resource)
+        if is_finished(resource) and not backup.depends_on_protection:
+            return None
         async with self._locks.get(backup.namespace, backup.spec.cluster_ref.name):
             now = self._clock()
             observed = await observe(self._kube, backup, self._policy)
@@ -74,18 +76,20 @@ class BackupReconciler(Reconciler):
         delay_s = self._repeat_backoff_s(planned)
         if planned.actions:
             return delay_s
+        if planned.blocked is not None and planned.blocked.reason in TERMINAL_PHASES:
+            return None
         # A namespace restore creates many claims at once, and they may wait for a long time.
         return max(WAITING_S, delay_s) if backup.claim is not None else WAITING_S
 
 
 def is_finished(resource: Object) -> bool:
-    """Return whether a FaunaBackup has completed or failed, and needs no further action."""
+    """Return whether a FaunaBackup has completed or failed, and only an event can change it."""
     status = stored_status(resource, BackupStatus)
     if not status.completed_at or has_foreign_status(resource):
         return False
     backup = Backup.from_resource(resource)
     return (
         not backup.is_deleting
-        and backup.has_finalizer == backup.needs_finalizer
+        and (backup.has_finalizer == backup.needs_finalizer or backup.depends_on_protection)
         and status.observed_generation == backup.generation
     )

@@ -138,6 +138,7 @@ class Observation(msgspec.Struct, frozen=True):
     foreign_secrets: frozenset[str] = frozenset()  # declared names that other Secrets have taken
     unavailable: Blocked | None = None
     is_managed: bool = True
+    is_protected: bool = False  # the cluster has `spec.deletionProtection`
     is_standby: bool = False
     primary: str = ""
     timeline: str = ""  # the cluster's ID and incarnation

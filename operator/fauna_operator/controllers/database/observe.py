@@ -91,6 +91,7 @@ class Observer:
             return msgspec.structs.replace(observed, unavailable=duplicate, is_managed=False), None
         cluster, status = Desired.from_resource(resource), cluster_status(resource)
         observed = _with_role(observed, status)  # the role also counts if no member is available
+        observed = msgspec.structs.replace(observed, is_protected=cluster.spec.deletion_protection)
         connected = await self._connect(cluster)
         if isinstance(connected, Blocked):
             return msgspec.structs.replace(observed, unavailable=connected), None

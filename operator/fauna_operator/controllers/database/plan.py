@@ -10,6 +10,7 @@ Invariants:
 - A deletion never runs under another role or incarnation. The finalizer is stamped with those of
   the primary, and the stamp is renewed only until the resource is deleted. The database is deleted
   only while the stamp matches, and within `DELETION_S_MAX`. A standby has no finalizer.
+- The database of a cluster with deletion protection is never deleted, and has no finalizer.
 - Keys and Secrets that the operator did not create are never changed.
 """
 
@@ -100,7 +101,8 @@ def _settings_and_schema(database: Database, observed: Observation, contents: Co
 
 def _finalizer(database: Database, observed: Observation) -> Action | None:
     """Return the change that the finalizer needs, if any. An unknown role causes none."""
-    if database.spec.reclaim_policy != "Delete" or not observed.is_managed or observed.is_standby:
+    is_exempt = not observed.is_managed or observed.is_standby or observed.is_protected
+    if database.spec.reclaim_policy != "Delete" or is_exempt:
         return RemoveFinalizer() if database.has_finalizer else None
     is_current = database.has_finalizer and database.stamp == observed.primary
     return SetFinalizer(observed.primary) if observed.primary and not is_current else None
@@ -135,6 +137,8 @@ def _reason_to_retain(database: Database, observed: Observation) -> str:
     cluster = f"FaunaCluster {database.spec.cluster_ref.name}"
     if observed.unavailable is not None and not observed.is_managed:
         return observed.unavailable.message
+    if observed.is_protected:
+        return f"{cluster} has spec.deletionProtection"
     if observed.is_standby:
         return f"{cluster} is a standby"
     if not database.stamp or observed.primary not in ("", database.stamp):

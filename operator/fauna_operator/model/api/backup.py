@@ -79,7 +79,8 @@ class BackupSpec(msgspec.Struct, frozen=True, rename="camel"):
 
     deletion_policy: Literal["Delete", "Retain"] = "Retain"
     """What happens to the stored backup when you delete the FaunaBackup. `Retain` leaves it in the
-    store and `Delete` removes it. Retention applies with either value."""
+    store. `Delete` removes it, unless the cluster has `spec.deletionProtection`. Retention applies
+    with either value."""
 
     keep: bool = False
     """Exempt the stored backup from retention and from `deletionPolicy: Delete`."""

@@ -177,7 +177,8 @@ class Spec(msgspec.Struct, frozen=True, rename="camel"):
 
     deletion_protection: bool = False
     """Reject attempts to delete this resource. This requires Kubernetes 1.30 or later and the
-    chart's admission policies."""
+    chart's admission policies. Even without them, deleting one of the cluster's FaunaBackups or
+    FaunaDatabases then deletes no data. Retention still applies."""
 
     @property
     def voters(self) -> int:

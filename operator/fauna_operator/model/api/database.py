@@ -166,7 +166,7 @@ class DatabaseSpec(msgspec.Struct, frozen=True, rename="camel"):
 
     reclaim_policy: Annotated[str, OneOf("Retain", "Delete")] = "Retain"
     """What happens when this resource is deleted. Retain keeps the database, its keys and their
-    Secrets. Delete removes all of them."""
+    Secrets. Delete removes all of them, unless the cluster has `spec.deletionProtection`."""
 
     limits: LimitsSpec | None = None
     """The limits of the database together with its child databases. No key of the database can

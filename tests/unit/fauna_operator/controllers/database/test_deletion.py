@@ -64,6 +64,7 @@ class Site:
         self.state = state
         spec = {"storage": {"size": "1Gi"}, "tls": {"mode": "Disabled"}}
         self.cluster["spec"] = spec | {flag: flag in state for flag in ("paused", "hibernated")}
+        self.cluster["spec"]["deletionProtection"] = "protected" in state
         self.cluster["status"] = {"clusterID": "ab", "incarnation": self.incarnation}
         if "unknown" not in state:
             code = f"{role.lower()}-{self.changes:08x}"
@@ -233,6 +234,37 @@ def test_database_that_is_already_dropped_is_not_reported_as_retained() -> None:
     site.run("Primary", after_s=301)
 
     assert (True, []) == (site.is_released, site.events("DatabaseRetained"))
+
+
+@pytest.mark.parametrize("state", ["Primary protected", "Primary protected unavailable"])
+@pytest.mark.parametrize("was_noticed", [True, False])
+def test_protection_keeps_the_database_even_if_it_is_lifted_later(
+    state: str, was_noticed: bool
+) -> None:
+    site = Site()
+    site.run("Primary")
+    if was_noticed:
+        site.run(state)
+
+    site.delete()
+    assert was_noticed == site.is_released
+    site.run(state)
+    site.run("Primary")
+
+    assert (True, True) == (site.has_database, site.is_released)
+    events = site.events("DatabaseRetained")
+    assert [True] * (not was_noticed) == ["deletionProtection" in each for each in events]
+
+
+def test_database_is_dropped_after_its_protection_was_lifted() -> None:
+    site = Site("Primary protected")
+    site.run("Primary protected")
+    site.run("Primary")
+
+    site.delete()
+    site.run("Primary")
+
+    assert not site.has_database
 
 
 def test_retain_releases_a_waiting_deletion() -> None:
