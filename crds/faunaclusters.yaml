@@ -1682,9 +1682,10 @@ spec:
                 default: {}
               standby:
                 description: >-
-                  Makes the cluster a read-only standby. A new cluster is seeded from `source`,
-                  and a running primary is demoted. Removing the field does not make a standby
-                  writable; only `promote` does.
+                  Makes a new cluster a read-only standby, seeded from `source`. Adding or removing
+                  the field never changes the role of an existing cluster; only a FaunaRoleChange
+                  does. While the field contradicts the role, the cluster is not Ready and ignores
+                  changes to `backup`.
                 type: object
                 properties:
                   source:
@@ -1992,77 +1993,10 @@ spec:
                     x-kubernetes-validations:
                     - rule: duration(self) <= duration('8760h')
                       message: standby.delay must be at most 8760h
-                  promote:
-                    description: >-
-                      Make the standby writable, after it has applied everything in the store.
-                      The field has no effect afterwards. Removing it earlier withdraws the
-                      request.
-                    type: object
-                    required:
-                    - confirm
-                    properties:
-                      confirm:
-                        description: >-
-                          The standby's current `status.confirmationCode`. With any other value,
-                          the request has no effect.
-                        type: string
-                        maxLength: 16
-                        pattern: ^(primary|standby)-[0-9a-f]{8}$
-                      token:
-                        description: >-
-                          The `status.standby.demotionToken` of the demoted source. The promotion
-                          waits for the source's last entry, so no acknowledged write is lost.
-                        type: string
-                        minLength: 1
-                        maxLength: 512
-                      acceptDataLoss:
-                        description: >-
-                          Promote without a token. Writes that the source has not archived are
-                          lost, and nothing stops a source that is still running. This also
-                          undoes a demotion.
-                        type: boolean
-                        default: false
-                      targetTime:
-                        description: >-
-                          Apply no transaction after this time (RFC 3339). The request is refused
-                          if the standby has already passed it.
-                        type: string
-                        format: date-time
-                        maxLength: 40
-                        pattern: ^2\d{3}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]([01]\d|2[0-3]):[0-5]\d)$
-                      force:
-                        description: >-
-                          Promote with the data that the standby has, even if the store is unreachable,
-                          the replayer is not running or the replay has stopped. A `token` must
-                          still be reached.
-                        type: boolean
-                        default: false
-                    x-kubernetes-validations:
-                    - rule: has(self.token) || self.acceptDataLoss
-                      message: >-
-                        standby.promote requires the source's demotion token, or acceptDataLoss,
-                        because the source may still accept writes
-                    - rule: '!has(self.token) || !has(self.targetTime)'
-                      message: standby.promote.token cannot be combined with targetTime
-                  demote:
-                    description: >-
-                      Demote a cluster that was promoted earlier. Without this field, such a
-                      cluster stays writable if an old manifest is applied again.
-                    type: object
-                    required:
-                    - confirm
-                    properties:
-                      confirm:
-                        description: >-
-                          The primary's current `status.confirmationCode`. With any other value,
-                          the request has no effect.
-                        type: string
-                        maxLength: 16
-                        pattern: ^(primary|standby)-[0-9a-f]{8}$
                   reseed:
                     description: >-
-                      Replace the standby's data with a new copy from the source. It serves
-                      no queries meanwhile, and its old volumes are quarantined.
+                      When the operator replaces the data with a new copy from the source. The
+                      standby serves no queries meanwhile, and its old volumes are quarantined.
                     type: object
                     properties:
                       afterGap:
@@ -2071,22 +2005,10 @@ spec:
                           replay for a minute, and the source has a later backup.
                         type: boolean
                         default: false
-                      confirm:
-                        description: >-
-                          Reseed once, if this is the standby's current `status.confirmationCode`.
-                        type: string
-                        maxLength: 16
-                        pattern: ^(primary|standby)-[0-9a-f]{8}$
-                      discardWrites:
-                        description: >-
-                          Let `confirm` reseed a demoted cluster, whose own writes may exist
-                          nowhere else.
-                        type: boolean
-                        default: false
                     default: {}
                 x-kubernetes-validations:
                 - rule: >-
-                    !has(self.reseed) || has(self.source) || (!self.reseed.afterGap && !has(self.reseed.confirm))
+                    !has(self.reseed) || has(self.source) || !self.reseed.afterGap
                   message: standby.reseed requires standby.source
               paused:
                 description: >-
@@ -2226,9 +2148,23 @@ spec:
                 type: string
               confirmationCode:
                 description: >-
-                  The value that a request in `spec.standby` must have as its `confirm`. It
-                  changes with every promotion, demotion, reseed, restore and quorum recovery.
+                  A value that changes with every promotion, demotion, reseed, restore and quorum
+                  recovery. Consent codes and the deletion of a FaunaDatabase are bound to it.
                 type: string
+              accepted:
+                description: >-
+                  The settings from the last spec that agreed with the cluster's role.
+                type: object
+                properties:
+                  backup:
+                    description: The `spec.backup` that is in effect.
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                  source:
+                    description: >-
+                      The source that the cluster last had as a standby. It may stay in the
+                      spec of a primary.
+                    type: string
               standby:
                 description: >-
                   The state of a standby. The condition Replaying shows its health.

@@ -457,7 +457,7 @@ spec:
                   standby:
                     description: >-
                       Seed a standby of the cluster in `external` instead of restoring a primary.
-                      The operator sets this for `spec.standby.reseed` of a FaunaCluster.
+                      The operator sets this to reseed a standby.
                     type: boolean
                 x-kubernetes-validations:
                 - rule: >-

@@ -21,7 +21,11 @@ from fauna_operator.model.objects import Manifest, Object
 from fauna_plugin.kubectl import Kubectl, NotFound, Refused
 from fauna_plugin.lifecycle import CLUSTER, delete_pvcs, set_spec
 
-KINDS_WITH_FINALIZERS = ("faunabackups.fauna.dev", "faunadatabases.fauna.dev")
+KINDS_WITH_FINALIZERS = (
+    "faunabackups.fauna.dev",
+    "faunadatabases.fauna.dev",
+    "faunarolechanges.fauna.dev",
+)
 
 
 @click.command("finish-namespace-deletion")

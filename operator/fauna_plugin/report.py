@@ -22,7 +22,13 @@ from fauna_plugin import output
 from fauna_plugin.kubectl import Kubectl, Refused
 
 REDACTED = "REDACTED"
-CUSTOM_KINDS = ("faunabackups", "faunascheduledbackups", "faunarestores", "faunadatabases")
+CUSTOM_KINDS = (
+    "faunabackups",
+    "faunascheduledbackups",
+    "faunarestores",
+    "faunarolechanges",
+    "faunadatabases",
+)
 CHILD_KINDS = (
     "pods",
     "persistentvolumeclaims",

@@ -37,7 +37,7 @@ def manifest(name: str = "orders", **spec: Any) -> str:
 
 STORE = {"s3": {"bucket": "backups"}}
 TIME = "2026-01-01T00:00:00Z"
-PROMOTE = {"confirm": "standby-0123abcd"}
+CODE = "failover-0123456789"
 ENCRYPTED_SOURCE = {"storage": {**STORE, "encryption": {"secretName": "k"}}, "clusterName": "a/b"}
 INVALID_SPECS = [
     (
@@ -48,9 +48,6 @@ INVALID_SPECS = [
     ({"standby": {"source": {"storage": STORE, "clusterName": "orders"}}}, "source.clusterName"),
     ({"standby": {"delay": "9000h"}}, "delay must be at most 8760h"),
     ({"standby": {"reseed": {"afterGap": True}}}, "reseed requires standby.source"),
-    ({"standby": {"promote": {"acceptDataLoss": True}}}, "spec.standby.promote.confirm"),
-    ({"standby": {"promote": PROMOTE}}, "requires the source's demotion token"),
-    ({"standby": {"promote": {**PROMOTE, "token": "t", "targetTime": TIME}}}, "cannot be combined"),
     ({"replicas": 2}, "replicas must be 1, or 3 to 31"),
     ({"replicas": 0}, "greater than or equal to 1"),
     ({"replicas": 32}, "less than or equal to 31"),
@@ -150,6 +147,51 @@ def patch_status(cluster: Cluster, namespace: str, fields: dict[str, Any]) -> No
     patch = json.dumps({"status": fields})
     where = ("-n", namespace, "fauna", "orders", "--subresource=status")
     cluster.kubectl("patch", *where, "--type=merge", "-p", patch)
+
+
+def role_change(**spec: Any) -> str:
+    kind = {"apiVersion": "fauna.dev/v1alpha1", "kind": "FaunaRoleChange"}
+    spec = {"clusterRef": {"name": "orders"}, "operation": "Failover", **spec}
+    return json.dumps({**kind, "metadata": {"name": "change"}, "spec": spec})
+
+
+INVALID_ROLE_CHANGES = [
+    ({"operation": "Fence"}, "spec.operation"),
+    ({"operation": "Promote"}, "Promote requires token"),
+    ({"token": "t"}, "no other operation accepts it"),
+    ({"operation": "Reseed", "targetTime": TIME}, "targetTime requires the operation Failover"),
+    ({"operation": "UndoDemotion", "force": True}, "force requires the operation"),
+    ({"timeout": "25h"}, "timeout must be at most 24h"),
+    ({"timeout": "1d"}, "use the units h, m and s"),
+    ({"confirm": "yes"}, "spec.confirm"),
+]
+
+
+@pytest.mark.parametrize(("spec", "message"), INVALID_ROLE_CHANGES, ids=lambda v: str(v)[:40])
+def test_invalid_role_change_is_rejected(
+    kubernetes: Cluster, empty_namespace: str, spec: dict[str, Any], message: str
+) -> None:
+    with pytest.raises(CommandFailed, match=message):
+        kubernetes.kubectl("create", "-n", empty_namespace, "-f", "-", stdin=role_change(**spec))
+
+
+def test_role_change_is_immutable_except_that_it_can_be_confirmed_once(
+    kubernetes: Cluster, namespace: str
+) -> None:
+    def patch(**spec: Any) -> None:
+        where = ("-n", namespace, "faunarolechange", "change")
+        kubernetes.kubectl("patch", *where, "--type=merge", "-p", json.dumps({"spec": spec}))
+
+    kubernetes.kubectl("create", "-n", namespace, "-f", "-", stdin=role_change())
+    changes = {"clusterRef": {"name": "other"}, "operation": "Demote", "force": True}
+    for key, value in {**changes, "timeout": "1h", "targetTime": TIME}.items():
+        with pytest.raises(CommandFailed, match="only confirm can be set later"):
+            patch(**{key: value})
+
+    patch(confirm=CODE)
+    for code in (None, CODE.replace("0", "f")):
+        with pytest.raises(CommandFailed, match="confirm cannot be changed"):
+            patch(confirm=code)
 
 
 def test_examples_are_accepted(kubernetes: Cluster, namespace: str) -> None:

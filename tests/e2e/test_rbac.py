@@ -20,6 +20,7 @@ from support.e2e.backups import BackupEnv, backup_env, storage_spec
 from support.e2e.documents import fill
 from support.e2e.releases import NAME, TIMEOUT_S, Release
 from support.e2e.restores import Restores
+from support.e2e.terminal import Terminal
 
 pytestmark = [pytest.mark.e2e, pytest.mark.extended]
 
@@ -47,6 +48,7 @@ def test_granted_permissions_match_used_permissions(env: BackupEnv, tmp_path: Pa
     exercise_backups(env)
     back_up_with_a_sidecar(env)
     declare_and_delete_database(env)
+    demote_and_undo(env, tmp_path)
     restore_to_new_cluster(env)
     retry_an_automatic_restore(env)
     release = Release(env.cluster, env.namespace, tmp_path)
@@ -143,6 +145,13 @@ def declare_and_delete_database(env: BackupEnv) -> None:
     ready = ("--for=condition=Ready", f"--timeout={TIMEOUT_S:g}s")
     kubectl("wait", "faunadatabase/shop", *ready, *where, seconds_max=TIMEOUT_S)
     kubectl("delete", "faunadatabase/shop", *where)
+
+
+def demote_and_undo(env: BackupEnv, folder: Path) -> None:
+    terminal, name = Terminal(env.database, folder), env.database.name
+    for command in (f"demote {name} --force", f"undo-demotion {name} --accept-data-loss"):
+        code, output = terminal.run(f"kubectl fauna -n {env.namespace} {command}")
+        assert 0 == code, output
 
 
 def restore_to_new_cluster(env: BackupEnv) -> None:

@@ -4,6 +4,7 @@ The tests print the measurements that the guide reports.
 """
 
 import contextlib
+import re
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -127,25 +128,34 @@ def test_standby_follows_switches_over_and_back_and_fails_over(
 
 
 def run_with_faults(sites: Sites, commands: str, site: Database) -> str:
-    """Run commands while the store is down and the site's operator and leader are killed."""
+    """Run commands while the store is down and the site's operator and leader are killed.
+
+    A change of role that is held up for too long fails without effect, and is requested again.
+    """
     cluster, faults = site.cluster, Faults.of(site.cluster)
 
-    def observed_generation() -> int:
-        return int(site.status()["observedGeneration"]) if exists(cluster, site.path) else 0
+    def seen_changes() -> tuple[int, int]:
+        path = f"/apis/fauna.dev/v1alpha1/namespaces/{site.namespace}/faunarolechanges"
+        requests = sum("confirm" in each["spec"] for each in cluster.api.items(path))
+        return requests, site.status()["observedGeneration"] if exists(cluster, site.path) else 0
 
-    before = observed_generation()
+    before = seen_changes()
     sites.server.kill()
     with ThreadPoolExecutor() as pool:
         output = pool.submit(sites.run, commands)
         try:
-            wait_for("the step to begin", lambda: observed_generation() > before, seconds_max=60)
+            wait_for("the step to begin", lambda: seen_changes() > before, seconds_max=60)
             for selector in ("fauna.dev/role=leader", "app.kubernetes.io/name=fauna-operator"):
                 for pod in guide.pod_names(cluster, site.namespace, selector):
                     faults.kill(site.namespace, pod)
-            assert not output.done(), output.result()
         finally:
             sites.server.start()
-        return output.result()
+        try:
+            return output.result()
+        except AssertionError as failure:
+            if not re.search("made no progress|has expired|not_after", str(failure)):
+                raise
+    return sites.run(commands)
 
 
 @pytest.mark.extended
@@ -246,31 +256,44 @@ def test_roles_change_only_with_consent(
         sites.run(guide.CREATE)
         await_numbers(west, [1])
 
-        # A demotion survives the removal of spec.standby, and is undone on request.
-        kubernetes.api.merge(east.path, {"spec": {"standby": {}}})
-        await_status(east, "the token", lambda status: "demotionToken" in status.get("standby", {}))
-        kubernetes.api.merge(east.path, {"spec": {"standby": None}})
-        await_reason(east, "Ready", "PromotionNotConfirmed")
+        # The standby's manifest does not stop the source's writes, or redirect its archive.
+        backup = east.status()["accepted"]["backup"]
+        sites.run("kubectl -n east apply -f standby.yaml")
+        assert backup == await_reason(east, "Ready", "SpecContradictsRole")["accepted"]["backup"]
+        write(east, "T.all().forEach(.update({seen: true}))")
+        kubernetes.api.merge(east.path, {"spec": {"standby": None, "backup": backup}})
+
+        # A demoted cluster is not Ready, and is writable again only on request.
+        sites.run("kubectl fauna -n east demote orders")
+        await_reason(east, "Ready", "SpecContradictsRole")
         assert_read_only(east)
+        assert "undo the demotion" in sites.run(guide.FAIL_OVER.replace("west", "east"), code=1)
         sites.run(guide.UNDO_DEMOTION)
         write(east, "T.create({n: 2}).n")
         await_numbers(west, [1, 2])
 
+        # A failover that is interrupted while the store is down does not run when it returns.
+        sites.server.kill()
+        output = sites.run(f"timeout -s INT 15 {guide.FAIL_OVER}", code=124)
+        assert "The request was cancelled" in output
+        sites.server.start()
+        await_following(west)
+        assert_read_only(west)
+
         # The standby is promoted while its source runs, and its old manifest is applied again.
-        sites.run(guide.PROMOTE_BY_MANIFEST)
-        await_status(west, "the promotion", lambda status: status["role"] == "Primary")
-        kubernetes.api.merge(west.path, {"spec": {"standby": {"promote": None}}})
-        await_reason(west, "Ready", "DemotionNotConfirmed")
+        assert "may be lost" in sites.run(guide.REQUEST_BY_MANIFEST)
+        sites.run(guide.CONFIRM_BY_MANIFEST)
+        sites.run(guide.CREATE)
         write(west, "T.create({n: -1}).n")
         write(east, "T.create({n: 3}).n")
 
         # Its own write is discarded only with consent.
         sites.run("kubectl fauna -n west demote orders")
         await_reason(west, "Replaying", "Diverged")
-        assert "writes of its own" in sites.run(guide.RESEED, code=1)
+        assert "Nothing was changed" in sites.run("kubectl fauna -n west reseed orders", code=1)
         await_numbers(west, [-1, 1, 2])
         began_s = time.monotonic()
-        sites.run(f"{guide.RESEED.strip()} --accept-data-loss")
+        sites.run(guide.RESEED)
         print(f"reseed: {time.monotonic() - began_s:.1f} s")
         await_following(west)
         await_numbers(west, [1, 2, 3])

@@ -33,6 +33,8 @@ def explanation(enum: type[StrEnum]) -> str:
         enums.ClusterPhase: section("FaunaCluster phases"),
         enums.BackupPhase: section("FaunaBackup"),
         enums.RestorePhase: section("FaunaRestore"),
+        enums.RoleChangePhase: section("FaunaRoleChange"),
+        enums.RoleChangeReason: section("FaunaRoleChange"),
         enums.OperationType: section("Operations"),
         enums.OperationStep: section("Operations"),
         enums.EventReason: section("Events") + section("FaunaDatabase"),

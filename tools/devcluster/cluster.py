@@ -22,7 +22,9 @@ from devcluster.nodes import FaultyNode
 
 READY_SECONDS_MAX = 300.0
 RESTRICTED = {"pod-security.kubernetes.io/enforce": "restricted"}
-FAUNA_KINDS = "faunaclusters,faunadatabases,faunabackups,faunascheduledbackups,faunarestores"
+FAUNA_KINDS = (
+    "faunaclusters,faunadatabases,faunabackups,faunascheduledbackups,faunarestores,faunarolechanges"
+)
 Address = tuple[str, int]  # address and port
 
 

@@ -70,10 +70,10 @@ true
   resources: [faunabackups]
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [fauna.dev]   # patch manages the finalizer
-  resources: [faunadatabases]
+  resources: [faunadatabases, faunarolechanges]
   verbs: [get, list, watch, patch]
 - apiGroups: [fauna.dev]
-  resources: [faunaclusters/status, faunadatabases/status, faunabackups/status, faunascheduledbackups/status, faunarestores/status]
+  resources: [faunaclusters/status, faunadatabases/status, faunabackups/status, faunascheduledbackups/status, faunarestores/status, faunarolechanges/status]
   verbs: [update]
 - apiGroups: [batch]   # patch suspends a finished Job that a sidecar keeps running
   resources: [jobs]

@@ -53,6 +53,7 @@ PATHS = {
     "FaunaCluster": ("/apis/fauna.dev/v1alpha1", "faunaclusters"),
     "FaunaDatabase": ("/apis/fauna.dev/v1alpha1", "faunadatabases"),
     "FaunaRestore": ("/apis/fauna.dev/v1alpha1", "faunarestores"),
+    "FaunaRoleChange": ("/apis/fauna.dev/v1alpha1", "faunarolechanges"),
     "FaunaScheduledBackup": ("/apis/fauna.dev/v1alpha1", "faunascheduledbackups"),
     "Job": ("/apis/batch/v1", "jobs"),
     "Lease": ("/apis/coordination.k8s.io/v1", "leases"),

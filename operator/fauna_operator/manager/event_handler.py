@@ -21,6 +21,7 @@ from fauna_operator.runtime.workqueue import WorkQueue
 CUSTOM_KINDS = (
     "FaunaCluster",
     "FaunaRestore",
+    "FaunaRoleChange",
     "FaunaBackup",
     "FaunaScheduledBackup",
     "FaunaDatabase",
@@ -68,6 +69,8 @@ class EventHandler:
         ):
             # The restore's reconciler also wakes the cluster, but usually before this event has
             # invalidated the cluster's cached observation, so that reconcile misses the restore.
+            self._queue.wake("FaunaCluster", *cluster)
+        if kind == "FaunaRoleChange":
             self._queue.wake("FaunaCluster", *cluster)
         if kind in ARCHIVE_INPUT_KINDS and cluster != ALL_CLUSTERS:
             self._queue.wake(ARCHIVE, *cluster)
@@ -119,7 +122,7 @@ def _cluster_key(kind: str, item: Mapping[str, Any]) -> Key:
     match kind:
         case "FaunaCluster":
             name = metadata["name"]
-        case "FaunaBackup":
+        case "FaunaBackup" | "FaunaRoleChange":
             name = spec["clusterRef"]["name"]
         case "FaunaScheduledBackup":
             name = spec["template"]["spec"]["clusterRef"]["name"]

@@ -1,9 +1,8 @@
 """Finalizer cleanup at operator shutdown.
 
 Deleting a namespace stops its pods first. If the operator is one of them, the finalizers on the
-namespace's FaunaBackups and FaunaDatabases would block the deletion forever, so the operator
-removes them before it exits. A terminating namespace accepts no new Jobs, so the backup data stays
-in the store.
+namespace's resources would block the deletion forever, so the operator removes them before it
+exits. A terminating namespace accepts no new Jobs, so the backup data stays in the store.
 """
 
 import logging
@@ -13,12 +12,17 @@ from fauna_operator.clients.lookups import is_terminating
 from fauna_operator.controllers.database import model as database
 from fauna_operator.errors import OperatorError
 from fauna_operator.model import backups
+from fauna_operator.model.role_changes import request as role_change
 from fauna_operator.policy import OperatorPolicy
 from fauna_operator.runtime.writer import ResourceWriter
 
 log = logging.getLogger(__name__)
 
-FINALIZERS = {backups.KIND: backups.FINALIZER, database.KIND: database.FINALIZER}
+FINALIZERS = {
+    backups.KIND: backups.FINALIZER,
+    database.KIND: database.FINALIZER,
+    role_change.KIND: role_change.FINALIZER,
+}
 
 
 async def remove_finalizers_in_terminating_namespaces(

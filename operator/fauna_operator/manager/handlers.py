@@ -49,6 +49,12 @@ async def on_restore_event(event: kopf.RawEvent, memo: kopf.Memo, **_: Any) -> N
     _enqueue("FaunaRestore", event, memo)
 
 
+@kopf.on.event(GROUP, VERSION, "faunarolechanges", registry=REGISTRY)
+async def on_role_change_event(event: kopf.RawEvent, memo: kopf.Memo, **_: Any) -> None:
+    """Wake the reconciler of a FaunaRoleChange, and that of its cluster."""
+    _enqueue("FaunaRoleChange", event, memo)
+
+
 def _has_owner_label(labels: Mapping[str, str], **_: Any) -> bool:
     return any(label in labels for label in OWNER_LABELS)
 

@@ -22,6 +22,7 @@ from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.controllers.database.reconciler import DatabaseReconciler
 from fauna_operator.controllers.job.reconciler import JobReconciler
 from fauna_operator.controllers.restore.reconciler import RestoreReconciler
+from fauna_operator.controllers.role_change.reconciler import RoleChangeReconciler
 from fauna_operator.controllers.schedule.reconciler import ScheduleReconciler
 from fauna_operator.manager.event_handler import ARCHIVE, EventHandler
 from fauna_operator.manager.finalizers import remove_finalizers_in_terminating_namespaces
@@ -138,6 +139,7 @@ def _work_queue(
             ),
             "FaunaBackup": lambda key: BackupReconciler(kube, locks, key, clock, policy=policy),
             "FaunaRestore": lambda key: RestoreReconciler(kube, key, queue.wake, policy=policy),
+            "FaunaRoleChange": lambda key: RoleChangeReconciler(kube, key, clock, policy=policy),
             "FaunaScheduledBackup": lambda key: ScheduleReconciler(kube, key, clock, policy=policy),
             "Job": lambda key: JobReconciler(kube, key, policy=policy),
             "FaunaDatabase": lambda key: DatabaseReconciler(

@@ -10,6 +10,7 @@ from fauna_operator.model.actions import (
     Apply,
     Blocked,
     ChangeMembership,
+    ChangeRole,
     Create,
     CreateCa,
     CreateRootSecret,
@@ -21,7 +22,6 @@ from fauna_operator.model.actions import (
     IssueCertificate,
     PersistIdentity,
     Plan,
-    PromoteCluster,
     RecordTemplate,
     ResizePvc,
     RotateCa,
@@ -29,6 +29,7 @@ from fauna_operator.model.actions import (
     StoreRootSecrets,
     TransferLeadership,
     UpdateRestoreStatus,
+    UpdateRoleChangeStatus,
 )
 from fauna_operator.model.api.cluster import Spec
 from fauna_operator.model.api.cluster_status import RestoreOrigin
@@ -60,6 +61,7 @@ __all__ = [
     "Blocked",
     "Certificate",
     "ChangeMembership",
+    "ChangeRole",
     "ClusterIdentity",
     "Configuration",
     "ConfigurationId",
@@ -83,7 +85,6 @@ __all__ = [
     "Plan",
     "Pod",
     "Progress",
-    "PromoteCluster",
     "Pvc",
     "RecordTemplate",
     "ResizePvc",
@@ -96,5 +97,6 @@ __all__ = [
     "TemplateHistory",
     "TransferLeadership",
     "UpdateRestoreStatus",
+    "UpdateRoleChangeStatus",
     "Watermark",
 ]

@@ -12,14 +12,15 @@ from typing import Literal
 
 import msgspec
 
-from fauna_operator.model.api.cluster_data import Promote
 from fauna_operator.model.api.cluster_status import Upgrade
 from fauna_operator.model.api.restore import RestoreStatus
+from fauna_operator.model.api.role_change import Commit, RoleChangeStatus, RoleOperation
 from fauna_operator.model.enums import AnyReason, EventReason, OperationType, Reason
 from fauna_operator.model.identity import ClusterIdentity
 from fauna_operator.model.objects import Manifest
 from fauna_operator.model.observed import ConfigurationId
 from fauna_operator.model.restores import RestoreRequest
+from fauna_operator.model.role_changes.request import RoleChange
 from fauna_operator.model.root_secrets import RootSecretSet
 
 
@@ -51,6 +52,16 @@ class UpdateRestoreStatus(msgspec.Struct, frozen=True, tag=True):
 
     request: RestoreRequest
     status: RestoreStatus
+
+    def __str__(self) -> str:
+        return f"report {self.request.name} {self.status.phase}: {self.status.message}"
+
+
+class UpdateRoleChangeStatus(msgspec.Struct, frozen=True, tag=True):
+    """Write the status of a FaunaRoleChange, if it is unchanged since it was observed."""
+
+    request: RoleChange
+    status: RoleChangeStatus
 
     def __str__(self) -> str:
         return f"report {self.request.name} {self.status.phase}: {self.status.message}"
@@ -216,7 +227,7 @@ class EnableWrites(msgspec.Struct, frozen=True, tag=True):
 
 
 class DemoteCluster(msgspec.Struct, frozen=True, tag=True):
-    """Make the cluster a standby, if the FaunaCluster is unchanged."""
+    """Make a cluster that is not open yet a standby, if the FaunaCluster is unchanged."""
 
     leader: int
 
@@ -224,14 +235,25 @@ class DemoteCluster(msgspec.Struct, frozen=True, tag=True):
         return "demote the cluster"
 
 
-class PromoteCluster(msgspec.Struct, frozen=True, tag=True):
-    """Ask a standby to become a primary, if the FaunaCluster is unchanged."""
+class ChangeRole(msgspec.Struct, frozen=True, tag=True):
+    """Ask the leader to prepare or to commit a FaunaRoleChange, if `commit` still holds."""
 
     leader: int
-    request: Promote
+    operation: RoleOperation
+    code: str
+    commit: Commit
+    prepare: bool  # if True, the leader proposes nothing, and the time limit does not apply
+    token: str = ""
+    target_ts: int = 0  # in Unix microseconds; 0 means no limit
+    force: bool = False
+
+    @property
+    def id(self) -> str:
+        """A value that is the same for all repetitions of the call, even to another leader."""
+        return f"{'prepare' if self.prepare else 'commit'} {self.code}"
 
     def __str__(self) -> str:
-        return "promote the cluster"
+        return self.id
 
 
 class RecordTemplate(msgspec.Struct, frozen=True, tag=True):
@@ -288,6 +310,7 @@ class DrainMember(msgspec.Struct, frozen=True, tag=True):
 Action = (
     PersistIdentity
     | UpdateRestoreStatus
+    | UpdateRoleChangeStatus
     | Create
     | Apply
     | Annotate
@@ -303,7 +326,7 @@ Action = (
     | InitializeCluster
     | EnableWrites
     | DemoteCluster
-    | PromoteCluster
+    | ChangeRole
     | ChangeMembership
     | TransferLeadership
     | DrainMember

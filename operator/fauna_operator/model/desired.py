@@ -8,11 +8,12 @@ import msgspec
 
 from fauna_operator.errors import Refused
 from fauna_operator.model.api.cluster import Spec
-from fauna_operator.model.api.cluster_data import BootstrapRestore
+from fauna_operator.model.api.cluster_data import Backups, BootstrapRestore, Standby, StandbySource
 from fauna_operator.model.api.cluster_members import (
     DEFAULT_IMAGE,
 )
-from fauna_operator.model.api.cluster_status import BootstrapSource, cluster_status
+from fauna_operator.model.api.cluster_status import Accepted, BootstrapSource, cluster_status
+from fauna_operator.model.api.stores import BackupStore
 from fauna_operator.model.limits import SPEC_DEPTH_MAX, SPEC_VALUES_MAX, is_oversized
 
 
@@ -50,6 +51,45 @@ def _with_bootstrap_source(spec: Spec, fields: Mapping[str, Any] | None) -> Spec
     return msgspec.structs.replace(spec, bootstrap=bootstrap)
 
 
+def _accept(resource: Mapping[str, Any], spec: Spec) -> tuple[Spec, Accepted, str]:
+    """Return the spec that is in effect, the new `status.accepted`, and `Desired.role_conflict`.
+
+    A spec that contradicts the role is probably the other site's manifest, whose `backup` would
+    redirect the log archive into that site's store.
+    """
+    status, source = cluster_status(resource), spec.standby_source
+    role, accepted = status.get("role"), msgspec.convert(status.get("accepted", {}), Accepted)
+    kept = msgspec.convert(accepted.backup, Backups)
+    if role == "Primary" and spec.standby and (source is None or source.key != accepted.source):
+        conflict = (
+            "the spec has standby, but the cluster is a primary and stays writable; remove "
+            "spec.standby, or run kubectl fauna demote"
+        )
+    elif role == "Standby" and spec.standby is None:
+        conflict = (
+            "the cluster is a read-only standby, but its spec has no standby; set "
+            "spec.standby.source, or make it writable with kubectl fauna promote or undo-demotion"
+        )
+    elif role == "Standby" and source is not None and _is_itself(source, resource, kept):
+        spec = msgspec.structs.replace(spec, standby=Standby())
+        conflict = "spec.standby.source is this cluster itself; name the other site's cluster"
+    else:
+        followed = source.key if role == "Standby" and source is not None else accepted.source
+        return spec, Accepted(resource.get("spec", {}).get("backup", {}), followed), ""
+    if spec.backup != kept:
+        conflict += ". Until then, the previous spec.backup stays in effect"
+    return msgspec.structs.replace(spec, backup=kept), accepted, conflict
+
+
+def _is_itself(source: StandbySource, resource: Mapping[str, Any], backup: Backups) -> bool:
+    """Two sites may use the same name, so a name counts only together with the store."""
+    if source.cluster_id:
+        return source.cluster_id == cluster_status(resource).get("clusterID")
+    name = "{namespace}/{name}".format_map(resource["metadata"])
+    own = backup.storage.address if backup.storage is not None else ""
+    return (source.cluster_name, source.storage.address) == (name, own)
+
+
 class Desired(msgspec.Struct, frozen=True):
     """The metadata and spec of one FaunaCluster, and the object names derived from them."""
 
@@ -61,6 +101,9 @@ class Desired(msgspec.Struct, frozen=True):
     deleting: bool = False
     annotations: Mapping[str, str] = {}
     given_image: Mapping[str, Any] = {}  # `spec.image` without the operator's default
+    accepted: Accepted = Accepted()  # the next `status.accepted`
+    role_conflict: str = ""  # how `spec.standby` contradicts `status.role`, and what to do
+    root_storage: BackupStore | None = None  # `spec.backup.storage` without the subpath
 
     @classmethod
     def from_resource(
@@ -74,10 +117,12 @@ class Desired(msgspec.Struct, frozen=True):
         copy of a cluster does can reach the original's backups and archive. `spec.restarted_at`
         defaults to `status.restartedAt`, so that removing the field causes no further restart.
         `spec.bootstrap.restore` describes `status.bootstrapSource`, if that is set.
+        `spec.backup` is that of `status.accepted` while there is a `role_conflict`.
         """
         metadata = resource["metadata"]
         spec = parse_spec(resource.get("spec", {}), default_image)
-        status = cluster_status(resource)
+        spec, accepted, role_conflict = _accept(resource, spec)
+        status, root_storage = cluster_status(resource), spec.backup.storage
         if not spec.restarted_at:
             spec = msgspec.structs.replace(spec, restarted_at=status.get("restartedAt", ""))
         spec = _with_bootstrap_source(spec, status.get("bootstrapSource"))
@@ -96,6 +141,9 @@ class Desired(msgspec.Struct, frozen=True):
             deleting="deletionTimestamp" in metadata,
             annotations=metadata.get("annotations") or {},
             given_image=resource.get("spec", {}).get("image", {}),
+            accepted=accepted,
+            role_conflict=role_conflict,
+            root_storage=root_storage,
         )
 
     def with_default_image(self, default_image: str) -> "Desired":

@@ -13,7 +13,6 @@ from typing import Annotated, Literal
 import msgspec
 
 from fauna_operator.model.api.cluster import Spec
-from fauna_operator.model.api.cluster_data import Promote
 from fauna_operator.model.api.cluster_members import DEFAULT_IMAGE
 from fauna_operator.model.api.cluster_role import ClusterRole
 from fauna_operator.model.api.cluster_status import ClusterStatus
@@ -31,6 +30,7 @@ from fauna_operator.model.objects import Object
 from fauna_operator.model.problems import Problem
 from fauna_operator.model.restores import RestoreRequest
 from fauna_operator.model.results.jobs import Result, decode_result
+from fauna_operator.model.role_changes.request import RoleChange
 from fauna_operator.model.root_secrets import LoadedRootSecrets, RootSecretState
 
 CONTACT_MS_MAX = 2_000  # a member with an older last contact counts as unreachable
@@ -214,6 +214,7 @@ class StandbyRecord(msgspec.Struct, frozen=True):
     lag_ms: int = 0
     token: str = ""  # the demotion token with which the data ends, if any
     replay: ReplayReport | None = None  # None unless a replayer has reported to this leader
+    read_ts: Micros = 0  # the time up to which it has the source's writes
 
 
 class PromotionRecord(msgspec.Struct, frozen=True):
@@ -223,13 +224,19 @@ class PromotionRecord(msgspec.Struct, frozen=True):
     last_ts: Micros  # of the last transaction before it
 
 
-class PromotionResponse(msgspec.Struct, frozen=True):
-    """The leader's response to the last request for a promotion that it did not carry out."""
+class RoleCallResponse(msgspec.Struct, frozen=True):
+    """The outcome of the last call that prepared or committed a FaunaRoleChange."""
 
-    request: Promote
-    is_pending: bool  # False if it was refused
-    message: str
+    call_id: str  # `ChangeRole.id`
+    error: str = ""  # the code of the error; "" if the call succeeded
+    message: str = ""
     age_s: float = 0.0
+
+
+class ClockReport(msgspec.Struct, frozen=True):
+    """A member's view of the cluster time."""
+
+    time_us: Micros
 
 
 class MemberResponse(msgspec.Struct, frozen=True):
@@ -262,6 +269,7 @@ class MemberResponse(msgspec.Struct, frozen=True):
     drain: str | None = None  # "serving", "draining" or "drained"; None without a shutdown delay
     root_secrets: LoadedRootSecrets | None = None  # None if its file has no generation
     serving: str | None = None  # such as "serving", "catching_up" or "no_leader"
+    clock: ClockReport | None = None  # None until the member knows the cluster time
     blocks_election: bool = False  # it has no state, but a newer log than a candidate
     cluster_role: ClusterRole | None = None  # None in state "waiting"
     standby: StandbyRecord | None = None  # None on a primary
@@ -401,11 +409,13 @@ class Observed(msgspec.Struct, frozen=True):
     auto_restore: RestoreRequest | None = None
     # Read in the same case, and while the status has no identity; None if unknown.
     unclaimed_volumes: tuple[UnclaimedVolume, ...] | None = None
-    reseed: RestoreRequest | None = None  # read only if the spec allows or requests one
+    role_changes: tuple[RoleChange, ...] = ()  # the admitted ones that have not ended
+    # The restore of a running Reseed request, or else of the reseed policy if that is enabled.
+    reseed: RestoreRequest | None = None
     replay_gap_s: float = 0.0  # how long the replay has been stopped where a reseed would help
     replayer_problem: Problem | None = None  # read only while no replayer reports
     archived_index: int = 0  # of this incarnation; read only while a demotion token waits for it
-    promotion_response: PromotionResponse | None = None
+    role_call_response: RoleCallResponse | None = None
     # Recent errors from the API server, by the name or template hash of the rejected object.
     rejections: Mapping[str, str] = {}
     template_rejections: Mapping[str, str] = {}  # errors of dry runs, by kind of pod

@@ -18,7 +18,6 @@ from fauna_operator.model.backups import KIND, Backup, SourceCluster
 from fauna_operator.model.certificates import BACKUP, REPLAY
 from fauna_operator.model.conditions import has_quorum
 from fauna_operator.model.dates import epoch, iso
-from fauna_operator.model.desired import parse_spec
 from fauna_operator.model.objects import Manifest, Object
 from fauna_operator.render.customize import customize_workload, pod_template, template_error
 from fauna_operator.render.pods import TLS_DIR, job_resources
@@ -57,7 +56,7 @@ def parse_cluster(cluster: Object | None, default_image: str) -> SourceCluster |
         protected=desired.spec.deletion_protection,
         hosts=tuple(desired.host(int(member["memberID"])) for member in members),
         storage=desired.spec.backup.storage,
-        root_storage=parse_spec(cluster["spec"], default_image).backup.storage,
+        root_storage=desired.root_storage,
         allow_storage_override=desired.spec.backup.allow_storage_override,
         archives=desired.spec.backup.archive.enabled,
         subpath=status.get("backupSubpath", ""),

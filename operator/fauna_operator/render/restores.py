@@ -15,6 +15,7 @@ from fauna_operator.model.api.restore import ExternalBackup
 from fauna_operator.model.api.units import seconds
 from fauna_operator.model.objects import Manifest, Object
 from fauna_operator.model.restores import LATEST, RestoreRequest
+from fauna_operator.model.role_changes.request import RoleChange
 from fauna_operator.render.customize import pod_template
 from fauna_operator.render.identity import member_pvc
 from fauna_operator.render.pods import DATA_DIR, member_resources
@@ -103,6 +104,13 @@ def reseed_restore(desired: Desired, identity: ClusterIdentity) -> Manifest:
     return _in_place_restore(desired, reseed_name(desired, identity), names.RESEED, _seed(desired))
 
 
+def requested_reseed(desired: Desired, request: RoleChange) -> Manifest:
+    """Return the FaunaRestore for a confirmed Reseed request. It is deleted with that request."""
+    manifest = _in_place_restore(desired, request.restore_name, names.RESEED, _seed(desired))
+    owner = names.controller_owner(request.resource["kind"], request.name, request.uid)
+    return {**manifest, "metadata": {**manifest["metadata"], "ownerReferences": [owner]}}
+
+
 def source_backups(source: StandbySource) -> ExternalBackup:
     """Return the backups from which a standby of `source` is seeded."""
     return ExternalBackup(source.storage, source.cluster_id, cluster_name=source.cluster_name)
@@ -138,7 +146,7 @@ def is_automatic(resource: Object) -> bool:
 
 
 def is_reseed(resource: Object) -> bool:
-    """Return whether a FaunaRestore was created by the operator for `spec.standby.reseed`."""
+    """Return whether a FaunaRestore was created by the operator to reseed a standby."""
     return _component(resource) == names.RESEED
 
 

@@ -44,7 +44,8 @@ ENDPOINT = "http://minio.storage.svc:9000"
     PROMOTE_AT_TIME,
     RESEED,
     RESEED_AFTER_GAP,
-    PROMOTE_BY_MANIFEST,
+    REQUEST_BY_MANIFEST,
+    CONFIRM_BY_MANIFEST,
 ) = re.findall(r"```sh\n(.*?)```", GUIDE, re.DOTALL)
 
 

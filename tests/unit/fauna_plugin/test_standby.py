@@ -1,8 +1,9 @@
-"""Tests of `kubectl fauna promote`, `demote` and `reseed`, with the real planner behind kubectl."""
+"""Tests of the plugin's commands that change a role, with the real operator behind kubectl."""
 
 import asyncio
 import copy
 import json
+import math
 from typing import Any
 
 import pytest
@@ -10,52 +11,58 @@ from click.testing import CliRunner, Result
 
 from fauna_operator.model import names
 from fauna_operator.model.objects import Manifest
+from fauna_operator.model.role_changes.request import KIND
 from fauna_plugin import output, standby, waiting
-from fauna_plugin.kubectl import Kubectl, Refused
+from fauna_plugin.kubectl import Kubectl, NotFound, Refused
 from support.k8s.fake_cluster import NAME
-from support.k8s.fake_restore import Operator, converge, new_environment
-from support.k8s.fake_standby import StandbyEnvironment
-
-STORAGE = {"pvc": {"claimName": "nas"}}
-SPEC: Manifest = {
-    "replicas": 1,
-    "standby": {"source": {"clusterName": "east/orders", "storage": STORAGE}},
-    "backup": {"storage": STORAGE, "archive": {"enabled": True}},
-}
-
-
-def merged(target: Manifest, patch: Manifest) -> Manifest:
-    """Apply a JSON merge patch."""
-    changes = {
-        k: merged(target.get(k, {}), v) if isinstance(v, dict) else v for k, v in patch.items()
-    }
-    return {key: value for key, value in {**target, **changes}.items() if value is not None}
+from support.k8s.fake_standby import StandbyEnvironment, StandbyOperator
+from support.k8s.role_changes import new_standby, settle
 
 
 class FakeKubectl(Kubectl):
-    """A standby whose operator takes one step for each read of the FaunaCluster."""
+    """A standby whose operator takes one step before each call."""
 
-    def __init__(self) -> None:
-        self.env = StandbyEnvironment(**vars(new_environment(**copy.deepcopy(SPEC))))
-        self.operator = Operator(self.env)
-        self.is_managed = False  # another tool reverts each change to the spec
-        self.patches = 0
-        asyncio.run(converge(self.env, self.operator))
+    def __init__(self, env: StandbyEnvironment) -> None:
+        super().__init__("kubectl", "", "")
+        self.env, self.operator = env, StandbyOperator(env)
+        self.calls_until_interrupt = math.inf
 
-    def get(self, kind: str, name: str) -> Manifest:
+    def _begin_call(self) -> None:
         asyncio.run(self.operator.tick())
         assert self.env.seconds < 1_000, "the command does not end"
-        return copy.deepcopy(self.env.objects[names.KIND, name])
+        self.calls_until_interrupt -= 1
+        if self.calls_until_interrupt == -1:
+            raise KeyboardInterrupt
+
+    def get(self, kind: str, name: str) -> Manifest:
+        self._begin_call()
+        key = KIND if kind == standby.ROLE_CHANGE else names.KIND, name
+        if key not in self.env.objects:
+            raise NotFound(name)
+        return copy.deepcopy(self.env.objects[key])
+
+    def create(self, manifest: Manifest) -> Manifest:
+        self.env.request_change(manifest["metadata"]["name"], **manifest["spec"])
+        self._begin_call()
+        return manifest
 
     def text(self, *arguments: str, stdin: str | None = None) -> str:
-        cluster, self.patches = self.env.objects[names.KIND, NAME], self.patches + 1
-        if not self.is_managed:
-            cluster["spec"] = merged(cluster["spec"], json.loads(arguments[-1])["spec"])
-        cluster["metadata"]["generation"] += 1
+        self._begin_call()
+        name = arguments[2].rpartition("/")[2]
+        if arguments[0] == "patch":
+            self.env.confirm_change(name, json.loads(arguments[-1])["spec"]["confirm"])
+            return ""
+        version = json.loads(stdin or "")["preconditions"]["resourceVersion"]
+        if version != self.env.objects[KIND, name]["metadata"]["resourceVersion"]:
+            raise Refused("Error from server (Conflict)")
+        self.env.delete_change(name)
         return ""
 
     def run(self, command: Any, *arguments: str) -> Result:
         return CliRunner().invoke(command, [NAME, *arguments], obj=self, catch_exceptions=False)
+
+    def requests(self) -> list[str]:
+        return [name for kind, name in self.env.objects if kind == KIND]
 
     def status_text(self) -> str:
         return "\n".join(output.cluster_lines(self.get("", NAME), (), 0))
@@ -64,14 +71,17 @@ class FakeKubectl(Kubectl):
 @pytest.fixture
 def kubectl(monkeypatch: pytest.MonkeyPatch) -> FakeKubectl:
     monkeypatch.setattr(waiting, "POLL_S", 0)
-    return FakeKubectl()
+    env = new_standby()
+    settle(env)
+    env.report_healthy_archive()
+    return FakeKubectl(env)
 
 
 def test_promotion_needs_a_token_or_consent(kubectl: FakeKubectl) -> None:
     with pytest.raises(Refused, match="Nothing was changed"):
         kubectl.run(standby.promote, "--force")
     assert 2 == kubectl.run(standby.promote, "--token=t", "--accept-data-loss").exit_code
-    assert 0 == kubectl.patches
+    assert [] == kubectl.requests()
 
 
 def test_promotion_prints_the_last_transaction_and_can_be_repeated(kubectl: FakeKubectl) -> None:
@@ -79,31 +89,56 @@ def test_promotion_prints_the_last_transaction_and_can_be_repeated(kubectl: Fake
     for _ in range(2):
         assert "1970-01-01T00:00:00.000001Z" in kubectl.run(standby.promote, "--token=t").stdout
 
-    assert (True, 1) == (kubectl.env.is_writable, kubectl.patches)
+    assert (True, 1) == (kubectl.env.is_writable, len(kubectl.requests()))
     assert "primary since" in kubectl.status_text()
 
 
-def test_refused_or_reverted_promotion_ends_the_command(kubectl: FakeKubectl) -> None:
-    kubectl.is_managed = True
-    with pytest.raises(Refused, match="GitOps"):
+@pytest.mark.parametrize(
+    ("obstacle", "message"),
+    [("promotion_refused", "failed: not yet"), ("promotion_pending", "no progress.*not yet")],
+)
+def test_failed_request_ends_the_command(kubectl: FakeKubectl, obstacle: str, message: str) -> None:
+    kubectl.env.promotion_obstacle = obstacle
+    with pytest.raises(Refused, match=message):
         kubectl.run(standby.promote, "--token=t")
 
-    kubectl.is_managed, kubectl.env.promotion_obstacle = False, "promotion_refused"
-    with pytest.raises(Refused, match="PromotionRefused: not yet"):
-        kubectl.run(standby.promote, "--token=t")
+
+@pytest.mark.parametrize("obstacle", ["", "promotion_pending"])
+def test_interrupt_at_any_moment_withdraws_the_request_or_reports_that_it_is_too_late(
+    kubectl: FakeKubectl, obstacle: str
+) -> None:
+    outcomes = set()
+    for calls in range(1, 9):
+        interrupted = FakeKubectl(copy.deepcopy(kubectl.env))
+        interrupted.calls_until_interrupt, interrupted.env.promotion_obstacle = calls, obstacle
+        result = interrupted.run(standby.promote, "--accept-data-loss")
+        interrupted.env.promotion_obstacle = ""
+        settle(interrupted.env)
+
+        is_cancelled = "The request was cancelled" in result.stderr
+        assert standby.INTERRUPTED == result.exit_code
+        assert is_cancelled != interrupted.env.is_writable, result.stderr
+        assert is_cancelled or "too late" in result.stderr or "already ended" in result.stderr
+        outcomes.add(is_cancelled)
+    assert ({True} if obstacle else {True, False}) == outcomes
 
 
-def test_demoted_cluster_is_reseeded_only_with_consent(kubectl: FakeKubectl) -> None:
+def test_demotion_is_undone_or_reseeded_only_with_consent(kubectl: FakeKubectl) -> None:
     with pytest.raises(Refused, match="follows another cluster"):
         kubectl.run(standby.demote)
-    kubectl.run(standby.promote, "--accept-data-loss")
-    with pytest.raises(Refused, match="must be a standby"):
+    assert "may be lost" in kubectl.run(standby.promote, "--accept-data-loss").stderr
+    with pytest.raises(Refused, match="requires a standby"):
         kubectl.run(standby.reseed, "--accept-data-loss")
-    kubectl.run(standby.demote, "--no-wait")
-    asyncio.run(converge(kubectl.env, kubectl.operator))
-    assert "its demotion token is not published" in kubectl.status_text()
 
-    with pytest.raises(Refused, match="writes of its own"):
-        kubectl.run(standby.reseed)
-    assert "is reseeded" in kubectl.run(standby.reseed, "--accept-data-loss").stdout
-    assert (False, 2) == (kubectl.env.is_writable, kubectl.env.current_incarnation())
+    for command, is_writable in ((standby.undo_demotion, True), (standby.reseed, False)):
+        kubectl.run(standby.demote, "--no-wait")
+        settle(kubectl.env)
+        assert "its demotion token is not published" in kubectl.status_text()
+        before = kubectl.requests()
+        with pytest.raises(Refused, match="Nothing was changed"):
+            kubectl.run(command)
+        assert before == kubectl.requests()
+
+        assert 0 == kubectl.run(command, "--accept-data-loss").exit_code
+        assert is_writable == kubectl.env.is_writable
+    assert 2 == kubectl.env.current_incarnation()

@@ -25,6 +25,7 @@ from fauna_operator.model import (
     Annotate,
     Apply,
     ChangeMembership,
+    ChangeRole,
     Create,
     CreateCa,
     CreateRootSecret,
@@ -37,7 +38,6 @@ from fauna_operator.model import (
     IssueCertificate,
     Observed,
     PersistIdentity,
-    PromoteCluster,
     RecordTemplate,
     ResizePvc,
     RotateCa,
@@ -45,14 +45,16 @@ from fauna_operator.model import (
     StoreRootSecrets,
     TransferLeadership,
     UpdateRestoreStatus,
+    UpdateRoleChangeStatus,
     names,
 )
-from fauna_operator.model.api.cluster_data import Promote
 from fauna_operator.model.api.cluster_status import ClusterStatus, cluster_status
+from fauna_operator.model.api.role_change import RoleOperation
 from fauna_operator.model.dates import epoch, iso
 from fauna_operator.model.objects import Manifest, Object, secret_data
 from fauna_operator.model.root_secrets import ENTRY
 from fauna_operator.render import is_up_to_date
+from fauna_operator.runtime.role_changes import write_status
 from fauna_operator.runtime.writer import ResourceWriter
 
 ROOT_SECRET_BYTES = 32
@@ -62,7 +64,7 @@ LEADER_STATUS_AGE_S_MAX = 2.0  # destructive actions require a status this recen
 AdminAction = (
     EnableWrites
     | DemoteCluster
-    | PromoteCluster
+    | ChangeRole
     | ChangeMembership
     | TransferLeadership
     | DrainMember
@@ -87,9 +89,8 @@ class Actor:
         match action:
             case PersistIdentity():
                 await self._write_status_fields(msgspec.to_builtins(action.identity))
-            case UpdateRestoreStatus():
-                restore_writer = self.writer.for_resource(action.request.resource)
-                await restore_writer.replace_status(action.status.as_dict)
+            case UpdateRestoreStatus() | UpdateRoleChangeStatus():
+                await self._write_request_status(action)
             case Create():
                 await self._create(action.manifest)
             case Apply() | RecordTemplate():
@@ -111,7 +112,7 @@ class Actor:
             case (
                 EnableWrites()
                 | DemoteCluster()
-                | PromoteCluster()
+                | ChangeRole()
                 | ChangeMembership()
                 | TransferLeadership()
                 | DrainMember()
@@ -137,6 +138,15 @@ class Actor:
     async def _write_status_fields(self, fields: ClusterStatus) -> None:
         """Merge `fields` into the status, provided that the resource is unchanged."""
         await self.writer.replace_status({**self.writer.status, **fields})
+
+    async def _write_request_status(
+        self, action: UpdateRestoreStatus | UpdateRoleChangeStatus
+    ) -> None:
+        if isinstance(action, UpdateRoleChangeStatus):
+            await write_status(self.writer, action.request, action.status, self.now)
+        else:
+            restore_writer = self.writer.for_resource(action.request.resource)
+            await restore_writer.replace_status(action.status.as_dict)
 
     async def _create(self, manifest: Manifest) -> None:
         """Create an object. A pod is created only if the FaunaCluster is unchanged.
@@ -231,8 +241,8 @@ class Actor:
 
     async def _send(self, action: AdminAction) -> None:
         """Send an action's request. A member that fails does not hold up the other recipients."""
-        if isinstance(action, DemoteCluster | PromoteCluster):
-            await self.writer.fence()  # the request may have been withdrawn
+        if isinstance(action, DemoteCluster):
+            await self.writer.fence()  # the cluster may have opened since
         path, body = _admin_request(action)
         match action:
             case SendRootSecrets():
@@ -314,8 +324,8 @@ def _admin_request(action: AdminAction) -> tuple[str, Object]:
             request = "/cluster/open", {"voters": action.voters}
         case DemoteCluster():
             request = "/cluster/demote", {}
-        case PromoteCluster():
-            request = "/cluster/promote", _promotion_body(action.request)
+        case ChangeRole():
+            request = _role_request(action)
         case TransferLeadership():
             request = "/cluster/transfer", {"to": action.to}
         case ChangeMembership():
@@ -325,12 +335,24 @@ def _admin_request(action: AdminAction) -> tuple[str, Object]:
     return request
 
 
-def _promotion_body(request: Promote) -> Object:
-    return {
-        "token": request.token,
-        "accept_data_loss": request.accept_data_loss,
-        "target_ts": round(epoch(request.target_time) * 1e6) if request.target_time else 0,
-        "force": request.force,
+def _role_request(action: ChangeRole) -> tuple[str, Object]:
+    guards = {
+        "code": action.code,
+        "expected_role_id": action.commit.role_id,
+        "expected_incarnation": action.commit.incarnation,
+        "not_after": 0 if action.prepare else round(epoch(action.commit.not_after) * 1e6),
+    }
+    if action.operation == RoleOperation.DEMOTE:
+        assert not action.prepare, "a demotion needs no preparation by the leader"
+        return "/cluster/demote", guards
+    return "/cluster/promote", {
+        **guards,
+        "token": action.token,
+        "accept_data_loss": action.operation == RoleOperation.FAILOVER,
+        "undo_demotion": action.operation == RoleOperation.UNDO_DEMOTION,
+        "target_ts": action.target_ts,
+        "force": action.force,
+        "prepare": action.prepare,
     }
 
 

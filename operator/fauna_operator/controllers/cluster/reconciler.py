@@ -44,21 +44,21 @@ from fauna_operator.controllers.cluster.observe.timers import Timers
 from fauna_operator.controllers.cluster.plan import plan
 from fauna_operator.controllers.cluster.status.root_secret import unconfirmed_members
 from fauna_operator.controllers.cluster.status.status import status, unobserved_status
-from fauna_operator.errors import OperatorError, Refused, Stale
+from fauna_operator.errors import OperatorError, Refused, Stale, Unreachable
 from fauna_operator.model import (
     Action,
     Apply,
+    ChangeRole,
     Create,
     Desired,
     Observed,
     Plan,
-    PromoteCluster,
     names,
 )
 from fauna_operator.model.api.cluster_status import ClusterStatus, cluster_status, stored_fields
 from fauna_operator.model.enums import ClusterPhase, Reason
 from fauna_operator.model.objects import Key, Object
-from fauna_operator.model.observed import PromotionResponse
+from fauna_operator.model.observed import RoleCallResponse
 from fauna_operator.model.problems import QUOTA_EXCEEDED
 from fauna_operator.policy import DEFAULT_POLICY, OperatorPolicy
 from fauna_operator.runtime.change_tracker import CACHE_TTL_S, ChangeTracker
@@ -266,15 +266,13 @@ class ClusterReconciler(Reconciler):
                 self._metrics.record_resource(writer.resource)
 
     async def _perform(self, actor: Actor, action: Action, rule: str) -> None:
+        if isinstance(action, ChangeRole):
+            await self._call_leader(actor, action)
+            return
         creates_pod = isinstance(action, Create) and action.manifest["kind"] == "Pod"
         try:
             await actor.perform(action)
         except Refused as refused:
-            if isinstance(action, PromoteCluster):
-                is_pending = refused.code == "promotion_pending"
-                response = PromotionResponse(action.request, is_pending, str(refused))
-                self._timers.record_promotion_response(response, self._clock())
-                return
             is_over_quota = creates_pod and QUOTA_EXCEEDED in str(refused)
             if is_over_quota and self._quota_retries < QUOTA_RETRIES_MAX:
                 self._quota_retries += 1
@@ -286,6 +284,16 @@ class ClusterReconciler(Reconciler):
             raise
         if creates_pod:
             self._quota_retries = 0
+
+    async def _call_leader(self, actor: Actor, action: ChangeRole) -> None:
+        """Make the call, and keep its outcome for the next plan, which reports any error."""
+        response = RoleCallResponse(action.id)
+        try:
+            await actor.perform(action)
+        except (Refused, Unreachable) as error:
+            code = error.code if isinstance(error, Refused) else ""
+            response = RoleCallResponse(action.id, code or "unknown", str(error))
+        self._timers.record_role_call(response, self._clock())
 
     def _now(self) -> float:
         return (self._wall_clock or time.time)()
@@ -354,7 +362,8 @@ class ClusterReconciler(Reconciler):
             return delay_s
         # Unschedulable pods need no polling: a watch event arrives when one is scheduled.
         unready = any(not pod.ready and not pod.unschedulable for pod in observed.inventory.pods)
-        if decision.waiting or unready or unconfirmed_members(observed):
+        changes_role = any(request.is_running for request in observed.role_changes)
+        if decision.waiting or unready or changes_role or unconfirmed_members(observed):
             return WAITING_S
         delay_s = ROTATING_S if waiting_for(desired, observed, self._now()) else IDLE_S
         if observed.leader is not None and observed.leader.standby is not None:

@@ -3,10 +3,6 @@
 The role in the members' replicated state is the truth, and `spec.standby` is the intent. The status
 keeps the last known role, because a restore or a quorum recovery can drop it from that state.
 
-A manifest can be applied again at any later time. A request in `spec.standby` therefore counts only
-while its `confirm` equals `status.confirmationCode`. The code is derived from the cluster ID, the
-incarnation, the role and the latest promotion, so carrying out a request ends its validity.
-
 Invariant: the role changes from Standby to Primary only when an open cluster reports that. A
 standby whose data was restored is demoted before it is opened.
 """
@@ -14,7 +10,6 @@ standby whose data was restored is demoted before it is opened.
 import msgspec
 
 from fauna_operator.model import Desired, MemberResponse, Observed, names
-from fauna_operator.model.api.cluster_data import Promote
 from fauna_operator.model.api.cluster_status import (
     PromotionStatus,
     RoleStatus,
@@ -100,13 +95,6 @@ def due_backup(desired: Desired, role: RoleStatus) -> str:
     if role.role != PRIMARY or promotion is None or promotion.backup_name:
         return ""
     return backup_name(desired, promotion)
-
-
-def confirmed_promotion(desired: Desired, role: RoleStatus) -> Promote | None:
-    """Return the spec's request for a promotion if it is meant for this standby, or None."""
-    request = desired.spec.standby.promote if desired.spec.standby else None
-    is_meant = request and role.role == STANDBY and role.is_confirmed(request.confirm)
-    return request if is_meant else None
 
 
 def replay_report(observed: Observed) -> ReplayReport | None:

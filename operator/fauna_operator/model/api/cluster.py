@@ -149,8 +149,9 @@ class Spec(msgspec.Struct, frozen=True, rename="camel"):
     """Backup storage and log archiving for this cluster."""
 
     standby: Standby | None = None
-    """Makes the cluster a read-only standby. A new cluster is seeded from `source`, and a running
-    primary is demoted. Removing the field does not make a standby writable; only `promote` does."""
+    """Makes a new cluster a read-only standby, seeded from `source`. Adding or removing the field
+    never changes the role of an existing cluster; only a FaunaRoleChange does. While the field
+    contradicts the role, the cluster is not Ready and ignores changes to `backup`."""
 
     paused: bool = False
     """Pause reconciliation. The operator changes nothing but continues to update the status."""

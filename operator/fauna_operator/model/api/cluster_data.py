@@ -11,7 +11,6 @@ from fauna_operator.model.api.common import (
     Int64,
     Sha256,
     TargetTime,
-    Time,
 )
 from fauna_operator.model.api.markers import (
     OPTIONAL,
@@ -24,8 +23,6 @@ from fauna_operator.model.api.markers import (
     marked,
 )
 from fauna_operator.model.api.stores import BackupStore
-
-ConfirmationCode = Annotated[str, Length(max=16), Pattern("^(primary|standby)-[0-9a-f]{8}$")]
 
 
 @marked(
@@ -178,53 +175,15 @@ class StandbySource(msgspec.Struct, frozen=True, rename="camel"):
     cluster_id: Annotated[ClusterId, OPTIONAL] = msgspec.field(name="clusterID", default="")
     """The `status.clusterID` of the source. It is needed only if the name is ambiguous."""
 
+    @property
+    def name(self) -> str:
+        """The name of the source for display, or else its ID."""
+        return self.cluster_name or self.cluster_id
 
-@marked(
-    Rule(
-        "has(self.token) || self.acceptDataLoss",
-        "standby.promote requires the source's demotion token, or acceptDataLoss, because the "
-        "source may still accept writes",
-    ),
-    Rule(
-        "!has(self.token) || !has(self.targetTime)",
-        "standby.promote.token cannot be combined with targetTime",
-    ),
-)
-class Promote(msgspec.Struct, frozen=True, rename="camel"):
-    """A request to make a standby writable."""
-
-    confirm: ConfirmationCode
-    """The standby's current `status.confirmationCode`. With any other value, the request has no
-    effect."""
-
-    token: Annotated[str, Length(min=1, max=512), OPTIONAL] = ""
-    """The `status.standby.demotionToken` of the demoted source. The promotion waits for the
-    source's last entry, so no acknowledged write is lost."""
-
-    accept_data_loss: bool = False
-    """Promote without a token. Writes that the source has not archived are lost, and nothing stops
-    a source that is still running. This also undoes a demotion."""
-
-    target_time: Annotated[
-        Time,
-        Length(max=40),
-        Pattern(r"^2\d{3}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]([01]\d|2[0-3]):[0-5]\d)$"),
-        OPTIONAL,
-    ] = ""
-    """Apply no transaction after this time (RFC 3339). The request is refused if the standby has
-    already passed it."""
-
-    force: bool = False
-    """Promote with the data that the standby has, even if the store is unreachable, the replayer is
-    not running or the replay has stopped. A `token` must still be reached."""
-
-
-class Demote(msgspec.Struct, frozen=True):
-    """A request to make a cluster that was promoted a standby again."""
-
-    confirm: ConfirmationCode
-    """The primary's current `status.confirmationCode`. With any other value, the request has no
-    effect."""
+    @property
+    def key(self) -> str:
+        """A value that identifies the source and its store, whatever the credentials and keys."""
+        return f"{self.cluster_id or self.cluster_name} in {self.storage.address}"
 
 
 class Reseed(msgspec.Struct, frozen=True, rename="camel"):
@@ -234,22 +193,15 @@ class Reseed(msgspec.Struct, frozen=True, rename="camel"):
     """Reseed automatically if a gap or a damaged segment has stopped the replay for a minute, and
     the source has a later backup."""
 
-    confirm: Annotated[ConfirmationCode, OPTIONAL] = ""
-    """Reseed once, if this is the standby's current `status.confirmationCode`."""
-
-    discard_writes: bool = False
-    """Let `confirm` reseed a demoted cluster, whose own writes may exist nowhere else."""
-
 
 @marked(
     Rule(
-        "!has(self.reseed) || has(self.source) || (!self.reseed.afterGap"
-        " && !has(self.reseed.confirm))",
+        "!has(self.reseed) || has(self.source) || !self.reseed.afterGap",
         "standby.reseed requires standby.source",
     )
 )
 class Standby(msgspec.Struct, frozen=True, rename="camel"):
-    """The settings of a standby. See `controllers/cluster/role.py` for the `confirm` fields."""
+    """The settings that apply while a cluster is a standby."""
 
     source: StandbySource | None = None
     """The cluster to follow, which must archive its log. The standby reads only the store and never
@@ -265,14 +217,6 @@ class Standby(msgspec.Struct, frozen=True, rename="camel"):
     """Apply only transactions that are older than this, such as `1h`. A new standby starts from the
     newest backup that is old enough, or else the oldest."""
 
-    promote: Promote | None = None
-    """Make the standby writable, after it has applied everything in the store. The field has no
-    effect afterwards. Removing it earlier withdraws the request."""
-
-    demote: Demote | None = None
-    """Demote a cluster that was promoted earlier. Without this field, such a cluster stays writable
-    if an old manifest is applied again."""
-
     reseed: Reseed = Reseed()
-    """Replace the standby's data with a new copy from the source. It serves no queries meanwhile,
-    and its old volumes are quarantined."""
+    """When the operator replaces the data with a new copy from the source. The standby serves no
+    queries meanwhile, and its old volumes are quarantined."""

@@ -4,7 +4,8 @@ Two controllers write it, and each copies the other's fields unchanged. It is th
 JSON form, as a `TypedDict`. A field that is `DecodedAs` a Struct is read through that Struct.
 """
 
-from typing import Annotated, Literal, TypedDict, cast
+from collections.abc import Mapping
+from typing import Annotated, Any, Literal, TypedDict, cast
 
 import msgspec
 
@@ -102,6 +103,16 @@ class PromotionStatus(msgspec.Struct, frozen=True, rename="camel", omit_defaults
     """The FaunaBackup that the operator created after the promotion."""
 
 
+class Accepted(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The `status.accepted` of a FaunaCluster."""
+
+    backup: Mapping[str, Any] = {}
+    """The `spec.backup` that is in effect."""
+
+    source: str = ""
+    """The source that the cluster last had as a standby. It may stay in the spec of a primary."""
+
+
 class RoleStatus(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
     """The fields of a FaunaCluster's status that describe its role."""
 
@@ -119,10 +130,6 @@ class RoleStatus(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True
     def awaits_token(self) -> bool:
         """Whether the cluster is demoted, and its token is not published yet."""
         return self.standby is not None and not (self.follows_source or self.standby.demotion_token)
-
-    def is_confirmed(self, code: str) -> bool:
-        """Return whether a request with this `confirm` is meant for the cluster as it is now."""
-        return bool(code) and code == self.confirmation_code
 
 
 def stored_role(status: object) -> RoleStatus:
@@ -462,8 +469,11 @@ class ClusterStatus(TypedDict, total=False):
     """`Primary` or `Standby`, as the leader last reported it. A standby refuses writes."""
 
     confirmationCode: str
-    """The value that a request in `spec.standby` must have as its `confirm`. It changes with every
-    promotion, demotion, reseed, restore and quorum recovery."""
+    """A value that changes with every promotion, demotion, reseed, restore and quorum recovery.
+    Consent codes and the deletion of a FaunaDatabase are bound to it."""
+
+    accepted: Annotated[Object, DecodedAs(Accepted)]
+    """The settings from the last spec that agreed with the cluster's role."""
 
     standby: Annotated[Object, DecodedAs(StandbyStatus)]
     """The state of a standby. The condition Replaying shows its health."""

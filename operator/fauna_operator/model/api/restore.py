@@ -120,7 +120,7 @@ class RestoreSource(msgspec.Struct, frozen=True, rename="camel"):
 
     standby: Annotated[bool, OPTIONAL] = False
     """Seed a standby of the cluster in `external` instead of restoring a primary. The operator sets
-    this for `spec.standby.reseed` of a FaunaCluster."""
+    this to reseed a standby."""
 
 
 class InPlace(msgspec.Struct, frozen=True, rename="camel"):

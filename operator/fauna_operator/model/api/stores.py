@@ -230,6 +230,17 @@ class BackupStore(msgspec.Struct, frozen=True, rename="camel", omit_defaults=Tru
         return _joined(f"s3://{self.s3.bucket}", self.s3.prefix)
 
     @property
+    def address(self) -> str:
+        """Return the location together with any custom endpoint, which tells stores apart.
+
+        >>> BackupStore(s3=S3Store("b", endpoint="http://minio/")).address
+        's3://b at http://minio'
+        """
+        cloud = self.s3 or self.gcs or self.azure
+        endpoint = cloud.endpoint.rstrip("/") if cloud is not None else ""
+        return f"{self.location} at {endpoint}" if endpoint else self.location
+
+    @property
     def secret_names(self) -> tuple[str, ...]:
         """Return the names of the Secrets that a Job must mount."""
         cloud = self.s3 or self.gcs or self.azure

@@ -15,6 +15,7 @@ from fauna_operator.model.enums.conditions import (
     Reason,
     RecoveryReason,
     ReplayReason,
+    RoleChangeReason,
 )
 from fauna_operator.model.enums.events import EventReason
 from fauna_operator.model.enums.phases import (
@@ -23,6 +24,7 @@ from fauna_operator.model.enums.phases import (
     OperationStep,
     OperationType,
     RestorePhase,
+    RoleChangePhase,
 )
 
 __all__ = [
@@ -42,4 +44,6 @@ __all__ = [
     "RecoveryReason",
     "ReplayReason",
     "RestorePhase",
+    "RoleChangePhase",
+    "RoleChangeReason",
 ]

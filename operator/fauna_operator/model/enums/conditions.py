@@ -7,7 +7,7 @@ replayer report have an enum each, and `ExternalReason` marks a value that no en
 from enum import StrEnum
 from typing import TYPE_CHECKING, Literal, NewType
 
-from fauna_operator.model.enums.phases import BackupPhase, RestorePhase
+from fauna_operator.model.enums.phases import BackupPhase, RestorePhase, RoleChangePhase
 
 ConditionStatus = Literal["True", "False", "Unknown"]
 
@@ -99,9 +99,9 @@ class Reason(StrEnum):
     ARCHIVING_DEMOTION = "ArchivingDemotion"
     CATCHING_UP = "CatchingUp"
     CHANGE_PENDING = "ChangePending"  # a membership change is being committed
+    CHANGING_ROLE = "ChangingRole"  # a confirmed FaunaRoleChange is running
     CHECKING_BACKUPS = "CheckingBackups"
     DRAINING = "Draining"
-    PROMOTION_PENDING = "PromotionPending"
     RECOVERING = "Recovering"  # a FaunaRestore is waiting
     RESEEDING = "Reseeding"
     RETIRING = "Retiring"  # the pod of a removed member is terminating
@@ -111,8 +111,6 @@ class Reason(StrEnum):
     AUTO_RESTORE_BLOCKED = "AutoRestoreBlocked"
     BACKUP_CHECK_FAILED = "BackupCheckFailed"
     CA_SECRET_MISSING = "CASecretMissing"
-    DEMOTION_NOT_CONFIRMED = "DemotionNotConfirmed"
-    DEMOTION_REFUSED = "DemotionRefused"
     EXISTING_BACKUPS = "ExistingBackups"  # of an earlier cluster with this name
     HIBERNATION_BLOCKED = "HibernationBlocked"
     IDENTITY_MISMATCH = "IdentityMismatch"
@@ -120,12 +118,9 @@ class Reason(StrEnum):
     INVALID_MAINTENANCE_WINDOW = "InvalidMaintenanceWindow"
     MEMBERS_NOT_READY = "MembersNotReady"
     NETWORK_POLICY_REFUSED = "NetworkPolicyRefused"
-    PROMOTION_NOT_CONFIRMED = "PromotionNotConfirmed"
-    PROMOTION_REFUSED = "PromotionRefused"
     REMOVE_BLOCKED = "RemoveBlocked"
     REPLACE_BLOCKED = "ReplaceBlocked"
     RESEED_FAILED = "ReseedFailed"
-    RESEED_REFUSED = "ReseedRefused"
     RESTORE_FAILED = "RestoreFailed"
     ROLLOUT_STUCK = "RolloutStuck"
     ROOT_SECRET_INVALID = "RootSecretInvalid"
@@ -134,6 +129,7 @@ class Reason(StrEnum):
     SERVER_SECRET_UNUSABLE = "ServerSecretUnusable"
     SERVICE_REFUSED = "ServiceRefused"
     SOURCE_STILL_ARCHIVING = "SourceStillArchiving"
+    SPEC_CONTRADICTS_ROLE = "SpecContradictsRole"
     UNCLAIMED_VOLUMES = "UnclaimedVolumes"
     UNSCHEDULABLE = "Unschedulable"
     VOLUME_LOST = "VolumeLost"
@@ -142,8 +138,6 @@ class Reason(StrEnum):
     SCALING = "Scaling"
     UPDATING = "Updating"
     REPLACING = "Replacing"
-    DEMOTING = "Demoting"
-    PROMOTING = "Promoting"
     IDLE = "Idle"
     STALLED = "Stalled"
 
@@ -297,11 +291,32 @@ class ReplayReason(StrEnum):
     UNSUPPORTED_FEATURE_LEVEL = "UnsupportedFeatureLevel"
 
 
+class RoleChangeReason(StrEnum):
+    """The ways in which a FaunaRoleChange ends."""
+
+    # Completed
+    APPLIED = "Applied"
+    ALREADY_APPLIED = "AlreadyApplied"
+
+    # Failed before the point of no return
+    CANCELLED = "Cancelled"
+    CONFLICT = "Conflict"
+    CONSENT_INVALID = "ConsentInvalid"
+    DEADLINE_EXCEEDED = "DeadlineExceeded"
+    NO_PROGRESS = "NoProgress"
+    REFUSED = "Refused"
+
+    # Failed after it
+    NOT_COMMITTED = "NotCommitted"
+    OUTCOME_UNKNOWN = "OutcomeUnknown"
+    SUPERSEDED = "Superseded"
+
+
 # A reason that is passed on as it was read from Kubernetes, a member or a stored status. It can
 # equal a member of any enum here, so compare reasons with `==`, never with `is`.
 ExternalReason = NewType("ExternalReason", str)
 if TYPE_CHECKING:
-    # A FaunaBackup or FaunaRestore that is not blocked reports its phase as the reason.
+    # A backup, restore or role change that is not blocked reports its phase as the reason.
     AnyReason = (
         Reason
         | PodReason
@@ -309,6 +324,8 @@ if TYPE_CHECKING:
         | ReplayReason
         | BackupPhase
         | RestorePhase
+        | RoleChangePhase
+        | RoleChangeReason
         | ExternalReason
     )
 else:

@@ -73,6 +73,12 @@ class EventReason(StrEnum):
     REPLAY_STOPPED = "ReplayStopped"
     REPLAYER_REFUSED = "ReplayerRefused"
 
+    # FaunaRoleChange
+    ROLE_CHANGE_ADVANCED = "RoleChangeAdvanced"
+    ROLE_CHANGE_COMPLETED = "RoleChangeCompleted"
+    ROLE_CHANGE_FAILED = "RoleChangeFailed"
+    TOO_LATE_TO_CANCEL = "TooLateToCancel"
+
     # FaunaBackup
     BACKUP_SUCCEEDED = "BackupSucceeded"
     BACKUP_FAILED = "BackupFailed"

@@ -50,6 +50,17 @@ class RestorePhase(StrEnum):
     FAILED = "Failed"
 
 
+class RoleChangePhase(StrEnum):
+    """The phases of a FaunaRoleChange, in the order in which they can occur."""
+
+    PENDING = "Pending"
+    AWAITING_CONSENT = "AwaitingConsent"
+    PREPARING = "Preparing"
+    COMMITTING = "Committing"  # the request can no longer be cancelled
+    COMPLETED = "Completed"
+    FAILED = "Failed"
+
+
 class OperationType(StrEnum):
     """The kind of multi-step change that `status.operation` reports."""
 

@@ -27,6 +27,7 @@ from fauna_operator.controllers.cluster.reconciler import FAILED_OBSERVATIONS_MA
 from fauna_operator.controllers.database.reconciler import DatabaseReconciler
 from fauna_operator.controllers.job.reconciler import JobReconciler
 from fauna_operator.controllers.restore.reconciler import RestoreReconciler
+from fauna_operator.controllers.role_change.reconciler import RoleChangeReconciler
 from fauna_operator.controllers.schedule.reconciler import ScheduleReconciler
 from fauna_operator.errors import InvalidName, NotAllowed, OperatorError, Refused
 from fauna_operator.model import Blocked, names
@@ -76,6 +77,7 @@ SPECS: dict[str, Manifest] = {
         "target": {"inPlace": {"clusterName": NAME}},
         "dryRun": True,
     },
+    "FaunaRoleChange": {**CLUSTER_REF, "operation": "Demote", "force": True},
     "FaunaScheduledBackup": {
         "schedule": "@daily",
         "immediate": True,
@@ -146,6 +148,7 @@ def reconcilers(kube: Any, env: RestoreEnvironment) -> dict[str, Reconciler]:
         "FaunaBackup": BackupReconciler(kube, ClusterLocks(), key),
         "FaunaDatabase": DatabaseReconciler(kube, database, key),
         "FaunaRestore": RestoreReconciler(kube, key, lambda *_: None),
+        "FaunaRoleChange": RoleChangeReconciler(kube, key),
         "FaunaScheduledBackup": ScheduleReconciler(kube, key),
         "Job": JobReconciler(kube, (NAMESPACE, f"{NAME}-validate")),
     }

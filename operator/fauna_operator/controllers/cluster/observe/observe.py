@@ -20,6 +20,7 @@ from fauna_operator.clients.diagnosis import diagnose_pod
 from fauna_operator.clients.kube import KubernetesReader
 from fauna_operator.controllers.cluster.observe import parse
 from fauna_operator.controllers.cluster.observe.recovery import with_recovery_objects
+from fauna_operator.controllers.cluster.observe.standby import read_role_changes
 from fauna_operator.controllers.job.observe import read_job
 from fauna_operator.errors import OperatorError, Refused, Stale
 from fauna_operator.model import (
@@ -66,6 +67,7 @@ async def observe(
         members.trust(pki.signer(ca_secret), identity.cluster_id, now, pki.bundle(ca_secret))
     inventory = await _with_outdated_key_secrets(kube, desired, inventory)
     requests = await _read_restore_requests(kube, desired, inventory)
+    role_changes = await read_role_changes(kube, desired)
     jobs = await _read_restore_jobs(kube, desired, status, requests)
     jobs += await _read_inspection_jobs(kube, desired, inventory)
     # The members are queried last, because destructive actions require a recent leader status.
@@ -86,6 +88,7 @@ async def observe(
         leader_queried_at_s=queried_at_s,
         watermarks=parse.watermarks(status, responses, now),
         restore_requests=requests,
+        role_changes=role_changes,
         jobs=jobs,
         new_cluster_id=secrets.token_hex(16),
     )

@@ -7,9 +7,10 @@ import msgspec
 from fauna_operator.clients.kube import KubernetesReader
 from fauna_operator.controllers.cluster.role import due_backup, role_status
 from fauna_operator.errors import Refused
-from fauna_operator.model import Desired, Observed, RestoreRequest
+from fauna_operator.model import ClusterIdentity, Desired, Observed, RestoreRequest
 from fauna_operator.model.api.backup import BackupStatus
 from fauna_operator.model.api.common import stored_status
+from fauna_operator.model.api.role_change import RoleOperation
 from fauna_operator.model.dates import epoch
 from fauna_operator.model.observed import BaseBackup, UnclaimedVolume
 from fauna_operator.render.ownership import belongs_to_cluster, if_own
@@ -26,9 +27,9 @@ async def with_recovery_objects(
     if identity is None:
         unclaimed = await _read_unclaimed_volumes(kube, desired, observed)
         return msgspec.structs.replace(observed, unclaimed_volumes=unclaimed)
-    standby, role = desired.spec.standby, role_status(desired, observed)
-    if standby and (standby.reseed.after_gap or role.is_confirmed(standby.reseed.confirm)):
-        reseed = await _read_restore(kube, desired, reseed_name(desired, identity))
+    role = role_status(desired, observed)
+    if seed := _reseed_name(desired, identity, observed):
+        reseed = await _read_restore(kube, desired, seed)
         observed = msgspec.structs.replace(observed, reseed=reseed)
     if settings.storage is None:
         return observed
@@ -50,6 +51,14 @@ async def with_recovery_objects(
         auto_restore=await _read_restore(kube, desired, auto_restore_name(desired, identity)),
         unclaimed_volumes=await _read_unclaimed_volumes(kube, desired, observed),
     )
+
+
+def _reseed_name(desired: Desired, identity: ClusterIdentity, observed: Observed) -> str:
+    for request in observed.role_changes:
+        if request.is_running and request.spec.operation == RoleOperation.RESEED:
+            return request.restore_name
+    standby = desired.spec.standby
+    return reseed_name(desired, identity) if standby and standby.reseed.after_gap else ""
 
 
 async def _read_restore(

@@ -24,6 +24,7 @@ from fauna_operator.controllers.cluster.plan import (
     membership,
     replacement,
     resources,
+    role_change,
     rollout,
     root_secret,
     standby,
@@ -84,6 +85,9 @@ RULES = (
     ),
     # Runs without a leader, and before any rule that can wait for a long time.
     Rule("route_clients", resources.route_clients),
+    # Runs before `recover`, which starts the restore of a reseed only once that is Committing. It
+    # also precedes the membership rules, so that a damaged standby can still be promoted.
+    Rule("advance_role_changes", role_change.advance_role_changes),
     Rule("recover", recovery.recover, progress_reason=Reason.RESTORING),
     Rule("ensure_objects", resources.ensure_objects),
     # These two run without a leader, because an expired CA may be the reason that there is none.
@@ -110,12 +114,11 @@ RULES = (
         total_loss.restore_after_total_loss,
         progress_reason=Reason.RESTORING,
     ),
-    Rule("reseed", standby.reseed, progress_reason=Reason.RESTORING),
+    Rule("reseed_after_gap", standby.reseed_after_gap, progress_reason=Reason.RESTORING),
     Rule("require_leader", membership.require_leader),
     Rule("complete_restore", recovery.complete_restore, progress_reason=Reason.RESTORING),
     Rule("ensure_labels", resources.ensure_labels),
-    # Runs before the membership rules, so that a damaged standby can still be promoted.
-    Rule("change_role", standby.change_role),
+    Rule("keep_role", standby.keep_role),
     Rule("retire_members", resources.retire_members, OperationType.REMOVE_MEMBER),
     Rule("await_pending_change", membership.await_pending_change),
     Rule("take_base_backup", base_backup.take_base_backup, progress_reason=Reason.RESTORING),

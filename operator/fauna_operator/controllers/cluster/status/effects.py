@@ -24,7 +24,7 @@ class Effect(msgspec.Struct, frozen=True):
 
 EFFECTS: dict[AnyReason, Effect] = {
     Reason.ADOPTING: Effect(Reason.BOOTSTRAPPING, awaits_pod=True),
-    Reason.ARCHIVING_DEMOTION: Effect(Reason.DEMOTING),
+    Reason.ARCHIVING_DEMOTION: Effect(Reason.CHANGING_ROLE),
     Reason.AUTO_RESTORE_BLOCKED: Effect(Reason.STALLED, stalls=True),
     Reason.BACKUP_CHECK_FAILED: Effect(Reason.STALLED, stalls=True),
     Reason.BOOTSTRAPPING: Effect(
@@ -39,10 +39,9 @@ EFFECTS: dict[AnyReason, Effect] = {
         Reason.SCALING, OperationStep.CATCH_UP, is_transient=True, awaits_pod=True
     ),
     Reason.CHANGE_PENDING: Effect(Reason.SCALING, OperationStep.COMMIT, is_transient=True),
+    Reason.CHANGING_ROLE: Effect(Reason.CHANGING_ROLE),
     Reason.CHECKING_BACKUPS: Effect(Reason.BOOTSTRAPPING, awaits_pod=True),
     Reason.CREATE_REFUSED: Effect(Reason.STALLED),
-    Reason.DEMOTION_NOT_CONFIRMED: Effect(stalls=True),
-    Reason.DEMOTION_REFUSED: Effect(stalls=True),
     Reason.DISK_FULL: Effect(stalls=True),
     Reason.DRAINING: Effect(
         Reason.SCALING, OperationStep.DRAIN, OperationType.REMOVE_MEMBER, is_transient=True
@@ -59,10 +58,8 @@ EFFECTS: dict[AnyReason, Effect] = {
     Reason.MEMBERS_NOT_READY: Effect(awaits_pod=True),
     Reason.NAME_CONFLICT: Effect(Reason.STALLED),
     Reason.NETWORK_POLICY_REFUSED: Effect(stalls=True),
+    Reason.NO_SOURCE: Effect(stalls=True),
     Reason.NOT_ALLOWED: Effect(Reason.STALLED),
-    Reason.PROMOTION_NOT_CONFIRMED: Effect(stalls=True),
-    Reason.PROMOTION_PENDING: Effect(Reason.PROMOTING),
-    Reason.PROMOTION_REFUSED: Effect(stalls=True),
     Reason.RECONCILE_FAILED: Effect(Reason.STALLED),
     Reason.RECOVERING: Effect(Reason.RESTORING),
     Reason.REMOVE_BLOCKED: Effect(
@@ -76,7 +73,6 @@ EFFECTS: dict[AnyReason, Effect] = {
         degrades=True,
     ),
     Reason.RESEED_FAILED: Effect(stalls=True),
-    Reason.RESEED_REFUSED: Effect(stalls=True),
     Reason.RESEEDING: Effect(Reason.RESTORING),
     Reason.RESTORE_FAILED: Effect(Reason.STALLED, stalls=True),
     Reason.RESTORING: Effect(Reason.RESTORING, awaits_pod=True),
@@ -89,6 +85,7 @@ EFFECTS: dict[AnyReason, Effect] = {
     Reason.SEED_FAILED: Effect(Reason.RESTORING),
     Reason.SERVICE_REFUSED: Effect(stalls=True),
     Reason.SOURCE_STILL_ARCHIVING: Effect(Reason.STALLED, stalls=True),
+    Reason.SPEC_CONTRADICTS_ROLE: Effect(stalls=True),
     Reason.UNCLAIMED_VOLUMES: Effect(Reason.STALLED, stalls=True),
     Reason.UNSCHEDULABLE: Effect(Reason.UNSCHEDULABLE, OperationStep.CATCH_UP),
     Reason.VOLUME_LOST: Effect(stalls=True, degrades=True),

@@ -79,6 +79,8 @@ def status(
             *(entry.copy() for entry in previous if entry.get("type") in ARCHIVE_CONDITIONS),
         ],
     }
+    if accepted := msgspec.to_builtins(desired.accepted):
+        result["accepted"] = accepted
     if desired.spec.restarted_at:
         result["restartedAt"] = desired.spec.restarted_at
     if operation:

@@ -34,7 +34,7 @@ ROOT = Path(__file__).parents[5]
 CRD = load_yaml((ROOT / "crds/faunaclusters.yaml").read_text())
 SPEC = CRD["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"]
 IMMUTABLE_RULE = "self == oldSelf"
-# `bootstrap` applies only to a new cluster. A demotion cannot be reverted; see test_standby.py.
+# `bootstrap` applies only to a new cluster. test_standby.py covers `standby`.
 NOT_REVERTIBLE = (("bootstrap",), ("standby",))
 STORES: Json = {
     "s3": {"bucket": "backups", "endpointCA": {"name": "ca"}},

@@ -3,70 +3,40 @@
 import asyncio
 import copy
 from collections.abc import Callable, Iterator
-from typing import Any
 
 import msgspec
 import pytest
 from msgspec.structs import replace
 
 from fauna_operator.controllers.archive.reconciler import ArchiveReconciler
-from fauna_operator.model import Desired, names
+from fauna_operator.model import Desired
 from fauna_operator.model.limits import bounded
 from fauna_operator.model.objects import Manifest
 from fauna_operator.model.observed import ReplayReport
+from fauna_operator.model.role_changes.request import KIND
+from fauna_operator.render.backups import parse_cluster
 from fauna_operator.render.restrictions import Restrictions
 from support.chart import ROOT
 from support.k8s.fake_archiver import no_report
 from support.k8s.fake_cluster import NAME, NAMESPACE, conditions
-from support.k8s.fake_restore import AUTO, EXTERNAL, Operator, converge, new_environment
+from support.k8s.fake_restore import AUTO, EXTERNAL
 from support.k8s.fake_standby import FOLLOWING, StandbyEnvironment
+from support.k8s.role_changes import (
+    BACKUP,
+    SOURCE,
+    confirmed,
+    new_standby,
+    outcome,
+    resource,
+    set_standby,
+    settle,
+    status,
+    tick,
+    tick_until,
+)
 from support.yaml_text import load_yaml
 
-SOURCE = {"clusterName": "east/orders", "storage": {"pvc": {"claimName": "east"}}}
-ENABLED = {"enabled": True}
-BACKUP = {"storage": {"pvc": {"claimName": "own"}}, "archive": ENABLED, "autoRestore": ENABLED}
-
-
-def resource(env: StandbyEnvironment) -> Manifest:
-    return env.objects[names.KIND, NAME]
-
-
-def status(env: StandbyEnvironment) -> Manifest:
-    found: Manifest = resource(env)["status"]
-    return found
-
-
-def tick(env: StandbyEnvironment, ticks: int) -> None:
-    async def main() -> None:
-        operator = Operator(env)
-        for _ in range(ticks):
-            await operator.tick()
-
-    asyncio.run(main())
-
-
-def settle(env: StandbyEnvironment) -> None:
-    asyncio.run(converge(env, Operator(env)))
-
-
-def set_standby(env: StandbyEnvironment, standby: Manifest | None) -> None:
-    cluster = resource(env)
-    cluster["spec"].pop("standby", None)
-    cluster["spec"] |= {} if standby is None else {"standby": copy.deepcopy(standby)}
-    cluster["metadata"]["generation"] += 1
-    env._bump_version(cluster)
-
-
-def request(env: StandbyEnvironment, kind: str, **fields: Any) -> Manifest:
-    """Set a confirmed request, and return the new `spec.standby`."""
-    standby = {"source": SOURCE, kind: {"confirm": status(env)["confirmationCode"], **fields}}
-    set_standby(env, standby)
-    return standby
-
-
-def new_standby(**spec: Any) -> StandbyEnvironment:
-    spec = {"replicas": 1, "standby": {"source": SOURCE}, "backup": BACKUP, **spec}
-    return StandbyEnvironment(**vars(new_environment(**spec)))
+ITSELF = {"clusterName": f"{NAMESPACE}/{NAME}", "storage": BACKUP["storage"]}
 
 
 def job_arguments(env: StandbyEnvironment, suffix: str) -> list[str]:
@@ -78,28 +48,30 @@ def job_arguments(env: StandbyEnvironment, suffix: str) -> list[str]:
 
 
 def life() -> Iterator[tuple[StandbyEnvironment, Manifest]]:
-    """Yield a cluster and its `spec.standby` after each of its changes of role and data."""
+    """Yield a cluster and the spec of its latest request after each change of role and data."""
     env = new_standby()
     settle(env)
-    yield env, {"source": SOURCE}
+    env.report_healthy_archive()
+    yield env, {}
     steps: list[tuple[str, Manifest]] = [
-        ("reseed", {}),
-        ("promote", {"acceptDataLoss": True}),
-        ("demote", {}),
-        ("promote", {"token": "t"}),
-        ("demote", {}),
-        ("reseed", {"discardWrites": True}),
+        ("Reseed", {}),
+        ("Failover", {}),
+        ("Demote", {}),
+        ("Promote", {"token": "t"}),
+        ("Demote", {}),
+        ("Reseed", {}),
     ]
-    for kind, fields in steps:
-        standby = request(env, kind, **fields)
+    for number, (operation, fields) in enumerate(steps):
+        confirmed(env, f"step-{number}", operation, **fields)
         settle(env)
-        yield env, standby
+        assert "Applied" == outcome(env, f"step-{number}")
+        yield env, env.objects[KIND, f"step-{number}"]["spec"]
 
 
 @pytest.fixture(scope="module")
 def stages() -> list[tuple[StandbyEnvironment, Manifest]]:
     """The stages of `life`. Tests must copy the environments."""
-    return [(copy.deepcopy(env), standby) for env, standby in life()]
+    return [(copy.deepcopy(env), spec) for env, spec in life()]
 
 
 Stages = list[tuple[StandbyEnvironment, Manifest]]
@@ -118,18 +90,55 @@ def test_each_request_is_carried_out_and_changes_the_code(stages: Stages) -> Non
 def test_no_earlier_manifest_changes_the_role_or_the_data(stages: Stages) -> None:
     for position, (stage, _) in enumerate(stages):
         env = copy.deepcopy(stage)
-        for standby in (None, *(standby for _, standby in stages[: position + 1])):
+        for number, (_, spec) in enumerate(stages[1 : position + 1]):
+            env.request_change(f"copy-{number}", **spec)
+        for standby in (None, {}, {"source": ITSELF}, {"source": SOURCE}):
             set_standby(env, standby)
             tick(env, 3)
             assert status(stage)["confirmationCode"] == status(env)["confirmationCode"], standby
             assert stage.restores() == env.restores(), standby
+        assert ["AlreadyApplied"] * position == [outcome(env, f"copy-{n}") for n in range(position)]
 
 
 def test_old_requests_have_no_effect_on_a_recreated_standby(stages: Stages) -> None:
-    for _, standby in (stages[PROMOTED], stages[-1]):
-        env = new_standby(standby=standby)
+    env = new_standby()
+    settle(env)
+    for number, (_, spec) in enumerate(stages[1:]):
+        env.request_change(f"copy-{number}", **spec)
+    settle(env)
+
+    assert (0, 1) == (env.accepted_writes, env.current_incarnation())
+    assert {"ConsentInvalid"} == {outcome(env, f"copy-{n}") for n in range(len(stages) - 1)}
+
+
+@pytest.mark.parametrize(
+    ("stage", "standby", "reason"),
+    [
+        (PROMOTED, {"source": ITSELF}, "SpecContradictsRole"),
+        (PROMOTED, {"source": {**SOURCE, "clusterName": "north/orders"}}, "SpecContradictsRole"),
+        (PROMOTED, {}, "SpecContradictsRole"),
+        (PROMOTED, {"source": SOURCE}, "AllMembersReady"),
+        (PROMOTED, None, "AllMembersReady"),
+        (SEEDED, {"source": ITSELF}, "SpecContradictsRole"),
+        (SEEDED, None, "SpecContradictsRole"),
+        (SEEDED, {"source": {**SOURCE, "clusterName": ITSELF["clusterName"]}}, "AllMembersReady"),
+        (SEEDED, {}, "NoSource"),
+    ],
+)
+def test_spec_that_contradicts_the_role_keeps_the_store_and_is_not_ready(
+    stages: Stages, stage: int, standby: Manifest | None, reason: str
+) -> None:
+    env = copy.deepcopy(stages[stage][0])
+    resource(env)["spec"]["backup"] = {**BACKUP, "storage": {"pvc": {"claimName": "other"}}}
+    set_standby(env, standby)
+    expected = "pvc://own" if reason == "SpecContradictsRole" else "pvc://other"
+
+    for _ in range(2):  # the other controllers may see the spec before the cluster controller
+        cluster = parse_cluster(resource(env), "faunadb:1")
+        assert cluster is not None
+        assert [expected] * 2 == [s and s.location for s in (cluster.storage, cluster.root_storage)]
         settle(env)
-        assert (0, 1) == (env.accepted_writes, env.current_incarnation()), standby
+    assert (reason, stage == PROMOTED) == (conditions(env)["Ready"][1], env.is_writable)
 
 
 def test_recreated_cluster_reports_its_own_backups_before_it_follows_its_old_source() -> None:
@@ -169,7 +178,8 @@ def test_restore_keeps_the_role_and_seeds_only_a_copy_of_the_source(
 
 def test_promotion_that_was_not_observed_is_not_replaced_by_the_source(stages: Stages) -> None:
     env = copy.deepcopy(stages[SEEDED][0])
-    request(env, "promote", acceptDataLoss=True)
+    confirmed(env, "failover", "Failover")
+    tick_until(env, "failover", "Committing")
     lose_every_volume(env)
     settle(env)
 
@@ -201,25 +211,6 @@ def test_seed_is_repeated_until_the_source_has_a_backup() -> None:
     assert ("True", "AllMembersReady") == conditions(env)["Ready"]
 
 
-def test_pending_promotion_is_repeated_and_does_not_hold_up_scaling(stages: Stages) -> None:
-    env = copy.deepcopy(stages[SEEDED][0])
-    env.promotion_obstacle = "promotion_pending"
-    request(env, "promote", acceptDataLoss=True, targetTime="2026-01-01T01:00:00.000001+01:00")
-    resource(env)["spec"]["replicas"] = 3
-
-    async def main() -> None:
-        operator = Operator(env)
-        for _ in range(30):
-            await operator.tick()
-            await operator.cluster.reconcile()  # an action is followed by a reconcile at once
-
-    asyncio.run(main())
-
-    assert (3, "PromotionPending") == (status(env)["voters"], conditions(env)["Ready"][1])
-    assert len(env.promotion_requests) > 20
-    assert 1_767_225_600_000_001 == env.promotion_requests[0]["target_ts"]
-
-
 def test_backup_after_a_promotion_is_taken_once(stages: Stages) -> None:
     env = copy.deepcopy(stages[PROMOTED][0])
     name = status(env)["promotion"]["backupName"]
@@ -240,11 +231,16 @@ def test_gap_causes_a_reseed_only_if_that_helps(stages: Stages, *, has_later_bac
     assert 1 == [reason for reason, _ in env.events].count("ReplayStopped")
 
 
-def test_reseed_is_cancelled_if_the_cluster_is_promoted_first(stages: Stages) -> None:
+def test_reseed_after_a_gap_is_cancelled_if_the_cluster_is_promoted_first(stages: Stages) -> None:
     env = copy.deepcopy(stages[SEEDED][0])
-    request(env, "reseed")
-    tick(env, 1)
-    request(env, "promote", acceptDataLoss=True)
+    set_standby(env, {"source": SOURCE, "reseed": {"afterGap": True}})
+    env.standbys[1] = replace(FOLLOWING, replay=ReplayReport("archive_gap", "", True))
+    env.unreadable = True
+    tick(env, 25)
+    assert ["Validating"] == list(env.restores().values())
+
+    confirmed(env, "failover", "Failover", force=True)
+    env.unreadable = False
     settle(env)
 
     assert (["Failed"], 1) == (list(env.restores().values()), env.current_incarnation())
@@ -302,7 +298,7 @@ def test_crd_declares_every_field_of_the_role(stages: Stages) -> None:
     crd = load_yaml((ROOT / "crds/faunaclusters.yaml").read_text())
     schema = crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["status"]
     for env, _ in stages:
-        for key in ("standby", "promotion"):
+        for key in ("standby", "promotion", "accepted"):
             assert set(status(env).get(key, ())) <= set(schema["properties"][key]["properties"])
 
 

@@ -166,8 +166,8 @@ def _why_obsolete(view: View, request: RestoreRequest) -> str:
     """Return why a restore that the operator created must no longer start, or ""."""
     if is_automatic(request.resource) and not is_total_loss(view):
         return "a volume may still hold data, or spec.backup.autoRestore was disabled"
-    if is_reseed(request.resource) and not may_reseed(view):
-        return "spec.standby no longer allows this reseed"
+    if is_reseed(request.resource) and not may_reseed(view, request):
+        return "neither spec.standby.reseed nor a FaunaRoleChange allows this reseed any longer"
     return ""
 
 

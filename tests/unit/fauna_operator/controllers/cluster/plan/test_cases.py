@@ -14,7 +14,7 @@ is healthy. The main keys are:
 - `ca`: "none", or the fields of the CA Secret that differ. `left_days` is its remaining life.
   Certificates follow it, except in the Secrets `outdated_secrets` and on the members `not_loaded`.
 - `archiver`: the fields of a pod that mounts a client certificate.
-- `standby`, `promotion`: the leader's records. In `spec`, CODE is the current confirmation code.
+- `standby`, `promotion`: the leader's records.
 - `templates`: the recorded last good and failed pod templates.
 - `actions`, `blocked`, `rule`: the expected actions, reasons for waiting, and deciding rule.
 """
@@ -24,10 +24,8 @@ from typing import Any
 
 import msgspec
 import pytest
-import yaml
 
 from fauna_operator.controllers.cluster.plan import plan
-from fauna_operator.controllers.cluster.role import role_status
 from fauna_operator.model import (
     Authorities,
     Certificate,
@@ -67,10 +65,7 @@ ID = "6f1c2b0e9a7d4f53b8e1d2c3a4f5e607"
 @pytest.mark.parametrize("case", CASES)
 def test_plan_matches_case(case: dict[str, Any]) -> None:
     desired = build_desired(case)
-
     observed = build_observed(case, desired)
-    code = role_status(desired, observed).confirmation_code
-    desired = build_desired(load_yaml(yaml.safe_dump(case).replace("CODE", code)))
 
     actual = plan(desired, observed, NOW, DEFAULT_POLICY)
 
@@ -102,9 +97,11 @@ def build_desired(case: dict[str, Any]) -> Desired:
     metadata = {"name": "orders", "namespace": "default", "uid": "u1", "generation": 1}
     if case.get("deleting"):
         metadata["deletionTimestamp"] = "2026-01-01T00:00:00Z"
-    return Desired.from_resource(
-        {"metadata": metadata, "spec": {"storage": {"size": "1Gi"}, **case.get("spec", {})}}
-    )
+    spec = {"storage": {"size": "1Gi"}, **case.get("spec", {})}
+    role = {
+        key: case["status"][key] for key in ("role", "accepted") & case.get("status", {}).keys()
+    }
+    return Desired.from_resource({"metadata": metadata, "spec": spec, "status": role})
 
 
 def build_observed(case: dict[str, Any], desired: Desired) -> Observed:

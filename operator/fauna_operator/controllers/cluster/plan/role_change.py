@@ -1,0 +1,331 @@
+"""The rule that carries out a cluster's FaunaRoleChanges.
+
+The point of no return is the status write that sets Committing. It is conditional on the version of
+a request that has not lapsed, so it cannot follow a deletion. It fixes the role ID, the incarnation
+and the time limit that the leader checks when it proposes the change.
+
+Invariants:
+- Before that write, the leader is only asked to prepare, which changes no role.
+- After it, a request fails only if the leader reports that it can no longer take effect.
+- Until that write, every step checks the requirements and the consent against the live cluster.
+- A request that has to wait does not hold up the later rules.
+"""
+
+from typing import Unpack
+
+from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
+from fauna_operator.model import Blocked, ChangeRole, Create, UpdateRoleChangeStatus
+from fauna_operator.model.api.role_change import (
+    Commit,
+    RoleChangeResult,
+    RoleChangeStatus,
+    RoleOperation,
+)
+from fauna_operator.model.conditions import find_condition
+from fauna_operator.model.consent import Subject, history_of
+from fauna_operator.model.dates import epoch, exact_iso, iso
+from fauna_operator.model.enums import (
+    ConditionType,
+    Reason,
+    RecoveryReason,
+    RestorePhase,
+    RoleChangePhase,
+    RoleChangeReason,
+)
+from fauna_operator.model.names import PRIMARY, STANDBY
+from fauna_operator.model.observed import MemberResponse, RoleCallResponse
+from fauna_operator.model.restores import TERMINAL_PHASES
+from fauna_operator.model.role_changes.request import STALL_S_MAX, RoleChange, StatusChanges
+from fauna_operator.model.role_changes.terms import refusal, target_micros, terms
+from fauna_operator.render.restores import requested_reseed
+
+COMMIT_WINDOW_S = 60  # from the point of no return to the last moment at which a change may begin
+RETRY_S = 0.5  # between two calls, so that the later rules run
+PREPARED_S_MAX = 10.0  # an older response no longer shows that the standby has drained the store
+NO_LEADER = "waiting for a leader whose voters have all joined"
+# The reasons of ArchiveHealthy with which the archiver still uploads new entries.
+UPLOADING_REASONS = (
+    RecoveryReason.NO_BACKUP,
+    RecoveryReason.BACKUP_DAMAGED,
+    RecoveryReason.ARCHIVE_GAP,
+    RecoveryReason.ARCHIVE_DAMAGED,
+)
+# The leader's errors that end a request which is Committing.
+FINAL_ERRORS = {
+    "request_expired": RoleChangeReason.NOT_COMMITTED,
+    "role_changed": RoleChangeReason.SUPERSEDED,
+}
+
+
+def advance_role_changes(view: View) -> Outcome:
+    """Take the next step of one request. A lapsed request is left to its own controller."""
+    blocked: tuple[Blocked, ...] = ()
+    # The running request comes last, so that its rivals fail at once instead of queueing.
+    for request in sorted(view.observed.role_changes, key=lambda each: each.is_running):
+        if request.lapse(view.now):
+            continue
+        if request.is_running:
+            message = f"FaunaRoleChange {request.name}: {request.status.message}"
+            blocked = (Blocked(Reason.CHANGING_ROLE, message),)
+        if actions := _advance(view, request).actions:
+            return Outcome(actions, blocked)
+    return Outcome((), blocked)
+
+
+def _advance(view: View, request: RoleChange) -> Outcome:
+    if result := _result(view, request):
+        return _complete(view, request, result)
+    if request.is_committing:
+        return _commit(view, request)
+    if request.status.phase == RoleChangePhase.PENDING:
+        return _offer(view, request)
+    if failure := _failure(view, request):
+        return _fail(view, request, *failure)
+    if request.is_running:
+        return _prepare(view, request)
+    return _start(view, request) if request.spec.confirm and request.has_finalizer else NOTHING
+
+
+# ---------------------------------------------------------------- consent
+
+
+def _offer(view: View, request: RoleChange) -> Outcome:
+    leader = _open_leader(view)
+    if not view.role.role or (leader is None and request.spec.operation != RoleOperation.RESEED):
+        return _report(view, request, message=NO_LEADER)
+    if request.spec.confirm:
+        why = (
+            "spec.confirm has the code of another request, so this copy has no effect; to run the "
+            "operation, create a request without confirm"
+        )
+        return _fail(view, request, RoleChangeReason.CONSENT_INVALID, why)
+    if failure := _failure(view, request):
+        return _fail(view, request, *failure)
+    read_ts = leader.standby.read_ts if leader and leader.standby else 0
+    loss, description = terms(request.spec, view.desired, read_ts)
+    consent = _subject(view, request).offer(loss, description, request.deadline)
+    message = f"{description} To proceed, set spec.confirm to {consent.code}."
+    phase = RoleChangePhase.AWAITING_CONSENT
+    return _report(view, request, phase=phase, consent=consent, message=message)
+
+
+def _subject(view: View, request: RoleChange) -> Subject:
+    spec, source = request.spec, view.desired.spec.standby_source
+    reads = source.key if source is not None and spec.operation != RoleOperation.DEMOTE else ""
+    parameters = spec.token, spec.target_time, spec.force, reads
+    role_id = view.role.confirmation_code
+    return Subject(
+        spec.operation.lower(), request.uid, history_of(view.identity), role_id, parameters
+    )
+
+
+def _failure(view: View, request: RoleChange) -> tuple[RoleChangeReason, str] | None:
+    """Return why a request must not go on towards its point of no return, or None."""
+    consent, observed = request.status.consent, view.observed
+    others = [
+        f"FaunaRoleChange {other.name}"
+        for other in observed.role_changes
+        if other.uid != request.uid and other.is_running
+    ] + [
+        f"FaunaRestore {restore.name}"
+        for restore in observed.restore_requests
+        if restore.status.phase != RestorePhase.ACCEPTED
+    ]
+    if others:
+        why = f"{others[0]} is in progress; create another request when it has ended"
+        return RoleChangeReason.CONFLICT, why
+    if consent is not None and not _subject(view, request).matches(consent):
+        why = "the cluster's role, history or source has changed; create another request"
+        return RoleChangeReason.CONSENT_INVALID, why
+    if consent is not None and request.spec.confirm not in ("", consent.code):
+        why = "spec.confirm is not the code in status.consent; create another request"
+        return RoleChangeReason.CONSENT_INVALID, why
+    why = refusal(request.spec, view.desired, view.role)
+    return (RoleChangeReason.REFUSED, why) if why else None
+
+
+# ---------------------------------------------------------------- preparing
+
+
+def _start(view: View, request: RoleChange) -> Outcome:
+    return _report(
+        view,
+        request,
+        phase=RoleChangePhase.PREPARING,
+        message="the request is confirmed",
+        last_progress_time=iso(view.now),
+    )
+
+
+def _prepare(view: View, request: RoleChange) -> Outcome:
+    if request.spec.operation == RoleOperation.RESEED:
+        return _prepare_reseed(view, request)
+    leader = _open_leader(view)
+    if leader is None or leader.cluster_role is None or leader.clock is None:
+        return _report(view, request, message=NO_LEADER)
+    not_after = exact_iso(leader.clock.time_us + COMMIT_WINDOW_S * 1_000_000)
+    commit = Commit(leader.cluster_role.id, view.identity.incarnation, not_after)
+    if request.spec.operation != RoleOperation.DEMOTE:
+        return _prepare_promotion(view, request, leader, commit)
+    archive = find_condition(view.observed.status, ConditionType.ARCHIVE_HEALTHY)
+    is_uploading = archive.get("status") == "True" or archive.get("reason") in UPLOADING_REASONS
+    if is_uploading or request.spec.force:
+        return _pass_point_of_no_return(view, request, commit)
+    cause = archive.get("message", "its state is not known yet")
+    return _report(view, request, message=f"waiting for the log archive to be healthy: {cause}")
+
+
+def _prepare_promotion(
+    view: View, request: RoleChange, leader: MemberResponse, commit: Commit
+) -> Outcome:
+    """Let the standby drain its source's store. Each entry that it applies counts as progress."""
+    call = _call(view, request, leader, commit)
+    response = _response(view, call)
+    if response is None or response.age_s > PREPARED_S_MAX:
+        return Outcome((call,))
+    if not response.error:
+        return _pass_point_of_no_return(view, request, commit)
+    if response.error == "promotion_refused":
+        return _fail(view, request, RoleChangeReason.REFUSED, response.message)
+    changes: StatusChanges = {"message": response.message}
+    if leader.standby is not None and leader.standby.index != request.status.replayed_index:
+        changes |= {"replayed_index": leader.standby.index, "last_progress_time": iso(view.now)}
+    return _repeat(call, response, _report(view, request, **changes))
+
+
+def _prepare_reseed(view: View, request: RoleChange) -> Outcome:
+    """Create the FaunaRestore, which stops no member unless the request is Committing."""
+    restore = view.observed.reseed
+    if restore is None:
+        return Outcome((Create(requested_reseed(view.desired, request)),))
+    message = f"FaunaRestore {restore.name}: {restore.status.message}"
+    if restore.status.phase in TERMINAL_PHASES:
+        return _fail(view, request, RoleChangeReason.REFUSED, message)
+    if restore.status.phase == RestorePhase.ACCEPTED:
+        not_after = iso(view.now + COMMIT_WINDOW_S)
+        commit = Commit(view.role.confirmation_code, view.identity.incarnation, not_after)
+        return _pass_point_of_no_return(view, request, commit)
+    changes: StatusChanges = {"message": message}
+    is_stalled = find_condition(restore.resource.get("status") or {}, ConditionType.STALLED)
+    if not is_stalled and view.now - epoch(request.status.last_progress_time) > STALL_S_MAX / 6:
+        changes["last_progress_time"] = iso(view.now)
+    return _report(view, request, **changes)
+
+
+def _pass_point_of_no_return(view: View, request: RoleChange, commit: Commit) -> Outcome:
+    message = "the request can no longer be cancelled"
+    return _report(view, request, phase=RoleChangePhase.COMMITTING, commit=commit, message=message)
+
+
+# ---------------------------------------------------------------- committing
+
+
+def _commit(view: View, request: RoleChange) -> Outcome:
+    """Repeat the call until the role's history has the code, or the leader rules that out."""
+    if request.spec.operation == RoleOperation.RESEED:
+        return _follow_reseed(view, request)
+    if (leader := _open_leader(view)) is None:
+        return _report(view, request, message=f"the outcome is unknown; {NO_LEADER}")
+    assert request.status.commit is not None, "it is written together with the phase"
+    call = _call(view, request, leader, request.status.commit)
+    response = _response(view, call)
+    if response is None:
+        return Outcome((call,))
+    if reason := FINAL_ERRORS.get(response.error):
+        return _fail(view, request, reason, response.message)
+    message = response.message or request.status.message
+    return _repeat(call, response, _report(view, request, message=message))
+
+
+def _follow_reseed(view: View, request: RoleChange) -> Outcome:
+    restore = view.observed.reseed
+    state = restore.status.message if restore is not None else "it was deleted"
+    message = f"FaunaRestore {request.restore_name}: {state}"
+    if restore is None or restore.status.phase in TERMINAL_PHASES:
+        return _fail(view, request, RoleChangeReason.NOT_COMMITTED, message)
+    return _report(view, request, message=message)
+
+
+def _result(view: View, request: RoleChange) -> RoleChangeResult | None:
+    """Return the outcome if the cluster's history shows that the request's code has been used."""
+    operation, code = request.spec.operation, request.spec.confirm
+    if not code:
+        return None
+    if operation == RoleOperation.RESEED:
+        name, restore = request.restore_name, view.observed.reseed
+        is_applied = any(each.startswith(f"{name}/") for each in view.identity.applied_restores)
+        is_running = request.is_committing and restore and not restore.status.completed_at
+        return RoleChangeResult(STANDBY) if is_applied and not is_running else None
+    leader = _open_leader(view)
+    change = leader.cluster_role.change(code) if leader and leader.cluster_role else None
+    if change is None or change.operation != operation:
+        return None
+    role = STANDBY if operation == RoleOperation.DEMOTE else PRIMARY
+    return RoleChangeResult(role, exact_iso(change.last_ts))
+
+
+def _complete(view: View, request: RoleChange, result: RoleChangeResult) -> Outcome:
+    if not request.is_committing:
+        reason = RoleChangeReason.ALREADY_APPLIED
+        message = "an earlier request with this code was applied, and was not repeated"
+    elif request.spec.operation == RoleOperation.RESEED:
+        reason = RoleChangeReason.APPLIED
+        message = "the standby is reseeded; its old volumes are quarantined until you delete them"
+    else:
+        reason = RoleChangeReason.APPLIED
+        message = (
+            f"the cluster is a {result.role.lower()}; the last transaction before the change was "
+            f"at {result.last_transaction_time}"
+        )
+    phase = RoleChangePhase.COMPLETED
+    return _write(
+        request, request.updated(view.now, reason, phase=phase, message=message, result=result)
+    )
+
+
+# ---------------------------------------------------------------- calls and reports
+
+
+def _open_leader(view: View) -> MemberResponse | None:
+    leader = view.observed.leader
+    return leader if leader is not None and leader.open else None
+
+
+def _call(view: View, request: RoleChange, leader: MemberResponse, commit: Commit) -> ChangeRole:
+    """Return the call for a request. It only prepares, unless the request is Committing."""
+    spec = request.spec
+    is_undo = spec.operation == RoleOperation.UNDO_DEMOTION
+    return ChangeRole(
+        leader.member_id,
+        spec.operation,
+        spec.confirm,
+        commit,
+        prepare=not request.is_committing,
+        token=spec.token,
+        target_ts=target_micros(spec),
+        # An undo checks the source's store for a promotion, unless there is no source.
+        force=view.desired.spec.standby_source is None if is_undo else spec.force,
+    )
+
+
+def _response(view: View, call: ChangeRole) -> RoleCallResponse | None:
+    response = view.observed.role_call_response
+    return response if response is not None and response.call_id == call.id else None
+
+
+def _repeat(call: ChangeRole, response: RoleCallResponse, report: Outcome) -> Outcome:
+    return Outcome((*report.actions, call)) if response.age_s >= RETRY_S else report
+
+
+def _report(view: View, request: RoleChange, **changes: Unpack[StatusChanges]) -> Outcome:
+    return _write(request, request.updated(view.now, **changes))
+
+
+def _fail(view: View, request: RoleChange, reason: RoleChangeReason, message: str) -> Outcome:
+    return _write(request, request.failed(view.now, reason, message))
+
+
+def _write(request: RoleChange, status: RoleChangeStatus) -> Outcome:
+    if status == request.status:
+        return NOTHING
+    return Outcome((UpdateRoleChangeStatus(request, status),))

@@ -1,0 +1,66 @@
+"""The reconcile loop of a FaunaRoleChange: observe, plan, then write its status or finalizer."""
+
+import logging
+import time
+from collections.abc import Callable
+
+from fauna_operator.clients.kube import Kubernetes
+from fauna_operator.clients.lookups import is_terminating
+from fauna_operator.controllers.role_change.plan import Observation, Step, plan
+from fauna_operator.model import names
+from fauna_operator.model.objects import Key
+from fauna_operator.model.role_changes.request import (
+    FINALIZER,
+    KIND,
+    TERMINAL_PHASES,
+    RoleChange,
+)
+from fauna_operator.policy import DEFAULT_POLICY, OperatorPolicy
+from fauna_operator.runtime.reconciler import Reconciler
+from fauna_operator.runtime.role_changes import write_status
+
+log = logging.getLogger(__name__)
+
+WAITING_S = 2.0  # poll interval until the request has ended
+FINISHED_S = 600.0
+
+
+class RoleChangeReconciler(Reconciler):
+    """Reconciles one FaunaRoleChange."""
+
+    def __init__(
+        self,
+        kube: Kubernetes,
+        key: Key,
+        clock: Callable[[], float] = time.time,
+        *,
+        policy: OperatorPolicy = DEFAULT_POLICY,
+    ) -> None:
+        super().__init__(kube, key, policy=policy)
+        self._clock = clock
+
+    async def reconcile(self) -> float | None:
+        """Take the next step. Returns the requeue delay in seconds, or None if it is gone."""
+        resource = await self._read(KIND)
+        if resource is None:
+            return None
+        request = RoleChange.from_resource(resource)
+        has_ended = request.status.phase in TERMINAL_PHASES
+        observed = Observation(None) if has_ended else await self._observe(request)
+        now = self._clock()
+        step, writer = plan(request, observed, now), self._writer_for(resource)
+        if step.finalizer is not None:
+            await writer.set_finalizer(FINALIZER, present=step.finalizer)
+        if step.status is not None:
+            log.info("%s/%s: %s: %s", *self._key, step.status.phase, step.status.message)
+            await write_status(writer, request, step.status, now)
+        if step != Step():
+            return 0.0
+        return FINISHED_S if has_ended else WAITING_S
+
+    async def _observe(self, request: RoleChange) -> Observation:
+        cluster = await self._kube.get(names.KIND, self._namespace, request.cluster)
+        return Observation(
+            cluster if cluster and "deletionTimestamp" not in cluster["metadata"] else None,
+            request.is_deleted and await is_terminating(self._kube, self._namespace),
+        )

@@ -1,0 +1,202 @@
+"""The FaunaRoleChange resource."""
+
+from enum import StrEnum
+from typing import Annotated
+
+import msgspec
+
+from fauna_operator.model.api.common import Condition, DnsLabel, Duration, Int64, Time
+from fauna_operator.model.api.consent import Consent, ConsentCode
+from fauna_operator.model.api.markers import (
+    OPTIONAL,
+    Column,
+    CustomResource,
+    KeyedBy,
+    Length,
+    Pattern,
+    Rule,
+    marked,
+)
+from fauna_operator.model.enums import RoleChangePhase
+
+
+class RoleOperation(StrEnum):
+    """The operations of a FaunaRoleChange."""
+
+    DEMOTE = "Demote"
+    PROMOTE = "Promote"
+    FAILOVER = "Failover"
+    UNDO_DEMOTION = "UndoDemotion"
+    RESEED = "Reseed"
+
+
+class ClusterReference(msgspec.Struct, frozen=True):
+    """A FaunaCluster in the same namespace."""
+
+    name: Annotated[DnsLabel, Length(min=1, max=40)]
+    """The name of the FaunaCluster."""
+
+
+@marked(
+    Rule(
+        "self.clusterRef == oldSelf.clusterRef && self.operation == oldSelf.operation"
+        " && self.force == oldSelf.force && self.timeout == oldSelf.timeout"
+        " && (has(self.token) ? self.token : '') == (has(oldSelf.token) ? oldSelf.token : '')"
+        " && (has(self.targetTime) ? self.targetTime : '')"
+        " == (has(oldSelf.targetTime) ? oldSelf.targetTime : '')",
+        "only confirm can be set later; create another FaunaRoleChange",
+    ),
+    Rule(
+        "!has(oldSelf.confirm) || (has(self.confirm) && self.confirm == oldSelf.confirm)",
+        "confirm cannot be changed once it is set; to cancel, delete the FaunaRoleChange",
+    ),
+    Rule(
+        "has(self.token) == (self.operation == 'Promote')",
+        "the operation Promote requires token, and no other operation accepts it",
+    ),
+    Rule(
+        "!has(self.targetTime) || self.operation == 'Failover'",
+        "targetTime requires the operation Failover",
+    ),
+    Rule(
+        "!self.force || self.operation in ['Demote', 'Failover']",
+        "force requires the operation Demote or Failover",
+    ),
+)
+class RoleChangeSpec(msgspec.Struct, frozen=True, rename="camel"):
+    """The operation to carry out once. Only `confirm` can be set after the creation."""
+
+    cluster_ref: ClusterReference
+    """The cluster whose role or data changes."""
+
+    operation: RoleOperation
+    """`Demote` stops the writes of a primary. `Promote` makes a standby writable once it has all
+    writes of its demoted source. `Failover` does so with what the source's store holds.
+    `UndoDemotion` makes a demoted cluster writable again. `Reseed` replaces a standby's data with a
+    new copy from its source."""
+
+    token: Annotated[str, Length(min=1, max=512), OPTIONAL] = ""
+    """For `Promote`: the `status.standby.demotionToken` of the demoted source."""
+
+    target_time: Annotated[
+        str,
+        Length(max=40),
+        Pattern(r"^2\d{3}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]([01]\d|2[0-3]):[0-5]\d)$"),
+        OPTIONAL,
+    ] = ""
+    """For `Failover`: apply no transaction after this time (RFC 3339). The request fails if the
+    standby has already passed it."""
+
+    force: bool = False
+    """For `Failover`: proceed with the data that the standby has if it has no source, or cannot
+    replay the source's store. For `Demote`: proceed without a working log archive, in which case no
+    token is published."""
+
+    timeout: Annotated[
+        Duration,
+        Rule(
+            "!self.matches('^([0-9]+[hms])+$') || duration(self) <= duration('24h')",
+            "timeout must be at most 24h",
+        ),
+    ] = "10m"
+    """The time from the object's creation within which it must reach the phase `Committing`."""
+
+    confirm: Annotated[ConsentCode, OPTIONAL] = ""
+    """The code from this object's `status.consent`. Nothing changes until it is set, and any other
+    code fails the request."""
+
+
+class Commit(msgspec.Struct, frozen=True, rename="camel"):
+    """The conditions under which a request that is past its point of no return takes effect."""
+
+    role_id: str = msgspec.field(name="roleID")
+    """The ID that the cluster's last change of role must still have."""
+
+    incarnation: int
+    """The incarnation that the cluster must still have."""
+
+    not_after: Time
+    """The time after which the cluster no longer begins the change."""
+
+
+class RoleChangeResult(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
+    """The outcome of a completed request."""
+
+    role: str
+    """The role that the request gave the cluster: `Primary` or `Standby`."""
+
+    last_transaction_time: Time = ""
+    """The time of the last transaction before the change. A reseed has none."""
+
+
+class RoleChangeStatus(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
+    """The progress and result of the request.
+
+    It is always written in full.
+    """
+
+    observed_generation: Int64 = 0
+    """The `metadata.generation` that this status describes."""
+
+    observed_uid: str = msgspec.field(name="observedUID", default="")
+    """The `metadata.uid` that this status describes. The operator discards a status that a restore
+    tool has copied from another resource."""
+
+    phase: RoleChangePhase = RoleChangePhase.PENDING
+    """The phase of the request. It can be cancelled until it is Committing. Completed and Failed
+    are final."""
+
+    message: str = ""
+    """What the request is doing or waiting for, or how it ended."""
+
+    deadline: Time = ""
+    """The time at which the request fails unless it has reached the phase Committing."""
+
+    consent: Consent | None = None
+    """What the operation may lose, and the code that confirms it."""
+
+    last_progress_time: Time = ""
+    """The time of the last progress. A request that is Pending or Preparing fails after 30 s
+    without any."""
+
+    replayed_index: Int64 = 0
+    """The index of the source's last log entry that the standby had applied at that time."""
+
+    commit: Commit | None = None
+    """The conditions that were fixed at the point of no return."""
+
+    too_late_to_cancel: bool = False
+    """Whether the object was deleted after the point of no return."""
+
+    result: RoleChangeResult | None = None
+    """The outcome, once the request is Completed."""
+
+    completed_at: Time = ""
+    """The time when the request completed or failed."""
+
+    conditions: Annotated[tuple[Condition, ...], KeyedBy("type")] = ()
+    """The request's conditions. Succeeded is Unknown until it has ended, and then has the cause as
+    its reason."""
+
+
+FAUNA_ROLE_CHANGE = CustomResource(
+    kind="FaunaRoleChange",
+    short_name="frole",
+    description=(
+        "A FaunaRoleChange demotes, promotes or reseeds a FaunaCluster. It runs at most once, and "
+        "only after its own consent code has been confirmed, so a copy of it has no effect."
+    ),
+    spec=RoleChangeSpec,
+    status=RoleChangeStatus,
+    rules=(),
+    columns=(
+        Column("Cluster", ".spec.clusterRef.name"),
+        Column("Operation", ".spec.operation"),
+        Column("Phase", ".status.phase"),
+        Column("Reason", '.status.conditions[?(@.type=="Succeeded")].reason'),
+        Column("Age", ".metadata.creationTimestamp", "date"),
+        Column("Message", ".status.message"),
+        Column("Code", ".status.consent.code", wide=True),
+        Column("Deadline", ".status.deadline", wide=True),
+    ),
+)

@@ -1,0 +1,1 @@
+"""The model of a FaunaRoleChange, which its own controller and the cluster controller share."""
