@@ -77,6 +77,7 @@ _CORRUPTION_ERRORS = (
     lmdb.CursorFullError,  # the branch pages form a cycle
     lmdb.PageFullError,  # the header of a page misstates its free space
     lmdb.MapFullError,  # a page misstates its length; admission keeps the file below the map size
+    lmdb.MapResizedError,  # a meta page misstates the last page; the map size is fixed
     lmdb.IncompatibleError,  # a pair has the flags of a named database
     lmdb.BadTxnError,  # LMDB has met a damaged page earlier in this transaction
 )
@@ -226,7 +227,10 @@ class LmdbReader(BlockSource):
         self._gap = _NO_GAP
 
     def __enter__(self) -> Self:
-        self._txn, self._cursor, self._gap = self._env.begin(), None, _NO_GAP
+        try:
+            self._txn, self._cursor, self._gap = self._env.begin(), None, _NO_GAP
+        except _CORRUPTION_ERRORS as error:
+            raise _as_corrupt(error) from error
         return self
 
     def __exit__(
@@ -347,7 +351,10 @@ class LmdbWriter(LmdbReader):
         self._byte_count = self._places = 0
 
     def __enter__(self) -> Self:
-        self._txn = self._env.begin(write=True)
+        try:
+            self._txn = self._env.begin(write=True)
+        except _CORRUPTION_ERRORS as error:
+            raise _as_corrupt(error) from error
         return self
 
     def first(self, start: bytes, end: bytes) -> tuple[bytes, bytes] | None:

@@ -1,4 +1,4 @@
-"""Flip bits of a live state, in child processes, and print the outcomes as JSON lines."""
+"""Damage a live state, in child processes, and print the outcomes as JSON lines."""
 
 import argparse
 import json
@@ -12,24 +12,24 @@ from collections import Counter
 from enum import IntEnum
 from pathlib import Path
 from random import Random
-from typing import NamedTuple
 
 from faunadb.disk.lmdb_engine import LmdbEngine
 from faunadb.disk.ports import DATA_NAME
-from fuzz.bit_flips.layout import Span, Target, live_spans
+from fuzz.bit_flips.faults import Fault, choose_faults
+from fuzz.bit_flips.layout import Target
 from fuzz.bit_flips.workload import Model, Workload, WrongAnswer, populate
 
 STATE = "state-1"
 MAP_BYTES = 1 << 30
-HANG_CPU_S = 5  # a flip needs milliseconds
+HANG_CPU_S = 5  # a fault needs milliseconds
 HANG_S = 120  # for a child that blocks
-FLIPS_PER_STATE = 1000
-FLIPS_PER_CHILD = 100  # a fork costs more than a flip
+FAULTS_PER_STATE = 1000
+FAULTS_PER_CHILD = 100  # a fork costs more than a fault
 WRONG_SO_FAR = b"!"  # precedes the outcome, in case the child does not survive the scrub
 
 
 class Outcome(IntEnum):
-    """The result of one flip."""
+    """The result of one fault."""
 
     HARMLESS = 0  # every answer was right
     DETECTED = 1  # an error would have caused a rebuild, and every answer was right
@@ -40,43 +40,37 @@ class Outcome(IntEnum):
     HUNG = 6
 
 
-class Flip(NamedTuple):
-    span: Span
-    bit: int
-    seed: int  # of the workload
-
-
 class Fuzzer:
-    """One generated state in the directory `root`, which is restored before each flip."""
+    """One generated state in the directory `root`, which is restored before each fault."""
 
     def __init__(self, root: Path, seed: int, *, is_verbose: bool) -> None:
         self._root, self._is_verbose = root, is_verbose
         self._path = root / STATE / DATA_NAME
         self._path.parent.mkdir()
         engine = LmdbEngine(root, STATE, map_bytes=MAP_BYTES)
-        self._model: Model = populate(engine, Random(seed))
+        self._history: list[bytes] = []
+        self._model: Model = populate(
+            engine, Random(seed), lambda: self._history.append(self._path.read_bytes())
+        )
         assert engine._env.stat()["depth"] >= 3
         engine.close()
         self._intact = self._path.read_bytes()
 
     def run(self, target: Target, count: int, rng: Random) -> Counter[Outcome]:
-        """Flip `count` bits, which are chosen uniformly from the bytes of `target`."""
-        spans = [span for span in live_spans(self._intact) if span.target is target]
-        chosen = rng.choices(spans, [span.size for span in spans], k=count)
-        flips = [Flip(span, rng.randrange(span.size * 8), rng.getrandbits(32)) for span in chosen]
+        faults = choose_faults(self._history, target, count, rng)
         outcomes: list[Outcome] = []
-        while rest := flips[len(outcomes) :]:
-            outcomes += self._run_child(rest[:FLIPS_PER_CHILD])
+        while rest := faults[len(outcomes) :]:
+            outcomes += self._run_child(rest[:FAULTS_PER_CHILD])
         return Counter(outcomes)
 
-    def _run_child(self, flips: list[Flip]) -> list[Outcome]:
-        """Return the outcomes of `flips`, up to the one that ends the child."""
+    def _run_child(self, faults: list[Fault]) -> list[Outcome]:
+        """Return the outcomes of `faults`, up to the one that ends the child."""
         source, sink = os.pipe()
         if (child := os.fork()) == 0:
             try:
                 resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
-                for flip in flips:
-                    os.write(sink, bytes([self._try(flip, sink)]))
+                for fault in faults:
+                    os.write(sink, bytes([self._try(fault, sink)]))
                 os._exit(0)
             except BaseException:  # noqa: BLE001 - the child must not return into the parent's code
                 traceback.print_exc()
@@ -95,16 +89,14 @@ class Fuzzer:
         else:
             last = Outcome.CRASHED if code < 0 else Outcome.OTHER_ERROR
         if last in (Outcome.HUNG, Outcome.OTHER_ERROR):
-            print(f"{last.name}: {flips[len(outcomes)]}", file=sys.stderr)
+            print(f"{last.name}: {faults[len(outcomes)]}", file=sys.stderr)
         return [*outcomes, last]
 
-    def _try(self, flip: Flip, sink: int) -> Outcome:
+    def _try(self, fault: Fault, sink: int) -> Outcome:
         """Restore and open the state, damage it, and use it."""
-        span, bit, seed = flip
+        span, damaged, seed = fault
         signal.setitimer(signal.ITIMER_PROF, HANG_CPU_S)
         signal.alarm(HANG_S)
-        damaged = bytearray(self._intact[span.offset : span.offset + span.size])
-        damaged[bit // 8] ^= 1 << bit % 8
         with self._path.open("r+b", buffering=0) as file:
             file.write(self._intact)
             file.truncate()
@@ -112,12 +104,11 @@ class Fuzzer:
             os.pwrite(file.fileno(), damaged, span.offset)
         workload = Workload(engine, self._model, span.key, Random(seed))
         try:
-            workload.run(bytes(damaged) if span.target is Target.KEYS else span.key or b"d")
+            workload.run(damaged if span.target is Target.KEYS else span.key or b"d")
         except WrongAnswer as wrong:
             os.write(sink, WRONG_SO_FAR)
             if self._is_verbose:
-                where = f"bit {bit} of {span.size} bytes at {span.offset}"
-                print(f"{span.target}, {where}: {wrong}", file=sys.stderr)
+                print(f"{fault}: {wrong}", file=sys.stderr)
             return Outcome.WRONG_UNTIL_SCRUB if workload.is_found_by_scrub() else Outcome.WRONG
         finally:
             engine.close()
@@ -133,11 +124,11 @@ def main() -> None:
     options = parser.parse_args()
     for target in options.targets:
         outcomes: Counter[Outcome] = Counter()
-        for done in range(0, options.flips, FLIPS_PER_STATE):
-            seed, flips = options.seed + done, min(FLIPS_PER_STATE, options.flips - done)
+        for done in range(0, options.flips, FAULTS_PER_STATE):
+            seed, faults = options.seed + done, min(FAULTS_PER_STATE, options.flips - done)
             with tempfile.TemporaryDirectory(dir="/dev/shm") as root:
                 fuzzer = Fuzzer(Path(root), seed, is_verbose=options.verbose)
-                outcomes += fuzzer.run(target, flips, Random(seed))
+                outcomes += fuzzer.run(target, faults, Random(seed))
         counts = {outcome.name.lower(): outcomes[outcome] for outcome in Outcome}
         print(json.dumps({"target": target, **counts}), flush=True)
 

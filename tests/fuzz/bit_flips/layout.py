@@ -24,6 +24,11 @@ class Target(StrEnum):
     NODE_HEADERS = "node-headers"  # the position, the sizes and the overflow page of each pair
     BRANCH_PAGES = "branch-pages"  # everything after the page header
     FREE_LIST = "free-list"  # everything in its pages
+    META_PAGE = "meta-page"  # the fields of the newer one
+    # These replace a whole page of the tree instead of flipping a bit.
+    LOST_WRITES = "lost-writes"  # by what the file held there before
+    MISDIRECTED_WRITES = "misdirected-writes"  # by another page
+    STALE_LEAVES = "stale-leaves"  # by an earlier version of itself: the worst lost write
 
 
 @dataclass(frozen=True)
@@ -37,11 +42,12 @@ class Span:
 
 
 def live_spans(data: bytes) -> list[Span]:
-    """Return the bytes that the newest transaction of a data file refers to, except meta pages."""
+    """Return the bytes that the newest transaction of a data file refers to."""
     metas = [_META.unpack_from(data, page * PAGE_BYTES) for page in (0, 1)]
-    free_root, root, _ = max(metas, key=lambda meta: meta[2])
+    newer = int(metas[1][2] > metas[0][2])
+    free_root, root, _ = metas[newer]
     free = [Span(Target.FREE_LIST, s.offset, s.size, b"") for s in _walk(data, free_root)]
-    return [*_walk(data, root), *free]
+    return [*_walk(data, root), *free, Span(Target.META_PAGE, newer * PAGE_BYTES, _META.size, b"")]
 
 
 def _walk(data: bytes, page: int) -> Iterator[Span]:

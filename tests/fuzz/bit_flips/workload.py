@@ -42,7 +42,9 @@ class Model:
         return [(key, self.values[key]) for key in found]
 
 
-def populate(engine: LmdbEngine, rng: Random) -> Model:
+def populate(
+    engine: LmdbEngine, rng: Random, on_commit: Callable[[], None] = lambda: None
+) -> Model:
     """Write versions of documents and index entries, in a tree of three levels with free pages.
 
     Documents of one transaction have consecutive IDs, so a flip can turn one key into another.
@@ -63,6 +65,7 @@ def populate(engine: LmdbEngine, rng: Random) -> Model:
             writer.delete_many(deleted)
             writer.put_many(pairs)
         model.commit(deleted, pairs)
+        on_commit()
     return model
 
 
@@ -80,11 +83,11 @@ class Workload:
 
     def run(self, also_read: bytes) -> None:
         """Read, write and read again. Raises `WrongAnswer`."""
-        self._read_around(self._near)
-        self._read_around(also_read)
+        self._attempt(self._read_around, self._near)
+        self._attempt(self._read_around, also_read)
         for number in range(TRANSACTIONS):
             self._attempt(self._write, also_read if number == 0 else self._key())
-        self._read_around(self._near)
+        self._attempt(self._read_around, self._near)
         self._attempt(self._read, self._scan, b"", b"\xff", self._rng.random() < 0.5)
 
     def is_found_by_scrub(self) -> bool:

@@ -36,7 +36,13 @@ READS: dict[str, Callable[[LmdbReader, bytes], object]] = {
     "back-from": lambda reader, key: next(reader.scan(b"", key, reverse=True), None),
     "back-until": lambda reader, key: list(reader.scan(key, None, reverse=True)),
 }
-# The highest share of flips that may cause a wrong answer before a scrub finds them.
+FEWER_FAULTS = {
+    Target.LOST_WRITES,
+    Target.MISDIRECTED_WRITES,
+    Target.STALE_LEAVES,
+    Target.META_PAGE,
+}
+# The highest share of faults that may cause a wrong answer before a scrub finds them.
 WRONG_SHARE_MAX = {
     Target.KEYS: 0.0,
     Target.VALUES: 0.0,
@@ -44,6 +50,10 @@ WRONG_SHARE_MAX = {
     Target.NODE_HEADERS: 0.01,
     Target.BRANCH_PAGES: 0.01,
     Target.FREE_LIST: 0.03,
+    Target.META_PAGE: 0.03,
+    Target.LOST_WRITES: 0.7,
+    Target.MISDIRECTED_WRITES: 0.85,
+    Target.STALE_LEAVES: 1.0,
 }
 
 
@@ -143,7 +153,9 @@ def test_damaged_key_never_misplaces_a_write(state: State, value: bytes | None) 
     [
         *((target, 100) for target in Target),
         *(
-            pytest.param(target, 10_000, marks=pytest.mark.extended)
+            pytest.param(
+                target, 2000 if target in FEWER_FAULTS else 10_000, marks=pytest.mark.extended
+            )
             for target in Target
             if target is not Target.NODE_HEADERS  # see the limit in safety rule 18
         ),
@@ -159,7 +171,7 @@ def test_flipped_bits_are_detected(target: Target, flips: int) -> None:
     )
     outcomes = json.loads(run.stdout)
 
-    assert outcomes["detected"] > 0
+    assert outcomes["detected"] > 0 or target is Target.STALE_LEAVES  # only a hash finds those
     assert outcomes["hung"] == 0
     assert outcomes["other_error"] == 0
     assert outcomes["wrong"] == 0
