@@ -323,10 +323,10 @@ MUTATIONS = (
     ),
     Mutation(
         name="scrub does not compare the state hash",
-        file="disk/scrub.py",
+        file="disk/scrub/batches.py",
         old="if found.rest_start is None and part.hash != ranges[batch.number].hash:",
         new="if False:",
-        test=f"{TESTS}/test_scrub.py::test_later_write_does_not_hide_damage",
+        test=f"{TESTS}/test_scrub.py::test_damaged_range_is_never_reported_as_verified[True-0]",
         fails_with="Failed",
     ),
     Mutation(
@@ -339,7 +339,7 @@ MUTATIONS = (
     ),
     Mutation(
         name="scrub of a named range ignores the page cache",
-        file="disk/scrub.py",
+        file="disk/scrub/batches.py",
         old="    if is_cache_verified:",
         new="    if False:",
         test=f"{TESTS}/test_scrub.py::test_intact_disk_does_not_acquit_a_stale_cached_page[True]",

@@ -26,7 +26,7 @@ from faunadb.disk.marker_files import (
     replace_atomically,
 )
 from faunadb.disk.ports import Describe, Description, Engine, Pin, StateImage
-from faunadb.disk.range_hashes import HashRange, RangeHashes
+from faunadb.disk.scrub.range_hashes import HashRange, RangeHashes
 from faunadb.disk.state_dirs import state_path
 from faunadb.disk.wal.writer import FrameStart, WalPosition
 from faunadb.errors import Corrupt, Malformed

@@ -25,13 +25,12 @@ from pathlib import Path
 
 from faunadb.disk.files import DirectoryFile
 from faunadb.errors import Corrupt
-from faunadb.store.keyspace.ports import KEY_BYTES_MAX
+from faunadb.store.keyspace.ports import AFTER_ALL_KEYS
 
 LMDB_MAJOR_VERSION = 0  # the binding also has LMDB 1.0, whose pages differ
 BATCH_BYTES = 256 * 1024  # requested from the disk at once
 VALUE_BYTES_MAX = 64 * 1024 * 1024  # more than any transaction can write
 DEPTH_MAX = 32
-_AFTER_ALL_KEYS = b"\xff" * (KEY_BYTES_MAX + 1)
 _PAGE = struct.Struct("<QxxHHxx")  # number, flags, end of the node offsets
 _NODE = struct.Struct("<IHH")  # value size or low page number, flags or high page number, key size
 _META = struct.Struct("<128xQ8xQ")  # root page, transaction
@@ -61,7 +60,7 @@ class PageScan:
         Each leaf must lie within the keys of the branches above it, so that a search finds it too.
         Raises `Corrupt` or OSError.
         """
-        roots = [] if self._root == _NO_PAGE else [(self._root, b"", _AFTER_ALL_KEYS)]
+        roots = [] if self._root == _NO_PAGE else [(self._root, b"", AFTER_ALL_KEYS)]
         try:
             yield from self._walk(roots, start, DEPTH_MAX)
         except (struct.error, OverflowError) as error:

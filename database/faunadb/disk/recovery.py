@@ -27,8 +27,8 @@ from faunadb.disk.crash_marker import clear_crash_marker, has_crashed
 from faunadb.disk.incarnation import BeginIncarnation, begin_incarnation, needs_new_incarnation
 from faunadb.disk.live_state import LiveState
 from faunadb.disk.ports import Describe, Description, Engines
-from faunadb.disk.range_hashes import RangeHashes, Urgency
-from faunadb.disk.scrub import verify_state
+from faunadb.disk.scrub.batches import verify_state
+from faunadb.disk.scrub.range_hashes import RangeHashes, Urgency
 from faunadb.disk.space import checkpoint_bytes, last_reserve_bytes
 from faunadb.disk.state_dirs import StateDirs, state_path
 from faunadb.disk.stream.incoming import remove_incoming

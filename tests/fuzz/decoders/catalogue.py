@@ -29,7 +29,7 @@ from faunadb.backup.parts import PartWriter, read_part
 from faunadb.disk.checkpoint import Checkpoint
 from faunadb.disk.marker_files import decode_marker, encode_marker
 from faunadb.disk.ports import Description, StateImage
-from faunadb.disk.range_hashes import HashRange
+from faunadb.disk.scrub.range_hashes import HashRange
 from faunadb.disk.stream import blocks
 from faunadb.disk.wal import format as wal
 from faunadb.disk.wal.scan import scan_log

@@ -17,7 +17,7 @@ from functools import partial
 from typing import Protocol, TypeVar
 
 from faunadb.disk.directory import DataDirectory
-from faunadb.disk.scrub import Scrub
+from faunadb.disk.scrub.batches import Scrub
 from faunadb.disk.stream.sender import RecentLog
 from faunadb.disk.wal.writer import LOG_MEMORY_BYTES
 from faunadb.errors import Corrupt

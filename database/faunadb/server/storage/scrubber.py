@@ -1,4 +1,4 @@
-"""The thread of the scrub, and its pace. `disk/scrub.py` chooses and verifies the batches.
+"""The thread of the scrub, and its pace. `disk/scrub/batches.py` chooses and verifies the batches.
 
 The thread shares the GIL with the event loop and the disk with the log, so it pauses after each
 batch. It works half of the time while there is a sign of damage, or while ranges are due and the
@@ -14,7 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
 from faunadb.disk.checkpoint import Callback
-from faunadb.disk.scrub import BATCH_BYTES, Batch, Queue, Scrub
+from faunadb.disk.scrub.batches import BATCH_BYTES, Batch, Queue, Scrub
 
 BACKGROUND_SHARE = 0.02
 PASS_S_MAX = 10 * 3600.0

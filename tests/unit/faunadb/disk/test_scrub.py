@@ -10,15 +10,15 @@ from random import Random
 import msgspec
 import pytest
 
-from faunadb.disk import range_hashes
-from faunadb.disk import scrub as module
 from faunadb.disk.checkpoint import MAGIC, Checkpoint
 from faunadb.disk.files import DirectoryFiles
 from faunadb.disk.lmdb_engine import LmdbEngine, LmdbEngines
 from faunadb.disk.marker_files import MARKER_BYTES_MAX, encode_redundant_marker
 from faunadb.disk.ports import DATA_NAME, StateImage
-from faunadb.disk.range_hashes import RANGES_MAX, HashRange
-from faunadb.disk.scrub import INTERVAL_S, WRITTEN_INTERVAL_S, Scrub, verify_state
+from faunadb.disk.scrub import batches as module
+from faunadb.disk.scrub import range_hashes
+from faunadb.disk.scrub.batches import INTERVAL_S, WRITTEN_INTERVAL_S, Scrub, verify_state
+from faunadb.disk.scrub.range_hashes import RANGES_MAX, HashRange
 from faunadb.errors import Corrupt
 from faunadb.state_machine import StateHash
 from faunadb.store.keyspace import keys
@@ -303,16 +303,61 @@ def test_bad_read_does_not_outlast_the_check_at_startup() -> None:
     assert len(member.finish()) >= BATCHES
 
 
-def test_replaced_state_is_verified_from_its_beginning(member: Member) -> None:
-    leader = Storage(SimDisk(Random(2)), Random(2), member_id=2)
+def _install(member: Member) -> None:
+    leader = Storage(SimDisk(Random(2)), Random(2))
     leader.open()
-    leader.append(20)
+    leader.append(45)
     leader.commit_and_apply()
+    member.storage.receive_from(leader)
+    built = member.directory.adopt_incoming()
+    member.directory.begin_install(built, lambda: None, keeps_log=True)
+    member.directory.end_install(built)
+
+
+def _discard(member: Member) -> None:
+    member.directory.drop_state(member.directory.create_state())
+
+
+@pytest.mark.parametrize("batches_before", [0, 1, BATCHES])
+@pytest.mark.parametrize("is_batch_open", [False, True])
+@pytest.mark.parametrize("replace", [_install, _discard])
+def test_replaced_state_is_verified_from_its_beginning(
+    replace: Callable[[Member], None], is_batch_open: bool, batches_before: int
+) -> None:
+    member = Member()
+    for _ in range(batches_before):
+        member.step()
     member.now_s += INTERVAL_S
-    member.step()
-    member.storage.install_from(leader)
+
+    def replace_and_write() -> None:
+        replace(member)
+        member.write({key_of(1): b"new", key_of(399): b"new"})
+
+    if is_batch_open:
+        member.step(replace_and_write)
+    else:
+        replace_and_write()
+
     assert b"" == member.finish()[0]
     assert member.scrub.age_s < 1
+
+
+def test_placeholder_is_not_compared_with_the_ranges_of_the_lost_state() -> None:
+    member = Member(Storage(disk := SimDisk(Random(1)), Random(1), member_id=2))
+    for _ in range(50):
+        member.storage.append(large=700)
+    member.finish()
+    member.storage.apply(40)
+    member.storage.compact_log()
+    disk.states["state-1"].is_damaged = True
+    member.directory.invalidate_state()
+    for _ in range(2):
+        member.restart()
+        assert not member.directory.has_state
+        assert len(member.directory.checkpoints.durable.ranges) > 1
+        assert [b""] == member.finish()
+    _install(member)
+    assert b"" == member.finish()[0]
 
 
 def test_state_that_returns_to_an_earlier_commit_is_damaged(member: Member) -> None:

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from faunadb.disk.scrub import BATCH_BYTES, Queue
+from faunadb.disk.scrub.batches import BATCH_BYTES, Queue
 from faunadb.server.storage.scrubber import Scrubber
 
 BATCHES = 2000

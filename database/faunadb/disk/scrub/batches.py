@@ -19,12 +19,11 @@ from dataclasses import dataclass, field
 from enum import Enum, auto
 from functools import partial
 from itertools import zip_longest
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
-from faunadb.disk.checkpoint import Callback, Checkpointer
 from faunadb.disk.live_state import LiveState
 from faunadb.disk.ports import Engine, ScrubReader
-from faunadb.disk.range_hashes import RANGES_MAX, HashRange, Urgency
+from faunadb.disk.scrub.range_hashes import RANGES_MAX, HashRange, RangeHashes, Urgency
 from faunadb.errors import Corrupt
 from faunadb.state_machine import StateHash, add_to_hash
 from faunadb.store.keyspace import keys
@@ -36,8 +35,17 @@ INTERVAL_S = 3600.0
 WRITTEN_INTERVAL_S = 60.0
 _PAIR_OVERHEAD_BYTES = 15
 
+_Callback = Callable[[], None]
 _Pair = tuple[bytes, bytes]
 _Span = tuple[bytes, bytes | None]  # the first key, and the key after the last one or None
+
+
+class Checkpoints(Protocol):
+    """The store of the scrub's progress. Implemented by `Checkpointer`."""
+
+    ranges: RangeHashes
+
+    def clear_suspicion(self) -> None: ...
 
 
 class Queue(Enum):
@@ -82,14 +90,14 @@ class Scrub:
     """
 
     def __init__(
-        self, state: LiveState, checkpoints: Checkpointer, now_s: Callable[[], float]
+        self, state: LiveState, checkpoints: Checkpoints, now_s: Callable[[], float]
     ) -> None:
         self._state, self._checkpoints, self._now_s = state, checkpoints, now_s
         self._table = checkpoints.ranges
         self._turns = list(Queue)
         self._state_number = 0  # of the state that the last batch read
         self._marks: list[tuple[_Span, Urgency]] = []  # set since the last batch began
-        self._waiters: list[tuple[list[_Span], Callback]] = []
+        self._waiters: list[tuple[list[_Span], _Callback]] = []
         self._table.mark(b"", None, Urgency.DUE)  # a power loss is when disks lose writes
 
     @property
@@ -101,7 +109,7 @@ class Scrub:
         """Verify the whole state soon, because there is a sign of damage."""
         self._mark((b"", None), Urgency.SUSPECT)
 
-    def verify_first(self, prefixes: Iterable[bytes], done: Callback | None = None) -> None:
+    def verify_first(self, prefixes: Iterable[bytes], done: _Callback | None = None) -> None:
         """Verify the keys with these prefixes before all others, and then call `done`."""
         spans = [(each, keys.successor(each) if each.strip(b"\xff") else None) for each in prefixes]
         for span in spans:
