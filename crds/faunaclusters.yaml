@@ -1364,8 +1364,9 @@ spec:
                       what was found. `Restore` restores the latest point of the newest such
                       cluster once that has stopped archiving, and accepts the loss of later
                       writes. With both, the cluster starts empty if there is no such data,
-                      and waits while the store cannot be read. `Ignore` starts empty without
-                      reading the store. The field can be changed while the cluster waits.
+                      and waits while the store cannot be read. `Ignore` starts empty, but needs
+                      `spec.confirm` if the store cannot be read or the earlier cluster had
+                      another role. The field can be changed while the cluster waits.
                     type: string
                     enum:
                     - Stop
@@ -2010,6 +2011,15 @@ spec:
                 - rule: >-
                     !has(self.reseed) || has(self.source) || !self.reseed.afterGap
                   message: standby.reseed requires standby.source
+              confirm:
+                description: >-
+                  The code from `status.consent`. It lets a new cluster start although an earlier
+                  cluster with its name had another role, or that role is unknown. A code is
+                  valid for only one object, so it has no effect if the manifest is applied
+                  again later.
+                type: string
+                maxLength: 48
+                pattern: ^[a-z][-a-z]*-[0-9a-f]{10}$
               paused:
                 description: >-
                   Pause reconciliation. The operator changes nothing but continues to update
@@ -2141,6 +2151,50 @@ spec:
                     description: >-
                       The `status.backupSubpath` of the earlier cluster, if it had one.
                     type: string
+              clusterRole:
+                description: >-
+                  The newest role that a member has reported, in the form of the admin API.
+                  A restore or a quorum recovery keeps it. It is absent for a primary whose
+                  role has never changed.
+                type: object
+                x-kubernetes-preserve-unknown-fields: true
+              consent:
+                description: >-
+                  The terms on which a cluster that waits for `spec.confirm` would proceed.
+                type: object
+                required:
+                - code
+                - loss
+                - message
+                - expiresAt
+                properties:
+                  code:
+                    description: >-
+                      The value to set as `spec.confirm`. It is valid only for this object,
+                      and only while the cluster's identity, role and history stay the same.
+                      Writes and replay do not void it.
+                    type: string
+                  loss:
+                    description: >-
+                      The most that the operation may lose. It is empty if nothing is lost.
+                    type: object
+                    properties:
+                      after:
+                        description: Writes after this time may be lost.
+                        type: string
+                        format: date-time
+                      items:
+                        description: Other data that may be lost.
+                        type: array
+                        items:
+                          type: string
+                  message:
+                    description: What the operation does, and what it may lose.
+                    type: string
+                  expiresAt:
+                    description: The time after which the code is no longer accepted.
+                    type: string
+                    format: date-time
               role:
                 description: >-
                   `Primary` or `Standby`, as the leader last reported it. A standby refuses

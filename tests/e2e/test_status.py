@@ -150,8 +150,7 @@ def test_pods_and_jobs_that_cannot_run_are_reported(installed: Database, tmp_pat
         return f"{base}/{kind.lower()}s/{name}"
 
     spec = deploy.manifest(cluster, "single")["spec"]
-    unchecked = {"backup": {"storage": store}, "bootstrap": {"existingBackups": "Ignore"}}
-    create("FaunaCluster", installed.name, {**spec, **unchecked})
+    create("FaunaCluster", installed.name, spec)
     typo = create("FaunaCluster", "typo", {**spec, "image": missing})
     storage = {"size": "1Gi", "storageClassName": "missing"}
     unbound = create("FaunaCluster", "unbound", {**spec, "storage": storage})
@@ -173,6 +172,8 @@ def test_pods_and_jobs_that_cannot_run_are_reported(installed: Database, tmp_pat
     cluster.kubectl(
         "wait", "-n", namespace, "--for=condition=Ready", "fauna/orders", "--timeout=100s"
     )
+    # A new cluster would wait until it can read the store.
+    cluster.api.merge(installed.path, {"spec": {"backup": {"storage": store}}})
     cluster.kubectl("create", "quota", "none", "-n", namespace, "--hard=pods=1")
     backup = create("FaunaBackup", "first", {"clusterRef": {"name": installed.name}})
     cluster.api.merge(installed.path, {"spec": {"backup": {"archive": {"enabled": True}}}})

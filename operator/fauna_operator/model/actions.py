@@ -12,7 +12,9 @@ from typing import Literal
 
 import msgspec
 
+from fauna_operator.model.api.cluster_role import ClusterRole
 from fauna_operator.model.api.cluster_status import Upgrade
+from fauna_operator.model.api.consent import Consent
 from fauna_operator.model.api.restore import RestoreStatus
 from fauna_operator.model.api.role_change import Commit, RoleChangeStatus, RoleOperation
 from fauna_operator.model.enums import AnyReason, EventReason, OperationType, Reason
@@ -226,13 +228,14 @@ class EnableWrites(msgspec.Struct, frozen=True, tag=True):
         return f"enable writes with {self.voters} voters"
 
 
-class DemoteCluster(msgspec.Struct, frozen=True, tag=True):
-    """Make a cluster that is not open yet a standby, if the FaunaCluster is unchanged."""
+class SettleRole(msgspec.Struct, frozen=True, tag=True):
+    """Give the cluster a role that it has lost. The leader ignores it if it has a later one."""
 
     leader: int
+    role: ClusterRole
 
     def __str__(self) -> str:
-        return "demote the cluster"
+        return f"settle the role as {'primary' if self.role.is_primary else 'standby'}"
 
 
 class ChangeRole(msgspec.Struct, frozen=True, tag=True):
@@ -325,7 +328,7 @@ Action = (
     | IssueCertificate
     | InitializeCluster
     | EnableWrites
-    | DemoteCluster
+    | SettleRole
     | ChangeRole
     | ChangeMembership
     | TransferLeadership
@@ -339,6 +342,7 @@ class Blocked(msgspec.Struct, frozen=True):
     reason: AnyReason
     message: str
     final: bool = False  # ends planning: no later rule runs
+    consent: Consent | None = None  # the offer whose code in `spec.confirm` lets the rule proceed
 
     def __str__(self) -> str:
         return f"{self.reason}: {self.message}"

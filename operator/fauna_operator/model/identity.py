@@ -6,6 +6,7 @@ every PVC, so that it survives the loss of any one of them.
 Invariants:
 - A value is persisted before it is used.
 - `bootstrapped` never changes from true to false.
+- `cluster_role` is replaced only by a later role.
 - The incarnation increases only together with a `RestoreOrigin`. A copy with an earlier incarnation
   is then outdated, not in conflict.
 """
@@ -14,6 +15,8 @@ from collections.abc import Iterable
 
 import msgspec
 
+from fauna_operator.model.api.cluster_role import ClusterRole
+from fauna_operator.model.api.cluster_role import newest as newest_role
 from fauna_operator.model.api.cluster_status import BootstrapSource, RestoreOrigin
 from fauna_operator.model.limits import LIST_ITEMS_MAX
 
@@ -36,6 +39,19 @@ class ClusterIdentity(msgspec.Struct, frozen=True, rename="camel", omit_defaults
     # The subfolder of the backup storage that a cluster started from copied volumes writes to.
     backup_subpath: str = ""
     bootstrap_source: BootstrapSource | None = None
+    # The newest known role. It is None while that is still the role of a new primary.
+    cluster_role: ClusterRole | None = None
+
+    def with_role(self, role: ClusterRole | None) -> "ClusterIdentity":
+        """Return a copy that records a role that a member has reported, if that is later."""
+        known = self.cluster_role
+        if role is None or not role.is_later_than(known):
+            return self
+        if known is not None and known.history and not role.history:
+            # A seed has no history, but the codes of earlier requests must stay used.
+            later_us = role.changed_us + 1
+            role = msgspec.structs.replace(role, history=known.history, changed_us=later_us)
+        return msgspec.structs.replace(self, cluster_role=role)
 
     def with_applied_restore(self, fingerprint: str) -> "ClusterIdentity":
         """Return a copy that records a restore. An empty `fingerprint` records nothing."""
@@ -105,6 +121,7 @@ def merge(
         applied_restores=max((identity.applied_restores for identity in current), key=len),
         backup_subpath=newest.backup_subpath,
         bootstrap_source=newest.bootstrap_source,
+        cluster_role=newest_role(*(identity.cluster_role for _, identity in copies)),
     )
 
 

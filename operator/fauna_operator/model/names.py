@@ -101,9 +101,14 @@ def replayer(cluster: str) -> str:
     return f"{cluster}-replay"
 
 
-def backup_check_job(desired: Desired) -> str:
-    """Return the name of the Job that looks for an earlier cluster's backups."""
-    return f"{desired.name}-find-backups"
+def backup_check_job(desired: Desired, *, role_only: bool) -> str:
+    """Return the name of the Job that looks for an earlier cluster's backups, or its role."""
+    return f"{desired.name}-find-{'role' if role_only else 'backups'}"
+
+
+def backup_check_jobs(desired: Desired) -> list[str]:
+    """Return both names of `backup_check_job`."""
+    return [backup_check_job(desired, role_only=each) for each in (False, True)]
 
 
 def inspection_job(desired: Desired, pvc_uid: str) -> str:

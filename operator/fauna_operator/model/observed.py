@@ -387,6 +387,7 @@ class Observed(msgspec.Struct, frozen=True):
     status_identity: ClusterIdentity | None = None
     # The identity in the ConfigMap; None unless the ConfigMap belongs to this FaunaCluster.
     config_map_identity: ClusterIdentity | None = None
+    predecessor_role: ClusterRole | None = None  # in the ConfigMap of a deleted FaunaCluster
     config_map_next_member_id: int = 1  # also set if the ConfigMap belongs to a predecessor
     config_map_version: str = ""  # its resourceVersion; "" if it does not exist
     responses: Mapping[int, MemberResponse] = {}  # by member ID; only members that responded

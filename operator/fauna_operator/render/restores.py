@@ -43,6 +43,7 @@ class RestoreJobSpec(msgspec.Struct, frozen=True):
     accept_data_loss: bool = False  # whether "latest" may leave out writes that the store shows
     finished_ttl_s: int | None = None  # None keeps a finished Job
     standby: bool = False  # seed a standby
+    is_named: bool = True  # whether the role that the source's store has for this name may count
 
 
 def restore_pvc(
@@ -186,6 +187,8 @@ def restore_job(desired: Desired, job_spec: RestoreJobSpec) -> Manifest:
         "--member-id": str(job_spec.member_id),
         "--name": desired.host(job_spec.member_id),
     }
+    if job_spec.is_named:
+        arguments["--cluster-name"] = f"{desired.namespace}/{desired.name}"
     if job_spec.min_timestamp_micros:
         arguments["--min-timestamp"] = str(job_spec.min_timestamp_micros)
     volume: Manifest = {
@@ -214,22 +217,23 @@ def spec_version(desired: Desired) -> str:
     return f"{desired.uid}/{desired.generation}"
 
 
-def backup_check_job(desired: Desired, finished_ttl_s: int) -> Manifest:
+def backup_check_job(desired: Desired, finished_ttl_s: int, *, role_only: bool) -> Manifest:
     """Return the Job that looks in the cluster's store for an earlier cluster with its name."""
     spec, storage = desired.spec, desired.spec.backup.storage
     assert storage is not None, "a cluster without a store is not checked"
     restores = spec.bootstrap.existing_backups == "Restore"
-    access = store_access((storage if restores else storage.without_keys).as_dict, writes=False)
+    flags = ["--role-only"] if role_only else ["--for-restore"] if restores else []
+    access = store_access((storage if flags else storage.without_keys).as_dict, writes=False)
     arguments = ["find-cluster", f"{desired.namespace}/{desired.name}", *access.arguments]
     pod = command_pod(
         PodSettings.of_members(spec),
-        [*arguments, "--for-restore"] if restores else arguments,
+        [*arguments, *flags],
         resources=member_resources(spec),
         volumes=access.volumes,
         mounts=access.mounts,
     )
     metadata = {
-        "name": names.backup_check_job(desired),
+        "name": names.backup_check_job(desired, role_only=role_only),
         "namespace": desired.namespace,
         "labels": names.labels(desired, component="restore"),
         "annotations": {names.PVC_UID: spec_version(desired)},

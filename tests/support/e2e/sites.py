@@ -93,10 +93,9 @@ def two_sites(east: Database, folder: Path, *, standby_replicas: int = 1) -> Ite
             spec = load_yaml(sites.localized(EXAMPLE))["spec"]
             deploy.install_operator(cluster, east.namespace, replicas=1)
             backup = {**spec["backup"], "storage": spec["standby"]["source"]["storage"]}
-            ignore = {"existingBackups": "Ignore"}  # saves the time of a Job
-            east.create(deploy.manifest(cluster, replicas=1, backup=backup, bootstrap=ignore))
+            east.create(deploy.manifest(cluster, replicas=1, backup=backup))
             deploy.install_operator(cluster, west.namespace, replicas=1)
-            spec |= {"replicas": standby_replicas, "bootstrap": ignore}
+            spec |= {"replicas": standby_replicas}
             (folder / "standby.yaml").write_text(json.dumps(deploy.manifest(cluster, **spec)))
             east.await_ready()
             yield sites

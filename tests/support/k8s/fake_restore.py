@@ -319,7 +319,10 @@ class RestoreEnvironment(ClusterEnvironment):
     def _run_job(self, job: Manifest) -> None:
         container = job["spec"]["template"]["spec"]
         if container["containers"][0]["args"][0] == "find-cluster":
-            self.inspections[job["metadata"]["name"]] = self.namesake or {}
+            found = self.namesake or {}
+            if "--role-only" in container["containers"][0]["args"] and "source" in found:
+                found = example("find-cluster role")
+            self.inspections[job["metadata"]["name"]] = found
             outcome = "Failed" if self.namesake is None else "Complete"
             job["status"] = {"conditions": [{"type": outcome, "status": "True"}]}
             return

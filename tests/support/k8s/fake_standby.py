@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+import msgspec
 from msgspec.structs import replace
 
 from fauna_operator.clients.admin_api import Address
@@ -28,10 +29,11 @@ HEALTHY_ARCHIVE = {"type": "ArchiveHealthy", "status": "True", "reason": "Archiv
 
 @dataclass
 class StandbyEnvironment(RestoreEnvironment):
-    """A cluster that can be seeded, demoted and promoted. A quorum recovery loses its role."""
+    """A cluster that can be seeded, demoted and promoted. Every rebuild loses its role."""
 
     standbys: dict[int, StandbyRecord] = field(default_factory=dict)  # by incarnation
     promotions: dict[int, PromotionRecord] = field(default_factory=dict)
+    roles: dict[int, ClusterRole] = field(default_factory=dict)
     history: list[RoleChangeRecord] = field(default_factory=list)  # of all incarnations
     promotion_obstacle: str = ""  # the error code for a request to promote; "" lets it succeed
     promotion_requests: list[Mapping[str, Any]] = field(default_factory=list)
@@ -110,22 +112,26 @@ class StandbyEnvironment(RestoreEnvironment):
         )
 
     def _role(self, incarnation: int) -> ClusterRole:
-        return ClusterRole(
-            id=f"role-{len(self.history)}",
-            is_primary=incarnation not in self.standbys,
-            changed_us=self.history[-1].ts if self.history else 0,
-            history=tuple(self.history),
-        )
+        return self.roles.get(incarnation, ClusterRole())
 
     async def post(self, address: Address, path: str, body: Mapping[str, Any]) -> None:
         loses_response, self.faults.lose_response = self.faults.lose_response, False
         await super().post(address, path, body)
         incarnation = self._disk(address.member_id).incarnation
+        if path == "/cluster/role":
+            self._settle(incarnation, msgspec.convert(body["cluster_role"], ClusterRole))
         if path in ("/cluster/demote", "/cluster/promote") and self._is_due(incarnation, body):
             change = self._demote if path == "/cluster/demote" else self._promote
             change(incarnation, body)
         self.faults.lose_response = loses_response
         self._finish_write()
+
+    def _settle(self, incarnation: int, role: ClusterRole) -> None:
+        if role.is_later_than(self._role(incarnation)):
+            self.roles[incarnation] = role
+            self.standbys.setdefault(incarnation, StandbyRecord(""))
+            if role.is_primary:
+                del self.standbys[incarnation]
 
     def _is_due(self, incarnation: int, body: Mapping[str, Any]) -> bool:
         """Check the guards as a leader does. Returns False if the code has been used."""
@@ -143,7 +149,7 @@ class StandbyEnvironment(RestoreEnvironment):
         if incarnation not in self.standbys:
             last = self.groups[incarnation].last
             self.standbys[incarnation] = StandbyRecord("", last, token=f"token-{last}")
-            self._record("Demote", body)
+            self._record(incarnation, "Demote", body)
 
     def _promote(self, incarnation: int, body: Mapping[str, Any]) -> None:
         self.promotion_requests.append(body)
@@ -154,11 +160,18 @@ class StandbyEnvironment(RestoreEnvironment):
             last = self.groups[incarnation].last
             self.promotions[incarnation] = PromotionRecord(last * 1_000_000, 1)
             without_token = "UndoDemotion" if body["undo_demotion"] else "Failover"
-            self._record("Promote" if body["token"] else without_token, body)
+            self._record(incarnation, "Promote" if body["token"] else without_token, body)
 
-    def _record(self, operation: str, body: Mapping[str, Any]) -> None:
+    def _record(self, incarnation: int, operation: str, body: Mapping[str, Any]) -> None:
         ts = round(self.now() * 1e6)
         self.history.append(RoleChangeRecord(operation, body.get("code", ""), ts, 1))
+        before = self._role(incarnation)
+        self.roles[incarnation] = ClusterRole(
+            id=f"role-{len(self.history)}",
+            is_primary=operation != "Demote",
+            changed_us=max(ts, before.changed_us + 1),
+            history=(*before.history, self.history[-1]),
+        )
 
     # -- Model state ---------------------------------------------------------------------------
 
@@ -176,7 +189,9 @@ class StandbyEnvironment(RestoreEnvironment):
         pod = job["spec"]["template"]
         arguments = pod["spec"]["containers"][0]["args"]
         if "--standby" in arguments and "--dry-run" not in arguments and not self.job_fails:
-            self.standbys[self._flag(pod, "--incarnation")] = FOLLOWING
+            incarnation, now_us = self._flag(pod, "--incarnation"), round(self.now() * 1e6)
+            self.standbys[incarnation] = FOLLOWING
+            self.roles[incarnation] = ClusterRole("seed", is_primary=False, changed_us=now_us)
 
 
 class StandbyOperator(Operator):

@@ -30,7 +30,6 @@ from fauna_operator.model import (
     CreateCa,
     CreateRootSecret,
     Delete,
-    DemoteCluster,
     Desired,
     DrainMember,
     EnableWrites,
@@ -42,6 +41,7 @@ from fauna_operator.model import (
     ResizePvc,
     RotateCa,
     SendRootSecrets,
+    SettleRole,
     StoreRootSecrets,
     TransferLeadership,
     UpdateRestoreStatus,
@@ -63,7 +63,7 @@ LEADER_STATUS_AGE_S_MAX = 2.0  # destructive actions require a status this recen
 
 AdminAction = (
     EnableWrites
-    | DemoteCluster
+    | SettleRole
     | ChangeRole
     | ChangeMembership
     | TransferLeadership
@@ -111,7 +111,7 @@ class Actor:
                 await self._initialize(action)
             case (
                 EnableWrites()
-                | DemoteCluster()
+                | SettleRole()
                 | ChangeRole()
                 | ChangeMembership()
                 | TransferLeadership()
@@ -241,8 +241,6 @@ class Actor:
 
     async def _send(self, action: AdminAction) -> None:
         """Send an action's request. A member that fails does not hold up the other recipients."""
-        if isinstance(action, DemoteCluster):
-            await self.writer.fence()  # the cluster may have opened since
         path, body = _admin_request(action)
         match action:
             case SendRootSecrets():
@@ -322,8 +320,8 @@ def _admin_request(action: AdminAction) -> tuple[str, Object]:
             request = "/cluster/drain", {}
         case EnableWrites():
             request = "/cluster/open", {"voters": action.voters}
-        case DemoteCluster():
-            request = "/cluster/demote", {}
+        case SettleRole():
+            request = "/cluster/role", {"cluster_role": msgspec.to_builtins(action.role)}
         case ChangeRole():
             request = _role_request(action)
         case TransferLeadership():

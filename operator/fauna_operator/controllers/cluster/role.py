@@ -1,15 +1,16 @@
 """The role of a cluster, primary or standby, as both the planner and the status need it.
 
-The role in the members' replicated state is the truth, and `spec.standby` is the intent. The status
-keeps the last known role, because a restore or a quorum recovery can drop it from that state.
+The role in the members' replicated state is the truth. The identity keeps its newest value, because
+a restore or a quorum recovery can drop it from that state (see `plan/restore/role.py`).
 
-Invariant: the role changes from Standby to Primary only when an open cluster reports that. A
-standby whose data was restored is demoted before it is opened.
+Invariant: a demotion's token is published only once the identity and the archive both hold the
+demotion, so that no rebuild can make the cluster writable beside its successor.
 """
 
 import msgspec
 
 from fauna_operator.model import Desired, MemberResponse, Observed, names
+from fauna_operator.model.api.cluster_role import ClusterRole, newest
 from fauna_operator.model.api.cluster_status import (
     PromotionStatus,
     RoleStatus,
@@ -41,8 +42,8 @@ def role_status(desired: Desired, observed: Observed) -> RoleStatus:
     """Return the role that the leader reports, or else the last known one."""
     current, leader = stored_role(observed.status), observed.leader
     if leader is not None:
-        is_standby = current.role == STANDBY if current.role else desired.spec.standby is not None
-        is_standby = leader.standby is not None or (is_standby and not leader.open)
+        known = newest(leader.cluster_role, _known_role(observed)) or ClusterRole()
+        is_standby = leader.standby is not None or not known.is_primary
         current = RoleStatus(
             role=STANDBY if is_standby else PRIMARY,
             standby=_standby(desired, observed, leader, current) if is_standby else None,
@@ -56,6 +57,10 @@ def role_status(desired: Desired, observed: Observed) -> RoleStatus:
     return msgspec.structs.replace(current, confirmation_code=code)
 
 
+def _known_role(observed: Observed) -> ClusterRole | None:
+    return observed.status_identity.cluster_role if observed.status_identity else None
+
+
 def _standby(
     desired: Desired, observed: Observed, leader: MemberResponse, stored: RoleStatus
 ) -> StandbyStatus:
@@ -64,7 +69,8 @@ def _standby(
         return StandbyStatus()
     if not record.source:
         is_archived = 0 < record.index <= observed.archived_index
-        is_published = is_archived or before.demotion_token == record.token
+        is_known = not (leader.cluster_role or ClusterRole()).is_later_than(_known_role(observed))
+        is_published = (is_archived and is_known) or before.demotion_token == record.token
         return StandbyStatus(demotion_token=record.token if is_published else "")
     lag_s, shown_s = record.lag_ms // 1_000, before.lag_seconds
     # The step grows with the backlog, so that a stopped standby is written less and less often.

@@ -20,6 +20,7 @@ from fauna_operator.model.api.cluster_members import (
 )
 from fauna_operator.model.api.cluster_status import ClusterStatus
 from fauna_operator.model.api.common import Int32, Time
+from fauna_operator.model.api.consent import ConsentCode
 from fauna_operator.model.api.markers import (
     OPTIONAL,
     UNIQUE,
@@ -152,6 +153,11 @@ class Spec(msgspec.Struct, frozen=True, rename="camel"):
     """Makes a new cluster a read-only standby, seeded from `source`. Adding or removing the field
     never changes the role of an existing cluster; only a FaunaRoleChange does. While the field
     contradicts the role, the cluster is not Ready and ignores changes to `backup`."""
+
+    confirm: Annotated[ConsentCode, OPTIONAL] = ""
+    """The code from `status.consent`. It lets a new cluster start although an earlier cluster with
+    its name had another role, or that role is unknown. A code is valid for only one object, so it
+    has no effect if the manifest is applied again later."""
 
     paused: bool = False
     """Pause reconciliation. The operator changes nothing but continues to update the status."""

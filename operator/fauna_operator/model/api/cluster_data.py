@@ -106,8 +106,9 @@ class Bootstrap(msgspec.Struct, frozen=True, rename="camel"):
     the same namespace and name. `Stop` waits and reports what was found. `Restore` restores the
     latest point of the newest such cluster once that has stopped archiving, and accepts the loss of
     later writes. With both, the cluster starts empty if there is no such data, and waits while the
-    store cannot be read. `Ignore` starts empty without reading the store. The field can be changed
-    while the cluster waits."""
+    store cannot be read. `Ignore` starts empty, but needs `spec.confirm` if the store cannot be
+    read or the earlier cluster had another role. The field can be changed while the cluster
+    waits."""
 
 
 class Archive(msgspec.Struct, frozen=True, rename="camel"):

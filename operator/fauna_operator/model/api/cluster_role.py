@@ -24,3 +24,17 @@ class ClusterRole(msgspec.Struct, frozen=True):
     def change(self, code: str) -> RoleChangeRecord | None:
         """Return the change that the request with this code caused, or None."""
         return next((each for each in self.history if code and each.code == code), None)
+
+    def is_later_than(self, other: "ClusterRole | None") -> bool:
+        """Return whether this role replaces `other`. None stands for that of a new primary."""
+        return _order(self) > _order(other or ClusterRole())
+
+
+def newest(*roles: ClusterRole | None) -> ClusterRole | None:
+    """Return the latest of the roles that are known, or None if there is none."""
+    return max(filter(None, roles), key=_order, default=None)
+
+
+def _order(role: ClusterRole) -> tuple[int, bool]:
+    """Of two equally old roles, the standby wins, as it does in the database."""
+    return role.changed_us, not role.is_primary

@@ -10,6 +10,7 @@ from typing import Annotated, Any, Literal, TypedDict, cast
 import msgspec
 
 from fauna_operator.model.api.common import Condition, Int32, Int64, Time
+from fauna_operator.model.api.consent import Consent
 from fauna_operator.model.api.markers import (
     OPTIONAL,
     REQUIRED,
@@ -138,6 +139,14 @@ def stored_role(status: object) -> RoleStatus:
         return msgspec.convert(status, RoleStatus)
     except msgspec.ValidationError:
         return RoleStatus()
+
+
+def stored_consent(status: "ClusterStatus") -> Consent | None:
+    """Return the consent that a status offers, or None if it has no valid one."""
+    try:
+        return msgspec.convert(status.get("consent"), Consent)
+    except msgspec.ValidationError:
+        return None
 
 
 class Upgrade(msgspec.Struct, frozen=True, rename="camel"):
@@ -464,6 +473,13 @@ class ClusterStatus(TypedDict, total=False):
 
     bootstrapSource: Annotated[Object, DecodedAs(BootstrapSource)]
     """The point that `spec.bootstrap.existingBackups` selected as the initial data."""
+
+    clusterRole: Object
+    """The newest role that a member has reported, in the form of the admin API. A restore or a
+    quorum recovery keeps it. It is absent for a primary whose role has never changed."""
+
+    consent: Annotated[Object, DecodedAs(Consent)]
+    """The terms on which a cluster that waits for `spec.confirm` would proceed."""
 
     role: str
     """`Primary` or `Standby`, as the leader last reported it. A standby refuses writes."""

@@ -113,6 +113,7 @@ class Reason(StrEnum):
     CA_SECRET_MISSING = "CASecretMissing"
     EXISTING_BACKUPS = "ExistingBackups"  # of an earlier cluster with this name
     HIBERNATION_BLOCKED = "HibernationBlocked"
+    ROLE_NOT_CONFIRMED = "RoleNotConfirmed"  # the evidence of the role is contrary or unreadable
     IDENTITY_MISMATCH = "IdentityMismatch"
     INCONSISTENT_VOLUMES = "InconsistentVolumes"
     INVALID_MAINTENANCE_WINDOW = "InvalidMaintenanceWindow"

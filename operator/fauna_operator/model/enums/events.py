@@ -64,6 +64,7 @@ class EventReason(StrEnum):
     EXISTING_BACKUPS = "ExistingBackups"
     SOURCE_STILL_ARCHIVING = "SourceStillArchiving"
     BACKUP_CHECK_FAILED = "BackupCheckFailed"
+    ROLE_NOT_CONFIRMED = "RoleNotConfirmed"
     EXISTING_BACKUPS_RESTORED = "ExistingBackupsRestored"
 
     # Standbys

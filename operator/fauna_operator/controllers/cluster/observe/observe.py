@@ -81,6 +81,7 @@ async def observe(
         status=status,
         status_identity=status_identity,
         config_map_identity=stored_identity if owned else None,
+        predecessor_role=None if owned else parse.last_role(stored_identity),
         config_map_next_member_id=stored_identity.next_member_id if stored_identity else 1,
         config_map_version=config_map["metadata"]["resourceVersion"] if config_map else "",
         responses=responses,
@@ -166,7 +167,7 @@ async def _read_restore_jobs(
     if is_seeding or (desired.spec.bootstrap.restore.requested and not finished):
         job_names.append(f"{desired.name}-init-restore")
     if not status.get("clusterID"):
-        job_names.append(names.backup_check_job(desired))
+        job_names += names.backup_check_jobs(desired)
     jobs = [await read_job(kube, desired.namespace, name, desired.name) for name in job_names]
     return tuple(job for job in jobs if job is not None)
 

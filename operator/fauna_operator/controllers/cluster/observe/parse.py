@@ -21,6 +21,7 @@ from fauna_operator.model import (
     Watermark,
     names,
 )
+from fauna_operator.model.api.cluster_role import ClusterRole
 from fauna_operator.model.api.cluster_status import ClusterStatus
 from fauna_operator.model.certificates import BACKUP, CLIENT_ROLES, CertificateUser
 from fauna_operator.model.conditions import find_condition, is_ready
@@ -210,6 +211,14 @@ def status_identity(status: ClusterStatus) -> ClusterIdentity | None:
 def config_map_identity(config_map: Object | None) -> ClusterIdentity | None:
     """Return the identity in the identity ConfigMap, or None if it is missing or malformed."""
     return _identity((config_map or {}).get("data", {}).get("identity", ""))
+
+
+def last_role(identity: ClusterIdentity | None) -> ClusterRole | None:
+    """Return the role that an identity is evidence of, or None if its cluster never had one."""
+    if identity is None:
+        return None
+    role = identity.cluster_role or ClusterRole()
+    return role if identity.bootstrapped or role.changed_us else None
 
 
 def _identity(text: str) -> ClusterIdentity | None:

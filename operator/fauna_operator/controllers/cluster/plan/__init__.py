@@ -29,7 +29,7 @@ from fauna_operator.controllers.cluster.plan import (
     root_secret,
     standby,
 )
-from fauna_operator.controllers.cluster.plan.restore import base_backup, recovery, total_loss
+from fauna_operator.controllers.cluster.plan.restore import base_backup, recovery, role, total_loss
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.model import Action, Blocked, Desired, Observed, Plan
 from fauna_operator.model.enums import OperationType, Reason
@@ -118,7 +118,8 @@ RULES = (
     Rule("require_leader", membership.require_leader),
     Rule("complete_restore", recovery.complete_restore, progress_reason=Reason.RESTORING),
     Rule("ensure_labels", resources.ensure_labels),
-    Rule("keep_role", standby.keep_role),
+    Rule("settle_role", role.settle_role),
+    Rule("report_role", standby.report_role),
     Rule("retire_members", resources.retire_members, OperationType.REMOVE_MEMBER),
     Rule("await_pending_change", membership.await_pending_change),
     Rule("take_base_backup", base_backup.take_base_backup, progress_reason=Reason.RESTORING),

@@ -16,9 +16,11 @@ Invariants:
 - A volume is never deleted here. It is quarantined indefinitely.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from fauna_operator.controllers.cluster.plan.fencing import stop_pod
+from fauna_operator.controllers.cluster.plan.restore.existing_backups import check_store
+from fauna_operator.controllers.cluster.plan.restore.role import initial_role
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.model import (
     Action,
@@ -33,6 +35,8 @@ from fauna_operator.model import (
     names,
 )
 from fauna_operator.model.actions import Event
+from fauna_operator.model.api.cluster_role import ClusterRole
+from fauna_operator.model.api.cluster_role import newest as newest_role
 from fauna_operator.model.enums import EventReason, Reason
 from fauna_operator.model.identity import IdentityMismatch, merge
 from fauna_operator.model.results.jobs import InspectionResult
@@ -228,7 +232,22 @@ def _recover_from_copies(view: View, volumes: Sequence[Pvc]) -> Outcome:
             )
         )
     best = max(usable, key=lambda pvc: (usable[pvc].position, -pvc.member_id))
-    return Outcome((PersistIdentity(_next_incarnation(view, best, usable[best])),))
+    return _commit(view, _next_incarnation(view, best, usable[best]), usable)
+
+
+def _commit(view: View, identity: ClusterIdentity, copies: Iterable[Pvc]) -> Outcome:
+    """Persist the new incarnation with the newest role, because the copies may predate a change."""
+    stored = (view.observed.status_identity, *(pvc.identity for pvc in copies))
+    roles = [each.cluster_role or ClusterRole() for each in stored if each is not None]
+    if view.observed.status_identity is not None:
+        return Outcome((PersistIdentity(identity.with_role(newest_role(*roles))),))
+    found = check_store(view, role_only=True)
+    if isinstance(found, Outcome):
+        return found
+    role = initial_role(view, found, roles, is_rebuilt=True)
+    if isinstance(role, Outcome):
+        return role
+    return Outcome((PersistIdentity(identity.with_role(role)),))
 
 
 def _holds_uncommitted_restore(pvc: Pvc) -> bool:

@@ -10,7 +10,8 @@ with the same ID.
 
 import msgspec
 
-from fauna_operator.controllers.cluster.plan.restore.existing_backups import initial_data
+from fauna_operator.controllers.cluster.plan.restore.existing_backups import check_backups
+from fauna_operator.controllers.cluster.plan.restore.role import initial_role
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.model import (
     Annotate,
@@ -32,26 +33,32 @@ def ensure_identity(view: View) -> Outcome:
     identity = _merged_identity(view)
     if isinstance(identity, IdentityMismatch):
         return Outcome.stop(Reason.IDENTITY_MISMATCH, identity.message)
-    if identity is None:
-        if unclaimed := _unclaimed_volumes(view):
-            return Outcome.stop(Reason.UNCLAIMED_VOLUMES, unclaimed)
-        source = initial_data(view)
-        if isinstance(source, Outcome):
-            return source
-        # The IDs in `replaceMembers` are those of an earlier cluster with the same manifest.
-        used = max((_highest_member_id(view), *view.desired.spec.replace_members))
-        first = max(view.observed.config_map_next_member_id, used + 1)
-        next_id = first + view.desired.spec.replicas
-        generated = ClusterIdentity(
-            view.observed.new_cluster_id,
-            1,
-            first,
-            next_id,
-            bootstrapped=False,
-            bootstrap_source=source,
-        )
-        return Outcome((PersistIdentity(generated),))
-    return _persist(view, identity)
+    return _generate(view) if identity is None else _persist(view, identity)
+
+
+def _generate(view: View) -> Outcome:
+    if unclaimed := _unclaimed_volumes(view):
+        return Outcome.stop(Reason.UNCLAIMED_VOLUMES, unclaimed)
+    found = check_backups(view)
+    if isinstance(found, Outcome):
+        return found
+    role = initial_role(view, found, is_rebuilt=found.source is not None)
+    if isinstance(role, Outcome):
+        return role
+    # The IDs in `replaceMembers` are those of an earlier cluster with the same manifest.
+    used = max((_highest_member_id(view), *view.desired.spec.replace_members))
+    first = max(view.observed.config_map_next_member_id, used + 1)
+    next_id = first + view.desired.spec.replicas
+    generated = ClusterIdentity(
+        view.observed.new_cluster_id,
+        1,
+        first,
+        next_id,
+        bootstrapped=False,
+        bootstrap_source=found.source,
+        cluster_role=role,
+    )
+    return Outcome((PersistIdentity(generated),))
 
 
 def _unclaimed_volumes(view: View) -> str:
@@ -150,6 +157,7 @@ def _merged_identity(view: View) -> ClusterIdentity | IdentityMismatch | None:
                 f"{response.incarnation}, but the stored identity has cluster ID "
                 f"{identity.cluster_id} and incarnation {identity.incarnation}"
             )
+        identity = identity.with_role(response.cluster_role)
     return msgspec.structs.replace(
         identity,
         next_member_id=max(identity.next_member_id, _highest_member_id(view) + 1),

@@ -9,7 +9,7 @@ Invariants:
 
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.controllers.cluster.role import replaying
-from fauna_operator.model import Create, Delete, DemoteCluster, RestoreRequest
+from fauna_operator.model import Create, Delete, RestoreRequest
 from fauna_operator.model.dates import epoch
 from fauna_operator.model.enums import Reason
 from fauna_operator.model.names import STANDBY
@@ -20,12 +20,10 @@ GAP_S_MIN = 60.0  # a gap must last this long, because a store may list new obje
 RESEED_RETRY_S = 300.0
 
 
-def keep_role(view: View) -> Outcome:
-    """Demote a rebuilt standby before it opens, and report what keeps a role from being Ready."""
+def report_role(view: View) -> Outcome:
+    """Report what keeps a role from being Ready."""
     desired, role, leader = view.desired, view.role, view.observed.leader
     assert leader is not None, "an earlier rule stops the plan if this is missing"
-    if leader.standby is None and role.role == STANDBY:
-        return Outcome((DemoteCluster(leader.member_id),))
     has_token = leader.standby is not None and leader.standby.token
     if has_token and role.awaits_token and desired.spec.backup.archive.enabled:
         why = "the cluster is demoted; its token is published when its last entry is archived"

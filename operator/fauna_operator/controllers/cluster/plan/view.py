@@ -26,10 +26,12 @@ from fauna_operator.model import (
     Pod,
 )
 from fauna_operator.model.actions import Staging
-from fauna_operator.model.api.cluster_status import RoleStatus
+from fauna_operator.model.api.cluster_status import RoleStatus, stored_consent
+from fauna_operator.model.api.consent import Loss
 from fauna_operator.model.api.units import seconds
+from fauna_operator.model.consent import Subject
 from fauna_operator.model.desired import quorum
-from fauna_operator.model.enums import AnyReason
+from fauna_operator.model.enums import AnyReason, Reason
 from fauna_operator.model.identity import merge
 from fauna_operator.model.limits import LIST_ITEMS_MAX
 from fauna_operator.model.observed import CONTACT_MS_MAX
@@ -40,6 +42,7 @@ from fauna_operator.render.customize import KINDS, template_error
 LAG_ENTRIES_MAX = 1_000  # a member that lacks more of the leader's log is not healthy
 EXIT_IDENTITY = 78  # EX_CONFIG: the data directory is corrupt or has the wrong identity
 NODE_GONE_S_MAX = 60.0  # allows a restarted kubelet to register its node again
+CONSENT_LIFETIME_S = 86_400
 EMPTY_VOLUME = "its volume is empty"
 # The reasons for exit code 78 that mean that the data directory cannot be trusted, either because
 # it is damaged or because the peers know a different or newer directory under this member ID. Two
@@ -109,6 +112,16 @@ class View:
     def role(self) -> RoleStatus:
         """Return whether the cluster is a primary or a standby, as far as that is known."""
         return role_status(self.desired, self.observed)
+
+    def require_consent(self, subject: Subject, loss: Loss, terms: str, reason: Reason) -> Outcome:
+        """Offer a code and stop, or return `NOTHING` if `spec.confirm` has that code."""
+        consent = stored_consent(self.observed.status)
+        if consent is None or not subject.is_current(consent, self.now):
+            consent = subject.offer(loss, terms, self.now + CONSENT_LIFETIME_S)
+        elif self.desired.spec.confirm == consent.code:
+            return NOTHING
+        message = f"{consent.message} To proceed, set spec.confirm to {consent.code}"
+        return Outcome(blocked=(Blocked(reason, message, final=True, consent=consent),))
 
     @property
     def configuration(self) -> Configuration:

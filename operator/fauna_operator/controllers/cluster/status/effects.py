@@ -78,6 +78,7 @@ EFFECTS: dict[AnyReason, Effect] = {
     Reason.RESTORING: Effect(Reason.RESTORING, awaits_pod=True),
     Reason.RESUMING: Effect(awaits_pod=True),
     Reason.RETIRING: Effect(Reason.SCALING, OperationStep.STOP_POD, is_transient=True),
+    Reason.ROLE_NOT_CONFIRMED: Effect(Reason.STALLED, stalls=True),
     Reason.ROLLOUT_STUCK: Effect(
         Reason.STALLED, OperationStep.STUCK, OperationType.ROLLOUT, stalls=True, degrades=True
     ),

@@ -24,8 +24,10 @@ from fauna_operator.model.api.cluster_status import (
     MemberStatus,
     QuarantinedVolume,
     WatermarkStatus,
+    stored_consent,
     stored_fields,
 )
+from fauna_operator.model.api.consent import Consent
 from fauna_operator.model.api.units import quantity
 from fauna_operator.model.conditions import ConditionState, conditions, readiness
 from fauna_operator.model.dates import iso
@@ -81,6 +83,8 @@ def status(
     }
     if accepted := msgspec.to_builtins(desired.accepted):
         result["accepted"] = accepted
+    if consent := _consent(observed, plan):
+        result["consent"] = msgspec.to_builtins(consent)
     if desired.spec.restarted_at:
         result["restartedAt"] = desired.spec.restarted_at
     if operation:
@@ -109,6 +113,12 @@ def unobserved_status(
         "phase": ClusterPhase.UNOBSERVED,
         "conditions": [*conditions(states, entries, generation, now), *kept],
     }
+
+
+def _consent(observed: Observed, plan: Plan) -> Consent | None:
+    """Return the plan's offer. That of a new cluster stays while its store is checked again."""
+    kept = stored_consent(observed.status) if observed.status_identity is None else None
+    return next((blocked.consent for blocked in plan.blocked if blocked.consent), kept)
 
 
 def _staging_fields(plan: Plan) -> ClusterStatus:

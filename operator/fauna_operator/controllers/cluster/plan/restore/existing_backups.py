@@ -4,15 +4,19 @@ A Job reads the store before the identity is generated. A waiting cluster theref
 and writes nothing to the store, and its spec can still be changed freely. The point that the Job
 selects becomes a part of the identity, and `restore_bootstrap_volume` restores it.
 
+A cluster that gets its data in another way still needs the earlier cluster's role (see `role.py`).
+The Job then reads only that.
+
 Kubernetes deletes the Job some time after it has finished, which repeats the check.
 
 Invariant: the cluster starts empty only if the Job has reported that there is no earlier cluster,
-or if the spec does not ask for a check.
+or if the spec ignores its backups.
 """
+
+import msgspec
 
 from fauna_operator.controllers.cluster.plan.view import Outcome, View
 from fauna_operator.model import Create, Delete, Job, names
-from fauna_operator.model.api.cluster_status import BootstrapSource
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.dates import epoch
 from fauna_operator.model.enums import ConditionType, Reason
@@ -39,43 +43,52 @@ OBSTACLES = {
         "Correct the cause, and the check is repeated automatically",
     ),
 }
-OBSTACLE_REASONS = tuple(reason for reason, _ in OBSTACLES.values())
+OBSTACLE_REASONS = (*(reason for reason, _ in OBSTACLES.values()), Reason.ROLE_NOT_CONFIRMED)
 
 
-def initial_data(view: View) -> BootstrapSource | Outcome | None:
-    """Return the point that a new cluster restores, None for none, or the step that comes first."""
-    desired, bootstrap = view.desired, view.desired.spec.bootstrap
-    name = names.backup_check_job(desired)
-    job = next((job for job in view.observed.jobs if job.name == name), None)
-    if job is not None and job.pvc_uid not in ("", spec_version(desired)):
-        return _delete(view, job, "the spec has changed")
+def check_backups(view: View) -> SearchResult | Outcome:
+    """Return what a new cluster without volumes starts from, or the step that comes first."""
+    bootstrap = view.desired.spec.bootstrap
     is_exempt = bootstrap.restore.requested or bootstrap.existing_backups == "Ignore"
-    if is_exempt or desired.spec.backup.storage is None:
-        return None
+    found = check_store(view, role_only=is_exempt)
+    if isinstance(found, Outcome) or is_exempt or found.state not in OBSTACLES:
+        return found
+    reason, advice = OBSTACLES[found.state]
+    return Outcome.stop(reason, f"{found.detail}. {advice}; {OTHER_CHOICES}")
+
+
+def check_store(view: View, *, role_only: bool) -> SearchResult | Outcome:
+    """Return the result of the Job, or the step that comes first. Its detail names the store."""
+    desired, storage = view.desired, view.desired.spec.backup.storage
+    for job in view.observed.jobs:
+        is_check = job.name in names.backup_check_jobs(desired)
+        if is_check and job.pvc_uid not in ("", spec_version(desired)):
+            return _delete(view, job, "the spec has changed")
+    if storage is None:
+        return SearchResult("absent")
     forbidden = view.policy.restrictions.spec_error(desired.spec, bootstrapped=False)
     if error := forbidden or template_error(desired.spec, "restore"):
         return Outcome.stop(Reason.NOT_ALLOWED if forbidden else Reason.INVALID_POD_TEMPLATE, error)
-    if job is None:
-        created = Create(backup_check_job(desired, _retry_s(view)))
+    name = names.backup_check_job(desired, role_only=role_only)
+    own = next((job for job in view.observed.jobs if job.name == name), None)
+    if own is None:
+        created = Create(backup_check_job(desired, _retry_s(view), role_only=role_only))
         return Outcome((created,), _checking(view, name).blocked)
+    return _result(view, own, storage.location)
+
+
+def _result(view: View, job: Job, location: str) -> SearchResult | Outcome:
     if not job.pvc_uid:
-        return Outcome.stop(Reason.NAME_CONFLICT, conflict_message("Job", name, desired.name))
-    return _checking(view, name) if job.state == "Running" else _result(view, job)
-
-
-def _result(view: View, job: Job) -> BootstrapSource | Outcome | None:
+        conflict = conflict_message("Job", job.name, view.desired.name)
+        return Outcome.stop(Reason.NAME_CONFLICT, conflict)
+    if job.state == "Running":
+        return _checking(view, job.name)
     result = job.result(SearchResult)
     state = "failed" if job.state == "Failed" else result.state
-    if state == "absent":
-        return None
-    if state == "restorable" and result.source is not None:
-        return result.source
-    if state not in OBSTACLES:
+    if state not in ("absent", *OBSTACLES) and (state != "restorable" or result.source is None):
         return _delete(view, job, "its result is no longer available")
-    storage, (reason, advice) = view.desired.spec.backup.storage, OBSTACLES[state]
-    assert storage is not None, "there is no Job without a store"
     detail = result.detail or f"the store could not be checked: {job.message}"
-    return Outcome.stop(reason, f"{storage.location}: {detail}. {advice}; {OTHER_CHOICES}")
+    return msgspec.structs.replace(result, state=state, detail=f"{location}: {detail}")
 
 
 def _checking(view: View, job_name: str) -> Outcome:

@@ -462,6 +462,8 @@ def _bootstrap_job(view: View, pvc_uid: str) -> RestoreJobSpec:
         owner=None,
         accept_data_loss=restore.accept_data_loss,
         finished_ttl_s=BOOTSTRAP_RETRY_S if identity.bootstrap_source else None,
+        # Another site's cluster can have the same name in another store.
+        is_named=identity.bootstrap_source is not None or identity.cluster_role is None,
     )
     if restore.requested or spec.standby_source is None:
         return job_spec

@@ -50,13 +50,17 @@
 - name: restored data is demoted before it is opened, even without spec.standby
   <<: *healthy
   open: false
-  status: {role: Standby}
-  actions: [demote the cluster]
-- name: a new cluster with spec.standby is demoted before it is opened
+  identity: {clusterRole: {is_primary: false, changed_us: 5}}
+  actions: [settle the role as standby]
+- name: volumes that were reverted to a time before the demotion stop accepting writes
   <<: *healthy
-  open: false
-  spec: {standby: {}}
-  actions: [demote the cluster]
+  identity: {clusterRole: {is_primary: false, changed_us: 5}}
+  actions: [settle the role as standby]
+- name: volumes that were reverted to a time before the promotion stay a standby
+  <<: *healthy
+  identity: {clusterRole: {changed_us: 5}}
+  spec: {standby: {source: *source}}
+  standby: *following
 
 - name: removing spec.standby does not promote
   <<: *healthy

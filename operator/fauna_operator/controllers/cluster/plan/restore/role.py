@@ -1,0 +1,84 @@
+"""The rules that give a new or rebuilt cluster its role before it accepts writes.
+
+The identity keeps the newest role that any member has reported, and `settle_role` sends it to a
+cluster that has lost it in a restore or a quorum recovery. A FaunaCluster without an identity has
+only the evidence that earlier clusters with its name have left: in the store, in the identity
+ConfigMap and on copied volumes.
+
+Invariant: `spec.standby` decides the role only if there is no evidence, or with consent.
+"""
+
+from collections.abc import Iterable
+
+from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
+from fauna_operator.model import SettleRole
+from fauna_operator.model.api.cluster_role import ClusterRole, newest
+from fauna_operator.model.api.consent import Loss
+from fauna_operator.model.consent import Subject
+from fauna_operator.model.enums import Reason
+from fauna_operator.model.results.jobs import SearchResult
+
+UNREADABLE = "unreadable"  # the ID with which `faunadb` stands in for a damaged record of the role
+NEW_STANDBY = ClusterRole("seed", is_primary=False)
+
+
+def settle_role(view: View) -> Outcome:
+    """Send the leader a role that is newer than its own. This runs before `enable_writes`."""
+    leader, known = view.observed.leader, view.identity.cluster_role
+    assert leader is not None, "an earlier rule stops the plan if this is missing"
+    if known is None:
+        return NOTHING
+    is_open_standby = leader.open and leader.standby is not None
+    if known.is_later_than(leader.cluster_role) and not (known.is_primary and is_open_standby):
+        return Outcome((SettleRole(leader.member_id, known),))
+    if known.id == UNREADABLE:
+        return Outcome.note(
+            Reason.ROLE_NOT_CONFIRMED,
+            "the cluster is read-only, because the latest record of its role in the backup store "
+            "is damaged or fails authentication; if no other cluster is the primary, run kubectl "
+            f"fauna promote {view.desired.name} --accept-data-loss --force",
+        )
+    return NOTHING
+
+
+def initial_role(
+    view: View, found: SearchResult, others: Iterable[ClusterRole] = (), *, is_rebuilt: bool
+) -> ClusterRole | Outcome | None:
+    """Return the role for a new identity, None for that of a new primary, or a request for consent.
+
+    `found` is the result of the check of the store. A cluster `is_rebuilt` if it starts with the
+    data of an earlier one, whose role it then keeps.
+    """
+    is_primary = view.desired.spec.standby is None
+    latest = newest(found.role, view.observed.predecessor_role, *others)
+    if found.state == "failed":
+        doubt = f"the role of an earlier cluster with this name is unknown: {found.detail}"
+    elif latest is None:
+        return None if is_primary else NEW_STANDBY
+    elif latest == ClusterRole() and is_primary:
+        return None
+    # A primary that was never promoted has not had a standby's manifest, so it has been replaced.
+    elif latest.is_primary == is_primary or (is_rebuilt and (latest.history or is_primary)):
+        return latest
+    else:
+        was, change = ("primary", "remove") if latest.is_primary else ("standby", "set")
+        doubt = (
+            f"an earlier cluster with this name was a {was}; to keep that, {change} spec.standby"
+        )
+    return _chosen_role(view, latest or ClusterRole(), doubt, is_known=found.state != "failed")
+
+
+def _chosen_role(
+    view: View, latest: ClusterRole, doubt: str, *, is_known: bool
+) -> ClusterRole | Outcome:
+    """Return the role that the spec asks for once that is confirmed. It outranks all evidence."""
+    is_primary = view.desired.spec.standby is None
+    effect = "a primary, although another may be running" if is_primary else "a read-only standby"
+    parameters = is_primary, is_known, latest.changed_us
+    subject = Subject("start", view.desired.uid, ("", "", 0), latest.id, parameters)
+    question = f"{doubt}. The cluster would start as {effect}."
+    waiting = view.require_consent(subject, Loss(), question, Reason.ROLE_NOT_CONFIRMED)
+    if waiting != NOTHING:
+        return waiting
+    changed_us = max(round(view.now * 1e6), latest.changed_us + 1)
+    return ClusterRole(view.observed.new_cluster_id[-16:], is_primary, changed_us, latest.epoch)
