@@ -107,10 +107,11 @@ class ConfigurationApplied(msgspec.Struct, frozen=True):
 
 
 class Hashed(msgspec.Struct, frozen=True):
-    """The outcome of a `HashPoint`: the state hash at that entry."""
+    """The outcome of a `HashPoint`: the state hash and the encoded configuration at that entry."""
 
     index: int
     state_hash: bytes
+    configuration: bytes
 
 
 class WorkerLeased(msgspec.Struct, frozen=True):
@@ -441,7 +442,7 @@ class _Batch:
             case RemoveVersions():
                 return VersionsRemoved(index, (yield from self._remove_versions(payload)))
             case HashPoint():
-                return Hashed(index, self._state_hash())
+                return Hashed(index, self._state_hash(), self._record.configuration)
             case EnableWrites() | DisableWrites() | RaiseFeatureLevel():
                 return self._apply_setting(index, payload)
             case LeaseWorker(member, process):

@@ -11,7 +11,7 @@ sending process itself has ended.
 
 import errno
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from typing import NamedTuple, Protocol
 
@@ -141,6 +141,21 @@ class SimSnapshots:
             self._remove_old_state()
 
         self._thread.submit("state discard", self._scheduler.uniform_us(0, 50 * US_PER_MS), drop)
+
+    @property
+    def is_confirmed(self) -> bool:
+        return self.directory.checkpoints.is_confirmed
+
+    def confirm(self) -> None:
+        self.directory.checkpoints.confirm()
+
+    def verify_first(
+        self, prefixes: Iterable[bytes], done: Callable[[], None] | None = None
+    ) -> None:
+        """Call `done` after a delay, because no simulated page is ever stale."""
+        self._scheduler.record(f"m{self._own} verifies {len(list(prefixes))} key prefixes")
+        if done is not None:
+            self._later(50 * US_PER_MS, "keys verified", partial(self._act, done))
 
     @property
     def stage(self) -> CompactionStage:

@@ -17,7 +17,7 @@ MUTATIONS = (
         old="overlay.load([((entry.term, entry.index), _payload(entry)) for entry in tail])",
         new="overlay.load([((entry.term, entry.index), None) for entry in tail])",
         test=f"{TESTS}/test_member.py::test_new_leader_sees_inherited_uncommitted_entries",
-        violations=("applied twice", "appended once", "not linearizable"),
+        violations=("no state is stale", "not linearizable"),
     ),
     Mutation(
         name="new leader's timestamps ignore earlier timestamps",

@@ -36,6 +36,23 @@ MUTATIONS = (
         test=f"{STORE}/replicated/test_mismatches.py::test_healthy_member_reports_no_mismatch",
     ),
     Mutation(
+        name="copies of a diverged member outvote a healthy one",
+        file="node/cluster/hash_comparison.py",
+        old="for member in point.confirmed",
+        new="for member in point.hashes",
+        test="tests/unit/faunadb/node/test_state_checks.py"
+        "::test_diverged_member_and_its_copies_never_stop_a_healthy_one",
+        fails_with="Corrupt",
+    ),
+    Mutation(
+        name="installed snapshot stays confirmed",
+        file="disk/checkpoint.py",
+        old="self.is_suspect = self.is_confirmed = False\n        self.request(done)",
+        new="self.is_suspect = False\n        self.request(done)",
+        test="tests/unit/faunadb/disk/test_diverged_marker.py"
+        "::test_confirmation_survives_a_restart_but_not_a_snapshot",
+    ),
+    Mutation(
         name="removed pairs remain in the state hash",
         file="state_machine.py",
         old="        self._update_hash(pairs, -1)\n",
@@ -59,8 +76,8 @@ MUTATIONS = (
     Mutation(
         name="hash entry reports the hash from before its batch",
         file="state_machine.py",
-        old="return Hashed(index, self._state_hash())",
-        new="return Hashed(index, self._record.state_hash)",
+        old="return Hashed(index, self._state_hash(),",
+        new="return Hashed(index, self._record.state_hash,",
         test=f"{MACHINE}::test_state_is_independent_of_batching_and_crashes",
     ),
     Mutation(

@@ -19,7 +19,7 @@ MUTATIONS = (
         old="        known = self._tip.find(query)\n",
         new="        known = None\n",
         test=f"{NODE}/test_member.py::test_retry_returns_original_response",
-        violations=("applied twice", "appended once", "not linearizable"),
+        violations=("no state is stale", "not linearizable"),
     ),
     Mutation(
         name="write is acknowledged before it is committed",

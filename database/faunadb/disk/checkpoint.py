@@ -59,6 +59,7 @@ class Checkpoint(msgspec.Struct, frozen=True):
     is_suspect: bool = False  # damage was found, and no scrub has completed since
     is_damaged: bool = False  # the state is not used, and is kept only until it has been replaced
     ranges: tuple[HashRange, ...] = ()  # the state hash by key range, and the scrub's progress
+    is_confirmed: bool = False  # all voters have had the same hash as this state
 
 
 def read_checkpoint(files: Files) -> Checkpoint:
@@ -103,6 +104,7 @@ class Checkpointer:
         is_received: bool = False,
         archived: int | None = None,
         is_suspect: bool = False,
+        is_confirmed: bool = False,
         lost: Checkpoint | None = None,
         ranges: RangeHashes | None = None,
         log_start: FrameStart | None = None,
@@ -114,6 +116,7 @@ class Checkpointer:
         self._log_start = log_start
         self.is_received = is_received  # the mark for the checkpoints that begin from now on
         self.archived, self.is_suspect = archived, is_suspect  # likewise
+        self.is_confirmed = is_confirmed  # likewise
         self._is_scrubbed = False
         self.lost, self.ranges = lost, ranges or RangeHashes()
         self._received: LiveState | None = None  # it is about to replace `state`
@@ -146,7 +149,7 @@ class Checkpointer:
         neither state may be written.
         """
         self._received, self.is_received = received, not keeps_log
-        self.is_suspect = False
+        self.is_suspect = self.is_confirmed = False
         self.request(done)
 
     def end_install(self) -> None:
@@ -158,7 +161,14 @@ class Checkpointer:
         """Name no state from now on. The caller must switch to a placeholder before any commit."""
         with self._state.read() as reader:
             description = self.lost.description if self.lost else self._describe(reader)
-        self.lost, self.is_suspect = Checkpoint(description=description), False
+        self.lost = Checkpoint(description=description)
+        self.is_suspect = self.is_confirmed = False
+
+    def confirm(self) -> None:
+        """Record that all voters have had the same state hash as this member."""
+        if not self.is_confirmed:
+            self.is_confirmed = True
+            self.request()
 
     def clear_suspicion(self) -> None:
         """Record that a scrub has verified the whole state.
@@ -219,6 +229,7 @@ class Checkpointer:
             log_start=self._log_start,
             log_end=log_end,
             archived=self.archived,
+            is_confirmed=self.is_confirmed,
         )
 
     def _store(self, engine: Engine, checkpoint: Checkpoint) -> None:

@@ -3,6 +3,7 @@
     IDENTITY              cluster, member and incarnation           identity.py
     LOCK                  excludes other processes                  files.py
     CRASHED               records a fatal signal                    crash_marker.py
+    DIVERGED              prevents a start                          diverged_marker.py
     CHECKPOINT            the durable version of the state          checkpoint.py
     CLOCK                 cluster time during this boot             server/time_keeper.py
     wal/                  write-ahead log                           wal/
@@ -23,6 +24,7 @@ import msgspec
 from faunadb.disk.checkpoint import NAME as CHECKPOINT
 from faunadb.disk.checkpoint import Checkpointer
 from faunadb.disk.crash_marker import record_damage
+from faunadb.disk.diverged_marker import check_not_diverged, clear_divergence, record_divergence
 from faunadb.disk.identity import ID_BYTES, RESTORING, read_identity, write_identity
 from faunadb.disk.incarnation import BeginIncarnation
 from faunadb.disk.live_state import LiveState
@@ -168,6 +170,10 @@ class DataDirectory:
         """Record that the state is damaged, for the next start. The caller must then exit."""
         record_damage(self._files)
 
+    def mark_diverged(self) -> None:
+        """Prevent any further start, and keep all files. The caller must then exit."""
+        record_divergence(self._files)
+
     def close(self) -> None:
         """Close without a checkpoint, which leaves the directory as a crash would."""
         self.incoming.close()
@@ -210,6 +216,8 @@ def open_data_directory(
         return None
     if expected is not None:
         _check_expected(identity, expected)
+    if not verify:  # A recovery may choose the history of a diverged member.
+        check_not_diverged(files)
     result = recover(
         files,
         engines,
@@ -252,6 +260,7 @@ def recover_single(
     directory.close()
     if not recovered.entries and recovered.snapshot is None:
         raise Corrupt("log", "the log is empty: this member has no data to recover")
+    clear_divergence(files)
     salt = random_bytes(ID_BYTES)
     new_identity = msgspec.structs.replace(
         identity, incarnation=target.incarnation, incarnation_salt=salt

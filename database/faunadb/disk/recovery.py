@@ -103,6 +103,7 @@ def recover(
         archived=None if is_recovering else checkpoint.archived,
         is_suspect=state.number == checkpoint.state
         and (checkpoint.is_suspect or has_crashed(files)),
+        is_confirmed=state.number == checkpoint.state and checkpoint.is_confirmed,
         lost=lost,
         ranges=_range_hashes(files, checkpoint) if state.number == checkpoint.state else None,
         log_start=log_start,

@@ -18,6 +18,7 @@ from faunadb.node.cluster.steady_time import SteadyTime
 from faunadb.node.effects import EffectRunner
 from faunadb.node.leader.leadership import Leadership
 from faunadb.node.routing.messages import (
+    CheckRequest,
     ClusterTime,
     CompactionTicket,
     HashReport,
@@ -28,6 +29,7 @@ from faunadb.node.routing.messages import (
 from faunadb.node.routing.messenger import Messenger
 from faunadb.node.routing.router import Router
 from faunadb.node.state.applied import AppliedState
+from faunadb.node.state_checks import StateChecks, StoredState
 from faunadb.node.tenants.rates import RateLimiter
 from faunadb.ports import Clock
 from faunadb.raft.core import Core
@@ -40,13 +42,13 @@ from faunadb.raft.events import (
     SendSnapshot,
     TransferRequested,
 )
-from faunadb.raft.state import NO_MEMBER
 
 STATUS_EVERY_TICKS = 100
 RATES_EVERY_TICKS = 10
 STEER_EVERY_TICKS = 10
 DISK_CHECK_EVERY_TICKS = 10  # while entries are being applied
 HASH_EVERY_TICKS = 3000
+CHECK_EVERY_TICKS = 10
 DISCARD_WAIT_REPORTS = 5  # then a request pauses for one report, so that the log is compacted
 
 
@@ -61,7 +63,7 @@ class ElapsedTicks(NamedTuple):
         return (self.start - offset) // interval_ticks != (self.end - offset) // interval_ticks
 
 
-class StorageService(LocalDisk, Protocol):
+class StorageService(LocalDisk, StoredState, Protocol):
     """Sends and installs snapshots, and compacts. See `server/storage/manager.py`."""
 
     def send(self, request: SendSnapshot, done: Callable[[bool], None]) -> None: ...
@@ -84,10 +86,7 @@ class StorageService(LocalDisk, Protocol):
 
 
 class Coordinator:
-    """Runs the policies for time, disk space, feature levels, compaction, rates and state hashes.
-
-    `diverged` holds the members whose state hash differed from this member's.
-    """
+    """Runs the policies for time, disk space, feature levels, compaction, rates and `checks`."""
 
     def __init__(
         self,
@@ -112,13 +111,19 @@ class Coordinator:
         self._scheduler = CompactionScheduler(core.member)
         self._discard_reports = 0  # status intervals for which a discard has been wanted
         self._discard_request = int.from_bytes(state.process[:7], "big")  # the latest one
-        self.diverged: set[MemberId] = set()
+        self.checks = StateChecks(
+            core=core,
+            state=state,
+            stored=snapshots,
+            leadership=leadership,
+            messenger=messenger,
+            clock=clock,
+        )
 
     # ------------------------------------------------------------ events
 
     def tick(self, elapsed: ElapsedTicks) -> None:
         """Run the policies whose interval has ended within `elapsed`."""
-        self._report_hashes()
         if elapsed.ends(STATUS_EVERY_TICKS, offset=1):
             self.report_status()
             self._maybe_transfer_leadership()
@@ -133,6 +138,8 @@ class Coordinator:
             self._steer_clock()
         if elapsed.ends(HASH_EVERY_TICKS):
             self._leadership.propose(HashPoint())
+        if elapsed.ends(CHECK_EVERY_TICKS):
+            self.checks.tick()
 
     def received(self, sender: MemberId, message: NodeMessage) -> None:
         """Pass a message from another member to its policy."""
@@ -141,8 +148,8 @@ class Coordinator:
                 self._on_member_status(sender, message)
             case ClusterTime():
                 self._on_cluster_time(message)
-            case HashReport():
-                self._compare_hash(sender, message)
+            case HashReport() | CheckRequest():
+                self.checks.received(sender, message)
             case CompactionTicket(ticket):
                 self._scheduler.record_ticket(sender, ticket, self._clock.monotonic_s())
             case RateUsage(usage):
@@ -299,17 +306,3 @@ class Coordinator:
             self.report_status()
         if self._leadership.leader is not None and not self._core.transferring_to:
             self._leadership.leader.disk_measured()
-
-    # ------------------------------------------------------------ state hashes
-
-    def _report_hashes(self) -> None:
-        for index, state_hash in self._state.hashes.take_new():
-            if self._core.leader not in {NO_MEMBER, self._own_id}:
-                self._messenger.send(self._core.leader, HashReport(index, state_hash))
-
-    def _compare_hash(self, sender: MemberId, report: HashReport) -> None:
-        """Record a hash mismatch. It means that one of the two members has a corrupt state."""
-        self._state.start_flush()
-        own = self._state.hashes.at(Index(report.index))
-        if own is not None and own != report.state_hash:
-            self.diverged.add(sender)

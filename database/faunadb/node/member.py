@@ -125,6 +125,7 @@ class Member:
             cluster_clock=cluster_clock,
             admission=self.disk_admission,
             memory=memory,
+            verify=snapshots.verify_first,
         )
         self._messenger = Messenger(core, peers, clock)
         self._forwarded = ForwardedWrites(self.leadership, self._messenger, memory)
@@ -316,6 +317,7 @@ class Member:
 
     def install_snapshot(self, meta: SnapshotMeta) -> None:
         self.state.flush()
+        self.coordinator.checks.state_replaced()
         self._snapshots.install(
             meta,
             lambda: self._on_snapshot_installed(meta),
@@ -324,6 +326,7 @@ class Member:
 
     def discard_state(self) -> None:
         self.state.flush()
+        self.coordinator.checks.state_replaced()
         self.reads.suspend()
         self._snapshots.discard()
 

@@ -364,7 +364,7 @@ def _member_metrics(running: RunningMember) -> Iterator[Metric]:
     yield _gauge(
         "members_diverged",
         "Members whose state hash differs from this member's.",
-        len(member.coordinator.diverged),
+        len(member.coordinator.checks.differing),
     )
     yield from _mismatch_metrics(member.state.mismatches)
     yield _gauge(

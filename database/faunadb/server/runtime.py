@@ -18,6 +18,7 @@ import traceback
 from collections.abc import Callable, Sequence
 
 from faunadb.cache import CACHES, MEMO
+from faunadb.disk import diverged_marker
 from faunadb.disk.directory import DataDirectory
 from faunadb.disk.lmdb_engine import LmdbEngine, is_failed_state_write
 from faunadb.disk.wal.writer_thread import WalThread
@@ -248,6 +249,9 @@ class RunningMember:
             if error.reason == "state":
                 self.directory.invalidate_state()
                 detail += ". The next start verifies the state, and repairs it if necessary"
+            elif error.reason == "diverged":
+                self.directory.mark_diverged()
+                detail += f". {diverged_marker.ADVICE}"
         elif isinstance(error, OSError) and self._free_bytes() < DISK_FULL_BYTES:
             detail += f". {VOLUME_FULL_HINT}"
         elif is_failed_state_write(error):

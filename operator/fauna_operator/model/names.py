@@ -31,6 +31,7 @@ JOB_NAME = "batch.kubernetes.io/job-name"  # set by Kubernetes on the pods of a 
 CLUSTER_UID = f"{GROUP}/cluster-uid"
 IDENTITY = f"{GROUP}/identity"
 NONCE = f"{GROUP}/nonce"
+DIVERGED = f"{GROUP}/diverged"  # on a PVC: "true" if its member differed from a majority
 REPLACES = f"{GROUP}/replaces"
 # On a PVC or a safety backup: the UID of the FaunaRestore that it is for. On a FaunaCluster: the
 # fingerprint of the FaunaRestore that created it.

@@ -124,6 +124,7 @@ class Pvc(msgspec.Struct, frozen=True):
     restore: str = ""  # UID of the FaunaRestore that writes to it; "" once that has completed
     replaces: int = 0  # ID of the lost member that this member replaces; 0 if none
     created: float = 0.0
+    diverged: bool = False  # it may hold writes that the other members lack
     quarantined: bool = False
     delete_after: float = 0.0  # end of the quarantine; 0 keeps the PVC indefinitely
     # Hostnames that its volume is pinned to; None if not pinned, or unknown.

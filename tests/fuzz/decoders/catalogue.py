@@ -114,7 +114,8 @@ NODE_MESSAGES: list[routing_messages.NodeMessage] = [
     routing_messages.MemberStatus(1, 2, 3, 0, None),
     routing_messages.CompactionTicket(1),
     routing_messages.ClusterTime(1, SteadyTime(2)),
-    routing_messages.HashReport(1, b"h" * 16),
+    routing_messages.HashReport(1, b"h" * 16, is_confirmed=True),
+    routing_messages.CheckRequest((b"d",)),
 ]
 RAFT_MESSAGES: list[messages.Message] = [
     messages.PreVoteRequest(MEMBER_ID, TERM, ENTRY_ID),

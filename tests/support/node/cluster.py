@@ -8,7 +8,7 @@ notifies both ends of each link, as a broken TCP connection does.
 import json
 import random
 from collections import defaultdict, deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
@@ -191,6 +191,18 @@ class FakeSnapshots:
         self.wants_discard = False
         self.sending_to: list[MemberId] = []  # These transfers never end.
         self.stage = CompactionStage.IDLE
+        self.is_confirmed = False
+        self.verified: list[bytes] = []
+
+    def confirm(self) -> None:
+        self.is_confirmed = True
+
+    def verify_first(
+        self, prefixes: Iterable[bytes], done: Callable[[], None] | None = None
+    ) -> None:
+        self.verified += prefixes
+        if done is not None:
+            done()
 
     def may_write(self, *, only_deletes: bool) -> bool:
         return self.accepts_deletes if only_deletes else self.accepts_writes

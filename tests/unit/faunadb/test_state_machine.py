@@ -216,7 +216,7 @@ def test_every_entry_kind_returns_its_outcome_in_log_order() -> None:
         CeilingRaised(4, START + 10),
         WorkerLeased(5, 3, b"p", 0),
         WritesEnabled(6),
-        Hashed(7, machine.record.state_hash),
+        Hashed(7, machine.record.state_hash, b"members"),
         VersionsRemoved(8, 0),
         WritesDisabled(9),
         FeatureLevelRaised(10, 1),

@@ -30,6 +30,7 @@ from faunadb.raft.core import Core
 from faunadb.raft.entries import Entry, MemberId
 from faunadb.raft.events import ReadReady, ReadRequested, Role, RoleChange
 from faunadb.raft.state import NO_MEMBER
+from faunadb.store.history.mvcc_gc import Verify
 from faunadb.store.keyspace.ids import IdSource
 
 TAIL_BYTES_MAX = 1024 * 1024  # A new leader loads this much into its tip in about 40 ms at most.
@@ -53,8 +54,9 @@ class Leadership:
         cluster_clock: ClusterClock,
         admission: DiskAdmission,
         memory: MemoryBudget,
+        verify: Verify,
     ) -> None:
-        self.own_id, self._memory = core.member, memory
+        self.own_id, self._memory, self._verify = core.member, memory, verify
         self.leader: Leader | None = None
         self.reservation_counts = ReservationCounts()
         self.build_counts = BuildCounts()
@@ -151,6 +153,7 @@ class Leadership:
             workers=self._workers,
             clock=self._clock,
             generate_id=self._generate_id,
+            verify=self._verify,
         )
         make_leader = Leader if tip.standby is None else partial(StandbyLeader, tip.standby)
         self.leader = make_leader(

@@ -29,7 +29,7 @@ from faunadb.ports import Clock
 from faunadb.raft.entries import Entry, Index, Term
 from faunadb.store.catalog.index_builds import BuildScanner, PendingBuild
 from faunadb.store.catalog.usage import exceeded_quota
-from faunadb.store.history.mvcc_gc import RemovalPlanner
+from faunadb.store.history.mvcc_gc import RemovalPlanner, Verify
 from faunadb.store.keyspace.ports import KeyValue, Reader
 from faunadb.store.replicated.idempotency import (
     EvictionPlanner,
@@ -74,13 +74,14 @@ class LeaderTip:
         workers: Workers,
         clock: Clock,
         generate_id: Callable[[int], int],
+        verify: Verify,
     ) -> None:
         self._term, self._state, self._overlay = term, state, state.overlay(tail)
         self._engine, self._workers, self._generate_id = engine, workers, generate_id
         self._clock = clock
         self._schemas = SchemaCache()
         self._removals = RemovalPlanner(
-            lambda reader, scope, ts: self._schemas.at(self._metered(reader), scope, ts)
+            lambda reader, scope, ts: self._schemas.at(self._metered(reader), scope, ts), verify
         )
         self._next_sweep_s = 0.0
         self._builds = BuildScanner()

@@ -77,10 +77,20 @@ class MemberStatus(msgspec.Struct, frozen=True, array_like=True, tag=5):
 
 
 class HashReport(msgspec.Struct, frozen=True, array_like=True, tag=6):
-    """The sender's state hash immediately after it applied the `HashPoint` at `index`."""
+    """The sender's state hash immediately after it applied the `HashPoint` at `index`.
+
+    `is_confirmed` is explained in `node/cluster/hash_comparison.py`.
+    """
 
     index: int
     state_hash: bytes
+    is_confirmed: bool
+
+
+class CheckRequest(msgspec.Struct, frozen=True, array_like=True, tag=15):
+    """A request to scrub the keys with these `prefixes`, and to the leader for a `HashPoint`."""
+
+    prefixes: tuple[bytes, ...] = ()
 
 
 class ClusterTime(msgspec.Struct, frozen=True, array_like=True, tag=7):
@@ -129,6 +139,7 @@ NodeMessage = (
     | ReadPoint
     | MemberStatus
     | HashReport
+    | CheckRequest
     | ClusterTime
     | CompactionTicket
     | CancelForward

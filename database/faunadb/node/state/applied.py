@@ -28,7 +28,6 @@ from faunadb.model.codec import (
 from faunadb.model.schema import Schema
 from faunadb.node.audit import audited
 from faunadb.node.run_queue import SLICE_S, RunQueue, Work
-from faunadb.node.state.recent_hashes import RecentHashes
 from faunadb.node.state.recent_mismatches import RecentMismatches
 from faunadb.node.state.subscriptions import Subscriptions
 from faunadb.node.state.tenant_directory import TenantDirectory
@@ -85,7 +84,7 @@ class AppliedState:
         self.supported_feature_level = supported_feature_level
         self._clock, self.process, self._is_disk_behind = clock, process, is_disk_behind
         self._on_hash_changes = on_hash_changes
-        self.hashes = RecentHashes()
+        self.new_hashes: list[Hashed] = []  # until they are reported to the other members
         self.mismatches = RecentMismatches()
         self.transactions_total = 0  # stored since this process started
         self._unflushed: list[Entry] = []
@@ -239,7 +238,7 @@ class AppliedState:
             if isinstance(outcome, Applied):
                 transactions += outcome.transactions
             elif isinstance(outcome, Hashed):
-                self.hashes.add(Index(outcome.index), outcome.state_hash)
+                self.new_hashes.append(outcome)
             elif isinstance(outcome, Mismatch):
                 mismatches.append(outcome)
         if mismatches:

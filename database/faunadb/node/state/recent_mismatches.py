@@ -10,6 +10,7 @@ from faunadb.store.keyspace.ports import Reader
 from faunadb.store.replicated.mismatches import Mismatch
 
 MISMATCHES_KEPT_MAX = 16
+PREFIXES_KEPT_MAX = 64
 
 
 class DocumentReport(msgspec.Struct, frozen=True):
@@ -35,11 +36,19 @@ class RecentMismatches:
     def __init__(self) -> None:
         self.latest: deque[MismatchReport] = deque(maxlen=MISMATCHES_KEPT_MAX)
         self.total = 0
+        self._prefixes: list[bytes] = []
 
     def add(self, mismatches: Sequence[Mismatch], reader: Reader) -> None:
         """Record mismatches. `reader` has the definitions that name their documents."""
         self.latest += [_report(each, reader) for each in mismatches[-MISMATCHES_KEPT_MAX:]]
         self.total += len(mismatches)
+        self._prefixes += [prefix for each in mismatches for prefix in each.prefixes]
+        del self._prefixes[PREFIXES_KEPT_MAX:]
+
+    def take_prefixes(self) -> tuple[bytes, ...]:
+        """Return the first key prefixes of the mismatches that were added since the last call."""
+        prefixes, self._prefixes = self._prefixes, []
+        return tuple(prefixes)
 
     def since(self, total: int) -> list[MismatchReport]:
         """Return those that are still kept of the mismatches after the first `total`."""

@@ -6,6 +6,7 @@ import msgspec
 
 from faunadb.disk.wal.writer_thread import WalThread
 from faunadb.node.driver import MemberDriver
+from faunadb.raft.entries import MemberId
 from faunadb.server.process.log import Logger
 from faunadb.server.storage.compactor import Compactor
 
@@ -17,16 +18,16 @@ async def log_raft_changes(node: MemberDriver, logger: Logger) -> None:
     """Log changes of role, term, leader and membership, and state hash mismatches."""
     member = node.member
     previous: tuple[object, ...] = ()
-    diverged: set[int] = set()
+    diverged: set[MemberId] = set()
     while True:
-        for other in sorted(member.coordinator.diverged - diverged):
+        logged, diverged = diverged, member.coordinator.checks.differing
+        for other in sorted(diverged - logged):
             logger.event(
                 "state_hash_mismatch",
                 level="error",
                 peer=other,
                 message="the peer has a different state hash at the same log index",
             )
-        diverged |= member.coordinator.diverged
         core = member.core
         configuration_id, configuration = core.committed_configuration
         current = (core.role, core.term, core.leader, configuration_id)

@@ -11,7 +11,7 @@ or in the `BlockReader` or the `Scrubber`.
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Protocol, TypeVar
@@ -105,6 +105,18 @@ class StorageManager:
     def discard(self) -> None:
         """Start deleting the state, which the leader has allowed."""
         self._replacements.put_nowait(self._discard)
+
+    @property
+    def is_confirmed(self) -> bool:
+        return self._directory.checkpoints.is_confirmed
+
+    def confirm(self) -> None:
+        self._directory.checkpoints.confirm()
+
+    def verify_first(
+        self, prefixes: Iterable[bytes], done: Callable[[], None] | None = None
+    ) -> None:
+        self.scrubber.verify_first(prefixes, done)
 
     @property
     def stage(self) -> CompactionStage:

@@ -90,6 +90,13 @@ def deleted_at(reader: Reader, number: int) -> int | None:
     return min(deletion_times, default=None)
 
 
+def path_prefixes(reader: Reader, number: int) -> list[bytes]:
+    """Return the prefixes of the documents on which the result of `deleted_at` depends."""
+    own = _ancestors_prefix(number)
+    record = mvcc.newest(reader, own, keys.TS_MAX)
+    return [own] if record is None else [own, *_definition_prefixes(record, number)]
+
+
 def all_databases(reader: Reader, ts: int) -> Iterator[tuple[int, str]]:
     """Yield the number and path of each database at `ts`: "" for the root, or "shop/orders/"."""
     pending = [(ROOT, "")]

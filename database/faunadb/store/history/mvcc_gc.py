@@ -16,8 +16,14 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import NamedTuple
 
 from faunadb.model.codec import RemoveVersions
-from faunadb.model.schema import ROOT, USER_COLLECTION_MIN, CollectionDefinition, Schema
-from faunadb.store.catalog.databases import deleted_at
+from faunadb.model.schema import (
+    ROOT,
+    USER_COLLECTION_MIN,
+    CollectionDefinition,
+    Schema,
+    SystemCollection,
+)
+from faunadb.store.catalog.databases import deleted_at, path_prefixes
 from faunadb.store.horizon import HISTORY_MIN_US, collection_horizon, system_horizon
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.keyspace.ports import Reader
@@ -33,6 +39,8 @@ SWEEP_PAUSE_US = 60_000_000
 BEHIND_FRACTION = 0.25
 
 SchemaAt = Callable[[Reader, int, int], Schema]  # (reader, database, time in microseconds)
+# Scrubs the keys with the given prefixes, and then calls the function unless they are damaged.
+Verify = Callable[[Iterable[bytes], Callable[[], None]], None]
 
 
 def removed_spans(command: RemoveVersions) -> list[tuple[bytes, bytes]]:
@@ -137,10 +145,15 @@ class RemovalPlanner:
 
     A sweep leaves a collection or index at the key that was last when it entered. Otherwise it
     could follow new documents forever and never reach the other collections.
+
+    A stale definition can make live data look dropped. Before a sweep removes dropped data of a
+    database, it waits until `verify` has checked the definitions, and then reads them again.
     """
 
-    def __init__(self, schema_at: SchemaAt) -> None:
-        self._schema_at = schema_at
+    def __init__(self, schema_at: SchemaAt, verify: Verify = lambda _, done: done()) -> None:
+        self._schema_at, self._verify = schema_at, verify
+        self._verified: set[int] = set()  # the databases that this sweep has verified
+        self._is_verifying = False
         self._position = keys.DOCUMENTS
         self._paused_until_us = 0
         self._last_key = b""  # of the range being swept, when the sweep entered it
@@ -154,7 +167,7 @@ class RemovalPlanner:
         The slice ends early once `is_late` returns True.
         """
         self.is_behind = False
-        if now_us < self._paused_until_us:
+        if now_us < self._paused_until_us or self._is_verifying:
             return None
         in_schemas = self._position >= keys.SCHEMA
         end = keys.successor(keys.SCHEMA if in_schemas else keys.INDEXES)
@@ -162,10 +175,15 @@ class RemovalPlanner:
         if first is None:
             self._position = keys.DOCUMENTS if in_schemas else keys.SCHEMA
             self._paused_until_us = now_us + SWEEP_PAUSE_US if in_schemas else 0
+            if in_schemas:
+                self._verified.clear()
             return None
         gc_range = self._gc_range(reader, first[0], now_us)
         if not gc_range.horizon_us:
             self._position = gc_range.end
+            return None
+        if gc_range.everything and (scope := keys.key_owner(first[0])[0]) not in self._verified:
+            self._verify_definitions(reader, scope)
             return None
         start = max(self._position, gc_range.start)
         if start == gc_range.start:
@@ -181,6 +199,15 @@ class RemovalPlanner:
             next_start = gc_range.end
         self._position = next_start
         return command if removed_count else None
+
+    def _verify_definitions(self, reader: Reader, scope: int) -> None:
+        def done() -> None:
+            self._verified.add(scope)
+            self._is_verifying = False
+
+        self._is_verifying = True
+        collections = keys.collection_prefix(scope, SystemCollection.COLLECTION)
+        self._verify([keys.schema_prefix(scope), collections, *path_prefixes(reader, scope)], done)
 
     def _gc_range(self, reader: Reader, key: bytes, now_us: int) -> _GcRange:
         scope, number = keys.key_owner(key)

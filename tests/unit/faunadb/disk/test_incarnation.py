@@ -17,6 +17,7 @@ from faunadb.disk.directory import (
     open_data_directory,
     recover_single,
 )
+from faunadb.disk.diverged_marker import record_divergence
 from faunadb.disk.identity import read_identity
 from faunadb.disk.incarnation import BeginIncarnation
 from faunadb.disk.stream.blocks import Offer
@@ -60,6 +61,7 @@ def open_as(
     begin_incarnation: BeginIncarnation | None = begin,
     *,
     rng: Random | None = None,
+    verify: bool = False,
 ) -> DataDirectory:
     directory = open_data_directory(
         disk,
@@ -69,6 +71,7 @@ def open_as(
         random_bytes=(rng or Random(5)).randbytes,
         begin=begin_incarnation,
         limits=LIMITS,
+        verify=verify,
     )
     assert directory is not None
     return directory
@@ -309,3 +312,19 @@ def test_log_of_earlier_incarnation_requires_begin_callback() -> None:
     with pytest.raises(Corrupt, match="the log ends in incarnation 1"):
         open_as(storage.disk, 2, None)
     check_new_incarnation(storage, open_as(storage.disk, 2))
+
+
+def test_recovery_may_choose_a_diverged_member() -> None:
+    disk = survivor().disk
+    record_divergence(disk)
+
+    recover_single(
+        disk,
+        ExpectedIdentity(CLUSTER, MemberId(1), 2),
+        1,
+        open_as=lambda expected: open_as(disk, expected.incarnation, verify=True),
+        random_bytes=Random(1).randbytes,
+        created_us=0,
+    )
+
+    assert 2 == open_as(disk, 2).identity.incarnation

@@ -45,7 +45,7 @@ class SleepingCluster:
 
 def test_idle_leader_wakes_for_heartbeats_and_followers_need_no_timer(three: Cluster) -> None:
     sleeping = SleepingCluster(three)
-    sleeping.run(100)
+    sleeping.run(200)  # New members first compare their hashes.
     sleeping.timer_wakeups.clear()
 
     sleeping.run(100 * HEARTBEAT_TICKS)
@@ -80,7 +80,7 @@ def test_write_is_stored_without_waiting_for_a_heartbeat(three: Cluster) -> None
 
 def test_member_does_not_sleep_while_a_query_waits_to_be_sent(three: Cluster) -> None:
     """Its retry would otherwise be late, which prolongs the pause of a leadership transfer."""
-    SleepingCluster(three).run(100)
+    SleepingCluster(three).run(200)
     leader = three.leaders()[0]
     follower = next(host for host in three.hosts if host is not leader).member
     follower.submit(query("Collection.create({ name: 'Item' })"), lambda _: None)

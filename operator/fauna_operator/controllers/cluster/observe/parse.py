@@ -133,6 +133,7 @@ def pvc(item: Object, nodes: tuple[str, ...] | None) -> Pvc:
         nonce=annotation(item, names.NONCE),
         replaces=decimal(annotation(item, names.REPLACES)) or 0,
         created=epoch(created) if (created := metadata.get("creationTimestamp")) else 0.0,
+        diverged=annotation(item, names.DIVERGED) == "true",
         quarantined=metadata.get("labels", {}).get(names.QUARANTINED) == "true",
         delete_after=_timestamp(annotation(item, names.DELETE_AFTER)),
         nodes=nodes,

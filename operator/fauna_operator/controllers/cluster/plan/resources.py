@@ -35,6 +35,7 @@ from fauna_operator.model.dates import iso
 from fauna_operator.model.enums import EventReason, PodReason, Reason
 from fauna_operator.model.names import (
     DELETE_AFTER,
+    DIVERGED,
     NONCE,
     QUARANTINED,
     ROLE,
@@ -352,7 +353,10 @@ def _is_cut_off(view: View, pod: Pod) -> bool:
 
 
 def ensure_labels(view: View) -> Outcome:
-    """Label each pod with its Raft role, and record each data directory's nonce on its PVC."""
+    """Label each pod with its Raft role, and record each data directory's nonce on its PVC.
+
+    The PVC of a diverged member is marked too, because its pod is gone when it is quarantined.
+    """
     leader, configuration = view.observed.leader, view.configuration
     voters = {peer.id for peer in configuration.voters}
     actions: list[Action] = []
@@ -372,7 +376,14 @@ def ensure_labels(view: View) -> Outcome:
         nonce = nonces.get(pvc.member_id)
         if nonce and not pvc.nonce and not pvc.deleting:
             actions.append(_annotate(pvc, annotations={NONCE: nonce}, why="nonce"))
+        elif _has_diverged(view, pvc.member_id) and not pvc.diverged and not pvc.deleting:
+            actions.append(_annotate(pvc, annotations={DIVERGED: "true"}, why="diverged"))
     return Outcome(tuple(actions))
+
+
+def _has_diverged(view: View, member_id: int) -> bool:
+    pod = view.observed.pod(member_id)
+    return pod is not None and pod.exit_reason == "diverged"
 
 
 def retire_members(view: View) -> Outcome:
@@ -411,10 +422,12 @@ def retire_members(view: View) -> Outcome:
 
 
 def _quarantine(view: View, pvc: Pvc) -> Annotate:
-    """Quarantine a PVC. One from elsewhere never expires, because it may hold other writes."""
+    """Quarantine a PVC. A foreign or diverged one never expires, as it may hold other writes."""
     annotations: dict[str, str | None] = {DELETE_AFTER: None}
     message = f"{pvc.name} is kept but not used, because the cluster already runs on other volumes"
-    if pvc.cluster_uid == view.desired.uid:
+    if pvc.diverged:
+        message = f"{pvc.name} is kept until you delete it, because its member has diverged"
+    elif pvc.cluster_uid == view.desired.uid:
         quarantine_s = seconds(view.desired.spec.storage.volume_policy.quarantine_for)
         delete_after = int(view.now + quarantine_s)
         annotations = {DELETE_AFTER: str(delete_after)}

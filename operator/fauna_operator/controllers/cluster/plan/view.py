@@ -52,6 +52,7 @@ CORRUPTION_REASONS = frozenset(
     {
         "chain",
         "checkpoint",
+        "diverged",
         "frame",
         "gap",
         "header",

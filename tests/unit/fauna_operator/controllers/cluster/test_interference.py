@@ -249,3 +249,18 @@ def test_retries_of_stalled_learners_are_limited() -> None:
     asyncio.run(run_for_hours())
     assert 3 + 3 + 2 >= len(pvcs(env))
     assert 3 == len(env.voters)
+
+
+def test_volume_of_a_diverged_member_never_expires() -> None:
+    env = new_environment(replicas=3)
+    reconciler = new_reconciler(env)
+    asyncio.run(converge(env, reconciler))
+    for pvc in pvcs(env).values():
+        pvc["metadata"]["annotations"]["fauna.dev/diverged"] = "true"
+        env._bump_version(pvc)
+
+    edit(env, replicas=1)
+    asyncio.run(converge(env, reconciler))
+
+    quarantined = env.objects["FaunaCluster", NAME]["status"]["quarantinedVolumes"]
+    assert [{"name"}, {"name"}] == [set(each) for each in quarantined]

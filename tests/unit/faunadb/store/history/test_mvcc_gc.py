@@ -20,6 +20,7 @@ from faunadb.store.history.mvcc_gc import (
 )
 from faunadb.store.horizon import DAY_US, HISTORY_MIN_US
 from faunadb.store.keyspace import keys, mvcc
+from faunadb.store.schema import SchemaCache
 from support.store import (
     StoreHarness,
     compute_state_hash,
@@ -220,6 +221,25 @@ def test_dropped_collection_is_removed_completely() -> None:
     assert not [key for key in harness.kv.pairs if key[:1] in b"di" and b"\x04\x00" == key[7:9]]
     assert 0 == versions(harness, 1024)
     assert 32768 == next_index_id(harness.view())
+
+
+def test_dropped_data_is_removed_only_after_its_definitions_are_verified() -> None:
+    """The collection looks dropped until the page with its definition has been read again."""
+    harness, requests = StoreHarness(), []
+    harness.run(put_document(harness.define(1024, {"name": "Thing"}), 1, {}))
+    intact = harness.kv.pairs.copy()
+    lost = [key for key in intact if not key.startswith((b"m", keys.collection_prefix(0, 1024)))]
+    for key in lost:
+        del harness.kv.pairs[key]
+    harness.now_us += DAY_US
+    planner = RemovalPlanner(SchemaCache().at, lambda *request: requests.append(request))
+
+    assert 0 == run_planner(harness, planner, 10)
+    ((prefixes, done),) = requests
+    assert all(key.startswith(tuple(prefixes)) for key in lost)
+    harness.kv.pairs = intact
+    done()
+    assert 0 == run_planner(harness, planner, 10)
 
 
 def test_query_started_before_drop_can_read_collection_and_index() -> None:

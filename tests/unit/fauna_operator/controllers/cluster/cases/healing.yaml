@@ -125,6 +125,18 @@
   voters: [1, 2, 3]
   unreachable: [2]
   actions: ["persist identity (bootstrapped, next member ID 5)"]
+- name: volume of a diverged member is marked before the member is replaced
+  pvcs: [1, 2, 3]
+  pods: [1, {member_id: 2, ready: false, exit_code: 78, exit_reason: diverged}, 3]
+  voters: [1, 2, 3]
+  unreachable: [2]
+  actions: [annotate PersistentVolumeClaim data-orders-2 (diverged)]
+- name: diverged member with a marked volume counts as lost
+  pvcs: [1, {member_id: 2, diverged: true}, 3]
+  pods: [1, {member_id: 2, ready: false, exit_code: 78, exit_reason: diverged}, 3]
+  voters: [1, 2, 3]
+  unreachable: [2]
+  actions: ["persist identity (bootstrapped, next member ID 5)"]
 - name: member whose log conflicts with that of a peer keeps its volume
   pvcs: [1, 2, 3]
   pods: [1, {member_id: 2, ready: false, exit_code: 78, exit_reason: conflicting-log}, 3]
