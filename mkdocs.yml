@@ -130,12 +130,14 @@ nav:
       - runbooks/FaunaClusterTimeOffset.md
       - runbooks/FaunaClusterTopologyUnsatisfied.md
       - runbooks/FaunaClusterUnavailable.md
+      - runbooks/FaunaClusterWritesSlowed.md
       - runbooks/FaunaDatabaseNotReady.md
       - runbooks/FaunaMemberBackgroundPaused.md
       - runbooks/FaunaMemberBehind.md
       - runbooks/FaunaMemberCertificateExpiring.md
       - runbooks/FaunaMemberClockSkew.md
       - runbooks/FaunaMemberCollationMismatch.md
+      - runbooks/FaunaMemberCopyStalled.md
       - runbooks/FaunaMemberDiskFull.md
       - runbooks/FaunaMemberDiverged.md
       - runbooks/FaunaMemberInternalErrors.md

@@ -2487,6 +2487,32 @@ spec:
                     ready:
                       description: Whether the member's pod is Ready.
                       type: boolean
+                    snapshot:
+                      description: >-
+                        The progress of the snapshot that the member is receiving, in steps
+                        of about 2%.
+                      type: object
+                      properties:
+                        doneBytes:
+                          description: The part of `totalBytes` that the member has received.
+                          type: integer
+                          format: int64
+                        totalBytes:
+                          description: >-
+                            The size of the data at the start of the snapshot. Later writes
+                            are sent in addition.
+                          type: integer
+                          format: int64
+                        restarts:
+                          description: How often the snapshot has started again.
+                          type: integer
+                          format: int64
+                        remainingSeconds:
+                          description: >-
+                            The estimated time until the snapshot ends. It is absent after a
+                            minute without progress.
+                          type: integer
+                          format: int64
                     version:
                       description: The database version that the member reports.
                       type: string

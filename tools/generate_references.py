@@ -27,7 +27,7 @@ from faunadb.backup.monitor.recovery import Recovery
 from faunadb.cli.main import commands as faunadb_commands
 from faunadb.fql.runtime.registry import DECLARATIONS
 from faunadb.histogram import Histogram
-from faunadb.server.metrics import render_metrics
+from faunadb.server.metrics import COPY_GAUGES, render_metrics
 from generate_crds import RESOURCES, root_schema
 
 ROOT = Path(__file__).parent.parent
@@ -216,6 +216,7 @@ def metrics() -> Iterator[str]:
         "faunadb_authentication_failures": ("kind",),
         "faunadb_cache_lookups": ("cache", "result"),
         "faunadb_certificate_expiry_timestamp_seconds": ("use", "fingerprint"),
+        **{f"faunadb_copy_{name}": ("kind",) for name, _, _ in COPY_GAUGES},
         "faunadb_database_storage_bytes": ("database",),
         "faunadb_memory_refusals": ("kind",),
         "faunadb_memory_share_bytes": ("share",),

@@ -51,6 +51,7 @@ def cluster_lines(cluster: Object, backups: Sequence[Object], now: float) -> Ite
     )
     yield from _role_lines(cluster)
     yield from _block("", _members(status.get("members", ())))
+    yield from _block("Snapshots", list(_snapshots(status.get("members", ()))))
     yield from _block("Problems", _problems(status.get("conditions", ())))
     if operation := status.get("operation"):
         parts = (
@@ -232,6 +233,15 @@ def _members(members: Iterable[MemberStatus]) -> list[str]:
         for each in members
     ]
     return _table(rows)
+
+
+def _snapshots(members: Iterable[MemberStatus]) -> Iterator[str]:
+    for each in members:
+        if snapshot := each.get("snapshot"):
+            done, total = snapshot["doneBytes"] >> 20, snapshot["totalBytes"] >> 20
+            remaining_s, restarts = snapshot.get("remainingSeconds"), snapshot["restarts"]
+            rest = "no progress" if remaining_s is None else f"about {remaining_s} s left"
+            yield f"{each['name']}  {done} of {total} MiB, {rest}, restarts: {restarts}"
 
 
 def _problems(conditions: Iterable[Condition]) -> list[str]:

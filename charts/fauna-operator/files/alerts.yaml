@@ -240,6 +240,22 @@ groups:
         annotations:
           summary: '{{ $labels.namespace }}/{{ $labels.pod }} is too far behind the leader to serve reads'
           runbook_url: RUNBOOKS/FaunaMemberBehind.md
+      - alert: FaunaClusterWritesSlowed
+        expr: 'faunadb_writes_slowed == 1'
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.pod }} delays writes so that a snapshot or a compaction can end'
+          runbook_url: RUNBOOKS/FaunaClusterWritesSlowed.md
+      - alert: FaunaMemberCopyStalled
+        expr: |-
+          (faunadb_copy_done_bytes{kind!="incoming"} unless faunadb_copy_remaining_seconds)
+          or max_over_time(faunadb_copy_restarts{kind!="incoming"}[10m]) > 0
+        for: 9m
+        labels: {severity: warning}
+        annotations:
+          summary: 'A copy ({{ $labels.kind }}) from {{ $labels.namespace }}/{{ $labels.pod }} makes no progress or has started again'
+          runbook_url: RUNBOOKS/FaunaMemberCopyStalled.md
       - alert: FaunaMemberDiverged
         expr: 'faunadb_members_diverged > 0'
         for: 0m

@@ -48,11 +48,12 @@ class AdminService(MemberAdmin):
 
     async def cluster(self) -> ClusterReport:
         """Return this member's status, including the progress of a drain."""
-        loaded = self._credentials
+        loaded, running = self._credentials, self._context.running
         trusted = tuple(each.fingerprint for each in loaded.trusted)
         return msgspec.structs.replace(
             await super().cluster(),
             certificates=CertificatesReport(loaded.certificate.fingerprint, trusted),
+            copies=running.snapshots.copies() if running else (),
             drain=self._drainer.state,
             root_secrets=self._root_secrets.report(),
         )

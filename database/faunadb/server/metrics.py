@@ -31,6 +31,27 @@ from faunadb.server.runtime import RunningMember
 from faunadb.text import shortened
 
 LABEL_CHARACTERS_MAX = 256
+# The name of each gauge, its field in `CopyReport`, and its help text.
+COPY_GAUGES = (
+    (
+        "done_bytes",
+        "done_bytes",
+        "The part of a running copy's initial data that has been copied.",
+    ),
+    ("total_bytes", "total_bytes", "Size of the data at the start of a running copy."),
+    ("lag_entries", "lag_entries", "Log entries that a running copy has yet to catch up on."),
+    ("restarts", "restarts", "Times that a running copy has started again."),
+    (
+        "remaining_seconds",
+        "remaining_s",
+        "Estimated time until a copy ends. Absent after a minute without progress.",
+    ),
+    (
+        "write_limit_bytes_per_second",
+        "write_limit_bytes_s",
+        "Rate to which a leader slows the writes if they outrun a copy.",
+    ),
+)
 
 
 class _Collector:
@@ -100,6 +121,7 @@ class _Collector:
             yield from _readiness_metrics(self._running)
             yield from _latency_metrics(self._running)
             yield from _storage_metrics(self._running)
+            yield from _copy_metrics(self._running)
             yield from _tenant_metrics(self._running)
             yield from _background_metrics(self._running)
             yield from _memory_metrics(self._running)
@@ -186,6 +208,21 @@ def _storage_metrics(running: RunningMember) -> Iterator[Metric]:
         "Indexes that were built with another collation or text analysis and must be rebuilt.",
         len(running.collation.mismatches),
     )
+
+
+def _copy_metrics(running: RunningMember) -> Iterator[Metric]:
+    yield _gauge(
+        "writes_slowed",
+        "1 if this leader has delayed a write for a snapshot or a compaction in the last 10 s.",
+        running.snapshots.policy.is_slowing_writes,
+    )
+    oldest = {copy.kind: copy for copy in reversed(running.snapshots.copies())}
+    for name, field, help_text in COPY_GAUGES:
+        family = GaugeMetricFamily(f"faunadb_copy_{name}", help_text, labels=["kind"])
+        for kind, copy in oldest.items():
+            if (value := getattr(copy, field)) is not None:
+                family.add_metric([kind], float(value))
+        yield family
 
 
 def _memory_metrics(running: RunningMember) -> Iterator[Metric]:

@@ -185,6 +185,16 @@ class Progress(msgspec.Struct, frozen=True):
     receiving_snapshot: bool = False
 
 
+class CopyProgress(msgspec.Struct, frozen=True):
+    """A copy of the state that a member sends, or receives if `kind` is "incoming"."""
+
+    kind: str
+    done_bytes: int = 0
+    total_bytes: int = 0
+    restarts: int = 0
+    remaining_s: int | None = None  # None after a minute without progress
+
+
 class Disk(msgspec.Struct, frozen=True):
     """A member's report on the file system of its data directory."""
 
@@ -267,6 +277,7 @@ class MemberResponse(msgspec.Struct, frozen=True):
     certificates: LoadedCertificates | None = None
     configuration: Configuration | None = None
     members: tuple[Progress, ...] | None = None
+    copies: tuple[CopyProgress, ...] = ()
     drain: str | None = None  # "serving", "draining" or "drained"; None without a shutdown delay
     root_secrets: LoadedRootSecrets | None = None  # None if its file has no generation
     serving: str | None = None  # such as "serving", "catching_up" or "no_leader"

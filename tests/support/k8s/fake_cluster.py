@@ -26,7 +26,7 @@ from fauna_operator.model import (
     names,
 )
 from fauna_operator.model.objects import ANY_LABELS, Labels, Manifest
-from fauna_operator.model.observed import Disk
+from fauna_operator.model.observed import CopyProgress, Disk
 from fauna_operator.model.root_secrets import LoadedRootSecrets, stored_root_secrets
 from fauna_operator.pki import KeyPair
 from support.k8s.api_faults import FaultyApiServer, InvariantViolation
@@ -62,6 +62,7 @@ class ClusterEnvironment(FaultyApiServer):
     ts_ceiling: int = 0  # in µs; advances when clients write
     refuse_resize: bool = False  # whether the storage class refuses to grow a volume
     disk_reports: dict[int, Disk] = field(default_factory=dict)  # by member ID
+    copies: dict[int, tuple[CopyProgress, ...]] = field(default_factory=dict)  # by member ID
     nodes: int = 100  # each node fits one pod; the oldest pending pod is scheduled first
     preferred_leader: int = 0  # the target of the last leadership transfer
     events: list[tuple[str, str]] = field(default_factory=list)  # (reason, note) of each Event
@@ -359,6 +360,7 @@ class ClusterEnvironment(FaultyApiServer):
             last=self.idle_entries,
             ts_ceiling=self.ts_ceiling,
             disk=self.disk_reports.get(member_id, Disk()),
+            copies=self.copies.get(member_id, ()),
             **common,
         )
         if self.leader() != member_id:

@@ -5,33 +5,14 @@ third of the bytes that the transfer handles, so the cursor passes two bytes for
 The transfer therefore ends before the writes exceed its initial size and three bursts.
 """
 
-from collections import deque
 from collections.abc import Callable
 
+from faunadb.disk.stream.progress import RateMeter
 from faunadb.disk.stream.sender import SenderLimits
 
 SHARE_DIVISOR = 3
 RATE_WINDOW_S = 10.0
 RESPONSIVE_S = 3.0  # writes do not wait for a receiver that has taken no block for this long
-
-
-class RateMeter:
-    """The average rate of a growing count over the last `window_s`, or since the first sample."""
-
-    def __init__(self, window_s: float, now_s: float, count: int = 0) -> None:
-        self._window_s = window_s
-        self._samples = deque([(now_s, count)])
-
-    def record(self, now_s: float, count: int) -> None:
-        samples = self._samples
-        samples.append((now_s, count))
-        while samples[1][0] <= now_s - self._window_s:
-            samples.popleft()
-
-    def per_s(self, now_s: float) -> float:
-        """Return the rate. It is measured over at least a second, and falls without samples."""
-        first_s, first = self._samples[0]
-        return (self._samples[-1][1] - first) / max(1.0, now_s - first_s)
 
 
 class WriteBrake:

@@ -11,6 +11,7 @@ from enum import Enum
 from faunadb.disk.live_state import LiveState
 from faunadb.disk.stream.blocks import Position
 from faunadb.disk.stream.brake import WriteBrake
+from faunadb.disk.stream.progress import CopyProgress
 from faunadb.disk.stream.sender import BlockRead, RecentLog, SenderLimits, SourceLog
 from faunadb.disk.wal.reader import LogReader
 from faunadb.store.replicated.metadata import read_metadata
@@ -39,7 +40,8 @@ class Transfer:
     """The blocks that one connection gets after the position `after`.
 
     `position` follows the latest block that was read. `end_index` is None until the last block has
-    been read, which needs a state at `index_min` or later.
+    been read, which needs a state at `index_min` or later. For a member, `progress` counts only the
+    blocks that it has acknowledged.
     """
 
     def __init__(
@@ -59,6 +61,7 @@ class Transfer:
         self._opened_s = self._active_s = now_s()
         self.end_index: int | None = None
         self.brake = WriteBrake(limits, state.written_bytes, now_s)
+        self.progress = CopyProgress(after, now_s)
 
     @property
     def idle_s(self) -> float:
@@ -101,8 +104,14 @@ class Transfer:
         """Account for a block that has been read."""
         self.position = read.position
         self.brake.count(read.entries_bytes + read.passed_bytes)
+        received = self.progress.position if self.purpose is Purpose.MEMBER else read.position
+        self.progress.record(received, read.source_index)
         if read.is_last:
             self.end_index = read.position.applied
+
+    def acknowledge(self, position: Position) -> None:
+        """Take note of a block that a member has written."""
+        self.progress.record(position, self.progress.source_index)
 
     def close(self) -> None:
         if self.is_open:
@@ -126,6 +135,11 @@ class OutgoingTransfers:
         self._interrupted = deque[tuple[int, float]](maxlen=INTERRUPTED_MAX)  # index, expiry
 
     @property
+    def running(self) -> list[Transfer]:
+        """The open transfers, oldest first."""
+        return [each for each in self._transfers if each.is_open]
+
+    @property
     def are_behind(self) -> bool:
         """Whether writes must wait, because they outrun a member's snapshot or a compaction."""
         return any(each.brake.is_engaged and each.may_brake for each in self._transfers)
@@ -133,8 +147,8 @@ class OutgoingTransfers:
     @property
     def installing_index(self) -> int | None:
         """The index of the snapshot that a peer is installing. It needs the log after that."""
-        for each in self._transfers:
-            if each.is_open and each.purpose is Purpose.MEMBER:
+        for each in self.running:
+            if each.purpose is Purpose.MEMBER:
                 return each.end_index
         return None
 
@@ -189,7 +203,7 @@ class OutgoingTransfers:
             each.close()
 
     def _make_room_for_backup(self) -> None:
-        backups = [t for t in self._transfers if t.is_open and t.purpose is Purpose.BACKUP]
+        backups = [each for each in self.running if each.purpose is Purpose.BACKUP]
         if len(backups) >= BACKUPS_MAX:
             stalled = max(backups, key=lambda each: each.idle_s)
             if stalled.idle_s < STALLED_S:

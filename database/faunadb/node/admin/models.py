@@ -184,6 +184,22 @@ class RoleReport(msgspec.Struct, frozen=True):
 DrainState = Literal["serving", "draining", "drained"]
 
 
+CopyKind = Literal["member", "backup", "compaction", "incoming"]
+
+
+class CopyReport(msgspec.Struct, frozen=True):
+    """The progress of a copy of the state that a member sends, or receives ("incoming")."""
+
+    kind: CopyKind
+    peer: int | None  # the member on the other side, if there is one
+    done_bytes: int
+    total_bytes: int  # the size of the data at the start
+    lag_entries: int  # the entries that the sender has applied and the receiver has not
+    restarts: int
+    remaining_s: int | None  # None if `done_bytes` has not risen for a minute
+    write_limit_bytes_s: int | None  # the rate to which a leader would slow the writes
+
+
 class ClusterReport(msgspec.Struct, frozen=True, kw_only=True):
     """The response of `GET /cluster`."""
 
@@ -220,6 +236,7 @@ class ClusterReport(msgspec.Struct, frozen=True, kw_only=True):
     writes: Writes | None = None  # the writes that the cluster accepts; None except on the leader
     configuration: ConfigurationReport | None
     members: tuple[ProgressReport, ...] | None
+    copies: tuple[CopyReport, ...] = ()
     refused_by: tuple[PeerRejectionReport, ...] = ()
     certificates: CertificatesReport | None = None  # None if the member has no TLS
     clock: ClockReport | None = None  # None until the member knows the cluster time

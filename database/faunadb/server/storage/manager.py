@@ -18,9 +18,12 @@ from typing import Protocol, TypeVar
 
 from faunadb.disk.directory import DataDirectory
 from faunadb.disk.scrub.batches import Scrub
+from faunadb.disk.stream.outgoing import Purpose
+from faunadb.disk.stream.progress import CopyProgress
 from faunadb.disk.stream.sender import RecentLog
 from faunadb.disk.wal.writer import LOG_MEMORY_BYTES
 from faunadb.errors import Corrupt
+from faunadb.node.admin.models import CopyKind, CopyReport
 from faunadb.node.cluster.compaction_scheduler import CompactionStage
 from faunadb.ports import Files, Log, SpaceVerdict, WriteCost
 from faunadb.raft.entries import Index, MemberId, SnapshotMeta
@@ -72,6 +75,7 @@ class StorageManager:
             memory_bytes=log_memory_bytes,
         )
         self.sending = MemberId(0)  # the member that is receiving a snapshot, or 0
+        self.receiving: tuple[MemberId, CopyProgress] | None = None  # with its sender
         self._directory = directory
         self._transfer, self._swapped = transfer, swapped
         self._act, self._on_fatal = act, on_fatal
@@ -139,6 +143,21 @@ class StorageManager:
         return self.policy.has_room(cost)
 
     # ------------------------------------------------------------ for the server
+
+    def copies(self) -> tuple[CopyReport, ...]:
+        """Return the progress of the copies that this member sends or receives."""
+        reports = [
+            _copy_report(
+                each.purpose.value,
+                self.sending if each.purpose is Purpose.MEMBER else None,
+                each.progress,
+                each.brake.permitted_bytes_s if each.may_brake else None,
+            )
+            for each in self.policy.outgoing.running
+        ]
+        if self.receiving is not None:
+            reports.append(_copy_report("incoming", *self.receiving))
+        return tuple(reports)
 
     def end_install(self) -> None:
         """End an install once the log continues the new state, as after a restart record."""
@@ -242,3 +261,18 @@ class StorageManager:
             await work
         except (Corrupt, OSError) as error:
             self._on_fatal(error)
+
+
+def _copy_report(
+    kind: CopyKind, peer: int | None, progress: CopyProgress, limit_bytes_s: float | None = None
+) -> CopyReport:
+    return CopyReport(
+        kind=kind,
+        peer=peer,
+        done_bytes=progress.position.done_bytes,
+        total_bytes=progress.position.total_bytes,
+        lag_entries=progress.lag_entries,
+        restarts=progress.position.restarts,
+        remaining_s=progress.remaining_s,
+        write_limit_bytes_s=None if limit_bytes_s is None else round(limit_bytes_s),
+    )

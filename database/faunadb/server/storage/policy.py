@@ -46,6 +46,7 @@ LOG_ENTRIES_KEPT = 50_000
 SAMPLE_INTERVAL_BYTES = 1024 * 1024
 COMPACTION_RETRY_TICKS = 600  # the pause before a failed automatic compaction is tried again
 HELD_SEGMENTS_MIN = 2  # the log that transfers may keep, even if the retention or the space is less
+SLOWED_REPORTED_S = 10.0
 SENDS_QUEUED_MAX = 64  # the driver fails further send requests immediately
 
 
@@ -91,6 +92,7 @@ class StoragePolicy:
         self.admission: SpaceDecision | None = None  # None until the first tick
         self.installing: Install | None = None
         self.retention: LogRetention | None = None  # None keeps no log for others
+        self._now_s, self._slowed_until_s = now_s, now_s()
         self._install_count = 0
         self._has_old_state = False  # a replaced state has not been deleted yet
         self.outgoing = OutgoingTransfers(
@@ -156,13 +158,21 @@ class StoragePolicy:
         verdict = self.admission.check(cost, only_deletes=only_deletes)
         if verdict is SpaceVerdict.WAIT:
             self._wanted_bytes = max(self._wanted_bytes, room_needed(cost), self.admission.room + 1)
-        return SpaceVerdict.WAIT if verdict is SpaceVerdict.FITS and self._is_outrun() else verdict
+        if verdict is SpaceVerdict.FITS and self._is_outrun():
+            self._slowed_until_s = self._now_s() + SLOWED_REPORTED_S
+            return SpaceVerdict.WAIT
+        return verdict
 
     def has_room(self, cost: WriteCost) -> bool:
         """Return whether `check` would accept any writes of this cost."""
         admission = self.admission
         fits = admission is None or admission.check(cost, only_deletes=False) is SpaceVerdict.FITS
         return fits and not self._is_outrun()
+
+    @property
+    def is_slowing_writes(self) -> bool:
+        """Whether a write has waited for a snapshot or a compaction within `SLOWED_REPORTED_S`."""
+        return self._now_s() < self._slowed_until_s
 
     def _is_outrun(self) -> bool:
         return self.outgoing.are_behind or self.compactor.is_behind

@@ -4,6 +4,7 @@ The two packages do not import each other. Disk I/O runs on other threads, so a 
 delays a heartbeat.
 """
 
+import time
 from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
 from functools import partial
@@ -11,6 +12,7 @@ from functools import partial
 from faunadb.disk.directory import DataDirectory
 from faunadb.disk.stream.blocks import Acceptance, Block, Offer, Position, decode, encode
 from faunadb.disk.stream.outgoing import Purpose, Transfer
+from faunadb.disk.stream.progress import CopyProgress
 from faunadb.errors import Corrupt
 from faunadb.net.snapshot_transfer import Outcome
 from faunadb.raft.entries import MemberId, SnapshotMeta
@@ -19,14 +21,11 @@ from faunadb.server.storage.transfer_log import TransferLog, TransferStep
 
 
 class OutgoingSnapshot:
-    """A `BlockSource` that ends at `index_min` or later. The caller must call `close`.
-
-    `received` is the position that the peer has reported last.
-    """
+    """A `BlockSource` that ends at `index_min` or later. The caller must call `close`."""
 
     def __init__(self, manager: StorageManager, offer: Offer, index_min: int) -> None:
         self._manager, self._index_min = manager, index_min
-        self.offer, self.received = encode(offer), Position()
+        self.offer = encode(offer)
         self._transfer: Transfer | None = None
 
     @property
@@ -36,14 +35,15 @@ class OutgoingSnapshot:
 
     async def blocks(self, acceptance: bytes) -> AsyncGenerator[bytes, None]:
         accepted, manager = decode(acceptance, Acceptance), self._manager
-        index_min, self.received = max(self._index_min, accepted.index_min), accepted.after
+        index_min = max(self._index_min, accepted.index_min)
         self._transfer = manager.policy.outgoing.open(Purpose.MEMBER, accepted.after, index_min)
         async with aclosing(manager.block_reader.blocks(self._transfer)) as blocks:
             async for data in blocks:
                 yield data
 
     def acknowledge(self, body: bytes) -> None:
-        self.received = decode(body, Position)
+        assert self._transfer is not None, "only blocks are acknowledged"
+        self._transfer.acknowledge(decode(body, Position))
 
     def close(self) -> None:
         if self._transfer is not None:
@@ -70,10 +70,14 @@ class IncomingSnapshots:
         index_min = self.directory.snapshot_index_min
         begin = partial(self.directory.incoming.begin, offered, index_min)
         session, after = await self.manager.run_blocking(begin)
-        return _Writer(self, session, step, encode(Acceptance(after, index_min)))
+        progress = CopyProgress(after, time.monotonic)
+        self.manager.receiving = sender, progress
+        return _Writer(self, session, step, progress, encode(Acceptance(after, index_min)))
 
     def interrupted(self, sender: MemberId, error: str) -> None:
         step = self._step if self._step.peer == sender else self.log.start(sender)
+        if step is self._step:
+            self.manager.receiving = None
         self.log.failed("snapshot_receive_failed", step, error)
 
 
@@ -81,16 +85,25 @@ class _Writer:
     """The `BlockWriter` of one connection."""
 
     def __init__(
-        self, sink: IncomingSnapshots, session: int, step: TransferStep, acceptance: bytes
+        self,
+        sink: IncomingSnapshots,
+        session: int,
+        step: TransferStep,
+        progress: CopyProgress,
+        acceptance: bytes,
     ) -> None:
         self._sink, self._incoming = sink, sink.directory.incoming
         self._session, self._step, self.acceptance = session, step, acceptance
-        self._mismatch = ""
+        self._progress, self._mismatch = progress, ""
 
     async def add(self, block: bytes) -> bytes:
-        return encode(await self._sink.manager.run_blocking(partial(self._add, block)))
+        position, source_index = await self._sink.manager.run_blocking(partial(self._add, block))
+        self._progress.record(position, source_index)
+        self._sink.manager.receiving = self._step.peer, self._progress
+        self._sink.log.progressed(self._step, self._progress)
+        return encode(position)
 
-    def _add(self, data: bytes) -> Position:
+    def _add(self, data: bytes) -> tuple[Position, int]:
         block = decode(data, Block)
         try:
             self._incoming.add(self._session, block)
@@ -98,10 +111,11 @@ class _Writer:
             if error.reason != "snapshot":
                 raise
             self._mismatch = error.detail  # The sender must learn of it, so keep the connection.
-        return block.position
+        return block.position, block.source_index
 
     async def finish(self) -> Outcome:
         manager, log, step = self._sink.manager, self._sink.log, self._step
+        manager.receiving = None
         if self._mismatch:
             log.failed("snapshot_receive_failed", step, self._mismatch)
             return Outcome.MISMATCH

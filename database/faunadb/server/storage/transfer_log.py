@@ -6,10 +6,12 @@ from collections.abc import Callable
 
 import msgspec
 
+from faunadb.disk.stream.progress import CopyProgress
 from faunadb.raft.entries import MemberId
 from faunadb.server.process.log import Logger
 
 FAILURE_INTERVAL_S = 5.0  # the leader repeats a failed transfer after every heartbeat
+PROGRESS_INTERVAL_S = 30.0
 
 
 class TransferStep(msgspec.Struct, frozen=True):
@@ -27,10 +29,26 @@ class TransferLog:
         self._logger, self._now_s = logger, now_s
         self._failures = Counter[tuple[str, MemberId]]()  # that were not logged yet
         self._quiet_until_s: dict[tuple[str, MemberId], float] = {}
+        self._progress_logged_s = 0.0
 
     def start(self, peer: MemberId, size_bytes: int = 0) -> TransferStep:
         """Return a step that starts now."""
         return TransferStep(peer, size_bytes, self._now_s())
+
+    def progressed(self, step: TransferStep, progress: CopyProgress) -> None:
+        """Log the progress of a snapshot that is being received, once in `PROGRESS_INTERVAL_S`."""
+        now_s, position = self._now_s(), progress.position
+        if now_s - max(step.started_s, self._progress_logged_s) >= PROGRESS_INTERVAL_S:
+            self._progress_logged_s = now_s
+            self._logger.event(
+                "snapshot_progress",
+                level="info",
+                peer=step.peer,
+                done_bytes=position.done_bytes,
+                total_bytes=position.total_bytes,
+                restarts=position.restarts,
+                remaining_s=progress.remaining_s,
+            )
 
     def succeeded(self, event: str, step: TransferStep, index: int) -> None:
         self._logger.event(event, level="info", index=index, **self._fields(step))

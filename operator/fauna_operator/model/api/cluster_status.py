@@ -230,6 +230,22 @@ class ConfigurationStatus(TypedDict, total=False):
     """The Raft index of the configuration entry."""
 
 
+class SnapshotStatus(TypedDict, total=False):
+    """The `snapshot` of an entry of `status.members`."""
+
+    doneBytes: Int64
+    """The part of `totalBytes` that the member has received."""
+
+    totalBytes: Int64
+    """The size of the data at the start of the snapshot. Later writes are sent in addition."""
+
+    restarts: Int64
+    """How often the snapshot has started again."""
+
+    remainingSeconds: Int64
+    """The estimated time until the snapshot ends. It is absent after a minute without progress."""
+
+
 class MemberStatus(TypedDict, total=False):
     """An entry of `status.members`."""
 
@@ -267,6 +283,9 @@ class MemberStatus(TypedDict, total=False):
 
     ready: bool
     """Whether the member's pod is Ready."""
+
+    snapshot: SnapshotStatus
+    """The progress of the snapshot that the member is receiving, in steps of about 2%."""
 
     version: str
     """The database version that the member reports."""

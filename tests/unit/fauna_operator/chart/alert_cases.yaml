@@ -381,6 +381,35 @@ FaunaMemberNoLeader:
     series:
       faunadb_has_leader{MEMBER}: 1
 
+FaunaClusterWritesSlowed:
+  - name: slowed for six minutes
+    at: 6
+    series:
+      faunadb_writes_slowed{MEMBER}: 1
+    fires: MEMBER
+  - name: not slowed
+    at: 6
+    series:
+      faunadb_writes_slowed{MEMBER}: 0
+
+FaunaMemberCopyStalled:
+  - name: no estimate
+    at: 10
+    series:
+      faunadb_copy_done_bytes{MEMBER,kind="member"}: 5
+    fires: MEMBER,kind="member"
+  - name: started again
+    at: 10
+    series:
+      faunadb_copy_restarts{MEMBER,kind="backup"}: 1
+    fires: MEMBER,kind="backup"
+  - name: making progress
+    at: 10
+    series:
+      faunadb_copy_done_bytes{MEMBER,kind="member"}: 5
+      faunadb_copy_remaining_seconds{MEMBER,kind="member"}: 600
+      faunadb_copy_restarts{MEMBER,kind="member"}: 0
+
 FaunaMemberBehind:
   - name: 6 s behind
     at: 6

@@ -100,7 +100,7 @@ class Copy:
         }
         passed = {k: v for k, v in current.items() if k < position.cursor and k[:1] not in b"cm"}
         stored = {k: v for k, v in pairs_of(self.target).items() if k[:1] not in b"cm"}
-        assert passed | parked == stored
+        assert not sorted(key for key, _ in (passed | parked).items() ^ stored.items())
         assert stored_bytes(parked.items()) == self.receiver.received.parked_bytes
 
     def take_checkpoint(self) -> None:

@@ -286,6 +286,8 @@ def test_writes_wait_while_they_outrun_a_transfer(monkeypatch: pytest.MonkeyPatc
     harness.directory.engine.end_write(limits.burst_bytes)  # type: ignore[attr-defined]
     assert SpaceVerdict.WAIT is manager.check(cost, only_deletes=False)
     assert not manager.has_room(cost)
+    assert manager.policy.is_slowing_writes
+    assert [limits.pairs_bytes // 3] == [each.write_limit_bytes_s for each in manager.copies()]
     transfer.brake.count(limits.pairs_bytes)
     assert SpaceVerdict.FITS is manager.check(cost, only_deletes=False)
 
