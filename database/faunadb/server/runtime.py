@@ -136,10 +136,9 @@ class RunningMember:
             memory=memory,
         )
         member.leadership.is_background_paused = settings.tuning.pause_background_work
-        self.retention = self.snapshots.policy.retention = self._create_retention(member.core)
-        self._audit_writer = AuditWriter(logger.audit)
+        self.retention = self.snapshots.policy.retention = self._create_retention(core)
+        self._audit_writer, self.collation = AuditWriter(logger.audit), CollationCheck(logger)
         member.on_audited = self._audit_writer.committed
-        self.collation = CollationCheck(logger)
         self.node = MemberDriver(member, clock, self.fatal, time.thread_time, flush_peers)
 
     def _create_storage_manager(self, core: Core, transfer: Transfer | None) -> StorageManager:
