@@ -103,8 +103,8 @@ spec:
               protected:
                 description: >-
                   Whether the database rejects deleting a collection or an index and shortening
-                  retention, even with `schema.confirmDataLoss`. If this field is absent, the
-                  operator does not change the setting.
+                  retention, even with `confirm`. If this field is absent, the operator does
+                  not change the setting.
                 type: boolean
               schema:
                 description: >-
@@ -127,13 +127,14 @@ spec:
                         type: string
                         maxLength: 253
                         pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
-                  confirmDataLoss:
-                    description: >-
-                      The code from `status.pendingDataLoss.confirmationCode`, which allows
-                      one schema change that discards data. It confirms no other change, so
-                      it can stay in the manifest.
-                    type: string
-                    maxLength: 64
+              confirm:
+                description: >-
+                  The code from `status.consent`, which allows one schema change that discards
+                  data. It confirms no other change and is valid for no other object, so it
+                  can stay in the manifest.
+                type: string
+                maxLength: 48
+                pattern: ^[a-z][-a-z]*-[0-9a-f]{10}$
               keys:
                 description: >-
                   The keys of the database's applications. Removing an entry revokes the key
@@ -267,19 +268,44 @@ spec:
                       description: The revision of the key that the Secret holds.
                       type: integer
                       format: int32
-              pendingDataLoss:
+              consent:
                 description: >-
-                  The changes that discard data in a schema that is not applied yet.
+                  The data that the schema would discard, and the code for `spec.confirm` that
+                  allows it.
                 type: object
+                required:
+                - code
+                - loss
+                - message
+                - expiresAt
                 properties:
-                  changes:
-                    description: A description of each change.
-                    type: array
-                    items:
-                      type: string
-                  confirmationCode:
-                    description: The value of `spec.schema.confirmDataLoss` that allows them.
+                  code:
+                    description: >-
+                      The value to set as `spec.confirm`. It is valid only for this object,
+                      and only while the cluster's identity, role and history stay the same.
+                      Writes and replay do not void it.
                     type: string
+                  loss:
+                    description: >-
+                      The most that the operation may lose. It is empty if nothing is lost.
+                    type: object
+                    properties:
+                      after:
+                        description: Writes after this time may be lost.
+                        type: string
+                        format: date-time
+                      items:
+                        description: Other data that may be lost.
+                        type: array
+                        items:
+                          type: string
+                  message:
+                    description: What the operation does, and what it may lose.
+                    type: string
+                  expiresAt:
+                    description: The time after which the code is no longer accepted.
+                    type: string
+                    format: date-time
               conditions:
                 description: The conditions Ready, Reconciling and Stalled.
                 type: array

@@ -9,10 +9,16 @@ gets a new UID, so the code in it has no effect.
 
 import msgspec
 
+from fauna_operator.model.api.cluster_status import ClusterStatus
 from fauna_operator.model.api.consent import Consent, Loss
 from fauna_operator.model.dates import epoch, iso
 from fauna_operator.model.identity import ClusterIdentity
+from fauna_operator.model.limits import bounded
 from fauna_operator.model.names import digest
+
+LIFETIME_S = 86_400  # of a code for a FaunaCluster or a FaunaDatabase
+
+History = tuple[str, str, int]  # the cluster ID, the backup subfolder and the incarnation
 
 
 class Subject(msgspec.Struct, frozen=True):
@@ -20,14 +26,21 @@ class Subject(msgspec.Struct, frozen=True):
 
     operation: str  # the start of the code, in lower case, such as "failover"
     uid: str  # of the object whose `spec.confirm` takes the code
-    history: tuple[str, str, int]  # from `history_of`
+    history: History
     role_id: str  # of the last change of the cluster's role; "" if it is unknown
     parameters: object = None  # any other value that can be encoded as JSON
 
     def offer(self, loss: Loss, message: str, expires_at: float) -> Consent:
         """Return a new consent. `expires_at` is in Unix seconds."""
         expiry = iso(expires_at)
-        return Consent(self._code(loss, expiry), loss, message, expiry)
+        loss = Loss(loss.after, bounded(loss.items))  # as the status will store it
+        return Consent(self._code(loss, expiry), loss, bounded(message), expiry)
+
+    def renew(self, stored: Consent | None, loss: Loss, message: str, now: float) -> Consent:
+        """Return `stored` if it is current, and otherwise a new consent for `LIFETIME_S`."""
+        if stored is not None and self.is_current(stored, now):
+            return stored
+        return self.offer(loss, message, now + LIFETIME_S)
 
     def matches(self, consent: Consent) -> bool:
         """Return whether `consent` was offered for this subject, even if it has expired."""
@@ -41,6 +54,12 @@ class Subject(msgspec.Struct, frozen=True):
         return f"{self.operation}-{digest([self, loss, expiry])[:10]}"
 
 
-def history_of(identity: ClusterIdentity) -> tuple[str, str, int]:
+def history_of(identity: ClusterIdentity) -> History:
     """Return the values that tell one history of a cluster's data from every other."""
     return identity.cluster_id, identity.backup_subpath, identity.incarnation
+
+
+def reported_history(status: ClusterStatus) -> History:
+    """Return `history_of` the identity in a FaunaCluster's status."""
+    cluster_id, incarnation = status.get("clusterID", ""), status.get("incarnation", 1)
+    return cluster_id, status.get("backupSubpath", ""), incarnation

@@ -149,9 +149,7 @@ class Scenario:
         return self.member.query(fql, headers={"authorization": f"Bearer {secret}"})
 
     def confirm(self) -> None:
-        self.spec["schema"]["confirmDataLoss"] = self.status()["pendingDataLoss"][
-            "confirmationCode"
-        ]
+        self.spec["confirm"] = self.status()["consent"]["code"]
 
     def database_exists(self) -> bool:
         return bool(self.query(f'Database.byName("{self.database}").exists()', SECRET).data)
@@ -259,15 +257,15 @@ def test_schema_error_names_file_and_line(shop: Scenario, addition: str) -> None
 )
 def test_data_loss_needs_confirmation(shop: Scenario, old: str, new_text: str, change: str) -> None:
     shop.set_schema(SCHEMA.replace(old, new_text))
-    shop.spec["schema"]["confirmDataLoss"] = "yes"
+    shop.spec["confirm"] = "schema-0123456789"
 
     assert "DataLossNotConfirmed" == shop.converge()["reason"]
-    assert [change] == shop.status()["pendingDataLoss"]["changes"]
+    assert [change] == shop.status()["consent"]["loss"]["items"]
     assert "green" == shop.query("Product.all().first()!.note").data
 
     shop.confirm()
     assert "True" == shop.converge()["status"]
-    assert "pendingDataLoss" not in shop.status()
+    assert "consent" not in shop.status()
 
 
 def test_old_confirmation_does_not_cover_a_new_collection(shop: Scenario) -> None:

@@ -1,8 +1,8 @@
 """The desired state, the observed state and the actions of the FaunaDatabase controller.
 
-The controller keeps no state of its own. A key that it created is marked in the key's `data`, and
-the key's Secret records which key it holds. A FaunaDatabase that is re-created without its status
-therefore continues with the same database, keys and Secrets.
+The controller's only state is `status.consent`. A key that it created is marked in the key's
+`data`, and the key's Secret records which key it holds. A FaunaDatabase that is re-created without
+its status therefore continues with the same database, keys and Secrets.
 """
 
 from collections.abc import Mapping
@@ -11,7 +11,10 @@ from typing import Any
 import msgspec
 
 from fauna_operator.model import Blocked, names
+from fauna_operator.model.api.cluster_status import stored_consent
+from fauna_operator.model.api.consent import Consent
 from fauna_operator.model.api.database import DatabaseSpec, KeySpec
+from fauna_operator.model.consent import History
 from fauna_operator.model.dates import epoch
 
 KIND = "FaunaDatabase"
@@ -26,7 +29,7 @@ SECRET_ENTRY, ENDPOINT_ENTRY, CA_ENTRY = "FAUNA_SECRET", "FAUNA_ENDPOINT", "ca.c
 
 
 class Database(msgspec.Struct, frozen=True):
-    """The metadata and spec of one FaunaDatabase."""
+    """The metadata and spec of one FaunaDatabase, and the consent that its status offers."""
 
     name: str
     namespace: str
@@ -35,6 +38,8 @@ class Database(msgspec.Struct, frozen=True):
     has_finalizer: bool = False
     stamp: str = ""
     deleted_at: float | None = None  # Unix seconds; None unless the resource is being deleted
+    uid: str = ""
+    consent: Consent | None = None
 
     @classmethod
     def from_resource(cls, resource: Mapping[str, Any]) -> "Database":
@@ -49,6 +54,8 @@ class Database(msgspec.Struct, frozen=True):
             has_finalizer=FINALIZER in metadata.get("finalizers", ()),
             stamp=metadata.get("annotations", {}).get(STAMP, ""),
             deleted_at=epoch(deleted_at) if deleted_at else None,
+            uid=metadata["uid"],
+            consent=stored_consent(resource.get("status") or {}),
         )
 
     @property
@@ -141,7 +148,7 @@ class Observation(msgspec.Struct, frozen=True):
     is_protected: bool = False  # the cluster has `spec.deletionProtection`
     is_standby: bool = False
     primary: str = ""
-    timeline: str = ""  # the cluster's ID and incarnation
+    history: History = ("", "", 0)
     address: dict[str, str] = {}  # the value that every `KeySecret.address` should have
     contents: Contents | None = None
 
@@ -290,3 +297,4 @@ class Plan(msgspec.Struct, frozen=True):
 
     actions: tuple[Action, ...] = ()
     blockers: tuple[Blocked, ...] = ()
+    consent: Consent | None = None  # the value of `status.consent`

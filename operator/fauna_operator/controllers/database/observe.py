@@ -28,6 +28,7 @@ from fauna_operator.errors import OperatorError, Refused, Stale
 from fauna_operator.model import Blocked, Desired, names
 from fauna_operator.model.api.cluster_status import ClusterStatus, cluster_status
 from fauna_operator.model.conditions import is_ready
+from fauna_operator.model.consent import History, reported_history
 from fauna_operator.model.enums import Reason
 from fauna_operator.model.objects import Object, secret_data
 from fauna_operator.model.root_secrets import stored_root_secrets
@@ -69,7 +70,7 @@ class Observer:
 
     def __init__(self, kube: KubernetesReader, client: DatabaseClient) -> None:
         self._kube, self._client = kube, client
-        self._last_in_sync: tuple[str, SchemaDiff] | None = None  # with its timeline
+        self._last_in_sync: tuple[History, SchemaDiff] | None = None
 
     async def observe(self, database: Database) -> tuple[Observation, Connection | None]:
         """Return the current state and the connection to the cluster, or None if it is unavailable.
@@ -99,9 +100,10 @@ class Observer:
         scheme = "https" if connection.trusted_pem else "http"
         endpoint = f"{scheme}://{_service_host(cluster)}:{names.CLIENT_PORT}"
         address = {ENDPOINT_ENTRY: database.spec.endpoint or endpoint, CA_ENTRY: ca_pem}
-        timeline = f"{status.get('clusterID')}/{status.get('incarnation')}"
         address = {entry: value for entry, value in address.items() if value}
-        observed = msgspec.structs.replace(observed, timeline=timeline, address=address)
+        observed = msgspec.structs.replace(
+            observed, history=reported_history(status), address=address
+        )
         if observed.is_standby:
             why = (
                 f"FaunaCluster {name} is a standby; the spec is applied after its promotion. "
@@ -109,7 +111,7 @@ class Observer:
             )
             standby = Blocked(Reason.CLUSTER_IS_STANDBY, why)
             return msgspec.structs.replace(observed, unavailable=standby), None
-        contents = await self._contents(connection, database, observed, timeline)
+        contents = await self._contents(connection, database, observed)
         return msgspec.structs.replace(observed, contents=contents), connection
 
     async def _secrets(self, database: Database) -> Observation:
@@ -186,7 +188,7 @@ class Observer:
         return connected
 
     async def _contents(
-        self, connection: Connection, database: Database, observed: Observation, timeline: str
+        self, connection: Connection, database: Database, observed: Observation
     ) -> Contents | None:
         name = database.spec.name
         settings = (await self._client.query(connection, "", SETTINGS_QUERY, name=name))["data"]
@@ -205,11 +207,13 @@ class Observer:
             settings=settings,
             roles=frozenset(response["data"]["roles"]),
             keys=msgspec.convert(response["data"]["keys"], tuple[Key, ...]),
-            schema=await self._schema(connection, database, timeline, response["schema_version"]),
+            schema=await self._schema(
+                connection, database, observed.history, response["schema_version"]
+            ),
         )
 
     async def _schema(
-        self, connection: Connection, database: Database, timeline: str, version: int
+        self, connection: Connection, database: Database, history: History, version: int
     ) -> SchemaDiff | Blocked | None:
         """Compare the files with the schema, unless they matched and neither has changed since.
 
@@ -222,13 +226,13 @@ class Observer:
             files = await self._files(database.namespace, database.spec.schema.config_map_ref.name)
             if isinstance(files, Blocked):
                 return files
-            if self._last_in_sync == (timeline, SchemaDiff(files, version)):
+            if self._last_in_sync == (history, SchemaDiff(files, version)):
                 return SchemaDiff(files, version)
             diff = await self._diff(connection, database.spec.name, files)
         except OperatorError as error:
             return _schema_failure(error)
         if not diff.summary and diff.staging == "none":
-            self._last_in_sync = timeline, diff
+            self._last_in_sync = history, diff
         return diff
 
     async def _files(self, namespace: str, name: str) -> dict[str, str] | Blocked:

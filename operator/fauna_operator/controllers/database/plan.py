@@ -4,7 +4,7 @@ Keys and the schema are planned independently, so that a schema error never prev
 a leaked key. Key actions come first, because a role can be removed only when no key uses it.
 
 Invariants:
-- A schema change that discards data is applied only with the confirmation code of that change.
+- A schema change that discards data is applied only with the consent to that change.
 - The database is deleted only when its FaunaDatabase is deleted with `reclaimPolicy: Delete`, and
   no other FaunaDatabase declares it.
 - A deletion never runs under another role or incarnation. The finalizer is stamped with those of
@@ -14,10 +14,7 @@ Invariants:
 - Keys and Secrets that the operator did not create are never changed.
 """
 
-import hashlib
 from collections.abc import Iterable, Iterator
-
-import msgspec
 
 from fauna_operator.controllers.database.model import (
     AbandonSchema,
@@ -42,8 +39,10 @@ from fauna_operator.controllers.database.model import (
     WriteDatabase,
 )
 from fauna_operator.model import Blocked
+from fauna_operator.model.api.consent import Consent, Loss
 from fauna_operator.model.api.database import KeySpec
 from fauna_operator.model.api.units import seconds
+from fauna_operator.model.consent import Subject
 from fauna_operator.model.enums import Reason
 
 BUILT_IN_ROLES = frozenset({"admin", "server", "server-readonly", "client"})
@@ -54,14 +53,16 @@ Steps = Iterator[Action | Blocked]
 
 def plan(database: Database, observed: Observation, now: float) -> Plan:
     """Return the next actions for a FaunaDatabase, and what blocks it. `now` is in Unix seconds."""
-    steps = list(_steps(database, observed, now))
+    consent = _consent(database, observed, now)
+    steps = list(_steps(database, observed, consent, now))
     return Plan(
         tuple(step for step in steps if not isinstance(step, Blocked)),
         tuple(step for step in steps if isinstance(step, Blocked)),
+        consent,
     )
 
 
-def _steps(database: Database, observed: Observation, now: float) -> Steps:
+def _steps(database: Database, observed: Observation, consent: Consent | None, now: float) -> Steps:
     contents = observed.contents
     if database.deleted_at is not None:
         yield from _deletion(database, observed, now - database.deleted_at)
@@ -77,18 +78,18 @@ def _steps(database: Database, observed: Observation, now: float) -> Steps:
     else:
         key_steps = list(_keys(database, observed, contents))
         yield from (step for step in key_steps if not isinstance(step, Blocked))
-        yield from _settings_and_schema(database, observed, contents)
+        yield from _settings_and_schema(database, contents, consent)
         # A schema problem is reported first, because it is the usual cause of a missing role.
         yield from (step for step in key_steps if isinstance(step, Blocked))
 
 
-def _settings_and_schema(database: Database, observed: Observation, contents: Contents) -> Steps:
+def _settings_and_schema(database: Database, contents: Contents, consent: Consent | None) -> Steps:
     """Update the settings, and then the schema.
 
     `typechecked` can be turned on only for a schema without type errors. If it is the only setting
     that changes, a new schema is therefore applied first, because it may correct them.
     """
-    wanted, steps = database.spec.settings.items(), list(_schema(database, observed, contents))
+    wanted, steps = database.spec.settings.items(), list(_schema(database, contents, consent))
     enables_checks = wanted <= {**contents.settings, "typechecked": True}.items()
     if wanted <= contents.settings.items() or (enables_checks and steps):
         yield from steps
@@ -214,7 +215,7 @@ def _key(
 # ---------------------------------------------------------------- schema
 
 
-def _schema(database: Database, observed: Observation, contents: Contents) -> Steps:
+def _schema(database: Database, contents: Contents, consent: Consent | None) -> Steps:
     diff, spec = contents.schema, database.spec.schema
     if isinstance(diff, Blocked):
         yield diff
@@ -222,12 +223,10 @@ def _schema(database: Database, observed: Observation, contents: Contents) -> St
         return
     elif not diff.summary:
         yield from [AbandonSchema(diff.version)] if diff.staging == "other" else []
-    elif diff.data_loss and spec.confirm_data_loss != confirmation_code(observed.timeline, diff):
-        losses = ", ".join(loss.description for loss in diff.data_loss)
+    elif consent is not None and database.spec.confirm != consent.code:
         message = (
-            "the schema was not applied, because it discards data. To confirm, set "
-            f"spec.schema.confirmDataLoss to {confirmation_code(observed.timeline, diff)}. "
-            f"It would {losses}"
+            "the schema was not applied, because it discards data. To proceed, set spec.confirm "
+            f"to {consent.code}. {consent.message}"
         )
         yield Blocked(Reason.DATA_LOSS_NOT_CONFIRMED, message)
     elif diff.staging in ("none", "other"):
@@ -242,12 +241,19 @@ def _schema(database: Database, observed: Observation, contents: Contents) -> St
         yield Blocked(Reason.INDEX_BUILD_FAILED, f"{message}:\n{diff.staging_summary}")
 
 
-def confirmation_code(timeline: str, diff: SchemaDiff) -> str:
-    """Return the code that confirms exactly these losses, from these files, on this timeline.
+def _consent(database: Database, observed: Observation, now: float) -> Consent | None:
+    """Return the consent that the schema needs, or None if it discards no data.
 
-    A code that stays in the spec confirms nothing else. It does not cover a new collection with the
-    same name, the same change after another push, or the same collection after a restore. It starts
-    with a letter, so that YAML never reads it as a number.
+    A code covers exactly these losses from these files. It does not cover a new collection with the
+    same name, or the same change after another push. The stored consent is kept while the schema
+    cannot be compared, so that an election does not void its code.
     """
-    subject = msgspec.json.encode((timeline, sorted(diff.files.items()), diff.data_loss))
-    return f"confirm-{hashlib.sha256(subject).hexdigest()[:10]}"
+    diff = observed.contents.schema if observed.contents else observed.unavailable
+    if isinstance(diff, Blocked):
+        return database.consent
+    if diff is None or not diff.data_loss:
+        return None
+    changes = diff.files, diff.data_loss
+    subject = Subject("schema", database.uid, observed.history, observed.primary, changes)
+    loss = Loss(items=tuple(each.description for each in diff.data_loss))
+    return subject.renew(database.consent, loss, f"The schema would {', '.join(loss.items)}.", now)

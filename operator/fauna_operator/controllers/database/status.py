@@ -3,6 +3,8 @@
 from collections.abc import Mapping
 from typing import Any
 
+import msgspec
+
 from fauna_operator.controllers.database.model import (
     Action,
     CommitSchema,
@@ -13,11 +15,9 @@ from fauna_operator.controllers.database.model import (
     Plan,
     RetainDatabase,
     RevokeKey,
-    SchemaDiff,
     SetKeyRole,
     WriteDatabase,
 )
-from fauna_operator.controllers.database.plan import confirmation_code
 from fauna_operator.model import Blocked
 from fauna_operator.model.api.database import DatabaseStatus, KeyStatus
 from fauna_operator.model.conditions import ConditionState, conditions, readiness, stored_conditions
@@ -70,12 +70,8 @@ def status(
     ]
     if keys:
         result["keys"] = keys
-    diff = observed.contents.schema if observed.contents else None
-    if isinstance(diff, SchemaDiff) and diff.data_loss:
-        result["pendingDataLoss"] = {
-            "changes": [loss.description for loss in diff.data_loss],
-            "confirmationCode": confirmation_code(observed.timeline, diff),
-        }
+    if planned.consent is not None:  # JSON has lists, which equal those of the stored status
+        result["consent"] = msgspec.json.decode(msgspec.json.encode(planned.consent))
     return result
 
 

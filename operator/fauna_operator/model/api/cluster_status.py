@@ -141,7 +141,7 @@ def stored_role(status: object) -> RoleStatus:
         return RoleStatus()
 
 
-def stored_consent(status: "ClusterStatus") -> Consent | None:
+def stored_consent(status: Mapping[str, object]) -> Consent | None:
     """Return the consent that a status offers, or None if it has no valid one."""
     try:
         return msgspec.convert(status.get("consent"), Consent)

@@ -5,10 +5,12 @@ from typing import Annotated, TypedDict
 import msgspec
 
 from fauna_operator.model.api.common import Condition, DnsLabel, Int32, Int64
+from fauna_operator.model.api.consent import Consent, ConsentCode
 from fauna_operator.model.api.markers import (
     OPTIONAL,
     Column,
     CustomResource,
+    DecodedAs,
     KeyedBy,
     Length,
     OneOf,
@@ -18,6 +20,7 @@ from fauna_operator.model.api.markers import (
     marked,
 )
 from fauna_operator.model.api.units import quantity, seconds
+from fauna_operator.model.objects import Object
 
 ShortDuration = Annotated[
     str,
@@ -46,14 +49,10 @@ class ConfigMapReference(msgspec.Struct, frozen=True):
 
 
 class SchemaSpec(msgspec.Struct, frozen=True, rename="camel"):
-    """The source of the FSL files, and the confirmation code of one destructive change."""
+    """The source of the FSL files."""
 
     config_map_ref: ConfigMapReference
     """The ConfigMap with the schema. Each key that ends in `.fsl` is one file."""
-
-    confirm_data_loss: Annotated[str, Length(max=64), OPTIONAL] = ""
-    """The code from `status.pendingDataLoss.confirmationCode`, which allows one schema change that
-    discards data. It confirms no other change, so it can stay in the manifest."""
 
 
 class KeySpec(msgspec.Struct, frozen=True, rename="camel"):
@@ -149,12 +148,15 @@ class DatabaseSpec(msgspec.Struct, frozen=True, rename="camel"):
 
     protected: bool | None = None
     """Whether the database rejects deleting a collection or an index and shortening retention, even
-    with `schema.confirmDataLoss`. If this field is absent, the operator does not change the
-    setting."""
+    with `confirm`. If this field is absent, the operator does not change the setting."""
 
     schema: SchemaSpec | None = None
     """The complete schema of the database. The operator reverts changes that are made in other
     ways. If this field is absent, the operator does not change the schema."""
+
+    confirm: Annotated[ConsentCode, OPTIONAL] = ""
+    """The code from `status.consent`, which allows one schema change that discards data. It
+    confirms no other change and is valid for no other object, so it can stay in the manifest."""
 
     keys: Annotated[tuple[KeySpec, ...], Length(max=32), KeyedBy("name"), OPTIONAL] = ()
     """The keys of the database's applications. Removing an entry revokes the key at once and
@@ -194,16 +196,6 @@ class KeyStatus(TypedDict, total=False):
     """The revision of the key that the Secret holds."""
 
 
-class PendingDataLoss(TypedDict, total=False):
-    """The `status.pendingDataLoss` of a FaunaDatabase."""
-
-    changes: list[str]
-    """A description of each change."""
-
-    confirmationCode: str
-    """The value of `spec.schema.confirmDataLoss` that allows them."""
-
-
 class DatabaseStatus(TypedDict, total=False):
     """The observed state of the database."""
 
@@ -213,8 +205,8 @@ class DatabaseStatus(TypedDict, total=False):
     keys: list[KeyStatus]
     """The keys that have been written to a Secret."""
 
-    pendingDataLoss: PendingDataLoss
-    """The changes that discard data in a schema that is not applied yet."""
+    consent: Annotated[Object, DecodedAs(Consent)]
+    """The data that the schema would discard, and the code for `spec.confirm` that allows it."""
 
     conditions: Annotated[list[Condition], KeyedBy("type")]
     """The conditions Ready, Reconciling and Stalled."""

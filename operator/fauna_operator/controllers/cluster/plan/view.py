@@ -42,7 +42,6 @@ from fauna_operator.render.customize import KINDS, template_error
 LAG_ENTRIES_MAX = 1_000  # a member that lacks more of the leader's log is not healthy
 EXIT_IDENTITY = 78  # EX_CONFIG: the data directory is corrupt or has the wrong identity
 NODE_GONE_S_MAX = 60.0  # allows a restarted kubelet to register its node again
-CONSENT_LIFETIME_S = 86_400
 EMPTY_VOLUME = "its volume is empty"
 # The reasons for exit code 78 that mean that the data directory cannot be trusted, either because
 # it is damaged or because the peers know a different or newer directory under this member ID. Two
@@ -116,10 +115,8 @@ class View:
 
     def require_consent(self, subject: Subject, loss: Loss, terms: str, reason: Reason) -> Outcome:
         """Offer a code and stop, or return `NOTHING` if `spec.confirm` has that code."""
-        consent = stored_consent(self.observed.status)
-        if consent is None or not subject.is_current(consent, self.now):
-            consent = subject.offer(loss, terms, self.now + CONSENT_LIFETIME_S)
-        elif self.desired.spec.confirm == consent.code:
+        consent = subject.renew(stored_consent(self.observed.status), loss, terms, self.now)
+        if self.desired.spec.confirm == consent.code:
             return NOTHING
         message = f"{consent.message} To proceed, set spec.confirm to {consent.code}"
         return Outcome(blocked=(Blocked(reason, message, final=True, consent=consent),))
