@@ -488,6 +488,29 @@ spec:
               uri:
                 description: The URI of the backup's data.
                 type: string
+              retention:
+                description: >-
+                  The policy under which the stored backup expires if this FaunaBackup is deleted.
+                  Absent for a manual backup, which never expires, and for an inherited one,
+                  which keeps its policy.
+                type: object
+                properties:
+                  schedule:
+                    description: >-
+                      The FaunaScheduledBackup that took the backup. Absent for a base backup.
+                    type: string
+                  runTime:
+                    description: >-
+                      The time of the run. Absent if that is not a time of the schedule, as
+                      with `immediate`.
+                    type: string
+                    format: date-time
+                  keepLast:
+                    description: The schedule's `retention.keepLast`.
+                    type: integer
+                  maxAge:
+                    description: The schedule's `retention.maxAge`.
+                    type: string
               startedAt:
                 description: The time when the backup started.
                 type: string
@@ -574,6 +597,14 @@ spec:
                   Whether this resource stands for the backup that its annotation `fauna.dev/record`
                   describes. Its Job then verifies that backup and takes no new one.
                 type: boolean
+              keepMarker:
+                description: >-
+                  `Stored` once the store records `spec.keep`, which then outlasts this FaunaBackup.
+                  `Pending` while a Job adds or removes that record.
+                type: string
+                enum:
+                - Pending
+                - Stored
               expired:
                 description: >-
                   Whether retention has selected the backup. The operator then deletes the FaunaBackup

@@ -76,10 +76,20 @@ def backups(kubectl: Kubectl, /, name: str, output: str, timeout_s: int, **optio
 @click.argument("backup", metavar="NAME|[SUBFOLDER/]CLUSTER_ID/BACKUP_ID")
 @store_options
 @click.option("--accept-data-loss", is_flag=True, help="Delete the data. This cannot be undone.")
+@click.option(
+    "--ignore-keep", is_flag=True, help="Delete a kept backup whose FaunaBackup no longer exists."
+)
 @_timeout_option(default=900)
 @click.pass_obj
 def delete_backup(
-    kubectl: Kubectl, /, backup: str, timeout_s: int, *, accept_data_loss: bool, **options: str
+    kubectl: Kubectl,
+    /,
+    backup: str,
+    timeout_s: int,
+    *,
+    accept_data_loss: bool,
+    ignore_keep: bool,
+    **options: str,
 ) -> None:
     """Delete one backup from its store, and its FaunaBackup if it has one.
 
@@ -99,6 +109,7 @@ def delete_backup(
         click.echo(f"Nothing was changed. Add --accept-data-loss to delete {uri}.")
         return
     arguments = ["--log-format=json", f"--cluster-id={cluster_id}", f"--backup-id={backup_id}"]
+    arguments += ["--ignore-keep"] if ignore_keep else []
     log = _run_pod(kubectl, deletion_pod(spec, arguments, timeout_s), timeout_s)
     [line] = (each for each in log.splitlines() if each.startswith('{"cluster_id"'))
     if not msgspec.json.decode(line, type=DeletionResult).objects_removed and not resources:

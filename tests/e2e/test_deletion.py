@@ -116,3 +116,24 @@ def test_data_of_an_earlier_cluster_is_pruned(
         assert [] == [path for path in folder.rglob("*") if path.is_file()]
         gone = lambda: not kubernetes.api.items(env.path("faunabackups"))  # noqa: E731
         wait_for("the FaunaBackups to go", gone, seconds_max=TIMEOUT_S)
+
+
+def test_backup_is_kept_and_deleted_only_on_request(
+    kubernetes: Cluster, namespace: str, tmp_path: Path
+) -> None:
+    with backup_env(kubernetes, namespace, tmp_path, replicas=1) as env:
+        terminal = Terminal(env.database, tmp_path)
+        env.backup("orders-first")
+        status = env.await_phase("orders-first", "Completed")
+        folder, delete = env.folder("orders-first"), commands("backup.md", "Delete a backup")[0]
+        for line in commands("backup.md", "Keep a backup"):
+            assert 0 == terminal.run(line)[0]
+
+        kubernetes.kubectl("delete", "-n", namespace, "faunabackup", "orders-first")
+        delete = delete.replace("orders-first", f"{status['clusterID']}/{status['backupID']}")
+        code, output = terminal.run(delete)
+
+        assert (1, True) == (code, "is kept" in output)
+        assert (folder / "manifest.json").exists()
+        assert 0 == terminal.run(f"{delete} --ignore-keep")[0]
+        assert [] == list(folder.glob("*"))

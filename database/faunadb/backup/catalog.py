@@ -13,6 +13,7 @@ A cluster that started from copied volumes keeps the original's cluster ID and w
 `copy-…`. It may be the only one left, so the catalog includes it, as a cluster of its own.
 
 The catalog is computed from the objects themselves. There is no index that could be outdated.
+It omits the backups that retention has marked as expired.
 
 Note: the catalog reads all manifests and the last segment of each window. It compares only the
 sizes of other objects, so a restore can still find damage in them. With keys, it uses only
@@ -45,6 +46,7 @@ from faunadb.backup.archive_format import (
 from faunadb.backup.encryption import KEY_REQUIRED, Refused
 from faunadb.backup.manifest import (
     DAMAGED,
+    EXPIRED,
     LOG,
     MANIFEST,
     Manifest,
@@ -196,6 +198,8 @@ def _read_subfolder(store: ObjectStore, subfolder: str, sizes: Mapping[str, int]
             other_prefixes.add(prefix + found[1])
         elif found and not found[1] and found[3] != LOG:
             ids = found[2], found[3]
+            if f"{backup_folder(*ids)}/{EXPIRED}" in sizes:
+                continue
             tags[ids] = tags.get(ids) or name_tag_of(found[4])
     with ThreadPoolExecutor(READERS) as pool:
         backups = list(pool.map(partial(_read_backup, objects, sizes), sorted(tags)))

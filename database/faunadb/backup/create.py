@@ -26,6 +26,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal, Protocol
 
+from msgspec import UNSET
+
 from faunadb.backup.document_counts import DocumentCounts
 from faunadb.backup.manifest import (
     MANIFEST,
@@ -33,6 +35,7 @@ from faunadb.backup.manifest import (
     PART_BYTES,
     Manifest,
     Part,
+    Retention,
     backup_folder,
     encode_manifest,
     name_tag,
@@ -41,6 +44,7 @@ from faunadb.backup.object_store import ObjectExists, ObjectStore
 from faunadb.backup.parts import PartWriter, iter_copy_pairs
 from faunadb.backup.progress import Progress
 from faunadb.backup.restore import RestoreOptions, Restorer
+from faunadb.backup.retention import set_kept
 from faunadb.backup.role_records import record_role
 from faunadb.backup.snapshot_source import FetchedSnapshot
 from faunadb.backup.verify import (
@@ -83,6 +87,8 @@ class BackupOptions:
     source: SnapshotSource
     part_bytes: int = PART_BYTES
     cluster: str = ""  # the name under which the catalog lists the backup
+    retention: Retention | None = None
+    keep: bool = False
 
 
 @dataclass(frozen=True)
@@ -139,6 +145,8 @@ def _make(options: BackupOptions, context: BackupContext) -> Manifest:
         elif options.verify == "restore":
             _restore_in(folder, manifest, context)
     record_role(objects, options.cluster_id, manifest.role)
+    if options.keep:
+        set_kept(objects, options.cluster_id, options.backup_id, kept=True)
     _commit(manifest, objects)
     return manifest
 
@@ -201,6 +209,7 @@ def _build_manifest(
         cluster=options.cluster,
         created=created,
         verified=options.verify,
+        retention=options.retention or UNSET,
         term=fetched.term,
         index=fetched.index,
         last_ts=record.last_ts,

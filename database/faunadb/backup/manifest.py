@@ -13,6 +13,7 @@ Note: a manifest is untrusted input, so the part names in it are validated befor
 import hashlib
 import re
 from collections.abc import Iterator
+from typing import Annotated
 
 import msgspec
 
@@ -27,6 +28,7 @@ PART_BYTES_MAX = 256 * MIB  # read limit; a pair is never larger than a request
 STORED_BYTES_MAX = PART_BYTES_MAX
 MANIFEST_BYTES_MAX = 64 * MIB  # 100,000 parts, 6 TiB
 MANIFEST = "manifest.json"
+KEEP, EXPIRED = "keep", "expired"  # markers in a backup's folder; see `retention.py`
 LOG = "log"  # folder of the log archive, next to the cluster's backups
 DAMAGED = ".damaged"  # appended to an object's key, it names the record of that object's damage
 _ZEROS = "0" * 64
@@ -49,6 +51,15 @@ class Part(msgspec.Struct, frozen=True, kw_only=True):
     def has_size(self, listed_bytes: int | None) -> bool:
         """Return whether an object of this size can be the part, encrypted or not."""
         return listed_bytes in (self.stored_bytes, encrypted_size(self.stored_bytes))
+
+
+class Retention(msgspec.Struct, frozen=True):
+    """The retention policy of a backup. A base backup has no schedule, and follows all of them."""
+
+    schedule: str = ""
+    run_s: Annotated[int, msgspec.Meta(ge=0)] = 0  # the scheduled Unix time; 0 for an extra backup
+    keep_last: Annotated[int, msgspec.Meta(ge=1)] = 1
+    max_age_s: Annotated[int, msgspec.Meta(ge=0)] = 0  # 0 means no limit
 
 
 class Manifest(msgspec.Struct, frozen=True, kw_only=True):
@@ -75,6 +86,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     demoted_us: int = 0  # see `StateMetadata.demoted_us`
     feature_level: int
     state_hash: str
+    retention: Retention | msgspec.UnsetType = msgspec.UNSET  # unset if it never expires
     pairs: int
     documents: dict[str, int]  # by collection, or `database/collection` in child databases
     parts: tuple[Part, ...]

@@ -17,6 +17,7 @@ from functools import partial
 from faunadb.backup.archive_format import SEGMENT_BYTES_MAX, Segment, decode_segment
 from faunadb.backup.encryption import Refused
 from faunadb.backup.manifest import (
+    EXPIRED,
     MANIFEST,
     MANIFEST_BYTES_MAX,
     STORED_BYTES_MAX,
@@ -112,6 +113,8 @@ def discard(objects: ObjectStore, cluster_id: str, backup_id: str) -> int:
     """Delete a complete or partial backup and return its number of objects. Idempotent."""
     folder = backup_folder(cluster_id, backup_id)
     listed = [stored.key for stored in objects.list(folder)]
+    # The mark goes last, so that retention finishes a deletion that was interrupted.
+    listed.sort(key=lambda key: key.endswith(f"/{EXPIRED}"))
     for key in (f"{folder}/{MANIFEST}", *listed):
         objects.delete(key)
     return len(listed)

@@ -72,6 +72,20 @@ class DeletionResult(Struct, frozen=True):
     objects_removed: int
 
 
+class KeepResult(Struct, frozen=True):
+    """The result of `keep-backup`."""
+
+    backup_id: str
+    kept: bool
+
+
+class ExpiryResult(Struct, frozen=True):
+    """The result of `expire-backups`: numbers of backups. The log has their IDs."""
+
+    marked: int
+    deleted: int
+
+
 class PruneResult(Struct, frozen=True):
     """The result of `prune-backups`."""
 

@@ -31,7 +31,9 @@ from fauna_operator.model.enums import (
 
 FINALIZER = "fauna.dev/backup-data"
 KIND = "FaunaBackup"
+ID_CHARS_MAX = 127  # of a backup in a store
 
+PENDING, STORED = "Pending", "Stored"  # the values of `Record.keep_marker`
 TERMINAL_PHASES = frozenset({BackupPhase.COMPLETED, BackupPhase.FAILED})
 
 # Each level includes the checks of the levels below it.
@@ -147,8 +149,22 @@ class Backup(msgspec.Struct, frozen=True):
         """Why a complete backup outlives this resource, or "" if it is deleted with it."""
         if self.spec.keep:
             return "spec.keep is true"
-        is_retained = self.spec.deletion_policy == "Retain" and not self.record.expired
-        return "deletionPolicy is Retain" if is_retained else ""
+        if self.record.expired:
+            return ""
+        if self.spec.deletion_policy == "Retain":
+            return "deletionPolicy is Retain"
+        return "the store still records spec.keep" if self.record.keep_marker else ""
+
+    @property
+    def is_marker_current(self) -> bool:
+        """Whether the store agrees with `spec.keep`. Only a completed backup has a marker."""
+        wanted = STORED if self.spec.keep else ""
+        return self.record.phase != BackupPhase.COMPLETED or self.record.keep_marker == wanted
+
+    @property
+    def is_storing_keep(self) -> bool:
+        """Whether the resource has to stay until the store records `spec.keep`."""
+        return self.spec.keep and self.record.keep_marker == PENDING
 
     @property
     def depends_on_protection(self) -> bool:
@@ -159,7 +175,7 @@ class Backup(msgspec.Struct, frozen=True):
     def needs_finalizer(self) -> bool:
         """Whether a deletion removes data or an incomplete upload, apart from any protection."""
         if self.record.phase == BackupPhase.COMPLETED:
-            return not self.reason_to_retain
+            return not self.reason_to_retain or self.is_storing_keep
         has_ended_empty = self.record.phase == BackupPhase.FAILED and not self.record.started_at
         return not (self.inherited or has_ended_empty)
 
@@ -176,7 +192,7 @@ class Backup(msgspec.Struct, frozen=True):
     @property
     def stored_id(self) -> str:
         """The ID of the data that the resource stands for, or claims to."""
-        claimed = self.claim.uri.rpartition("/")[2] if self.claim is not None else ""
+        claimed = self.claim.uri.rpartition("/")[2][:ID_CHARS_MAX] if self.claim is not None else ""
         return self.record.backup_id or claimed or self.backup_id
 
     @property
@@ -188,6 +204,11 @@ class Backup(msgspec.Struct, frozen=True):
     def delete_job_name(self) -> str:
         """The name of the Job that deletes the backup data."""
         return f"{self.name}-delete"
+
+    @property
+    def keep_job_name(self) -> str:
+        """The name of the Job that records `spec.keep` in the store."""
+        return f"{self.name}-keep"
 
 
 class SourceCluster(msgspec.Struct, frozen=True):

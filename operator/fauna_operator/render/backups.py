@@ -5,11 +5,12 @@ is owned by its FaunaBackup and is deleted with it. Exit code 64 means invalid a
 fails the Job without a retry.
 """
 
-from collections.abc import Mapping
+import json
+from collections.abc import Iterable, Mapping
 from typing import Any
 
 from fauna_operator.model import Desired, names
-from fauna_operator.model.api.backup import Record
+from fauna_operator.model.api.backup import Record, RecordedRetention
 from fauna_operator.model.api.cluster_status import cluster_status
 from fauna_operator.model.api.common import has_foreign_status
 from fauna_operator.model.api.stores import BackupStore
@@ -33,6 +34,7 @@ SCRATCH = "/scratch"
 EX_USAGE = 64
 FINISHED_JOB_TTL_S = 7 * 86_400  # long enough to read the result after an operator outage
 DELETE_JOB_S_MAX = 900  # the deadline of one Job; a failed Job is recreated
+EXPIRY_INTERVAL_S = 3_600
 GRACE_S = 10
 ARCHIVE_CHECK_SHARE = 0.75  # of the timeout; the check ends before the Job's deadline fails it
 PREFER = {"PreferReplica": "follower", "Leader": "leader"}
@@ -110,10 +112,24 @@ def _backup_args(backup: Backup, cluster: SourceCluster) -> list[str]:
     ]
     if spec.bandwidth_mib_per_second:
         args.append(f"--bandwidth-mib-s={spec.bandwidth_mib_per_second}")
+    if backup.record.retention is not None:
+        args.append(f"--retention={_retention_json(backup.record.retention)}")
+    if backup.record.keep_marker:
+        args.append("--keep")
     if _checks_archive(backup, cluster):
         until = epoch(backup.record.started_at) + seconds(spec.timeout) * ARCHIVE_CHECK_SHARE
         args.append(f"--verify-archive-until={iso(until)}")
     return args
+
+
+def _retention_json(policy: RecordedRetention) -> str:
+    fields = {
+        "schedule": policy.schedule,
+        "run_s": int(epoch(policy.run_time)) if policy.run_time else 0,
+        "keep_last": policy.keep_last,
+        "max_age_s": int(seconds(policy.max_age)) if policy.max_age else 0,
+    }
+    return json.dumps(fields)
 
 
 def _checks_archive(backup: Backup, cluster: SourceCluster) -> bool:
@@ -152,16 +168,56 @@ def delete_job(
 ) -> Manifest:
     """Return the Job that deletes the backup data. It works even if the cluster is gone."""
     flags = ["--only-incomplete"] if only_incomplete else []
+    flags += ["--ignore-keep"] if backup.record.keep_marker else []  # `spec.keep` was unset since
+    metadata = _metadata(backup, backup.delete_job_name, "delete")
+    return _keyless_job(backup, cluster, metadata, "delete-backup", flags)
+
+
+def keep_job(backup: Backup, cluster: SourceCluster | None) -> Manifest:
+    """Return the Job that records `spec.keep` in the store."""
+    flags = [] if backup.spec.keep else ["--release"]
+    metadata = _metadata(backup, backup.keep_job_name, "keep")
+    return _keyless_job(backup, cluster, metadata, "keep-backup", flags)
+
+
+def _keyless_job(
+    backup: Backup, cluster: SourceCluster | None, metadata: Manifest, verb: str, flags: list[str]
+) -> Manifest:
     pod = _store_pod(
         _recorded_settings(backup.record),
         _recorded_storage(backup.record).without_keys,
-        ["delete-backup", *_backup_id_args(backup), *flags],
+        [verb, *_backup_id_args(backup), *flags],
         [],
         [],
     )
-    metadata = _metadata(backup, backup.delete_job_name, "delete")
     deadline_s = min(DELETE_JOB_S_MAX, seconds(backup.spec.timeout))
     return _job(backup, metadata, pod, cluster, backoff_limit=BACKOFF_LIMIT, deadline_s=deadline_s)
+
+
+def expiry_job_name(desired: Desired) -> str:
+    """Return the name of the cluster's `expiry_job`."""
+    return f"{desired.name}-expire-backups"
+
+
+def expiry_job(desired: Desired, cluster: SourceCluster, spared: Iterable[str]) -> Manifest:
+    """Return the Job that applies retention to the stored backups whose ID is not in `spared`."""
+    assert cluster.storage is not None, "a cluster without storage has no backups to expire"
+    args = ["expire-backups", f"--cluster-id={cluster.cluster_id}"]
+    args += (f"--spare={backup_id}" for backup_id in sorted(spared))
+    metadata = {
+        "name": expiry_job_name(desired),
+        "namespace": desired.namespace,
+        "labels": names.labels(desired, component="expiry"),
+        "ownerReferences": [names.owner(desired, controller=True)],
+    }
+    return job(
+        metadata,
+        _store_pod(PodSettings.of_members(desired.spec), cluster.storage, args, [], []),
+        cluster.pod_template,
+        deadline_s=DELETE_JOB_S_MAX,
+        finished_ttl_s=EXPIRY_INTERVAL_S,
+        permanent_exit_codes=[EX_USAGE],
+    )
 
 
 def archive_deployment(desired: Desired, cluster: SourceCluster) -> Manifest:

@@ -14,9 +14,9 @@ from fauna_operator.controllers.backup.model import Observation, PersistRecord
 from fauna_operator.controllers.backup.observe import describe_backup_failure
 from fauna_operator.controllers.backup.plan import plan
 from fauna_operator.controllers.job.observe import parse_job
-from fauna_operator.model.api.backup import Record
+from fauna_operator.model.api.backup import Record, RecordedRetention
 from fauna_operator.model.api.stores import BackupStore, VolumeStore
-from fauna_operator.model.backups import FINALIZER, Backup, SourceCluster
+from fauna_operator.model.backups import FINALIZER, PENDING, Backup, SourceCluster
 from fauna_operator.policy import DEFAULT_POLICY
 from fauna_operator.render.backups import backup_job, delete_job
 from support.process.cluster import Cluster, run_program
@@ -50,6 +50,8 @@ def started_backup(shared_cluster: Cluster) -> tuple[Backup, SourceCluster]:
         cluster_id=shared_cluster.cluster_id,
         image="faunadb",
         storage=BackupStore(pvc=VolumeStore("nas", "orders")),
+        retention=RecordedRetention("daily", "2027-01-15T08:00:00Z", 7, "720h"),
+        keep_marker=PENDING,
         started_at="2027-01-15T08:00:01Z",
     )
     return msgspec.structs.replace(backup, record=record), source
@@ -119,7 +121,7 @@ def test_backup_job_creates_backup_and_delete_job_removes_it(
 
     completed = run_job(job, shared_cluster, tmp_path, tls)
     assert 0 == completed.returncode, completed.stderr
-    [action] = plan(
+    *_, action = plan(
         backup, Observation(cluster=source, job=observe_job(job, completed)), NOW, DEFAULT_POLICY
     ).actions
 

@@ -13,7 +13,7 @@ from faunadb.backup.archive_format import (
     encode_read_point,
     encode_segment,
 )
-from faunadb.backup.manifest import MANIFEST, backup_folder, encode_manifest
+from faunadb.backup.manifest import MANIFEST, Retention, backup_folder, encode_manifest
 from faunadb.backup.object_store import ObjectStore
 from faunadb.backup.replay import format_time
 from faunadb.backup.role_records import record_role
@@ -74,7 +74,13 @@ class History:
         return self
 
     def backup(
-        self, backup_id: str, at: float, *, verified: str = "checksum", is_open: bool = True
+        self,
+        backup_id: str,
+        at: float,
+        *,
+        verified: str = "checksum",
+        is_open: bool = True,
+        retention: Retention | None = None,
     ) -> str:
         """Back up the whole log at minute `at`, and return the key of the backup's part."""
         state = MemoryKeyValue()
@@ -90,6 +96,7 @@ class History:
             backup_id=backup_id,
             created=format_time(minute(at)),
             verified=verified,
+            retention=retention or msgspec.UNSET,
             open_for_clients=is_open,
         )
         folder = backup_folder(self.cluster_id, backup_id)

@@ -24,7 +24,7 @@ NAMESPACE, CLUSTER = "default", "orders"
 CLUSTER_ID = "6f1c2b0e9a7d4f53b8e1d2c3a4f5e607"
 STORAGE = {"s3": {"bucket": "backups", "credentials": {"secretName": "s3"}}}
 LABELS = {names.CLUSTER: CLUSTER, names.MANAGED_BY: names.OPERATOR}
-MUTABLE_STATUS = ("phase", "conditions", "observedGeneration", "expired")  # of a finished backup
+MUTABLE_STATUS = ("phase", "conditions", "observedGeneration", "expired", "keepMarker")
 PARTS = 3  # a backup pod writes this many parts, then the manifest
 
 
@@ -35,6 +35,8 @@ class BackupEnvironment(FaultyApiServer):
     # Backup ID -> parts written. PARTS + 1 means that the manifest is written too.
     store: dict[str, int] = field(default_factory=dict)
     created: dict[str, str] = field(default_factory=dict)  # backup ID -> its manifest's time
+    policies: dict[str, str] = field(default_factory=dict)  # backup ID -> its `--retention`
+    kept: set[str] = field(default_factory=set)  # the IDs of the backups with a keep marker
     now: float = 1_800_000_000.0
     terminating: bool = False  # whether the namespace is being deleted
     # (exit code, termination message) with which the next running pods exit immediately.
@@ -49,7 +51,7 @@ class BackupEnvironment(FaultyApiServer):
             raise Stale(f"{key} exists")
         if self.terminating:
             raise Refused("the namespace is being terminated", code="403")
-        if key[0] == "Job":
+        if key[0] == "Job" and names.BACKUP in manifest["metadata"]["labels"]:
             self._check_job(manifest)
         stored = self.put(manifest)
         self._finish_write()
@@ -160,6 +162,9 @@ class BackupEnvironment(FaultyApiServer):
                 return True
         return False
 
+    def expire_backups(self, spared: set[str]) -> None:
+        """Stand for `faunadb expire-backups`. Nothing expires unless a subclass implements it."""
+
     def status(self, name: str) -> Manifest:
         found: Manifest = self.objects["FaunaBackup", name].get("status", {})
         return found
@@ -178,7 +183,7 @@ class BackupEnvironment(FaultyApiServer):
             "Job created before its backup ID was recorded",
         )
         self._check_invariant(
-            not status.get("completedAt") or args["verb"] == "delete-backup",
+            not status.get("completedAt") or args["verb"] in ("delete-backup", "keep-backup"),
             "finished backup was run again",
         )
         if args["verb"] == "backup":
@@ -240,22 +245,24 @@ class BackupEnvironment(FaultyApiServer):
         self._bump_version(job)
 
     def _step_pod(self, pod: Manifest) -> None:
-        """Simulate one step of `faunadb backup`, `verify` or `delete-backup`."""
+        """Simulate one step of the pod's `faunadb` command."""
         if pod["status"]["phase"] != "Running":
             return
         if self.forced_exits:
             _terminate(pod, *self.forced_exits.pop(0))
             return
         args = _job_args({"spec": {"template": {"spec": pod["spec"]}}})
-        backup = args["--backup-id"]
-        if args["verb"] == "delete-backup":
-            self._check_invariant(
-                not any(each[names.BACKUP] == args["name"] for each in self._writers()),
-                "backup data deleted while a pod is writing it",
-            )
-            if "--only-incomplete" not in args or self.store.get(backup, 0) <= PARTS:
-                self.store.pop(backup, None)
-            _terminate(pod, 0, msgspec.json.encode(example("delete-backup")).decode())
+        backup = args.get("--backup-id", "")
+        if args["verb"] == "expire-backups":
+            flags = (flag.partition("=") for flag in pod["spec"]["containers"][0]["args"])
+            self.expire_backups({value for name, _, value in flags if name == "--spare"})
+            _terminate(pod, 0, msgspec.json.encode(example("expire-backups")).decode())
+        elif args["verb"] == "keep-backup":
+            kept = "--release" not in args
+            (self.kept.add if kept else self.kept.discard)(backup)
+            _terminate(pod, 0, msgspec.json.encode(example("keep-backup", kept=kept)).decode())
+        elif args["verb"] == "delete-backup":
+            self._delete_backup(pod, args)
         elif args["verb"] == "verify":
             level = "restore" if "--restore" in args else "checksum"
             found = msgspec.json.encode(
@@ -267,11 +274,27 @@ class BackupEnvironment(FaultyApiServer):
             pod["begun"] = True
             self.created.setdefault(backup, iso(self.now))
             if self.store.get(backup, 0) <= PARTS:
-                self.store[backup] = 0
+                self.store[backup], self.policies[backup] = 0, args.get("--retention", "")
+                self.kept |= {backup} if "--keep" in args else set()
         elif self.store.get(backup, 0) <= PARTS:
             self.store[backup] = self.store.get(backup, 0) + 1
         else:
             _terminate(pod, 0, msgspec.json.encode(result(backup, args["--verify"])).decode())
+
+    def _delete_backup(self, pod: Manifest, args: Mapping[str, str]) -> None:
+        backup = args["--backup-id"]
+        self._check_invariant(
+            not any(each[names.BACKUP] == args["name"] for each in self._writers()),
+            "backup data deleted while a pod is writing it",
+        )
+        if self.store.get(backup, 0) <= PARTS:
+            self.store.pop(backup, None)
+        elif "--only-incomplete" not in args:
+            if backup in self.kept and "--ignore-keep" not in args:
+                _terminate(pod, 1, '{"reason": "kept"}')
+                return
+            del self.store[backup]
+        _terminate(pod, 0, msgspec.json.encode(example("delete-backup")).decode())
 
     def _collect_garbage(self) -> None:
         """Remove orphaned objects, and deleted objects that have no finalizers left."""
@@ -351,7 +374,7 @@ def _job_args(manifest: Manifest) -> dict[str, str]:
     (container,) = manifest["spec"]["template"]["spec"]["containers"]
     verb, *flags = container["args"]
     found = dict(flag.partition("=")[::2] for flag in flags)
-    return {**found, "verb": verb, "name": found["--backup-id"].rpartition("-")[0]}
+    return {**found, "verb": verb, "name": found.get("--backup-id", "").rpartition("-")[0]}
 
 
 def _verifies(item: Manifest) -> bool:

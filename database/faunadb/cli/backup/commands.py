@@ -139,6 +139,13 @@ def _scratch_dir_option(command: Any) -> Any:
     help="Afterwards, verify the log archive since the last two backups, and stop at this RFC 3339 "
     "time at the latest. The result reports the outcome, which never fails the backup.",
 )
+@click.option(
+    "--retention",
+    metavar="JSON",
+    help="The policy under which `expire-backups` deletes this backup, with the fields schedule, "
+    "run_s, keep_last and max_age_s. Without it, the backup never expires.",
+)
+@click.option("--keep", is_flag=True, help="Mark the backup as kept, as `keep-backup` does.")
 def backup(**options: Any) -> None:
     """Back up a running cluster to an object store."""
     from faunadb.cli.backup.run import run_backup  # noqa: PLC0415 - keeps --help fast
@@ -354,6 +361,7 @@ def find_cluster(**options: Any) -> None:
     is_flag=True,
     help="Delete only the parts of an interrupted backup, and leave a complete one.",
 )
+@click.option("--ignore-keep", is_flag=True, help="Delete the backup even if it is kept.")
 def delete_backup(**options: Any) -> None:
     """Delete a backup from the object store.
 
@@ -362,6 +370,37 @@ def delete_backup(**options: Any) -> None:
     from faunadb.cli.backup.run import run_delete_backup  # noqa: PLC0415 - keeps --help fast
 
     run_delete_backup(options)
+
+
+@click.command("keep-backup")
+@_cluster_id_option
+@_backup_id_option
+@_store_options
+@click.option("--release", is_flag=True, help="Stop keeping the backup.")
+def keep_backup(**options: Any) -> None:
+    """Protect a backup from `expire-backups` and `delete-backup`.
+
+    This also recovers a backup that has expired and is not deleted yet.
+    """
+    from faunadb.cli.backup.run import run_keep_backup  # noqa: PLC0415 - keeps --help fast
+
+    run_keep_backup(options)
+
+
+@click.command("expire-backups")
+@_cluster_id_option
+@_store_options
+@_key_option
+@click.option("--spare", multiple=True, metavar="BACKUP_ID", help="Do not expire this backup.")
+def expire_backups(**options: Any) -> None:
+    """Apply the retention policies that are recorded in the backups of a cluster.
+
+    An expired backup is hidden from new restores, and a run at least 12 hours later deletes it. The
+    operator runs this command every hour, and spares the backups that have a FaunaBackup.
+    """
+    from faunadb.cli.backup.run import run_expire_backups  # noqa: PLC0415 - keeps --help fast
+
+    run_expire_backups(options)
 
 
 @click.command("prune-backups")
@@ -469,6 +508,8 @@ BACKUP_COMMANDS = (
     verify,
     restore,
     delete_backup,
+    keep_backup,
+    expire_backups,
     prune_backups,
     archive,
     replay,

@@ -21,12 +21,13 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any, NoReturn, TypeVar
 
+import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from faunadb.backup import manifest, replay, verify
+from faunadb.backup import manifest, replay, retention, verify
 from faunadb.backup.archive_format import TargetUnreachable
 from faunadb.backup.catalog import Catalog, catalog_of, read_catalog
 from faunadb.backup.create import (
@@ -68,7 +69,9 @@ from faunadb.cli.results import (
     BackupResult,
     DeletionResult,
     DryRunResult,
+    ExpiryResult,
     FoundSource,
+    KeepResult,
     PruneResult,
     RestoredResult,
     SearchResult,
@@ -96,6 +99,10 @@ def run_backup(options: dict[str, Any]) -> None:
         until_s = replay.parse_time(until) / 1e6 if until else None
     except ValueError as error:
         fail(USAGE, "usage", str(error))
+    try:
+        policy = msgspec.json.decode(options["retention"] or "null", type=manifest.Retention | None)
+    except msgspec.DecodeError as error:
+        fail(USAGE, "usage", f"--retention is not a valid policy: {error}")
 
     def work(context: BackupContext) -> BackupResult:
         source = MemberSnapshotSource(
@@ -111,6 +118,8 @@ def run_backup(options: dict[str, Any]) -> None:
             scratch_dir=options["scratch_dir"],
             source=source,
             cluster=options["cluster_name"],
+            retention=policy,
+            keep=options["keep"],
         )
         ids = options["cluster_id"], options["backup_id"]
         is_retry = until_s is not None and verify.find_manifest(context.objects, *ids) is not None
@@ -237,13 +246,43 @@ def run_delete_backup(options: dict[str, Any]) -> None:
 
     def work(context: BackupContext) -> DeletionResult:
         objects, ids = context.objects, (options["cluster_id"], options["backup_id"])
-        if not options["only_incomplete"]:
-            return DeletionResult(*ids, verify.discard(objects, *ids))
-        if manifest.MANIFEST in verify.object_names(objects, *ids):
-            return DeletionResult(*ids, 0)
-        return DeletionResult(*ids, verify.discard_unfinished(objects, *ids))
+        names = verify.object_names(objects, *ids)
+        is_complete = manifest.MANIFEST in names
+        if options["only_incomplete"]:
+            return DeletionResult(
+                *ids, 0 if is_complete else verify.discard_unfinished(objects, *ids)
+            )
+        if is_complete and manifest.KEEP in names and not options["ignore_keep"]:
+            fail(1, "kept", f"backup {ids[1]} is kept; to delete it anyway, pass --ignore-keep")
+        return DeletionResult(*ids, verify.discard(objects, *ids))
 
     _run("delete-backup", options, work)
+
+
+def run_keep_backup(options: dict[str, Any]) -> None:
+    """Run `faunadb keep-backup` and exit."""
+
+    def work(context: BackupContext) -> KeepResult:
+        ids, kept = (options["cluster_id"], options["backup_id"]), not options["release"]
+        if kept and manifest.MANIFEST not in verify.object_names(context.objects, *ids):
+            _fail_without_backup(*ids)
+        retention.set_kept(context.objects, *ids, kept=kept)
+        return KeepResult(options["backup_id"], kept)
+
+    _run("keep-backup", options, work)
+
+
+def run_expire_backups(options: dict[str, Any]) -> None:
+    """Run `faunadb expire-backups` and exit."""
+
+    def work(context: BackupContext) -> ExpiryResult:
+        marked, deleted = retention.expire(
+            context.objects, options["cluster_id"], frozenset(options["spare"]), time.time()
+        )
+        context.progress.stage("backups_expired", marked=marked, deleted=deleted)
+        return ExpiryResult(len(marked), len(deleted))
+
+    _run("expire-backups", options, work)
 
 
 def run_prune_backups(options: dict[str, Any]) -> None:
@@ -312,6 +351,9 @@ def _select_point(context: BackupContext, options: dict[str, Any]) -> RestorePoi
     if query is None:
         ids = options["from_cluster_id"], options["backup_id"]
         found = _require_manifest(context.objects, *ids, options["manifest_sha256"])
+        if manifest.EXPIRED in verify.object_names(context.objects, *ids):
+            advice = "restore another one, or recover it with faunadb keep-backup"
+            fail(1, "no_backup", f"backup {ids[1]} has expired and will be deleted; {advice}")
         verify.read_back(context.objects, found, context.progress)
         return RestorePoint(found, options["target"])
     context.progress.stage("list_backups")
@@ -527,12 +569,13 @@ def _require_manifest(
 ) -> manifest.Manifest:
     manifest = verify.find_manifest(objects, cluster_id, backup_id, sha256.lower())
     if manifest is None:
-        fail(
-            1,
-            "no_backup",
-            f"the object store has no complete backup {backup_id} of cluster {cluster_id}",
-        )
+        _fail_without_backup(cluster_id, backup_id)
     return manifest
+
+
+def _fail_without_backup(cluster_id: str, backup_id: str) -> NoReturn:
+    why = f"the object store has no complete backup {backup_id} of cluster {cluster_id}"
+    fail(1, "no_backup", why)
 
 
 def _run(

@@ -10,6 +10,7 @@ from fauna_operator.clients.archiver_api import ReadReport
 from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.controllers.archive.act import Actor
 from fauna_operator.controllers.archive.base_backups import started_event
+from fauna_operator.controllers.archive.expiry import BackupExpiry
 from fauna_operator.controllers.archive.model import Observation
 from fauna_operator.controllers.archive.observe import observe
 from fauna_operator.controllers.archive.plan import Action, plan
@@ -66,6 +67,7 @@ class ArchiveReconciler(Reconciler):
         self._changes = changes
         self._read_report = read_report
         self._metrics = metrics
+        self._expiry = BackupExpiry(self._kube)
         self._written_at = 0.0  # Unix time of the last status write
         self._replayer_refusal: Event | None = None  # the last one, which is not repeated
         # The change count and the time of the last reconcile, if that one had nothing to do.
@@ -97,11 +99,13 @@ class ArchiveReconciler(Reconciler):
             attempted = any(isinstance(action, Create) for action in actions)
             status = updated_status(observed, now, attempted=attempted)
             await self._write_status(writer, desired, status, now)
+        await self._expiry.reconcile(writer, observed, now)
         if observed.needs_archiver and not observed.members_stopped:
             return SETTLING_POLL_S if _is_settling(writer.status, "False", now) else POLL_S
         if observed.needs_replayer:
             return POLL_S
-        if count is not None and not actions and writer.status == status:
+        expires_backups = observed.source.storage is not None and not observed.members_stopped
+        if count is not None and not actions and writer.status == status and not expires_backups:
             self._idle = count, now
         return POLL_S if observed.certificate_problem else IDLE_S
 

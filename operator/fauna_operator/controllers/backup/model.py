@@ -4,7 +4,7 @@ import msgspec
 
 from fauna_operator.model import Job
 from fauna_operator.model.actions import Blocked, Create, Delete
-from fauna_operator.model.api.backup import Record
+from fauna_operator.model.api.backup import Record, RecordedRetention
 from fauna_operator.model.backups import SourceCluster
 
 
@@ -14,6 +14,8 @@ class Observation(msgspec.Struct, frozen=True):
     cluster: SourceCluster | None = None  # None if it is missing or being deleted
     job: Job | None = None  # the Job that takes the backup
     delete_job: Job | None = None  # the Job that deletes the data
+    keep_job: Job | None = None  # the Job that records `spec.keep` in the store
+    retention: RecordedRetention | None = None  # read only until the backup starts
     # Jobs of an earlier FaunaBackup of this name that the garbage collector will never delete.
     orphaned_jobs: tuple[Job, ...] = ()
     active_pods: int = 0  # unfinished backup pods, even if their Job has been deleted

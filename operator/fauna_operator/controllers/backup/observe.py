@@ -6,20 +6,27 @@ earlier FaunaBackup of this name, is ignored. If it has lost its owner, it is re
 
 import asyncio
 from collections.abc import Sequence
+from contextlib import suppress
+
+import msgspec
 
 from fauna_operator.clients.kube import KubernetesReader
-from fauna_operator.clients.lookups import active_restores, is_terminating
+from fauna_operator.clients.lookups import active_restores, is_run_of, is_terminating
 from fauna_operator.controllers.backup.model import Observation
+from fauna_operator.controllers.cron import MINUTE_S, CronSchedule, InvalidSchedule
 from fauna_operator.controllers.job.observe import DETAIL_CHARS_MAX, observe_job
 from fauna_operator.controllers.job.outcome import external_failure
 from fauna_operator.model import Job, names
-from fauna_operator.model.api.backup import BackupStatus
+from fauna_operator.model.api.backup import BackupStatus, RecordedRetention
 from fauna_operator.model.api.cluster_status import cluster_status
 from fauna_operator.model.api.common import stored_status
 from fauna_operator.model.api.restore import RestoreStatus
-from fauna_operator.model.backups import KIND, Backup, SourceCluster
+from fauna_operator.model.api.schedule import ScheduleSpec
+from fauna_operator.model.backups import KIND, PENDING, Backup, SourceCluster
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.containers import termination
+from fauna_operator.model.dates import iso
+from fauna_operator.model.enums import BackupPhase
 from fauna_operator.model.objects import Object
 from fauna_operator.model.results.failure import Failure
 from fauna_operator.policy import OperatorPolicy
@@ -32,8 +39,9 @@ from fauna_operator.render.ownership import (
 )
 
 
-async def observe(kube: KubernetesReader, backup: Backup, policy: OperatorPolicy) -> Observation:
+async def observe(kube: KubernetesReader, resource: Object, policy: OperatorPolicy) -> Observation:
     """Read the objects that a backup depends on. Raises `OperatorError` if a read fails."""
+    backup = Backup.from_resource(resource)
     namespace, cluster = backup.namespace, backup.spec.cluster_ref.name
     try:
         async with asyncio.TaskGroup() as group:
@@ -43,6 +51,8 @@ async def observe(kube: KubernetesReader, backup: Backup, policy: OperatorPolicy
             pods = group.create_task(kube.find("Pod", namespace, {names.BACKUP: backup.name}))
             running_backups = group.create_task(_other_running_backups(kube, backup))
             deletion = group.create_task(_read_delete_job(kube, backup))
+            keeping = group.create_task(_read_keep_job(kube, backup))
+            retention = group.create_task(_read_retention(kube, backup, resource))
             restores = group.create_task(_restores_reading(kube, backup))
         source = parse_cluster(cluster_resource.result(), policy.member_image)
         missing = await _missing_dependency(kube, backup, source)
@@ -52,7 +62,11 @@ async def observe(kube: KubernetesReader, backup: Backup, policy: OperatorPolicy
         cluster=source,
         job=await _own_job(kube, backup, backup_job.result(), pods.result()),
         delete_job=await _own_job(kube, backup, deletion.result(), pods.result()),
-        orphaned_jobs=_orphaned_jobs(backup, backup_job.result(), deletion.result()),
+        keep_job=await _own_job(kube, backup, keeping.result(), pods.result()),
+        retention=retention.result(),
+        orphaned_jobs=_orphaned_jobs(
+            backup, backup_job.result(), deletion.result(), keeping.result()
+        ),
         active_pods=_count_active_pods(pods.result()),
         running_backups=running_backups.result(),
         restores=restores.result(),
@@ -99,9 +113,9 @@ async def _missing_dependency(
     """Return a message about the first missing Secret or PVC that the Jobs mount, or ""."""
     namespace, recorded = backup.namespace, backup.record.storage
     storage = recorded or backup.spec.storage or (source.storage if source is not None else None)
-    required = []
+    required, has_ended = [], backup.deleted is not None or bool(backup.record.completed_at)
     if storage is not None:
-        if backup.deleted is not None:
+        if has_ended:
             storage = storage.without_keys
         elif recorded is None and source is not None:
             storage = storage.with_keys_of(source.storage)
@@ -111,7 +125,7 @@ async def _missing_dependency(
     for kind, name in required:
         if await kube.get(kind, namespace, name) is None:
             return f"{kind} {name} not found"
-    if backup.deleted is not None or backup.inherited:  # the Job does not connect to members
+    if has_ended or backup.inherited:  # the Job does not connect to members
         return ""
     cluster = backup.spec.cluster_ref.name
     name = tls_secret(cluster)
@@ -179,6 +193,33 @@ async def _read_delete_job(kube: KubernetesReader, backup: Backup) -> Object | N
     if backup.deleted is None:
         return None
     return await kube.get("Job", backup.namespace, backup.delete_job_name)
+
+
+async def _read_keep_job(kube: KubernetesReader, backup: Backup) -> Object | None:
+    if backup.record.keep_marker != PENDING or not backup.record.completed_at:
+        return None
+    return await kube.get("Job", backup.namespace, backup.keep_job_name)
+
+
+async def _read_retention(
+    kube: KubernetesReader, backup: Backup, resource: Object
+) -> RecordedRetention | None:
+    """Return the policy of a new backup. It comes from the schedule, so a user cannot choose it."""
+    if backup.record.phase != BackupPhase.PENDING or backup.inherited:
+        return None
+    if is_managed(resource, names.COMPONENT, names.BASE_BACKUP):
+        return RecordedRetention()
+    name, _, minute = backup.name.rpartition("-")
+    if not is_run_of(resource, name):
+        return None
+    schedule = await kube.get("FaunaScheduledBackup", backup.namespace, name)
+    spec = msgspec.convert(schedule["spec"], ScheduleSpec) if schedule else None
+    if spec is None or spec.template.spec.cluster_ref != backup.spec.cluster_ref:
+        return None
+    at, run_time = int(minute) * MINUTE_S, ""
+    with suppress(InvalidSchedule):
+        run_time = iso(at) if CronSchedule(spec.schedule, spec.time_zone).last(at) == at else ""
+    return RecordedRetention(name, run_time, spec.retention.keep_last, spec.retention.max_age)
 
 
 def _count_active_pods(pods: Sequence[Object]) -> int:

@@ -35,6 +35,8 @@ from fauna_operator.model.api.units import seconds
 from fauna_operator.model.backups import (
     ARCHIVE_VERDICTS,
     KIND,
+    PENDING,
+    STORED,
     TERMINAL_PHASES,
     VERIFY_LEVELS,
     Backup,
@@ -45,9 +47,9 @@ from fauna_operator.model.backups import (
 from fauna_operator.model.dates import epoch, iso
 from fauna_operator.model.enums import AnyReason, BackupPhase, Reason
 from fauna_operator.model.limits import truncated
-from fauna_operator.model.results.jobs import BackupResult
+from fauna_operator.model.results.jobs import BackupResult, KeepResult
 from fauna_operator.policy import OperatorPolicy
-from fauna_operator.render.backups import backup_job, delete_job
+from fauna_operator.render.backups import backup_job, delete_job, keep_job
 from fauna_operator.render.customize import SUPERSEDED, supersedes
 
 COPY_SUBPATH = r"copy-[0-9a-f]{1,32}"  # the form of `ClusterIdentity.backup_subpath`
@@ -122,6 +124,14 @@ class View:
         return self.backup.record.phase == BackupPhase.COMPLETED and bool(self.reason_to_retain)
 
     @property
+    def with_allowed_image(self) -> Backup:
+        """The backup, with the cluster's pod settings if its recorded image is now forbidden."""
+        backup, cluster = self.backup, self.observed.cluster
+        if cluster is None or not self.policy.restrictions.image_error(backup.record.image, {}):
+            return backup
+        return msgspec.structs.replace(backup, record=with_pod_settings(backup.record, cluster))
+
+    @property
     def remaining_s(self) -> float:
         """The seconds until a started backup exceeds `spec.timeout`."""
         deadline = epoch(self.backup.record.started_at) + seconds(self.backup.spec.timeout)
@@ -171,6 +181,54 @@ def stop_job_when_deleted(view: View) -> RuleResult:
     return None
 
 
+def ensure_finalizer(view: View) -> RuleResult:
+    """Hold the finalizer exactly while deleting the resource leaves work to do in the store."""
+    backup = view.backup
+    is_needed = backup.needs_finalizer and (backup.is_storing_keep or not view.is_retained)
+    if backup.deleted is not None or is_needed == backup.has_finalizer:
+        return None
+    return (AddFinalizer() if is_needed else RemoveFinalizer("no data to delete"),)
+
+
+def store_keep(view: View) -> RuleResult:
+    """Record a change of `spec.keep` in the store, where it outlasts the resource.
+
+    The Job exists only while the marker is pending, so no result of an earlier change is trusted.
+    """
+    backup, job = view.backup, view.observed.keep_job
+    if backup.is_marker_current or not view.owns_data or _abandons_marker(view):
+        return None
+    if backup.record.keep_marker != PENDING:
+        return (_with_marker(backup, PENDING),)
+    if job is None and view.observed.missing:
+        return _wait(Reason.DEPENDENCY_MISSING, view.observed.missing)
+    if job is None:
+        return (Create(keep_job(view.with_allowed_image, view.observed.cluster)),)
+    if job.state == "Running" or job.deleting:
+        return _wait_for_job(job, Reason.WAITING, "recording spec.keep in the store")
+    is_done = job.state == "Complete" and job.result(KeepResult).kept == backup.spec.keep
+    done = (_with_marker(backup, STORED if backup.spec.keep else ""),) if is_done else ()
+    return (_delete(job, job.message or "it has ended"), *done)
+
+
+def _abandons_marker(view: View) -> bool:
+    """Return whether a backup that is being deleted goes without updating its marker."""
+    backup = view.backup
+    if backup.deleted is None:
+        return backup.record.expired and not backup.spec.keep
+    is_stuck = view.observed.missing or _has_failed_for_long(view, view.observed.keep_job)
+    return bool(is_stuck) or not (backup.spec.keep and backup.has_finalizer)
+
+
+def _with_marker(backup: Backup, marker: str) -> PersistRecord:
+    record = msgspec.structs.replace(backup.record, keep_marker=marker)
+    return PersistRecord(record, f"set keepMarker to {marker or 'none'}")
+
+
+def _has_failed_for_long(view: View, job: Job | None) -> bool:
+    return view.deleted_s > DELETE_RETRY_S_MAX and job is not None and job.state == "Failed"
+
+
 def remove_finalizer(view: View) -> RuleResult:
     """Release a deleted backup once its data is gone, is to be retained, or cannot be deleted."""
     if view.backup.deleted is None:
@@ -183,10 +241,7 @@ def remove_finalizer(view: View) -> RuleResult:
         (job is not None and job.state == "Complete", RemoveFinalizer("the data was deleted")),
         (view.is_retained, _retain(view, view.reason_to_retain)),
         (not view.owns_data, _retain(view, "the data belongs to the cluster that was copied")),
-        (
-            view.deleted_s > DELETE_RETRY_S_MAX and job is not None and job.state == "Failed",
-            _retain(view, "deleting the data failed"),
-        ),
+        (_has_failed_for_long(view, job), _retain(view, "deleting the data failed")),
         (bool(view.observed.missing), _retain(view, view.observed.missing)),
     )
     return next(((action,) for applies, action in reasons if applies), None)
@@ -203,9 +258,7 @@ def delete_data(view: View) -> RuleResult:
     job = view.observed.delete_job
     if view.observed.restores:
         return _wait(Reason.IN_USE, f"{view.observed.restores[0]} is reading this backup")
-    backup, cluster = view.backup, view.observed.cluster
-    if cluster is not None and view.policy.restrictions.image_error(backup.record.image, {}):
-        backup = msgspec.structs.replace(backup, record=with_pod_settings(backup.record, cluster))
+    backup, cluster = view.with_allowed_image, view.observed.cluster
     is_decided = backup.record.phase == BackupPhase.COMPLETED or backup.record.expired
     wanted = delete_job(backup, cluster, only_incomplete=backup.spec.keep or not is_decided)
     if job is None:
@@ -215,14 +268,6 @@ def delete_data(view: View) -> RuleResult:
     if job.state == "Failed" and not job.deleting:
         return (_delete(job, f"the Job failed: {job.message or job.reason}"),)
     return _wait_for_job(job, Reason.DELETING, "deleting the data")
-
-
-def ensure_finalizer(view: View) -> RuleResult:
-    """Hold the finalizer exactly while deleting the resource has to remove data."""
-    is_needed = view.backup.needs_finalizer and not view.is_retained
-    if is_needed == view.backup.has_finalizer:
-        return None
-    return (AddFinalizer() if is_needed else RemoveFinalizer("no data to delete"),)
 
 
 def delete_when_expired(view: View) -> RuleResult:
@@ -306,7 +351,12 @@ def record_start(view: View) -> RuleResult:
     assert cluster is not None, "checked by _start_blocker"
     assert storage is not None, "checked by _start_blocker"
     started = _started(view, cluster, storage, cluster.cluster_id)
-    started = msgspec.structs.replace(started, incarnation=cluster.incarnation)
+    started = msgspec.structs.replace(
+        started,
+        incarnation=cluster.incarnation,
+        retention=view.observed.retention,
+        keep_marker=PENDING if backup.spec.keep else "",
+    )
     return (PersistRecord(started, f"start {started.backup_id} at {started.uri}"),)
 
 
@@ -447,6 +497,7 @@ def _check_result(view: View, job: Job, result: BackupResult) -> PersistRecord:
         verified=verified,
         verified_at=iso(view.now) if verified != "None" else "",
         archive_check=result.archive if result.archive in ARCHIVE_VERDICTS else "",
+        keep_marker=STORED if record.keep_marker else "",
         archive_check_message=truncated(result.archive_detail),
     )
     return PersistRecord(
@@ -465,9 +516,10 @@ RULES = (
     Rule("stop_when_namespace_terminates", stop_when_namespace_terminates),
     Rule("delete_orphaned_jobs", delete_orphaned_jobs),
     Rule("stop_job_when_deleted", stop_job_when_deleted),
+    Rule("ensure_finalizer", ensure_finalizer),
+    Rule("store_keep", store_keep),
     Rule("remove_finalizer", remove_finalizer),
     Rule("delete_data", delete_data),
-    Rule("ensure_finalizer", ensure_finalizer),
     Rule("delete_when_expired", delete_when_expired),
     Rule("stop_when_finished", stop_when_finished),
     Rule("record_claim", record_claim),

@@ -65,7 +65,7 @@ class BackupReconciler(Reconciler):
             return None
         async with self._locks.get(backup.namespace, backup.spec.cluster_ref.name):
             now = self._clock()
-            observed = await observe(self._kube, backup, self._policy)
+            observed = await observe(self._kube, resource, self._policy)
             planned = plan(backup, observed, now, self._policy)
             actor = Actor(self._writer_for(resource), backup, now)
             await actor.update_status(self._last_error or planned.blocked)
@@ -90,6 +90,7 @@ def is_finished(resource: Object) -> bool:
     backup = Backup.from_resource(resource)
     return (
         not backup.is_deleting
+        and backup.is_marker_current
         and (backup.has_finalizer == backup.needs_finalizer or backup.depends_on_protection)
         and status.observed_generation == backup.generation
     )

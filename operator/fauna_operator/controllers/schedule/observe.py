@@ -1,7 +1,7 @@
 """API reads for a FaunaScheduledBackup: its backups, and the restores that are using them."""
 
-from fauna_operator.clients.kube import CLOCK_SKEW_S_MAX, KubernetesReader
-from fauna_operator.clients.lookups import active_restores
+from fauna_operator.clients.kube import KubernetesReader
+from fauna_operator.clients.lookups import active_restores, is_run_of
 from fauna_operator.controllers.cron import MINUTE_S
 from fauna_operator.controllers.schedule.plan import Observation, Schedule
 from fauna_operator.controllers.schedule.retention import ScheduledBackup
@@ -10,14 +10,13 @@ from fauna_operator.model.api.cluster_status import cluster_status
 from fauna_operator.model.backups import KIND, Backup
 from fauna_operator.model.dates import epoch
 from fauna_operator.model.enums import BackupPhase
-from fauna_operator.model.objects import Object
-from fauna_operator.render.ownership import belongs_to_cluster, is_managed
+from fauna_operator.render.ownership import belongs_to_cluster
 
 
 async def observe(kube: KubernetesReader, schedule: Schedule) -> Observation:
     """Read the backups that the schedule has created. Raises `OperatorError` if a read fails."""
     items = await kube.find(KIND, schedule.namespace, {names.SCHEDULE: schedule.name})
-    runs = [Backup.from_resource(item) for item in items if _is_run_of(item, schedule)]
+    runs = [Backup.from_resource(item) for item in items if is_run_of(item, schedule.name)]
     # Until a Job has verified an inherited backup, only its name counts.
     backups = tuple(
         _summary(b) for b in runs if not b.inherited or b.record.phase == BackupPhase.COMPLETED
@@ -51,23 +50,6 @@ async def _read_base_backups(
         for item in await kube.find(KIND, schedule.namespace, selector)
         if belongs_to_cluster(item, spec.cluster_ref.name)
         and item["spec"]["clusterRef"]["name"] == spec.cluster_ref.name
-    )
-
-
-def _is_run_of(item: Object, schedule: Schedule) -> bool:
-    """Return whether a backup has the labels and the name of a run that was due when created.
-
-    A name with a later time would otherwise suppress every run until then. Leading zeros would give
-    one time many names, which could displace the schedule's whole history.
-    """
-    prefix, _, minute = item["metadata"]["name"].rpartition("-")
-    latest = epoch(item["metadata"]["creationTimestamp"]) + CLOCK_SKEW_S_MAX
-    return (
-        is_managed(item, names.SCHEDULE, schedule.name)
-        and prefix == schedule.name
-        and minute.isdecimal()
-        and minute == str(int(minute))
-        and int(minute) * MINUTE_S <= latest
     )
 
 

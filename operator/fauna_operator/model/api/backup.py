@@ -89,6 +89,22 @@ class BackupSpec(msgspec.Struct, frozen=True, rename="camel"):
     """Attempt the backup even if the cluster's Available condition is not True."""
 
 
+class RecordedRetention(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
+    """The retention policy that is stored with a backup."""
+
+    schedule: str = ""
+    """The FaunaScheduledBackup that took the backup. Absent for a base backup."""
+
+    run_time: Time = ""
+    """The time of the run. Absent if that is not a time of the schedule, as with `immediate`."""
+
+    keep_last: int = 1
+    """The schedule's `retention.keepLast`."""
+
+    max_age: str = ""
+    """The schedule's `retention.maxAge`."""
+
+
 class Record(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
     """The facts about a backup that are persisted in its status.
 
@@ -125,6 +141,10 @@ class Record(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
 
     uri: str = ""
     """The URI of the backup's data."""
+
+    retention: RecordedRetention | None = None
+    """The policy under which the stored backup expires if this FaunaBackup is deleted. Absent for a
+    manual backup, which never expires, and for an inherited one, which keeps its policy."""
 
     started_at: Time = ""
     """The time when the backup started."""
@@ -189,6 +209,10 @@ class Record(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
     inherited: bool = False
     """Whether this resource stands for the backup that its annotation `fauna.dev/record` describes.
     Its Job then verifies that backup and takes no new one."""
+
+    keep_marker: Annotated[str, OneOf("Pending", "Stored")] = ""
+    """`Stored` once the store records `spec.keep`, which then outlasts this FaunaBackup. `Pending`
+    while a Job adds or removes that record."""
 
     expired: bool = False
     """Whether retention has selected the backup. The operator then deletes the FaunaBackup and its

@@ -86,6 +86,12 @@ class InspectionResult(msgspec.Struct, frozen=True):
         return self.incarnation, self.last_term, self.last_index
 
 
+class KeepResult(msgspec.Struct, frozen=True):
+    """The result of `faunadb keep-backup`."""
+
+    kept: bool | None = None
+
+
 class DeletionResult(msgspec.Struct, frozen=True):
     """The result of `faunadb delete-backup`, which the plugin runs."""
 

@@ -16,7 +16,7 @@ import pytest
 
 from faunadb.backup.archive_format import TargetUnreachable
 from faunadb.backup.create import BackupContext, BackupOptions, Verify, make_backup
-from faunadb.backup.manifest import Manifest
+from faunadb.backup.manifest import Manifest, Retention
 from faunadb.backup.object_store import FolderObjectStore, ObjectMissing, ObjectStore, StoreFailed
 from faunadb.backup.progress import Progress
 from faunadb.backup.restore_point import RestoreQuery, select
@@ -116,6 +116,17 @@ def test_backup_contains_the_state(copy: Path, tmp_path: Path, verify: Verify) -
         *(f"{FOLDER}/{part.name}" for part in manifest.parts),
     }
     assert ["store"] == [path.name for path in tmp_path.iterdir()], "scratch files were left"
+
+
+def test_backup_records_its_policy_and_its_keep_marker(copy: Path, tmp_path: Path) -> None:
+    objects, policy = FolderObjectStore(tmp_path / "store"), Retention("daily", 60, 7)
+
+    make_backup(options(copy, tmp_path, retention=policy, keep=True), context(objects))
+
+    manifest = find_manifest(objects, CLUSTER_ID, "b1")
+    assert manifest is not None
+    assert policy == manifest.retention
+    assert f"{FOLDER}/keep" in stored_keys(objects)
 
 
 def test_backup_is_split_into_parts(copy: Path, tmp_path: Path) -> None:

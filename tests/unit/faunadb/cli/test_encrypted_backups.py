@@ -18,6 +18,7 @@ from faunadb.backup.archive_format import decode_segment, encode_segment
 from faunadb.backup.archive_retention import trim
 from faunadb.backup.encrypted_store import EncryptedStore
 from faunadb.backup.encryption import MAGIC, Refused, decrypt, encrypt, encrypted_size, read_keyring
+from faunadb.backup.manifest import Retention
 from faunadb.backup.object_store import FolderObjectStore, StoreFailed, Subfolder
 from faunadb.backup.replay import format_time
 from faunadb.cli.main import commands
@@ -113,6 +114,36 @@ def test_listing_and_deletion_need_no_key(env: Env) -> None:
     assert key_id(KEY) in env.run("list-backups", keys=False).stdout
     delete = ("delete-backup", f"--cluster-id={CLUSTER_ID}", "--backup-id=b2")
     assert 2 == result(env.run(*delete, keys=False))["objects_removed"]
+
+
+def test_kept_backup_is_deleted_only_after_its_release_or_with_a_flag(env: Env) -> None:
+    ids = (f"--cluster-id={CLUSTER_ID}", "--backup-id=b2")
+    assert "no complete backup" in error(env.run("keep-backup", *ids, keys=False))
+
+    for way_out in (("delete-backup", "--ignore-keep"), ("keep-backup", "--release")):
+        env.fill()
+        result(env.run("keep-backup", *ids, keys=False))
+        assert "--ignore-keep" in error(env.run("delete-backup", *ids, keys=False))
+        result(env.run(*way_out, *ids, keys=False))
+        result(env.run("delete-backup", *ids, keys=False))
+        assert [] == list(env.plain.list(f"{CLUSTER_ID}/b2"))
+
+
+def test_expired_backup_is_refused_by_new_restores_until_it_is_kept(env: Env) -> None:
+    history = History(env.encrypted)
+    for at in (2, 3):
+        history.write(at).backup(f"b{at}", at, retention=Retention("daily", at))
+    expire = ("expire-backups", f"--cluster-id={CLUSTER_ID}")
+
+    assert 0 == result(env.run(*expire, keys=False))["marked"]
+    assert 0 == result(env.run(*expire, "--spare=b2"))["marked"]
+    assert 1 == result(env.run(*expire))["marked"]
+
+    assert "has expired" in error(env.restore(*BY_ID, "--dry-run"))
+    assert "b2" not in env.run("list-backups", keys=False).stdout.split()
+    result(env.restore(*BY_ID))  # as a restore that has passed its dry run does
+    result(env.run("keep-backup", f"--cluster-id={CLUSTER_ID}", "--backup-id=b2", keys=False))
+    result(env.restore(*BY_ID, "--dry-run"))
 
 
 def test_only_incomplete_leaves_a_backup_that_has_a_manifest(env: Env) -> None:

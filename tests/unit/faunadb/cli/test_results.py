@@ -67,12 +67,14 @@ def run_commands(folder: Path, patch: pytest.MonkeyPatch) -> Iterator[tuple[str,
     with patch.context() as inner:
         inner.setattr("faunadb.cli.backup.namesakes.time", clock)
         yield "find-cluster archiving", run(*FOR_RESTORE)
+    yield "keep-backup", run("keep-backup", *BACKUP)
+    yield "expire-backups", run("expire-backups", f"--cluster-id={CLUSTER_ID}")
     history.objects.delete(part)
     yield "find-cluster failed", run(*FOR_RESTORE)
 
     patch.setattr("faunadb.cli.backup.run.time", SimpleNamespace(time_ns=lambda: 2 * 10**18))
     yield "prune-backups", run("prune-backups", CLUSTER_ID)
-    yield "delete-backup", run("delete-backup", *BACKUP)
+    yield "delete-backup", run("delete-backup", *BACKUP, "--ignore-keep")
     yield "failure", run("verify", *BACKUP)
 
 

@@ -24,11 +24,25 @@
   finished: true
   expired: true
   actions: [delete FaunaBackup one (it has expired)]
+- name: keep on a completed backup is announced before its Job is created
+  spec: {keep: true}
+  started_s: 5
+  finished: true
+  finalizer: false
+  actions: [set keepMarker to Pending]
+- name: deleted backup stays until the store records keep
+  spec: {keep: true}
+  started_s: 5
+  finished: true
+  marker: Pending
+  deleted_s: 1
+  actions: [create Job one-keep]
 - name: keep cancels an expiry
   spec: {keep: true}
   started_s: 5
   finished: true
   expired: true
+  marker: Stored
   finalizer: false
   actions: [cancel the expiry (spec.keep is true)]
 - name: backup is recorded in status before its Job is created

@@ -6,6 +6,7 @@ healthy. The keys are:
 - `spec`, `cluster`, `observed`: overrides of the backup's spec, its cluster and the observation.
   The spec has `deletionPolicy: Delete`.
 - `finalizer`, `finished`, `expired`: whether the backup has the finalizer, has finished or expired.
+- `marker`: the record's `keep_marker`.
 - `age_s`, `started_s`, `deleted_s`: seconds since the backup was created, started and deleted.
 - `run`, `discard`: the backup Job and the deletion Job. `result` overrides the Job's result.
 - `actions`, `blocked`: the expected actions, and the expected reason for waiting.
@@ -68,6 +69,7 @@ def build_backup(case: dict[str, Any]) -> Backup:
         started_at=iso(NOW - case["started_s"]),
         completed_at=iso(NOW) if case.get("finished") else "",
         expired=case.get("expired", False),
+        keep_marker=case.get("marker", ""),
     )
     return msgspec.structs.replace(found, record=record)
 

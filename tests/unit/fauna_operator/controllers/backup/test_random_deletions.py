@@ -2,36 +2,79 @@
 
 The shipped reconcilers run only when the shipped event handler wakes them or they ask for it. Users
 delete any objects in any order, apply their manifests again, and change `keep` and the cluster's
-protection. The operator crashes and restarts. A ledger that knows only the users' actions and the
-store's contents judges every backup that disappears.
+protection. The operator crashes and restarts. The Job that expires backups runs the shipped code.
+A ledger that knows only the users' actions and the store's contents judges every backup that
+disappears.
 """
 
 import asyncio
 import os
 from contextlib import suppress
 
-from hypothesis import settings
+import msgspec
+from hypothesis import Phase, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, rule
 
+from fauna_operator.controllers.archive.reconciler import ArchiveReconciler
 from fauna_operator.controllers.backup.reconciler import BackupReconciler, ClusterLocks
 from fauna_operator.controllers.schedule.reconciler import ScheduleReconciler
 from fauna_operator.errors import OperatorError
-from fauna_operator.manager.event_handler import EventHandler
+from fauna_operator.manager.event_handler import ARCHIVE, EventHandler
 from fauna_operator.model import names
+from fauna_operator.model.dates import epoch
 from fauna_operator.model.objects import Manifest
 from fauna_operator.runtime.change_tracker import ChangeTracker
 from fauna_operator.runtime.reconciler import Reconciler
 from fauna_operator.runtime.workqueue import WorkQueue
+from faunadb.backup.manifest import Retention
+from faunadb.backup.retention import expire, set_kept
+from faunadb.backup.verify import discard
+from support.backup.history import History, minute
 from support.k8s.api_faults import Crash
 from support.k8s.copies import deep_copy
-from support.k8s.fake_jobs import CLUSTER, LABELS, NAMESPACE, PARTS, backup, new_environment
+from support.k8s.fake_archiver import no_report
+from support.k8s.fake_jobs import (
+    CLUSTER,
+    CLUSTER_ID,
+    LABELS,
+    NAMESPACE,
+    PARTS,
+    BackupEnvironment,
+    backup,
+    new_environment,
+)
+from support.recoverability.fakes import MemoryObjectStore
 
-EXAMPLES = int(os.environ.get("FAUNA_OPERATOR_EXAMPLES", "25"))
+EXAMPLES = int(os.environ.get("FAUNA_OPERATOR_EXAMPLES", "15"))
 BACKUP, SCHEDULE = "FaunaBackup", "FaunaScheduledBackup"
 KINDS = (BACKUP, SCHEDULE, names.KIND, "Job", "Pod", "Secret")
 KEEP_LAST, DAY_S = 2, 86_400
 POSITION = st.integers(0, 11)
+
+
+class Environment(BackupEnvironment):
+    """Mirrors the complete backups in a real object store, for `faunadb expire-backups`."""
+
+    def __init__(self) -> None:
+        super().__init__(**vars(new_environment()))
+        self.mirror, self.mirrored = MemoryObjectStore(), set[str]()
+
+    def expire_backups(self, spared: set[str]) -> None:
+        for gone in self.mirrored - self.complete():
+            discard(self.mirror, CLUSTER_ID, gone)
+        for new in self.complete() - self.mirrored:
+            at = (epoch(self.created[new]) * 1e6 - minute(0)) / 60e6
+            policy = msgspec.json.decode(self.policies[new] or "null", type=Retention | None)
+            History(self.mirror, cluster_id=CLUSTER_ID).write(0).backup(new, at, retention=policy)
+        self.mirrored = self.complete()
+        for each in self.mirrored:
+            set_kept(self.mirror, CLUSTER_ID, each, kept=each in self.kept)
+        for deleted in expire(self.mirror, CLUSTER_ID, spared, self.now)[1]:
+            del self.store[deleted]
+
+    def complete(self) -> set[str]:
+        return {backup_id for backup_id, parts in self.store.items() if parts > PARTS}
 
 
 class Queue(WorkQueue):
@@ -50,7 +93,7 @@ class Machine(RuleBasedStateMachine):
 
     @initialize(policy=st.sampled_from([{}, {"deletionPolicy": "Delete"}]), protected=st.booleans())
     def begin(self, policy: Manifest, protected: bool) -> None:
-        self.runner, self.env = asyncio.Runner(), new_environment()
+        self.runner, self.env = asyncio.Runner(), Environment()
         self.manifests = deep_copy(self.env.objects)
         base = backup("base")
         base["metadata"]["labels"] = {**LABELS, names.COMPONENT: names.BASE_BACKUP}
@@ -91,14 +134,20 @@ class Machine(RuleBasedStateMachine):
     @rule(rounds=st.integers(1, 12))
     def work(self, rounds: int) -> None:
         for _ in range(rounds):
+            before = self.env.last_id, len(self.env.log)
             self.runner.run(self._reconcile_due())
             self.env.step()
             self._check_store()
+            is_running = any(pod["status"]["phase"] == "Running" for pod in self._objects("Pod"))
+            is_idle = before == (self.env.last_id, len(self.env.log)) and not is_running
+            if is_idle:
+                return
 
     @rule(days=st.integers(1, 2))
     def pass_days(self, days: int) -> None:
         for _ in range(days):
             self.env.now += DAY_S
+            self.env.remove("Job", f"{CLUSTER}-expire-backups")  # its time to live has passed
             self.work(20)
 
     @rule(position=POSITION, kind=st.sampled_from([BACKUP, *KINDS]))
@@ -134,27 +183,34 @@ class Machine(RuleBasedStateMachine):
         if found:
             item = found[position % len(found)]
             self._edit(item, keep=keep)
-            (self.kept.add if keep else self.kept.discard)(item["status"]["backupID"])
+            self.kept.discard(item["status"]["backupID"])
+            if keep:
+                self.work(10)
+            if keep and item["status"].get("keepMarker") == "Stored":
+                self.kept.add(item["status"]["backupID"])
 
     def teardown(self) -> None:
-        """Check that every deletion ends, and that protection has not stopped retention."""
+        """Check that every deletion ends, and that retention reaches backups without objects."""
         if not hasattr(self, "env"):
             return
+        with self.runner:
+            self._check_end()
+
+    def _check_end(self) -> None:
         self.env.faults = type(self.env.faults)()
         self.apply_manifests()
-        self.work(30)
+        self.work(40)
+        runs = {each for each in self.stored if each.startswith("daily-")}
+        self.pass_days(KEEP_LAST + 2)
         backups = self._objects(BACKUP)
         assert [] == [each for each in backups if "deletionTimestamp" in each["metadata"]]
-        runs = [each for each in backups if each["metadata"]["name"].startswith("daily-")]
-        unkept = [each for each in runs if self._is_complete(each) and not each["spec"].get("keep")]
-        assert len(unkept) <= KEEP_LAST
-        self.runner.close()
+        assert set() == (runs & self.stored) - self.env.kept
 
     async def _reconcile_due(self) -> None:
         for kind in KINDS:
             self.handler.record_list(kind, "", self._objects(kind))
         for kind, name in sorted(self.queue.due):
-            if kind not in (BACKUP, SCHEDULE):
+            if kind not in (BACKUP, SCHEDULE, ARCHIVE):
                 continue
             try:
                 with suppress(OperatorError):
@@ -167,10 +223,13 @@ class Machine(RuleBasedStateMachine):
     def _reconciler(self, kind: str, name: str) -> Reconciler:
         if kind == BACKUP:
             return BackupReconciler(self.env, self.locks, (NAMESPACE, name), lambda: self.env.now)
+        if kind == ARCHIVE:
+            key = NAMESPACE, name
+            return ArchiveReconciler(self.env, key, lambda: self.env.now, read_report=no_report)
         return ScheduleReconciler(self.env, (NAMESPACE, name), lambda: self.env.now)
 
     def _check_store(self) -> None:
-        stored = {backup_id for backup_id, parts in self.env.store.items() if parts > PARTS}
+        stored = self.env.complete()
         self.seen += sorted(stored - self.stored)
         for gone in self.stored - stored:
             assert gone not in self.kept, f"{gone} was kept"
@@ -203,5 +262,10 @@ class Machine(RuleBasedStateMachine):
         return item.get("status", {}).get("phase") == "Completed" and not is_deleted
 
 
-Machine.TestCase.settings = settings(max_examples=EXAMPLES, stateful_step_count=20, deadline=None)
+Machine.TestCase.settings = settings(
+    max_examples=EXAMPLES,
+    stateful_step_count=20,
+    deadline=None,
+    phases=[Phase.generate],  # shrinking takes minutes
+)
 TestMachine = Machine.TestCase

@@ -17,10 +17,12 @@ READERS: dict[type[msgspec.Struct], tuple[str, ...]] = {
     jobs.RestoreResult: ("restore",),
     jobs.SearchResult: ("find-cluster",),
     jobs.InspectionResult: ("inspect",),
+    jobs.KeepResult: ("keep-backup",),
     jobs.DeletionResult: ("delete-backup",),
     jobs.PruneResult: ("prune-backups",),
     Failure: ("failure",),
 }
+UNREAD = ("expire-backups",)  # only the state of its Job matters
 
 
 def examples(result_type: type[msgspec.Struct]) -> list[dict[str, object]]:
@@ -29,7 +31,7 @@ def examples(result_type: type[msgspec.Struct]) -> list[dict[str, object]]:
 
 def test_every_result_type_and_every_example_is_tested() -> None:
     declared = {getattr(jobs, name) for name in vars(jobs) if name[1:].endswith("Result")}
-    prefixes = sum(READERS.values(), ())
+    prefixes = sum(READERS.values(), UNREAD)
 
     assert declared | {Failure} == READERS.keys()
     assert [] == [name for name in CONTRACT if not name.startswith(prefixes)]

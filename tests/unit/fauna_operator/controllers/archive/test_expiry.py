@@ -1,0 +1,75 @@
+"""Tests of the hourly Job that expires the backups whose FaunaBackup is gone."""
+
+from collections.abc import Callable
+
+import pytest
+
+from fauna_operator.controllers.archive.expiry import CHECK_INTERVAL_S
+from fauna_operator.render.backups import EXPIRY_INTERVAL_S
+from support.k8s.fake_archiver import POD, ArchivedCluster
+from support.k8s.fake_jobs import CLUSTER, CLUSTER_ID, backup
+
+JOB = "Job", f"{CLUSTER}-expire-backups"
+OBSTACLES: dict[str, Callable[[ArchivedCluster], object]] = {
+    "paused": lambda cluster: cluster.spec.update(paused=True),
+    "hibernated": lambda cluster: cluster.spec.update(hibernated=True),
+    "no storage": lambda cluster: cluster.spec.pop("backup"),
+    "unavailable": lambda cluster: cluster.status.update(conditions=[]),
+    "being restored": lambda cluster: cluster.status.update(recovery={}),
+}
+
+
+def an_hour_later() -> ArchivedCluster:
+    cluster = ArchivedCluster()
+    assert JOB not in cluster.env.objects
+    cluster.env.now += EXPIRY_INTERVAL_S
+    return cluster
+
+
+def test_job_spares_the_backups_that_have_an_object_or_a_reader() -> None:
+    cluster = an_hour_later()
+    cluster.env.put({**backup(), "status": {"backupID": "has-object"}})
+    for name, phase in (("read", "Restoring"), ("was-read", "Completed")):
+        status = {"phase": phase, "source": {"backupID": name}}
+        cluster.env.put(
+            {"kind": "FaunaRestore", "metadata": {"name": name}, "spec": {}, "status": status}
+        )
+    spec = {"bootstrap": {"restore": {"backupID": "seed"}}}
+    cluster.env.put({"kind": "FaunaCluster", "metadata": {"name": "new"}, "spec": spec})
+
+    cluster.reconcile()
+
+    job = cluster.env.objects[JOB]["spec"]
+    assert EXPIRY_INTERVAL_S == job["ttlSecondsAfterFinished"]
+    assert [
+        *("expire-backups", f"--cluster-id={CLUSTER_ID}"),
+        *("--spare=has-object", "--spare=read", "--spare=seed"),
+        *("--store=s3://backups", "--credentials-dir=/etc/faunadb/store"),
+    ] == job["template"]["spec"]["containers"][0]["args"]
+
+
+@pytest.mark.parametrize("obstacle", OBSTACLES)
+def test_job_runs_only_in_normal_operation(obstacle: str) -> None:
+    cluster = an_hour_later()
+    OBSTACLES[obstacle](cluster)
+
+    cluster.reconcile()
+
+    assert JOB not in cluster.env.objects
+
+
+def test_failed_job_is_reported_in_an_event() -> None:
+    cluster = an_hour_later()
+    del cluster.env.objects[POD]
+    cluster.reconcile()
+    cluster.env.forced_exits = [(74, '{"reason": "store", "detail": "HTTP 403"}')] * 10
+    for _ in range(10):
+        cluster.env.step()
+
+    cluster.env.now += CHECK_INTERVAL_S
+    cluster.reconcile()
+    cluster.reconcile()
+
+    events = cluster.env.objects.values()
+    [note] = (each["note"] for each in events if each.get("reason") == "BackupExpiryFailed")
+    assert f"Job {JOB[1]}" in note
