@@ -92,8 +92,8 @@ def recover(
     opener = _StateOpener(files, engines, describe, notes, has_peers=has_peers)
     state, lost = opener.open(checkpoint, scan, verify=verify)
     states.remove(lambda other: other > state.number)  # a partial copy may have filled the disk
-    is_rebuilt = lost is None and state.number != checkpoint.state  # it needs the whole log
-    log_start = None if is_rebuilt else checkpoint.log_start
+    is_resumed = state.number == checkpoint.state
+    is_rebuilt = lost is None and not is_resumed  # it needs the whole log
     checkpoints = Checkpointer(
         files,
         state,
@@ -101,12 +101,11 @@ def recover(
         due_bytes=checkpoint_bytes(limits.segment_bytes),
         is_received=checkpoint.is_received,
         archived=None if is_recovering else checkpoint.archived,
-        is_suspect=state.number == checkpoint.state
-        and (checkpoint.is_suspect or has_crashed(files)),
-        is_confirmed=state.number == checkpoint.state and checkpoint.is_confirmed,
+        is_suspect=is_resumed and (checkpoint.is_suspect or has_crashed(files)),
+        is_confirmed=is_resumed and checkpoint.is_confirmed,
         lost=lost,
-        ranges=_range_hashes(files, checkpoint) if state.number == checkpoint.state else None,
-        log_start=log_start,
+        ranges=_range_hashes(files, checkpoint) if is_resumed else None,
+        log_start=None if is_rebuilt else checkpoint.log_start,
     )
     states.remove(lambda other: other not in {state.number, checkpoints.durable.state})
     description = checkpoints.durable.description
