@@ -15,7 +15,8 @@ from fauna_operator.model import names
 from fauna_operator.model.api.cluster_status import cluster_status, stored_role
 from fauna_operator.model.api.common import stored_status
 from fauna_operator.model.api.role_change import RoleChangeStatus, RoleOperation
-from fauna_operator.model.enums import RoleChangePhase
+from fauna_operator.model.conditions import find_condition
+from fauna_operator.model.enums import ConditionType, Reason, RoleChangePhase
 from fauna_operator.model.objects import Object
 from fauna_operator.model.role_changes.request import KIND, TERMINAL_PHASES
 from fauna_plugin.kubectl import Kubectl, NotFound, Refused
@@ -139,15 +140,21 @@ def demote(kubectl: Kubectl, name: str, timeout: str, *, force: bool, no_wait: b
 
 def _await_token(kubectl: Kubectl, name: str) -> str:
     def has_ended(cluster: Object) -> bool:
-        is_archived = cluster["spec"].get("backup", {}).get("archive", {}).get("enabled")
-        return not is_archived or not stored_role(cluster_status(cluster)).awaits_token
+        status = cluster_status(cluster)
+        ready, replaying = (
+            find_condition(status, kind, "False").get("reason")
+            for kind in (ConditionType.READY, ConditionType.REPLAYING)
+        )
+        # Ready has one of these reasons only if the operator does not expect a token.
+        expects_none = ready is not None and ready in (Reason.SPEC_CONTRADICTS_ROLE, replaying)
+        return expects_none or not stored_role(status).awaits_token
 
     cluster = wait_with_progress(lambda: kubectl.get(CLUSTER, name), has_ended)
     standby = stored_role(cluster_status(cluster)).standby
     if standby is None or not standby.demotion_token:
         raise Refused(
-            f"{name} was demoted, but has no token: it does not archive its log, or it has since "
-            f"followed another cluster or become a primary; see kubectl fauna status {name}"
+            f"{name} was demoted, but has no token: it does not archive its log, or its data or "
+            f"role has changed since; see kubectl fauna status {name}"
         )
     return standby.demotion_token
 
@@ -246,7 +253,10 @@ class _Request:
             )
         click.echo(consent.message, err=True)
         patch = json.dumps({"spec": {"confirm": consent.code}})
-        self._kubectl.text("patch", ROLE_CHANGE, self._name, "--type=merge", "-p", patch)
+        try:
+            self._kubectl.text("patch", ROLE_CHANGE, self._name, "--type=merge", "-p", patch)
+        except Refused as refused:  # the confirmation may have been stored nevertheless
+            raise Refused(f"{refused}\n{self._withdraw()}") from None
 
     def _await(self, is_reached: Callable[[RoleChangeStatus], bool]) -> RoleChangeStatus:
         def has_ended(resource: Object) -> bool:
@@ -276,6 +286,9 @@ class _Request:
                 error = str(refused)
                 if "(Conflict)" not in error:
                     break
+            except KeyboardInterrupt:
+                error = "The withdrawal was interrupted."
+                break
         command = self._kubectl.command_line("delete", ROLE_CHANGE, self._name)
         return f"{error}\nThe request may still run until its timeout. To withdraw it: {command}"
 

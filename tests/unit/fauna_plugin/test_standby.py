@@ -11,6 +11,7 @@ from click.testing import CliRunner, Result
 
 from fauna_operator.model import names
 from fauna_operator.model.objects import Manifest
+from fauna_operator.model.observed import StandbyRecord
 from fauna_operator.model.role_changes.request import KIND
 from fauna_plugin import output, standby, waiting
 from fauna_plugin.kubectl import Kubectl, NotFound, Refused
@@ -121,6 +122,25 @@ def test_interrupt_at_any_moment_withdraws_the_request_or_reports_that_it_is_too
         assert is_cancelled or "too late" in result.stderr or "already ended" in result.stderr
         outcomes.add(is_cancelled)
     assert ({True} if obstacle else {True, False}) == outcomes
+
+
+def test_confirmation_whose_response_is_lost_is_withdrawn(
+    kubectl: FakeKubectl, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def confirm_and_fail(name: str, code: str) -> None:
+        StandbyEnvironment.confirm_change(kubectl.env, name, code)
+        raise Refused("kubectl timed out")
+
+    monkeypatch.setattr(kubectl.env, "confirm_change", confirm_and_fail)
+    kubectl.env.promotion_obstacle = "promotion_pending"
+    with pytest.raises(Refused, match="timed out\nThe request was cancelled"):
+        kubectl.run(standby.promote, "--accept-data-loss")
+
+
+def test_demote_does_not_wait_for_a_token_that_the_cluster_lacks(kubectl: FakeKubectl) -> None:
+    kubectl.env.standbys[1] = StandbyRecord("")  # as after a restore to an earlier time
+    with pytest.raises(Refused, match="has no token: it does not archive"):
+        kubectl.run(standby.demote)
 
 
 def test_demotion_is_undone_or_reseeded_only_with_consent(kubectl: FakeKubectl) -> None:
