@@ -64,7 +64,7 @@ groups:
           runbook_url: RUNBOOKS/FaunaClusterTopologyUnsatisfied.md
       - alert: FaunaClusterBlocked
         expr: |-
-          max by (namespace, name, reason) (fauna_operator_blocked{reason!~"Paused|Hibernated|Deleting|CatchingUp|Bootstrapping|ChangePending|WaitingForMember|Recovering|Restoring|Retiring|Waiting"}) == 1
+          max by (namespace, name, reason) (fauna_operator_blocked{reason!~"Paused|Hibernated|Deleting|CatchingUp|Bootstrapping|ChangePending|ChangingRole|WaitingForMember|Recovering|Restoring|Retiring|Waiting"}) == 1
         for: 15m
         labels: {severity: warning}
         annotations:
