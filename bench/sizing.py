@@ -1,11 +1,12 @@
-"""Measurement of the disk space that documents take.
+"""Measurement of the disk space that documents take, and of the disk writes of an update.
 
     make bench NAME=sizing ARGS="[STEP ...]"
 
     documents   the space of one version of several kinds of document
     volume      the documents of 100 KB that a member accepts on a 2 GiB ext4 volume; needs root
+    writes      the bytes at the block device for each small update, at several rates; needs root
 
-Each kind of document is written to a fresh member. Its size is the growth of
+In the step `documents`, each kind is written to a fresh member. Its size is the growth of
 `faunadb_db_size_in_use_bytes`, the figure that counts against a volume's data limit, divided by the
 number of versions written. The results are saved in `bench/results/sizing.json`, from which
 `bench.sizing_report` writes the tables of the manual.
@@ -13,18 +14,22 @@ number of versions written. The results are saved in `bench/results/sizing.json`
 
 import argparse
 import json
+import os
 import re
 import subprocess
 import tempfile
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from functools import partial
+from http.client import HTTPConnection
 from pathlib import Path
+from random import Random
 from typing import Any
 
+from faunadb.disk.checkpoint import INTERVAL_S
 from faunadb.disk.space import MIB
-from support.process.cluster import MemberProcess, Response, cluster
+from support.process.cluster import SECRET, MemberProcess, Response, cluster
 from support.texts import english_text, incompressible_text
 
 RESULT = Path(__file__).parent / "results" / "sizing.json"
@@ -41,6 +46,8 @@ CASES: Sequence[tuple[str, Callable[[int], str], str, int]] = (
     ("100 KB", lambda _: incompressible_text(100_000), "{}", 10),
 )
 BATCHES = 10
+UPDATED_DOCUMENTS, TITLE = 200_000, "an ordinary short title"
+UPDATE_RATES, UPDATE_RUN_S = (10, 50, 200), 20
 SINGLE_WRITES = 1000
 MEASURED_AFTER_S = 1.5  # a member measures its disk at least once a second
 TIMEOUT_S = 120.0
@@ -49,7 +56,7 @@ Figures = dict[str, Any]
 
 
 def main() -> None:
-    steps = {"documents": _measure_documents, "volume": _fill_volume}
+    steps = {"documents": _measure_documents, "volume": _fill_volume, "writes": _measure_writes}
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
@@ -104,11 +111,63 @@ def _fill_volume() -> Figures:
     return {"mib_on_2_gib_volume": count * 100_000 // MIB}
 
 
+def _measure_writes() -> Figures:
+    """Measure the KiB that reach the block device for each update of one integer."""
+    with (
+        _ext4_volume(10 * 1024 * MIB) as volume,
+        cluster(1, folder=Path(tempfile.mkdtemp(dir=volume))) as members,
+    ):
+        member = members.leader()
+        indexes = '{byOwner: {terms: [{field: ".owner"}]}}'
+        assert member.query(f'Collection.create({{name: "A", indexes: {indexes}}})').data
+        for first in range(1, UPDATED_DOCUMENTS, 2000):
+            ids = range(first, first + 2000)
+            documents = [{"id": str(n), "owner": n % 5000, "n": 0, "title": TITLE} for n in ids]
+            assert _create(member, documents).data is None
+        runs = [_run_updates(member, volume, rate) for rate in UPDATE_RATES]
+        with _open_stream(member):
+            runs.append(_run_updates(member, volume, 50) | {"has_stream": True})
+    return {"updates": runs}
+
+
+def _run_updates(member: MemberProcess, volume: Path, rate: int) -> Figures:
+    """Update random documents at `rate` a second, and read each one back."""
+    rng, count = Random(rate), rate * UPDATE_RUN_S
+    before, began_s = _device_bytes(volume), time.monotonic()
+    for number in range(count):
+        time.sleep(max(0.0, began_s + number / rate - time.monotonic()))
+        document = f"A.byId({rng.randrange(1, UPDATED_DOCUMENTS)})!"
+        assert member.query(f"{document}.update({{n: {number}}}).id").data
+        assert number == member.query(f"{document}.n").data
+    per_second = round(count / (time.monotonic() - began_s))
+    return {"per_second": per_second, "kib": round((_device_bytes(volume) - before) / count / 1024)}
+
+
+def _device_bytes(volume: Path) -> int:
+    """Wait for a checkpoint, and return the bytes that have been written to the volume's device."""
+    time.sleep(INTERVAL_S + 1)
+    subprocess.run(["sync", "--file-system", volume], check=True)
+    device = volume.stat().st_dev
+    counters = Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat").read_text()
+    return int(counters.split()[6]) * 512  # sectors written
+
+
+@contextmanager
+def _open_stream(member: MemberProcess) -> Iterator[None]:
+    token = member.query("A.byOwner(-1).eventSource()").data
+    with closing(HTTPConnection(member.address.host, member.address.client_port)) as connection:
+        headers = {"authorization": f"Bearer {SECRET}"}
+        connection.request("POST", "/stream/1", json.dumps({"token": token}), headers)
+        response = connection.getresponse()
+        assert response.status == 200
+        yield
+
+
 @contextmanager
 def _ext4_volume(size_bytes: int) -> Iterator[Path]:
     with tempfile.NamedTemporaryFile() as image, tempfile.TemporaryDirectory() as volume:
         image.truncate(size_bytes)
-        subprocess.run(["mkfs.ext4", "-q", image.name], check=True)
+        subprocess.run(["mkfs.ext4", "-q", "-E", "lazy_itable_init=0", image.name], check=True)
         subprocess.run(["mount", "-o", "loop", image.name, volume], check=True)
         try:
             yield Path(volume)

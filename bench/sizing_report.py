@@ -45,6 +45,7 @@ def pages() -> dict[Path, str]:
         GUIDE: [
             list(_limits()),
             [("Document", "Bytes per version"), *sizes],
+            list(_bandwidth(sizing)),
             list(_times(large)),
             list(_load(large)),
         ],
@@ -59,6 +60,15 @@ def _limits() -> Iterator[Row]:
     for mib in VOLUMES_MIB:
         limit_mib = data_limit_bytes(int(mib * MIB * FILE_SYSTEM_SHARE)) // MIB
         yield f"`{mib}Mi`" if mib < 1024 else f"`{mib // 1024}Gi`", f"{limit_mib:,} MiB"
+
+
+def _bandwidth(sizing: dict[str, Any]) -> Iterator[Row]:
+    yield "Small updates a second", "Written for each", "Bandwidth"
+    for run in sizing["updates"]:
+        load = (
+            f"{run['per_second']}{', with an open event stream' if run.get('has_stream') else ''}"
+        )
+        yield load, f"{run['kib']} KiB", f"{run['kib'] * run['per_second'] / 1024:.1f} MiB/s"
 
 
 def _times(large: dict[str, Any]) -> Iterator[Row]:

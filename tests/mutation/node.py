@@ -170,9 +170,37 @@ MUTATIONS = (
     Mutation(
         name="read misses applied entries that are not flushed",
         file="node/state/reads.py",
-        old="self._state.when_stored(partial(self._read_batch, reads), tenant_path(reads[0]))",
+        old="when_ready(partial(self._read_batch, reads), tenant_path(reads[0]))",
         new="self._read_batch(reads)",
         test=f"{BOUNDED}::test_large_entry_is_stored_in_slices_and_reads_wait_for_it",
+    ),
+    Mutation(
+        name="read ignores the overlay of deferred entries",
+        file="node/state/applied.py",
+        old="self._read_overlay() if self._overlay else self.kv.read()",
+        new="self.kv.read()",
+        test=f"{TESTS}/state/test_deferred_store.py::test_reads_agree_with_and_without_a_flush[0]",
+    ),
+    Mutation(
+        name="worker reads before the deferred entries are stored",
+        file="node/state/reads.py",
+        old="self._state.when_stored(start, tenant_path(read))",
+        new="start()",
+        test=f"{TESTS}/state/test_deferred_store.py::test_worker_sees_entries_that_were_deferred",
+    ),
+    Mutation(
+        name="deferred entry stays hidden in a dead range",
+        file="node/state/applied.py",
+        old="        self._on_readable(writes, self._overlay.last_ts)\n",
+        new="",
+        test=f"{TESTS}/state/test_deferred_store.py::test_deferred_write_into_a_dead_range_is_found",
+    ),
+    Mutation(
+        name="schema change is deferred behind the schema cache",
+        file="node/state/applied.py",
+        old="        if changes_schema(writes):\n            return False\n",
+        new="",
+        test=f"{TESTS}/state/test_deferred_store.py::test_schema_change_without_an_audit_record_is_stored_before_a_read",
     ),
     Mutation(
         name="keys that a scan skips are not counted",

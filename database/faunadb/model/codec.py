@@ -362,6 +362,10 @@ Command = (
 )
 Payload = Transaction | AuditedTransaction | TransactionBatch | Replay | Command
 _VERSION_BYTE = bytes((FORMAT_VERSION,))
+_ROUTINE_TAGS = frozenset(
+    kind.__struct_config__.tag
+    for kind in (Transaction, TransactionBatch, RaiseCeiling, RemoveVersions)
+)
 _AUDITED_TAG = AuditedTransaction.__struct_config__.tag
 _ROLE_TAGS = tuple(each.__struct_config__.tag for each in (Demote, Promote, SetRole))
 _payload_encoder = msgspec.msgpack.Encoder()
@@ -426,6 +430,14 @@ def role_after(role: Role, payload: Payload | None) -> Role:
 def payload_of(transactions: Sequence[Transaction]) -> Transaction | TransactionBatch:
     """Return the payload that holds one or more transactions."""
     return transactions[0] if len(transactions) == 1 else TransactionBatch(tuple(transactions))
+
+
+def is_routine(data: bytes | memoryview) -> bool:
+    """Return whether an encoded payload only changes documents or raises the timestamp ceiling.
+
+    Note: a transaction that is not audited can still change a schema, as an index build does.
+    """
+    return len(data) > 2 and data[2] in _ROUTINE_TAGS
 
 
 def is_audited(data: bytes | memoryview) -> bool:

@@ -289,6 +289,8 @@ class Coordinator:
 
     def _compact_and_evict(self) -> None:
         """Announce the ticket, start a compaction if it is granted, and evict entries."""
+        if self._disk_admission.is_waiting:
+            self._state.start_flush()  # so that the measurement replaces the claims
         scheduler = self._scheduler
         ticket = scheduler.ticket(self._snapshots.stage, self._clock.monotonic_s())
         if ticket is not None:

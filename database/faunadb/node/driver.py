@@ -130,8 +130,10 @@ class MemberDriver:
             self._timer.cancel()
         self._begin_poll()
         self.member.router.close()
-        if self.member.state.is_flushing:
-            self.member.state.flush()  # ends the open write transaction
+        try:
+            self.member.state.flush()  # for the last checkpoint, and to end an open transaction
+        except Exception as error:  # noqa: BLE001 - every exception is fatal
+            self._crash(error)
 
     def _catch_up(self) -> None:
         """Deliver the ticks that have passed, and record how late they are."""

@@ -75,7 +75,7 @@ TICK_S = 0.01
 # The longest sleep, by which periodic work can be late. It exceeds the heartbeat interval, so that
 # an idle follower does that work when a heartbeat wakes it.
 SLEEP_TICKS_MAX = 15
-FLUSH_EVERY_TICKS = 3  # under a steady load. Longer flushes save no more, and delay queries.
+FLUSH_AFTER_TICKS = 50  # the longest time for which an applied entry waits for a flush
 TIMEOUT_CHECK_EVERY_TICKS = 10
 
 
@@ -205,20 +205,25 @@ class Member:
     def ticks_until_due(self) -> int:
         """The number of ticks, at least 1, for which the member can sleep if no event arrives."""
         is_busy = (
-            self.state.stored != self.state.applied
+            self.state.is_flushing
+            or self.state.is_flush_due
             or self._effects.is_syncing
             or self._stall_ticks
             or self._is_starting_to_lead
             or self.router.has_unsent
             or self.coordinator.is_disk_check_urgent
         )
-        return 1 if is_busy else min(self.core.ticks_until_due, SLEEP_TICKS_MAX)
+        ticks = 1 if is_busy else min(self.core.ticks_until_due, SLEEP_TICKS_MAX)
+        if self.state.unstored_bytes:
+            return max(1, min(ticks, self._flush_at_tick - self._ticks))
+        return ticks
 
     def tick(self, count: int = 1) -> None:
         """Advance the timers by `count` ticks, at most `ticks_until_due`, and do what is due."""
         elapsed = ElapsedTicks(self._ticks, self._ticks + count)
         self._ticks = elapsed.end
-        self._flush_state()
+        if self._ticks >= self._flush_at_tick or self.state.is_flush_due:
+            self.state.start_flush()
         if self._is_starting_to_lead and self.leadership.start():
             self.router.leader_changed()
         stall_ticks = int(self._log.oldest_sync_age_s() / TICK_S)
@@ -304,6 +309,8 @@ class Member:
         if self.core.role is Role.LEADER:
             for entry in audited(entries):
                 self.on_audited(entry)
+        if not self.state.unstored_bytes:
+            self._flush_at_tick = self._ticks + FLUSH_AFTER_TICKS
         self.state.apply(entries)
         self.coordinator.applied(entries)
         self.leadership.applied(entries)
@@ -377,18 +384,11 @@ class Member:
 
     def _pace_apply(self) -> None:
         """Pause or resume the delivery of committed entries, to match the speed of the store."""
-        self.memory.count_unstored(self.state.unstored_bytes)
+        # Deferred entries are few and do not drain, so no request should wait for their memory.
+        self.memory.count_unstored(self.state.unstored_bytes if self.state.is_flush_due else 0)
         if self.state.is_backlogged != self._is_apply_paused:
             self._is_apply_paused = not self._is_apply_paused
             self._effects.step(ApplyPaused(self._is_apply_paused))
-
-    def _flush_state(self) -> None:
-        """Start writing the applied entries to the store, at most every `FLUSH_EVERY_TICKS`."""
-        if self.state.stored == self.state.applied:
-            self._flush_at_tick = 0
-        elif self._ticks >= self._flush_at_tick:
-            self._flush_at_tick = self._ticks + FLUSH_EVERY_TICKS
-            self.state.start_flush()
 
     def _on_log_read(self, read: LogRead) -> None:
         if read.to == self.own_id and not read.entries:

@@ -373,6 +373,7 @@ def _mismatch_metrics(mismatches: RecentMismatches) -> Iterator[Metric]:
 def _member_metrics(running: RunningMember) -> Iterator[Metric]:
     member = running.node.member
     core = member.core
+    running.node.act(running.state.start_flush)  # Transactions are counted when they are stored.
     yield _gauge("term", "Current Raft term.", core.term)
     yield _gauge("is_leader", "1 if this member is the leader.", core.role is Role.LEADER)
     yield _gauge("has_leader", "1 if this member knows the leader.", core.leader != 0)

@@ -289,6 +289,7 @@ class RunningMember:
         self.snapshots.scrubber.hurry()
 
     def _worker_state(self) -> tuple[str, int]:
+        self.state.start_flush()  # A write that has waited for a worker then conflicts less often.
         engine = self.directory.engine
         assert isinstance(engine, LmdbEngine), "a worker opens the state's files itself"
         return engine.path, self.state.worker_number

@@ -30,7 +30,8 @@ def balance(member: MemberProcess) -> object:
 
 def account_leaf(member: MemberProcess) -> tuple[Path, int, bytes]:
     """Return the state file, and the offset and contents of the page with the account's version."""
-    assert balance(member) is not None, "a read stores the earlier writes"
+    assert balance(member) is not None
+    assert member.status(), "this stores the earlier writes"
     (path,) = member.data_dir.glob("state-*/data.mdb")
     data = path.read_bytes()
     spans = (span for span in live_spans(data) if span.target is Target.KEYS)

@@ -32,7 +32,8 @@ def open_accounts(members: Cluster) -> None:
     ):
         assert leader.query(text, headers={"x-query-timeout-ms": "60000"}).status == 200
     for member in members.members:
-        assert member.query(BALANCE).data == 0  # which also stores the writes
+        assert member.query(BALANCE).data == 0
+        assert member.status(), "this stores the writes"
 
 
 def hide_newest_version(member: MemberProcess) -> None:

@@ -59,7 +59,6 @@ def test_scrubber_detects_corruption_and_state_is_rebuilt(member: MemberProcess)
     """The member exits with 78 unprompted, then rebuilds from its log (safety rule 18)."""
     assert member.query('Collection.create({name: "A"})').status == 200
     assert member.query(f'A.create({{id: 1, text: "{MARKER}"}})').status == 200
-    assert _responds(member), "a read flushes earlier writes to the state"
     member.signal(signal.SIGTERM)
     assert 0 == member.exit_code()
     state = next(member.data_dir.glob("state-*/data.mdb"))
@@ -81,7 +80,6 @@ def test_scrubber_detects_missing_pair_by_its_state_hash(member: MemberProcess) 
     """Every remaining checksum is valid."""
     assert member.query('Collection.create({name: "A"})').status == 200
     assert member.query(f'A.create({{id: 1, text: "{MARKER}"}})').status == 200
-    assert _responds(member), "a read flushes earlier writes to the state"
     member.signal(signal.SIGTERM)
     assert 0 == member.exit_code()
     with edited_state(member.data_dir) as engine, engine.write() as writer:

@@ -124,6 +124,7 @@ class MemberAdmin:
         if member.leadership.leader is not None and await self._confirm_leadership():
             committed = self._configuration(member)
         core, state, identity = member.core, member.state, member.identity
+        state.start_flush()  # Mismatches are found when their entries are stored.
         checkpoint = self._server.checkpoint()
         return ClusterReport(
             version=self._startup.version,

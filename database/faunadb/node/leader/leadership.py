@@ -141,6 +141,7 @@ class Leadership:
         (safety rule 29). Raft commits them meanwhile, and a later tick finds them in the store.
         """
         state = self._state
+        state.start_flush()
         tail = self._core.entries_after(state.applied)
         if state.unstored_bytes + sum(len(entry.raw) for entry in tail) > TAIL_BYTES_MAX:
             return False
@@ -253,7 +254,6 @@ class Leadership:
         return self.leader
 
     def _remove_expired(self) -> None:
-        self._state.start_flush()  # so that the step sees what the previous one has removed
         if (leader := self._background_leader()) is not None:
             leader.run_removal_step()
 

@@ -109,6 +109,9 @@ class LeaderTip:
 
     def removal_step(self, ts: int) -> Evaluated | RemoveVersions | None:
         """Return the next step that removes expired data, or None if none is due."""
+        if self._removals.is_behind or self._eviction_index > self._state.stored:
+            self.end_view()
+            self._state.start_flush()  # so that the store sets the pace of these steps
         try:
             return self._evict_requests(ts) or self._remove_history(ts)
         except OverBudget:

@@ -259,7 +259,7 @@ class Router:
     def _serve_stale(self, reads: list[int]) -> list[int]:
         """Evaluate the reads whose staleness bound can be proven, and return the others."""
         pending = [self._pending[call] for call in reads if call in self._pending]
-        (index, last_ts), now_s = self._local_reads.stored, self._clock.monotonic_s()
+        (index, last_ts), now_s = self._local_reads.readable, self._clock.monotonic_s()
         proven, others = [], []
         for each in pending:
             ts = self.stale_reads.timestamp(each.query, now_s, index, last_ts)
@@ -317,8 +317,8 @@ class Router:
                 self._retry(read)
         else:
             if batch and batch.issues_timestamps:
-                stored, _ = self._local_reads.stored
-                self.stale_reads.confirmed(batch.requested_s, point.ts, point.index, stored)
+                readable, _ = self._local_reads.readable
+                self.stale_reads.confirmed(batch.requested_s, point.ts, point.index, readable)
             ts, evaluations = point.ts, []
             for read in reads:
                 is_probe = self._pending[read].query.is_probe

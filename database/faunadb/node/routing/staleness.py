@@ -34,7 +34,7 @@ class StaleReads:
         self.served_total = 0
         self.is_renewing = False
         self._covered = _Proof(-math.inf, 0, 0)
-        self._awaited: _Proof | None = None  # a newer one, whose index is not stored yet
+        self._awaited: _Proof | None = None  # a newer one, whose index is not readable yet
         self._last_request_s = -math.inf
         self._bound_s = math.inf  # the smallest bound that a client has used recently
         self._bound_used_s = -math.inf
@@ -43,22 +43,22 @@ class StaleReads:
         """Record that a read point was requested, for any kind of read."""
         self._last_request_s = now_s
 
-    def confirmed(self, requested_s: float, ts: int, index: int, stored: int) -> None:
-        """Record a read point whose timestamp was issued. The log is stored up to `stored`."""
-        self._advance(stored)
+    def confirmed(self, requested_s: float, ts: int, index: int, readable: int) -> None:
+        """Record a read point whose timestamp was issued. Reads see the log up to `readable`."""
+        self._advance(readable)
         # The awaited point is not replaced, or a member that always lags would never reach one.
         if self._awaited is None and requested_s > self._covered.requested_s:
             self._awaited = _Proof(requested_s, ts, index)
 
-    def timestamp(self, query: Query, now_s: float, stored: int, last_ts: int) -> int | None:
+    def timestamp(self, query: Query, now_s: float, readable: int, last_ts: int) -> int | None:
         """Return the timestamp at which to read locally, or None if the leader must be asked.
 
-        `last_ts` is the last transaction up to the index `stored`, or a standby's read timestamp.
+        `last_ts` is the last transaction up to the index `readable`, or a standby's read timestamp.
         """
         bound_s = query.max_staleness_ms / 1000
         if bound_s <= self._bound_s:
             self._bound_s, self._bound_used_s, self.is_renewing = bound_s, now_s, True
-        self._advance(stored)
+        self._advance(readable)
         proof = self._covered
         slack_s = bound_s - (now_s - proof.requested_s)
         if slack_s < 0 or query.last_txn_ts > max(proof.ts, last_ts):
@@ -76,6 +76,6 @@ class StaleReads:
             return False
         return now_s - self._last_request_s >= max(self._bound_s / 4, RENEW_INTERVAL_MIN_S)
 
-    def _advance(self, stored: int) -> None:
-        if self._awaited is not None and self._awaited.index <= stored:
+    def _advance(self, readable: int) -> None:
+        if self._awaited is not None and self._awaited.index <= readable:
             self._covered, self._awaited = self._awaited, None

@@ -1,14 +1,20 @@
 """A member's applied state: the committed log entries, written to the store.
 
-Applied entries are already durable in the log, so writing them to the store can be deferred.
-A flush starts within three ticks, and before a query reads the applied state. It starts at once
-after a change to the catalog, while a stream is open, or when many entries wait. The response to an
-ordinary write does not wait for a store commit, and many share one.
+Applied entries are already durable in the log, so writing them to the store can be deferred. Many
+writes then share the pages of one store commit, and no response waits for it. Reads on the event
+loop see the deferred entries through an overlay, which is filled only when a read needs it.
+
+The member starts a flush after half a second, or once `DEFERRED_BYTES_MAX` are waiting. A flush
+starts at once for an entry that changes the catalog or a setting, while a stream is open, and
+before a worker or an event feed reads the store.
 
 A flush that needs more than one time slice, because an entry is large or its pages are not in
 memory, continues in later batches (safety rule 29 in `docs/internals/safety.md`). Until it ends,
-reads wait, and properties such as `last_ts` describe the store and lag behind `applied`. A flush
-also pauses between two transactions while the checkpoints cannot keep up with it.
+reads wait unless the overlay can hold the entries, and properties such as `last_ts` may lag
+behind `applied`. A flush also pauses between two transactions while the checkpoints are behind.
+
+Invariants: a read returns what it would return after a flush. The overlay continues the store
+without a gap, and holds no change to a schema or to the metadata other than its times.
 
 Note: installing a snapshot replaces the store. `reopen` must then rebuild everything derived from
 the old one, such as the state machine and the schema caches.
@@ -17,6 +23,7 @@ the old one, such as the state machine and the schema caches.
 import math
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager
 
 from faunadb.model.codec import (
     FEATURE_LEVEL,
@@ -24,9 +31,10 @@ from faunadb.model.codec import (
     Transaction,
     decode_payload,
     highest_us_in,
+    is_routine,
+    transactions_in,
 )
 from faunadb.model.schema import Schema
-from faunadb.node.audit import audited
 from faunadb.node.run_queue import SLICE_S, RunQueue, Work
 from faunadb.node.state.recent_mismatches import RecentMismatches
 from faunadb.node.state.subscriptions import Subscriptions
@@ -52,6 +60,8 @@ from faunadb.store.schema import SchemaCache
 from faunadb.store.writes.dead_ranges import StoredDeadRanges
 from faunadb.store.writes.effects import changes_schema
 
+# Deferring more would save few pages, and the flush or the overlay would take several time slices.
+DEFERRED_BYTES_MAX = 64 * 1024
 # The limits of one store transaction. A larger entry gets a transaction of its own.
 FLUSH_ENTRIES_MAX = 256
 FLUSH_BYTES_MAX = 1024 * 1024
@@ -105,7 +115,8 @@ class AppliedState:
         self._applied = Index(self._machine.record.applied_index)
         assert not self._unflushed, "flush before replacing the store"
         self.schemas = SchemaCache()
-        self.tenants = TenantDirectory(kv)
+        self._overlay = Overlay(self.record, window_bytes=0)
+        self.tenants = TenantDirectory(self.read)
         self.dead_ranges = StoredDeadRanges(self._machine.record.last_ts)
         self.subscriptions.state_replaced()
         self._change_cache.forget()
@@ -123,7 +134,7 @@ class AppliedState:
     @property
     def is_open(self) -> bool:
         """Whether client writes are enabled (safety rule 26)."""
-        return self._metadata.open_for_clients
+        return self.record.open_for_clients
 
     @property
     def record(self) -> StateMetadata:
@@ -132,13 +143,29 @@ class AppliedState:
 
     @property
     def last_ts(self) -> int:
-        """The timestamp of the last applied transaction, in microseconds."""
-        return self._metadata.last_ts
+        """The timestamp of the last transaction that `read` shows, in microseconds."""
+        return self._updated_overlay().last_ts
+
+    @property
+    def stored_ts(self) -> int:
+        """Like `last_ts`, but after starting a flush. Subscribers have all changes up to it."""
+        self.start_flush()
+        return self.record.last_ts
+
+    @property
+    def readable(self) -> Index:
+        """The last applied entry that `read` shows."""
+        return Index(self._updated_overlay().last_index)
 
     @property
     def ceiling_us(self) -> int:
         """The highest committed timestamp ceiling."""
-        return self._metadata.ceiling
+        return self._updated_overlay().ceiling
+
+    @property
+    def is_flush_due(self) -> bool:
+        """Whether too much waits for the store to defer it any longer."""
+        return self.unstored_bytes >= DEFERRED_BYTES_MAX
 
     @property
     def is_flushing(self) -> bool:
@@ -157,14 +184,8 @@ class AppliedState:
             len(self._unflushed) >= BACKLOG_ENTRIES_MAX or self._waiting_bytes >= BACKLOG_BYTES_MAX
         )
 
-    @property
-    def _metadata(self) -> StateMetadata:
-        """The store's metadata. Reading it starts a flush, so do not read it with a reader open."""
-        self.start_flush()
-        return self._machine.record
-
     def apply(self, entries: tuple[Entry, ...]) -> None:
-        """Apply committed entries. They reach the store on `flush` or before the next read."""
+        """Apply committed entries. They reach the store with the next flush."""
         self._unflushed.extend(entries)
         self._applied = entries[-1].index
         size_bytes = sum(len(entry.raw) for entry in entries)
@@ -173,8 +194,8 @@ class AppliedState:
         is_full = (
             len(self._unflushed) >= FLUSH_ENTRIES_MAX or self._waiting_bytes >= FLUSH_BYTES_MAX
         )
-        # Routing and tenants use the stored catalog, so a change to it is stored at once.
-        if is_full or self.subscriptions or audited(entries):
+        # Routing, tenants and the admin API use the stored catalog and metadata.
+        if is_full or self.subscriptions or not all(map(_is_deferrable, entries)):
             self.start_flush()
 
     def flush(self) -> None:
@@ -198,6 +219,50 @@ class AppliedState:
             self._waiting_for_store.append((self._applied, work, tenant))
         else:
             work()
+
+    def when_readable(self, work: Work, tenant: TenantPath = ()) -> None:
+        """Run `work` once `read` shows every entry applied so far."""
+        if self.readable == self._applied:
+            work()
+        else:
+            self.when_stored(work, tenant)
+
+    def read(self) -> AbstractContextManager[Reader]:
+        """Open a reader of the store and the overlay.
+
+        Call `when_readable` or read `last_ts` first, to bring the overlay up to date. Both may
+        start a flush, so do not use them while a reader is open.
+        """
+        return self._read_overlay() if self._overlay else self.kv.read()
+
+    @contextmanager
+    def _read_overlay(self) -> Iterator[Reader]:
+        with self.kv.read() as stored:
+            yield self._overlay.over(stored)
+
+    def _updated_overlay(self) -> Overlay:
+        """Add the applied entries to the overlay, or start a flush if it cannot hold one."""
+        while self._overlay.last_index < self._applied:
+            if not self._add_to_overlay(self._unflushed[self._overlay.last_index - self.stored]):
+                self.start_flush()
+                break
+        return self._overlay
+
+    def _add_to_overlay(self, entry: Entry) -> bool:
+        if self.is_flush_due or not _is_deferrable(entry):
+            return False
+        payload = _payload(entry)
+        writes = _writes_of(transactions_in(payload))
+        if changes_schema(writes):
+            return False
+        self._overlay.append((entry.term, entry.index), payload)
+        self._on_readable(writes, self._overlay.last_ts)
+        return True
+
+    def _on_readable(self, writes: list[tuple[bytes, bytes]], last_ts: int) -> None:
+        """Invalidate the caches for the writes up to `last_ts`, which `read` has begun to show."""
+        self.tenants.applied(writes)
+        self.dead_ranges.stored([key for key, _ in writes], last_ts)
 
     def _flush_for(self, seconds: float) -> None:
         """Flush for about `seconds`. A failure is fatal, and leaves the entries unflushed."""
@@ -245,26 +310,34 @@ class AppliedState:
             with self.kv.read() as reader:
                 self.mismatches.add(mismatches, reader)
         self.transactions_total += len(transactions)
-        writes = [pair for transaction in transactions for pair in transaction.writes]
-        if changes_schema(writes):
-            self.schemas.forget_latest()
-        self.tenants.applied(writes)
-        self.dead_ranges.stored([key for key, _ in writes], self._machine.record.last_ts)
+        self._prune_overlay(transactions)
         if self.subscriptions or self._change_cache.is_active:
             for transaction in transactions:
                 self.subscriptions.applied(transaction.ts, transaction.writes)
                 self._change_cache.applied(transaction.ts, transaction.writes)
 
+    def _prune_overlay(self, stored: Sequence[Transaction]) -> None:
+        """Drop stored transactions from the overlay, and update the caches for those it lacked."""
+        overlay = self._overlay
+        writes = _writes_of([each for each in stored if each.ts > overlay.last_ts])
+        if changes_schema(writes):
+            self.schemas.forget_latest()
+        self._on_readable(writes, self.record.last_ts)
+        if self.stored < overlay.last_index:
+            overlay.prune(self.stored)
+        else:
+            self._overlay = Overlay(self.record, window_bytes=0)
+
     def overlay(self, tail: tuple[Entry, ...]) -> Overlay:
         """Return the writes that the store lacks: those of the applied entries and of `tail`."""
-        overlay = Overlay(self._metadata, self._conflict_window_bytes)
+        overlay = Overlay(self.record, self._conflict_window_bytes)
         tail = (*self._unflushed, *tail)
         overlay.load([((entry.term, entry.index), _payload(entry)) for entry in tail])
         return overlay
 
     def highest_us(self, tail: tuple[Entry, ...]) -> int:
         """Return the highest timestamp or ceiling in the applied state and in `tail`."""
-        record = self._metadata
+        record = self.record
         highest = max(record.last_ts, record.ceiling)
         for entry in (*self._unflushed, *tail):
             highest = max(highest, highest_us_in(_payload(entry)))
@@ -273,13 +346,13 @@ class AppliedState:
     @property
     def configuration(self) -> Configuration | None:
         """The applied Raft configuration, or None if none has been applied yet."""
-        raw = self._metadata.configuration
+        raw = self.record.configuration
         return decode_configuration(raw) if raw else None
 
     @property
     def lease(self) -> Lease | None:
         """This process's lease of a worker number for document IDs, once it is in the store."""
-        return next((each for each in self._metadata.leases if each.process == self.process), None)
+        return next((each for each in self.record.leases if each.process == self.process), None)
 
     @property
     def worker_number(self) -> int:
@@ -301,6 +374,14 @@ class AppliedState:
         """Return a database's schema at `ts`. It is usually the latest one, which is cached."""
         schema = self.schemas.latest(reader, scope, self._machine.record.last_ts)
         return schema if schema.version <= ts else self.schemas.at(reader, scope, ts)
+
+
+def _is_deferrable(entry: Entry) -> bool:
+    return entry.kind is EntryKind.DATA and is_routine(entry.payload)
+
+
+def _writes_of(transactions: Sequence[Transaction]) -> list[tuple[bytes, bytes]]:
+    return [pair for transaction in transactions for pair in transaction.writes]
 
 
 def _payload(entry: Entry) -> Payload | None:

@@ -35,10 +35,10 @@ class Callers:
         self._clock, self._cluster_clock = clock, cluster_clock
 
     def accepts(self, caller: Caller, now_us: int) -> bool:
-        """Return whether the stored state, which may be stale, authenticates `caller`."""
+        """Return whether the applied state, which may be stale, authenticates `caller`."""
         ts = max(self._state.last_ts, now_us)
         try:
-            with self._state.kv.read() as stored:
+            with self._state.read() as stored:
                 reader = MeteredReader(stored, self._clock.monotonic_s)
                 schema_of = partial(self._state.schema, reader, ts)
                 root = self._engine.view(reader, schema_of, ts, defer_id_to_worker)
@@ -55,7 +55,7 @@ class Callers:
             return False
 
     def is_root_admin_key(self, caller: Caller, now_us: int) -> bool:
-        """Return whether `caller` is an admin key of the root database, by the stored state."""
+        """Return whether `caller` is an admin key of the root database, by the applied state."""
         claim, is_scoped = caller.claim, caller.path or caller.requested_role not in ("", "admin")
         if claim is None or claim.kind != "key" or is_scoped:
             return False
@@ -63,13 +63,13 @@ class Callers:
         return path == database_path(()) and key is not None and key.data.get("role") == "admin"
 
     def locate(self, caller: Caller, now_us: int = 0) -> tuple[str | None, Document | None]:
-        """Return the path of the caller's database and its key or token, by the stored state.
+        """Return the path of the caller's database and its key or token, by the applied state.
 
         The path is None if the state does not accept the caller. A JWT is not verified.
         """
         ts, claim = max(self._state.last_ts, now_us), caller.claim
         try:
-            with self._state.kv.read() as reader:
+            with self._state.read() as reader:
                 root = self._engine.view(reader, _no_schema, ts, defer_id_to_worker)
                 if claim is not None and claim.kind == "jwt":
                     view, secret = root.database(claim.database), None
@@ -114,7 +114,7 @@ class Callers:
 
         Raises `OverBudget`.
         """
-        with self._state.kv.read() as stored:
+        with self._state.read() as stored:
             reader = MeteredReader(stored, self._clock.monotonic_s)
             schema_of = partial(self._state.schema, reader, ts)
             root = self._engine.view(reader, schema_of, ts, defer_id_to_leader)

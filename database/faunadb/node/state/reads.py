@@ -1,7 +1,7 @@
 """The evaluation of read-only queries against a member's applied state.
 
-A read waits until the member has applied the log entry of its read point and has written that entry
-to the store. It then runs on the event loop, or in a worker if it exceeds its budget there.
+A read waits until the member has applied the log entry of its read point. It then runs on the event
+loop. If it exceeds its budget there, it runs in a worker once the store has that entry.
 """
 
 import contextlib
@@ -73,10 +73,10 @@ class LocalReads:
         self._suspensions += 1
 
     @property
-    def stored(self) -> tuple[int, int]:
-        """The last log index in this member's store, and the latest time that it can serve."""
-        last_ts = self._state.last_ts  # first, because it starts a flush
-        return self._state.stored, max(last_ts, self._state.record.replayed_us)
+    def readable(self) -> tuple[int, int]:
+        """The last log index that reads see, and the latest time that this member can serve."""
+        state = self._state
+        return state.readable, max(state.last_ts, state.record.replayed_us)
 
     def is_read_only(self, query: Query) -> bool:
         """Return whether the query is known not to write. Raises `InvalidRequest`."""
@@ -99,14 +99,14 @@ class LocalReads:
     def read_at(self, index: int, reads: Sequence[Read]) -> None:
         """Evaluate one or more read-only queries once the log entry `index` is applied."""
         if index <= self._state.applied:
-            self._read_when_stored(reads)
+            self._read_applied(reads)
         else:
             self.pending.add(index, reads)
 
     def resume(self) -> None:
         """Evaluate the waiting reads whose log entry has been applied."""
         if self.pending and (reads := self.pending.take_ready(self._state.applied)):
-            self._read_when_stored(reads)
+            self._read_applied(reads)
 
     def read_here(self, query: Query, done: Callable[[Outcome], None]) -> Cancel:
         """Serve a feed request as of the last locally applied transaction, without a read point."""
@@ -118,8 +118,8 @@ class LocalReads:
             done(outcome)
 
         deadline_s = self._clock.monotonic_s() + query.timeout_ms / 1000
-        _, ts = self.stored
-        self._read_when_stored([Read(query, ts, deadline_s, on_outcome)])
+        ts = max(self._state.stored_ts, self._state.record.replayed_us)
+        self._read_applied([Read(query, ts, deadline_s, on_outcome)])
         return partial(self.cancel, query)
 
     def cancel(self, query: Query) -> None:
@@ -129,6 +129,7 @@ class LocalReads:
     def storage_by_database(self) -> list[tuple[str, int]]:
         """Return the path and stored bytes of child databases, as many as can be read briefly."""
         found: list[tuple[str, int]] = []
+        self._state.start_flush()  # The overlay has no usage counters.
         with self._state.kv.read() as stored, contextlib.suppress(OverBudget):
             reader = MeteredReader(stored, lambda: 0.0)
             found.extend(islice(usage_by_path(reader), DATABASES_REPORTED_MAX))
@@ -161,8 +162,11 @@ class LocalReads:
         except (OverBudget, InvalidRequest):
             return False
 
-    def _read_when_stored(self, reads: Sequence[Read]) -> None:
-        self._state.when_stored(partial(self._read_batch, reads), tenant_path(reads[0]))
+    def _read_applied(self, reads: Sequence[Read]) -> None:
+        # Feeds use the change cache and the subscriptions, which follow the store.
+        has_feed = any(isinstance(read.query.kind, FeedRequest) for read in reads)
+        when_ready = self._state.when_stored if has_feed else self._state.when_readable
+        when_ready(partial(self._read_batch, reads), tenant_path(reads[0]))
 
     def _read_batch(self, reads: Sequence[Read]) -> None:
         """Evaluate reads with one store reader.
@@ -174,20 +178,24 @@ class LocalReads:
             for read in reads:
                 read.done(no_state_error())
             return
-        with self._state.kv.read() as stored:
+        with self._state.read() as stored:
             outcomes = [
                 (read, self._try_read(stored, read))
                 for read in self._state.run_queue.in_slice(reads, tenant_path, self._read_batch)
             ]
         for read, outcome in outcomes:
             if outcome is None:
-                done = partial(self._on_worker_outcome, read, self._suspensions)
-                dead_ranges = self._state.dead_ranges
-                self._workers.read(read.query, read.ts, read.deadline_s, done, dead_ranges)
+                self._read_in_worker(read)
             elif self._fits(read.query, outcome):
                 read.done(outcome)
             else:
                 read.done(self._memory.refuse(Refusal.RESULT))
+
+    def _read_in_worker(self, read: Read) -> None:
+        done = partial(self._on_worker_outcome, read, self._suspensions)
+        dead_ranges = self._state.dead_ranges
+        start = partial(self._workers.read, read.query, read.ts, read.deadline_s, done, dead_ranges)
+        self._state.when_stored(start, tenant_path(read))  # Workers see only the store.
 
     def _on_worker_outcome(
         self, read: Read, suspensions: int, outcome: Outcome | NotReadOnly

@@ -5,6 +5,7 @@ cached until a database or a key changes.
 """
 
 from collections.abc import Callable, Iterable
+from contextlib import AbstractContextManager
 from zlib import crc32
 
 from faunadb.cache import SizedCache
@@ -18,7 +19,7 @@ from faunadb.node.query.metered_reader import MeteredReader
 from faunadb.node.requests import Caller, caller_bytes
 from faunadb.node.tenants.tenant import UNVERIFIED, Tenant, tenant_of
 from faunadb.store.keyspace import keys
-from faunadb.store.keyspace.ports import KeyValue, Reader
+from faunadb.store.keyspace.ports import Reader
 
 CACHED_BYTES_MAX = 4 * 1024 * 1024
 _WATCHED = frozenset(
@@ -27,16 +28,16 @@ _WATCHED = frozenset(
 
 
 class TenantDirectory:
-    """Finds the tenants of callers in the store `kv`."""
+    """Finds the tenants of callers in the state that `read` opens."""
 
-    def __init__(self, kv: KeyValue) -> None:
-        self._kv = kv
+    def __init__(self, read: Callable[[], AbstractContextManager[Reader]]) -> None:
+        self._read = read
         self._tenants = SizedCache[Caller, Tenant](CACHED_BYTES_MAX)
 
     def find(self, caller: Caller, last_ts: Callable[[], int]) -> Tenant:
         """Return the tenant of `caller`, or `UNVERIFIED`.
 
-        `last_ts` brings the store up to date and returns its time. A known caller does not need it.
+        `last_ts` updates the state and returns its time. A known caller does not need it.
         """
         tenant = self._tenants.get(caller)
         if tenant is None:
@@ -53,7 +54,7 @@ class TenantDirectory:
             self._tenants.clear()
 
     def _resolve(self, caller: Caller, ts: int) -> Tenant:
-        with self._kv.read() as reader:
+        with self._read() as reader:
             try:
                 # Only the keys are metered. Limits must not depend on the load of the machine.
                 return _tenant(MeteredReader(reader, lambda: 0.0), caller, caller.path, ts)

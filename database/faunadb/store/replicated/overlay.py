@@ -5,9 +5,12 @@ not (safety rule 2 in `docs/internals/safety.md`). A is read from the state itse
 also hold entries that are already applied, because both copies are identical. It is pruned only up
 to the applied index of the oldest open reader.
 
-Invariants: the overlay exists only on the leader. A new leader loads the unapplied entries that it
-inherits before it evaluates a query or issues a timestamp. `RemoveVersions` commands are not
-included, because they remove nothing that a valid snapshot can see.
+Every member has a second overlay, of the entries that it has applied and not stored yet
+(`node/state/applied.py`).
+
+Invariants: a new leader loads the unapplied entries that it inherits before it evaluates a query or
+issues a timestamp. `RemoveVersions` commands are not included, because they remove nothing that a
+valid snapshot can see.
 
 Note: `ConflictWindow` has a size limit. Effects whose base is older than the window cannot be
 validated and must be evaluated again (safety rule 3).

@@ -17,7 +17,7 @@ from faunadb.fql.runtime.budget import FORECAST_ELEMENTS
 from faunadb.fql.syntax.parser import parse_lambda
 from faunadb.model.codec import QueryResponse, Transaction
 from faunadb.node.leader import leadership
-from faunadb.node.member import TICK_S
+from faunadb.node.member import FLUSH_AFTER_TICKS, TICK_S
 from faunadb.node.query import metered_reader
 from faunadb.node.query.metered_reader import KEYS_ON_LOOP, TIME_ON_LOOP_S
 from faunadb.node.requests import Outcome, Write
@@ -311,6 +311,7 @@ def test_query_that_waits_for_disk_moves_to_worker() -> None:
 def test_one_preemption_does_not_move_query_to_worker(monkeypatch: pytest.MonkeyPatch) -> None:
     leader = start()
     leader.data("Set.sequence(0, 100).forEach(n => Job.create({n: n}))")
+    leader.state.flush()
     leader.data("Job.all().count()")
     counting, pauses_s = store(leader), [0.3, 0.0, 0.0]
 
@@ -376,7 +377,7 @@ def start_slow_flush(leader: Host, monkeypatch: pytest.MonkeyPatch, hosts: list[
     leader.data("Set.sequence(0, 100).forEach(n => Job.create({id: n + 1, n: n}))")
     for host in hosts:
         store(host).key_s = FAULT_S
-    leader.cluster.tick(20)
+    leader.cluster.tick(20 + FLUSH_AFTER_TICKS)
     for host in hosts:
         store(host).key_s = 0.0
         assert host.state.is_flushing

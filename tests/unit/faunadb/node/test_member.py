@@ -8,12 +8,10 @@ import pytest
 from faunadb.errors import InvalidRequest, OutcomeUnknown, TooManyPending
 from faunadb.model.codec import QueryResponse, RequestId
 from faunadb.node.leader.leader import PROPOSALS_PENDING_MAX
-from faunadb.node.member import FLUSH_EVERY_TICKS
 from faunadb.node.requests import NotReadOnly, Outcome, Read
 from faunadb.raft.log import READY_ENTRIES_MAX
 from faunadb.raft.state import CoreConfig
 from faunadb.store.replicated.idempotency import REQUEST_HORIZON_US
-from faunadb.store.replicated.metadata import read_metadata
 from support.node import Cluster, Host
 from support.node.cluster import query
 from support.node.helpers import SECONDS, US_PER_HOUR, request, stall_log, statuses, value
@@ -274,7 +272,7 @@ def test_long_write_sees_writes_applied_before_worker_starts(one: Host) -> None:
     left = "A.byId(1)!.update({left: A.byId(1)!.left - 1})!.left"
     responses = one.submit(query(f"{LONG}\n{left}"))
     assert 4 == one.data(left)
-    one.cluster.tick()
+    one.state.flush()
     one.workers.evaluate()()
     one.cluster.pump()
 
@@ -474,62 +472,6 @@ def test_forwarded_write_is_applied_once_after_leader_loss(three: Cluster) -> No
     assert new is not old
     assert [1] == [value(response) for response in responses]
     assert 1 == new.data("A.all().where(.n == 1).count()")
-
-
-# ---------------------------------------------------------------- deferred store writes
-
-
-def test_applied_writes_are_flushed_to_store_in_one_transaction(one: Host) -> None:
-    """A write is acknowledged before it reaches the store. The next tick flushes all of them."""
-    one.data("A.create({n: 0}).n")
-    one.cluster.tick(FLUSH_EVERY_TICKS + 1)
-    before = stored_applied_index(one)
-    for n in range(3):
-        one.data(f"A.create({{n: {n}}}).n")
-
-    assert before == stored_applied_index(one)
-    one.member.tick()
-    assert one.state.applied == stored_applied_index(one) >= before + 3
-
-
-def test_store_waits_for_a_slow_checkpoint_without_spinning(one: Host) -> None:
-    """Writes are still acknowledged, and a read waits for them (safety rule 16)."""
-    one.data("A.create({n: 0}).n")
-    one.cluster.tick(FLUSH_EVERY_TICKS + 1)
-    before, one.is_disk_behind = stored_applied_index(one), True
-    one.data("A.create({n: 7}).n")
-    outcomes = one.submit(query("A.all().where(.n == 7).count()"))
-    one.cluster.tick(3 * FLUSH_EVERY_TICKS)
-
-    assert (before, [], False) == (stored_applied_index(one), outcomes, one.member.has_backlog)
-    one.is_disk_behind = False
-    one.cluster.tick()
-    assert [1] == [value(outcome) for outcome in outcomes]
-
-
-def test_steady_writes_of_several_ticks_share_a_store_transaction(three: Cluster) -> None:
-    (leader,) = three.leaders()
-    follower, stored = three.others(leader)[0], set()
-    for _ in range(10 * FLUSH_EVERY_TICKS):
-        leader.data("A.create({}).id")
-        three.tick()
-        stored.add(stored_applied_index(follower))
-        assert follower.state.applied - stored_applied_index(follower) <= FLUSH_EVERY_TICKS
-
-    assert len(stored) <= 12
-
-
-def test_read_sees_applied_writes_before_next_tick(one: Host) -> None:
-    one.data("A.create({id: 1, n: 0}).n")
-    one.member.tick()
-    for n in range(1, 4):
-        one.data(f"A.byId(1)!.update({{n: {n}}}).n")
-        assert n == one.data("A.byId(1)!.n")
-
-
-def stored_applied_index(host: Host) -> int:
-    with host.kv.read() as reader:
-        return read_metadata(reader).applied[1]
 
 
 # ---------------------------------------------------------------- lagging members

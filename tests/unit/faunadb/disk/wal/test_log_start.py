@@ -11,9 +11,9 @@ from faunadb.disk.wal.format import SECTOR_BYTES
 from faunadb.disk.wal.writer import FrameStart, list_segments, segment_path
 from faunadb.errors import Corrupt
 from faunadb.raft.entries import Index, MemberId
-from faunadb.raft.events import ReadLog
+from faunadb.raft.events import ReadLog, Write
 from faunadb_sim.disk import SimDisk
-from support.disk.member import Storage
+from support.disk.member import Storage, entry
 
 Sector = tuple[int, int]  # a segment and an offset in it
 
@@ -152,6 +152,28 @@ def test_confirming_frame_is_needed_only_after_damage() -> None:
     intact.open()
     with pytest.raises(Corrupt, match="was synced, but the log ends before it"):
         damaged.open()
+
+
+@pytest.mark.parametrize("applied", [3, 4])
+def test_entries_before_log_start_may_be_replaced_after_it(applied: int) -> None:
+    """The frame at `log_start`, or the one after it, truncates entries in a damaged frame."""
+    storage = new_storage()
+    storage.append(3, commit=1)
+    storage.vote()
+    if applied == 3:
+        storage.append(2)
+    term = storage.reported.hard_state.term
+    replaced = tuple(entry(index, term) for index in range(2, 7))
+    storage.write(Write(storage.token(), None, Index(2), replaced))
+    storage.append(commit=6)
+    storage.apply(applied)
+    storage.checkpoint()
+    storage.crash()
+    assert 3 == log_start(storage).previous_index
+    storage.disk.flip_bit(segment_path(1), 3 * SECTOR_BYTES + 20)
+
+    assert "skipped damage" in storage.open().notes[0]
+    assert list(range(applied + 1, 7)) == replayed_indexes(storage)
 
 
 def test_log_start_is_a_synced_frame() -> None:

@@ -49,7 +49,7 @@ Body = bytes
 class FakeMember:
     """A fake member around a `Router` that records sent messages and local evaluations."""
 
-    stored = (0, 0)
+    readable = (0, 0)
 
     own_id = ME
 
