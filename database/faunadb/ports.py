@@ -56,6 +56,13 @@ class File(Protocol):
         """Write zeros up to `length`, so that later fsyncs need not allocate blocks."""
         ...
 
+    def reserve(self, length: int, offset: int) -> bool:
+        """Set disk space aside for a range, without changing the file's size or contents.
+
+        Returns False if the volume is full. Does nothing on a file system that cannot do this.
+        """
+        ...
+
     def truncate(self, length: int) -> None: ...
 
     def size(self) -> int: ...
@@ -99,6 +106,13 @@ class Files(Protocol):
         ...
 
     def rename(self, old: str, new: str) -> None: ...
+
+    def exchange(self, old: str, new: str) -> None:
+        """Rename a file atomically, and give the name `old` to the file that it replaces.
+
+        This is `rename` if there is no such file, or if the file system cannot exchange names.
+        """
+        ...
 
     def remove(self, path: str) -> None:
         """Remove a file, or a directory with everything in it."""

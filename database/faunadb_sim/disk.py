@@ -144,6 +144,10 @@ class SimFile:
         if length > len(self._inode.cached):
             self.pwrite(bytes(length - len(self._inode.cached)), len(self._inode.cached))
 
+    def reserve(self, length: int, offset: int) -> bool:  # noqa: ARG002 - the port names them
+        """Do nothing, like a file system that cannot set space aside."""
+        return True
+
     def truncate(self, length: int) -> None:
         self._disk.step("truncate", self._path)
         self._inode.resize(length)
@@ -203,6 +207,13 @@ class SimDisk:
         if inode is None:
             raise FileNotFoundError(errno.ENOENT, old)
         self._change((old, None), (new, inode))
+
+    def exchange(self, old: str, new: str) -> None:
+        if self._names.get(new) is None:
+            self.rename(old, new)
+            return
+        self.step("rename", old)
+        self._change((old, self._names[new]), (new, self._names[old]))
 
     def _rename_directory(self, old: str, new: str) -> None:
         """Move a directory and its entries. Entries that were not durable remain unsynced."""
@@ -558,6 +569,9 @@ class SimEngine:
         used_bytes = sum(map(len, pairs.keys)) + sum(map(len, pairs.values.values()))
         state.file_bytes = max(state.file_bytes, used_bytes)
         return Usage(state.file_bytes, used_bytes, used_bytes, len(pairs.keys))
+
+    def hold_reserve(self, size_bytes: int) -> int:  # noqa: ARG002 - the port names it
+        return 0
 
     def written_bytes(self) -> int:
         return self._written

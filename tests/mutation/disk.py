@@ -35,17 +35,17 @@ MUTATIONS = (
     Mutation(
         name="first frame of a new segment is not synced",
         file="disk/wal/writer.py",
-        old="        file.fdatasync()\n        self._files.rename(NEW_TMP",
-        new="        self._files.rename(NEW_TMP",
+        old="size - end)), 0)\n        file.fdatasync()\n",
+        new="size - end)), 0)\n",
         test=f"{FAIL_EVERY_OPERATION}[power-power]",
         fails_with="Corrupt",
     ),
     Mutation(
         name="directory is not synced after creating a segment",
         file="disk/wal/writer.py",
-        old="        self._files.rename(NEW_TMP, segment_path(self._seq))\n"
+        old="        self._files.rename(path, segment_path(self._seq))\n"
         "        self._files.fsync_directory(DIRECTORY)\n",
-        new="        self._files.rename(NEW_TMP, segment_path(self._seq))\n",
+        new="        self._files.rename(path, segment_path(self._seq))\n",
         test=f"{FAIL_EVERY_OPERATION}[power-power]",
         violations=("reported a sync that did not reach its disk",),
         fails_with="Corrupt",
@@ -175,6 +175,46 @@ MUTATIONS = (
         test=f"{TESTS}/test_crash_marker.py"
         "::test_state_that_is_truncated_while_open_raises_corrupt[read-50]",
         fails_with="Failed",
+    ),
+    Mutation(
+        name="twin of the checkpoint keeps an earlier copy",
+        file="disk/marker_files.py",
+        old='block.ljust(file.size(), b"\\0")',
+        new="block",
+        test=f"{TESTS}/test_held_reserve.py::test_twin_keeps_no_copy_of_an_earlier_checkpoint",
+        fails_with="Failed",
+    ),
+    Mutation(
+        name="twin of the checkpoint is not synced",
+        file="disk/marker_files.py",
+        old="        file.fdatasync()\n    files.exchange",
+        new="    files.exchange",
+        test=f"{TESTS}/test_held_reserve.py::test_log_checkpoints_and_restarts_need_no_free_space[0]",
+        fails_with="Corrupt",
+    ),
+    Mutation(
+        name="checkpoint needs free space",
+        file="disk/marker_files.py",
+        old="files.exchange(twin, name)",
+        new="files.rename(twin, name)",
+        test=f"{TESTS}/test_held_reserve.py::test_log_checkpoints_and_restarts_need_no_free_space[0]",
+        fails_with="OSError",
+    ),
+    Mutation(
+        name="start needs free space for a segment",
+        file="disk/wal/writer.py",
+        old="may_use_preallocated=is_full",
+        new="may_use_preallocated=False",
+        test=f"{TESTS}/test_held_reserve.py::test_log_checkpoints_and_restarts_need_no_free_space[0]",
+        fails_with="OSError",
+    ),
+    Mutation(
+        name="small segment is not recycled on a full volume",
+        file="disk/wal/writer.py",
+        old="== limits.segment_bytes or is_usable",
+        new="== limits.segment_bytes",
+        test=f"{TESTS}/test_held_reserve.py::test_log_checkpoints_and_restarts_need_no_free_space[0]",
+        fails_with="OSError",
     ),
     Mutation(
         name="start does not return to the checkpoint",

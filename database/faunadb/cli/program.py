@@ -1,12 +1,14 @@
 """The conversion of a command's fatal errors to exit codes."""
 
 import asyncio
+import errno
 from collections.abc import Callable
 
 from faunadb.errors import Corrupt, Unavailable
 from faunadb.server.process.exit_codes import (
     IDENTITY_OR_CORRUPTION,
     IO_ERROR,
+    VOLUME_FULL_HINT,
     fail,
     primary_exception,
 )
@@ -25,4 +27,5 @@ def run_program(program: Callable[[], None]) -> None:
         fail(IDENTITY_OR_CORRUPTION, error.reason, error.detail)
     if error is not None:
         reason = "in-use" if isinstance(error, Unavailable) else "io"
-        fail(IO_ERROR, reason, str(error))
+        is_full = isinstance(error, OSError) and error.errno == errno.ENOSPC
+        fail(IO_ERROR, reason, f"{error}. {VOLUME_FULL_HINT}" if is_full else str(error))

@@ -23,7 +23,7 @@ from faunadb.disk.marker_files import (
     decode_redundant_marker,
     encode_redundant_marker,
     read_small_file,
-    replace_atomically,
+    replace_with_twin,
 )
 from faunadb.disk.ports import Describe, Description, Engine, Pin, StateImage
 from faunadb.disk.scrub.range_hashes import HashRange, RangeHashes
@@ -74,7 +74,7 @@ def read_checkpoint(files: Files) -> Checkpoint:
 
 def write_checkpoint(files: Files, checkpoint: Checkpoint) -> None:
     """Replace the CHECKPOINT file. The state that it names must be durable."""
-    replace_atomically(files, "", NAME, encode_redundant_marker(MAGIC, checkpoint))
+    replace_with_twin(files, NAME, encode_redundant_marker(MAGIC, checkpoint))
 
 
 def _run_now(work: Callback, done: Callback) -> None:

@@ -5,6 +5,7 @@
     CRASHED               records a fatal signal                    crash_marker.py
     DIVERGED              prevents a start                          diverged_marker.py
     CHECKPOINT            the durable version of the state          checkpoint.py
+    CHECKPOINT.next       the space for the next checkpoint         marker_files.py
     CLOCK                 cluster time during this boot             server/time_keeper.py
     wal/                  write-ahead log                           wal/
     state-{n}/            LMDB state                                state_dirs.py

@@ -24,6 +24,10 @@ ZEROS = bytes(1024 * 1024)
 # Larger files are truncated in steps: freeing 1 GiB at once stalled WAL fsyncs for 0.3 s.
 FREED_AT_ONCE_BYTES_MAX = 64 * 1024 * 1024
 _WRITE_OUT = 1 | 2 | 4  # SYNC_FILE_RANGE: WAIT_BEFORE, WRITE, WAIT_AFTER
+_KEEP_SIZE = 1  # FALLOC_FL_KEEP_SIZE
+_EXCHANGE = 2  # RENAME_EXCHANGE
+_WORKING_DIRECTORY = -100  # AT_FDCWD
+_UNSUPPORTED = frozenset((errno.ENOSYS, errno.EINVAL, errno.ESPIPE, errno.EPERM, errno.EOPNOTSUPP))
 _LIBC = ctypes.CDLL(None, use_errno=True)
 
 
@@ -69,13 +73,8 @@ class DirectoryFile:
 
         This does not guarantee durability. It does nothing where `sync_file_range` is unavailable.
         """
-        if not hasattr(_LIBC, "sync_file_range"):
-            return
         extent = ctypes.c_int64(offset), ctypes.c_int64(length)
-        if _LIBC.sync_file_range(self.fd, *extent, _WRITE_OUT):
-            code = ctypes.get_errno()
-            if code not in {errno.ENOSYS, errno.EINVAL, errno.ESPIPE, errno.EPERM}:
-                raise OSError(code, os.strerror(code))
+        _call_if_supported("sync_file_range", self.fd, *extent, _WRITE_OUT)
 
     def drop_cache(self, length: int, offset: int) -> None:
         """Let the page cache drop a range that is on the device."""
@@ -87,6 +86,16 @@ class DirectoryFile:
             part = memoryview(ZEROS)[: min(len(ZEROS), length - at)]
             self.pwrite(part, at)
             at += len(part)
+
+    def reserve(self, length: int, offset: int) -> bool:
+        extent = ctypes.c_int64(offset), ctypes.c_int64(length)
+        try:
+            _call_if_supported("fallocate", self.fd, _KEEP_SIZE, *extent)
+        except OSError as error:
+            if error.errno not in {errno.ENOSPC, errno.EDQUOT}:
+                raise
+            return False
+        return True
 
     def truncate(self, length: int) -> None:
         os.ftruncate(self.fd, length)
@@ -130,6 +139,16 @@ class DirectoryFiles:
 
     def rename(self, old: str, new: str) -> None:
         (self.root / old).rename(self.root / new)
+
+    def exchange(self, old: str, new: str) -> None:
+        names = (
+            _WORKING_DIRECTORY,
+            bytes(self.root / old),
+            _WORKING_DIRECTORY,
+            bytes(self.root / new),
+        )
+        if not ((self.root / new).exists() and _call_if_supported("renameat2", *names, _EXCHANGE)):
+            self.rename(old, new)
 
     def remove(self, path: str) -> None:
         """Remove a file or a directory. Large files in a directory are freed in steps."""
@@ -177,6 +196,19 @@ class DirectoryFiles:
         if self._lock >= 0:
             os.close(self._lock)
             self._lock = -1
+
+
+def _call_if_supported(name: str, *arguments: object) -> bool:
+    """Call a function of the C library, or return False if the system lacks it. Raises OSError."""
+    if not hasattr(_LIBC, name):
+        return False
+    while getattr(_LIBC, name)(*arguments):
+        code = ctypes.get_errno()
+        if code in _UNSUPPORTED:
+            return False
+        if code != errno.EINTR:
+            raise OSError(code, os.strerror(code))
+    return True
 
 
 def _open_large_files(directory: Path) -> Iterator[DirectoryFile]:

@@ -58,6 +58,7 @@ READERS_MAX = 512
 CACHED_READERS = 16
 META_PAGES = 2  # one for each of the last two transactions
 LOCK_NAME = "lock.mdb"
+LOCK_BYTES = 4096 + 64 * READERS_MAX  # a header, and a cache line for each reader
 WRITE_OUT_STEPS_MAX = 32  # so that the cost of a sync does not grow with the file
 CHECK_IN_PROCESS_BYTES_MAX = 16 << 20  # larger copies are checked in a subprocess
 CHECK_SLICE_BYTES = 4 << 20  # reading a slice may map up to 16 times as much
@@ -88,7 +89,7 @@ class LmdbEngine:
 
     def __init__(self, root: Path, path: str, *, map_bytes: int = CAPACITY_BYTES_MAX) -> None:
         self.path = path
-        self._written = self._page_bytes = 0
+        self._written = self._page_bytes = self._reserved_end = 0
         try:
             self._env: Any = lmdb.open(
                 str(root / path),
@@ -171,6 +172,13 @@ class LmdbEngine:
             leaf_bytes=stat["leaf_pages"] * stat["psize"],
             pairs=stat["entries"],
         )
+
+    def hold_reserve(self, size_bytes: int) -> int:
+        end = self.data_bytes()
+        is_low = self._reserved_end < end + size_bytes * 7 // 8
+        if is_low and self._file.reserve(size_bytes, end):
+            self._reserved_end = end + size_bytes
+        return max(0, self._reserved_end - end)
 
     def written_bytes(self) -> int:
         return self._written
@@ -423,6 +431,7 @@ class LmdbEngines:
         self._root, self._map_bytes = root, map_bytes
 
     def open(self, path: str) -> LmdbEngine:
+        _create_lock_file(self._root / path)
         return LmdbEngine(self._root, path, map_bytes=self._map_bytes)
 
     def revert(self, path: str, image: StateImage) -> bool:
@@ -455,6 +464,22 @@ class LmdbEngines:
         is_large = (self._root / path / DATA_NAME).stat().st_size > CHECK_IN_PROCESS_BYTES_MAX
         check = check_in_subprocess if may_crash or is_large else check_integrity
         return check(self._root / path, is_ordered=is_ordered)
+
+
+def _create_lock_file(folder: Path) -> None:
+    """Set the space of a new lock file aside. A write to its mapping would otherwise raise SIGBUS.
+
+    Raises OSError if the volume is full.
+    """
+    path = folder / LOCK_NAME
+    if not folder.exists() or path.exists():
+        return
+    with closing(
+        DirectoryFile(os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600))
+    ) as file:
+        if not file.reserve(LOCK_BYTES, 0):
+            path.unlink()
+            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC), LOCK_NAME)
 
 
 def check_integrity(path: Path, *, is_ordered: bool = False) -> int:

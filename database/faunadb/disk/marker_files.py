@@ -10,6 +10,7 @@ fields up to the checksum must be the same in all versions.
 """
 
 import struct
+from contextlib import closing
 from typing import TypeVar
 
 import msgspec
@@ -23,6 +24,7 @@ _CRC = struct.Struct("<I")
 FORMAT_VERSION = 4
 _COPY_ALIGNMENT_BYTES = 4096  # the two copies of a redundant marker share no disk block
 MARKER_BYTES_MAX = 1024 * 1024
+TWIN_GROWTH_BYTES = 128 * 1024  # by which a file with a twin can grow on a full volume
 
 T = TypeVar("T", bound=msgspec.Struct)
 
@@ -102,3 +104,23 @@ def replace_atomically(files: Files, directory: str, name: str, block: bytes) ->
     write_synced(files, f"{prefix}{name}.tmp", block)
     files.rename(f"{prefix}{name}.tmp", f"{prefix}{name}")
     files.fsync_directory(directory)
+
+
+def replace_with_twin(files: Files, name: str, block: bytes) -> None:
+    """Replace a redundant marker atomically and durably, even on a full volume.
+
+    The new contents overwrite the file's twin, and the two then exchange their names. The directory
+    must have been synced since the last exchange, or a power loss could make the twin current.
+    """
+    twin = f"{name}.next"
+    with closing(files.open(twin, create=True)) as file:
+        file.reserve(len(block) + TWIN_GROWTH_BYTES, 0)
+        if file.size() > MARKER_BYTES_MAX:  # Damage has made it too large to be read.
+            file.truncate(0)
+        # The decoder would accept a leftover copy of an earlier marker.
+        file.pwrite(block.ljust(file.size(), b"\0"), 0)
+        file.fdatasync()
+    files.exchange(twin, name)
+    files.fsync_directory("")
+    with closing(files.open(twin, create=True)) as file:  # It is missing after the first call.
+        file.reserve(len(block) + TWIN_GROWTH_BYTES, 0)

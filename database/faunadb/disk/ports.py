@@ -94,6 +94,13 @@ class Engine(KeyValue, Protocol):
 
     def usage(self) -> Usage: ...
 
+    def hold_reserve(self, size_bytes: int) -> int:
+        """Set about `size_bytes` aside for the growth of the file, and return how much is held.
+
+        On a full volume, that is the rest of an earlier call's reserve.
+        """
+        ...
+
     def written_bytes(self) -> int:
         """Return the total number of bytes written since the state was opened."""
         ...

@@ -11,6 +11,9 @@ Three limits protect a volume (safety rule 21 in docs/internals/safety.md):
   that it keeps for others, or compacts its state file. If the room runs out first, writes wait for
   that work. They are refused only if nothing would help.
 
+Another program can take all free space. The log, the state file and CHECKPOINT therefore each hold
+the space that reads, elections and a restart need, and that space does not count as free.
+
 Note: a write is never expected to reuse free pages. A checkpoint may still pin them, and a large
 value needs consecutive ones.
 
@@ -51,6 +54,14 @@ def checkpoint_bytes(segment: int) -> int:
 def last_reserve_bytes(capacity: int) -> int:
     """Return the free space that only elections, garbage collection and restarts may use."""
     return min(32 * MIB, max(2 * MIB, capacity // 64))
+
+
+def state_reserve_bytes(capacity: int) -> int:
+    """Return the space that the state file holds beyond its end, where no other file can take it.
+
+    It covers the pages of all commits that may wait for one checkpoint.
+    """
+    return last_reserve_bytes(capacity) // 2
 
 
 def data_limit_bytes(capacity: int) -> int:

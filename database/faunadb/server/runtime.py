@@ -38,7 +38,12 @@ from faunadb.raft.state import CoreConfig, Restored
 from faunadb.server.bootstrap import DirectoryOpener
 from faunadb.server.monitoring.audit_log import AuditWriter
 from faunadb.server.monitoring.collation_check import CollationCheck
-from faunadb.server.process.exit_codes import IDENTITY_OR_CORRUPTION, IO_ERROR, fail
+from faunadb.server.process.exit_codes import (
+    IDENTITY_OR_CORRUPTION,
+    IO_ERROR,
+    VOLUME_FULL_HINT,
+    fail,
+)
 from faunadb.server.process.log import InternalErrorLog, Logger
 from faunadb.server.process.memory import (
     LIMIT_BYTES_MIN,
@@ -64,7 +69,6 @@ COLLATION_RECHECK_S = 2.0
 # With less free space than this, an I/O error is attributed to a full disk. LMDB reports a partial
 # write as a generic I/O error.
 DISK_FULL_BYTES = 1024 * 1024
-VOLUME_FULL_HINT = "The data volume is full. Expand it, or remove unrelated files from it."
 
 
 class RunningMember:

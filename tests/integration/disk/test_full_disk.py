@@ -1,8 +1,11 @@
 """A member's behaviour as its data volume fills up."""
 
+import contextlib
 import os
 import shutil
+import signal
 import subprocess
+import threading
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -21,10 +24,12 @@ from support.process.cluster import (
     wait_until,
 )
 from support.process.markers import needs_root
+from support.texts import incompressible_text
 
 pytestmark = [pytest.mark.process, needs_root]
 VOLUME_BYTES = 640 * MIB
 DOCUMENTS = 1000
+LARGE = incompressible_text(100_000)
 
 
 @pytest.fixture
@@ -100,20 +105,73 @@ def test_full_volume_rejects_writes_then_deletes_but_serves_reads(
     assert 1 < _try_query(member, "A.all().count()").data == DOCUMENTS - accepted_deletes
 
 
+def test_member_serves_reads_across_a_restart_while_its_volume_is_filled(
+    member: MemberProcess, volume: Path
+) -> None:
+    """The restart includes an election and a checkpoint."""
+    _try_query(member, 'Collection.create({name: "A"})')
+    wait_until((member.data_dir / "wal/spare.wal").exists, "the log holds its reserve")
+    acknowledged, status = 0, 200
+    with _kept_full(volume) as is_full:
+        while status == 200 or not is_full.is_set():
+            status = member.query(f'A.create({{text: "{"x" * 500}"}}).id').status
+            assert status in {200, 429}
+            acknowledged += status == 200
+        assert acknowledged == member.query("A.all().count()").data
+        member.signal(signal.SIGTERM)
+        assert 0 == member.exit_code()
+    member.start()  # A program that is still writing could take the space of LMDB's lock file.
+    wait_until(lambda: _try_query(member, "1").status == 200, "the member has restarted")
+    with _kept_full(volume) as is_full:
+        wait_until(is_full.is_set, "the volume is full")
+        assert acknowledged == member.query("A.all().count()").data
+        assert _rejection_message(member, "A.create({})")
+    (volume / "ballast").unlink()
+
+    wait_until(lambda: _try_query(member, "A.create({})").status == 200, "writes succeed")
+
+
+@contextlib.contextmanager
+def _kept_full(volume: Path) -> Iterator[threading.Event]:
+    """Take all free space again and again. The event is set once none is left."""
+    is_full, is_done = threading.Event(), threading.Event()
+
+    def fill() -> None:
+        with (volume / "ballast").open("ab") as file:
+            while not is_done.wait(0.002):
+                size, free = os.fstat(file.fileno()).st_size, shutil.disk_usage(volume).free
+                try:
+                    os.posix_fallocate(file.fileno(), size, max(4096, free // 2))
+                except OSError:
+                    is_full.set()
+
+    thread = threading.Thread(target=fill)
+    thread.start()
+    try:
+        yield is_full
+    finally:
+        is_done.set()
+        thread.join()
+
+
 @pytest.mark.extended
 def test_member_exits_when_another_process_fills_its_volume(volume: Path) -> None:
-    """It logs the reason, the others continue, and it rejoins once space is freed."""
+    """The others' writes use up its reserve. It logs the reason, and later rejoins."""
     with cluster(3) as members:
         victim, other = members.followers()
         victim.kill()
         victim.data_dir.symlink_to(shutil.move(victim.data_dir, volume))
         victim.start()
+        assert members.leader().query('Collection.create({name: "A"})').status == 200
         members.wait_for_catch_up()
         with Workload([member.address.endpoint for member in members.members], seed=1) as workload:
             workload.run_until(writes=100)
             with workload.fault("a volume is full"):
                 with pytest.raises(OSError, match="No space left"):
                     _fill_volume(volume, -MIB)
+                for _ in range(4):  # more than the state's reserve
+                    large = f'Set.sequence(0, 20).forEach(n => A.create({{text: "{LARGE}"}}))'
+                    assert members.leader().query(large).status == 200
                 assert IO_ERROR == victim.exit_code()
             assert "The data volume is full. Expand it" in victim.last_line()["detail"]
             workload.run_until(writes=500)

@@ -190,6 +190,10 @@ class FailingFiles(DirectoryFiles):
         self.step(f"rename {old}")
         super().rename(old, new)
 
+    def exchange(self, old: str, new: str) -> None:
+        self.step(f"exchange {old}")
+        super().exchange(old, new)
+
     def remove(self, path: str) -> None:
         self.step(f"remove {path}")
         super().remove(path)

@@ -5,6 +5,7 @@
  * reads them. Record kinds:
  *
  *     C create  M mkdir  U unlink  D rmdir  R rename   with paths relative to the directory
+ *     X exchange two names
  *     W write  T truncate                              by inode
  *     B, E  begin and end of a successful fsync        data written before B is durable at E
  *     O     a marker ("PROOF-" and eight digits) was written to a descriptor outside the directory
@@ -240,6 +241,18 @@ int rename(const char *old, const char *new_path)
 int renameat(int from, const char *old, int to, const char *new_path)
 {
     return recorded_rename(from, old, to, new_path);
+}
+
+int renameat2(int from, const char *old, int to, const char *new_path, unsigned int flags)
+{
+    char first[PATH_MAX], second[PATH_MAX];
+    pthread_mutex_lock(&lock);
+    const char *a = under_root(from, old, first), *b = under_root(to, new_path, second);
+    int result = (int)syscall(SYS_renameat2, from, old, to, new_path, flags);
+    if (result == 0 && a != NULL && b != NULL)
+        emit(flags & RENAME_EXCHANGE ? 'X' : 'R', 0, 0, 0, a, b, "", 0);
+    pthread_mutex_unlock(&lock);
+    return result;
 }
 
 /* ---------------------------------------------------------------- bytes */

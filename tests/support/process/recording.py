@@ -214,18 +214,24 @@ def _torn(change: _Change, rng: Random) -> _Change:
 
 
 class _NameChange(msgspec.Struct, frozen=True):
-    """Removes the entry `old` and links `node` as `new`. Either part may be None."""
+    """Removes the entry `old` and links `node` as `new`. Either part may be None.
+
+    An exchange then links the node `replaced` as `old`.
+    """
 
     number: int
     old: str | None
     new: str | None
     node: "FileNode | DirectoryNode | None"
+    replaced: "FileNode | DirectoryNode | None" = None
 
     def apply(self, names: "dict[str, Node]") -> None:
         if self.old is not None and names.pop(self.old, None) is None:
             return  # the entry to rename or remove did not survive
         if self.new is not None and self.node is not None:
             names[self.new] = self.node
+        if self.old is not None and self.replaced is not None:
+            names[self.old] = self.replaced
 
 
 class DirectoryNode:
@@ -286,6 +292,7 @@ class DiskModel:
             "U": self._remove,
             "D": self._remove,
             "R": self._rename,
+            "X": self._rename,
             "W": self._write,
             "T": self._resize,
             "B": self._begin_sync,
@@ -357,8 +364,8 @@ class DiskModel:
         folder, name = self._resolve(event.path)
         target, new_name = self._resolve(event.other)
         assert folder is target, "renames across directories are not supported"
-        node = folder.names[name]
-        folder.change(_NameChange(self._next_number(), name, new_name, node))
+        node, replaced = folder.names[name], folder.names[new_name] if event.kind == "X" else None
+        folder.change(_NameChange(self._next_number(), name, new_name, node, replaced))
 
     def _write(self, event: Event) -> None:
         file = self._nodes[event.inode]

@@ -28,6 +28,7 @@ import msgspec
 from faunadb.disk.wal.format import (
     FRAME_HEADER_BYTES,
     HEADER_BYTES,
+    SECTOR_BYTES,
     Append,
     Frame,
     FrameFlag,
@@ -145,7 +146,7 @@ def _scan(files: Files, identity: Identity, limits: WalLimits, since: int | Fram
             f"entries up to {replay.hard_state.commit} were committed,"
             f" but the log ends at {replay.last_index}",
         )
-    return replay.result(_has_preallocated(files, limits))
+    return replay.result(_preallocated_bytes(files, limits))
 
 
 def _is_enough(headers: list[SegmentHeader], since: int | FrameStart) -> bool:
@@ -201,14 +202,15 @@ def _check_chain(before: SegmentHeader, after: SegmentHeader) -> None:
         )
 
 
-def _has_preallocated(files: Files, limits: WalLimits) -> bool:
+def _preallocated_bytes(files: Files, limits: WalLimits) -> int:
+    """Return the size of the preallocated segment, or 0 if it is missing or unusable."""
     if PREALLOCATED.rpartition("/")[2] not in files.list(DIRECTORY):
-        return False
-    file = files.open(PREALLOCATED)
-    try:
-        return file.size() == limits.segment_bytes
-    finally:
-        file.close()
+        return 0
+    with closing(files.open(PREALLOCATED)) as file:
+        size = file.size()
+    # A volume that another program has filled counts as smaller, and so has smaller segments.
+    is_usable = size >= min(limits.start_bytes, limits.segment_bytes)
+    return size if is_usable and not size % SECTOR_BYTES else 0
 
 
 class _Replay:
@@ -275,7 +277,7 @@ class _Replay:
         self.newest = (header.seq, end, crc)
         self.incarnation = header.incarnation
 
-    def result(self, preallocated: bool) -> LogScan:  # noqa: FBT001 - one caller
+    def result(self, preallocated_bytes: int) -> LogScan:
         seq = self.sealed[-1].seq + 1 if self.sealed else SEQ_FIRST
         start = WalStart(
             hard_state=self.hard_state,
@@ -287,7 +289,7 @@ class _Replay:
             previous_crc=self._last_frame_start[1],
             last_index=self.last_index,
             sealed=tuple(self.sealed),
-            preallocated=preallocated,
+            preallocated_bytes=preallocated_bytes,
             reopened=bool(self.sealed),
         )
         return LogScan(

@@ -18,6 +18,7 @@ import re
 import threading
 from collections import deque
 from collections.abc import Callable, Sequence
+from contextlib import closing
 from itertools import takewhile
 
 import msgspec
@@ -110,7 +111,7 @@ class WalStart(msgspec.Struct, frozen=True):
     previous_crc: int
     last_index: int  # after `operations`
     sealed: tuple[SealedSegment, ...]
-    preallocated: bool
+    preallocated_bytes: int  # the size of the preallocated segment, or 0 if there is none
     reopened: bool
 
 
@@ -147,7 +148,7 @@ class Wal:
         # Prevents another file from being renamed to PREALLOCATED while that becomes a segment.
         self._preallocated_name_lock = threading.Lock()
         self._sealed = list(start.sealed)
-        self._preallocated = start.preallocated
+        self._preallocated_bytes = start.preallocated_bytes
         self._hard_state, self._joined = start.hard_state, start.joined
         self._last_index = start.last_index
         self._seq = start.seq
@@ -158,8 +159,17 @@ class Wal:
         self._file = self._open_with_first_frame(start)
         self._synced_frames = deque([self._frame_start], FRAME_STARTS_MAX)
         self._synced_seq = self._seq
-        if self._sealed:
+        if self._sealed and not self._is_last_sealed_needed():
             self._trim_last_sealed(start.previous_end)
+
+    def _is_last_sealed_needed(self) -> bool:
+        """Return whether only the previous segment can become the next preallocated one."""
+        return not self._preallocated_bytes and not self._fits(self._limits.start_bytes)
+
+    def _fits(self, size_bytes: int) -> bool:
+        """Return whether a new file would leave the last reserve free."""
+        files = self._files
+        return files.free_bytes() >= size_bytes + last_reserve_bytes(files.total_bytes())
 
     def _trim_last_sealed(self, end: int) -> None:
         """Free the unused rest of the previous process's segment, so that restarts cost no space.
@@ -180,18 +190,18 @@ class Wal:
         The frame replaces one that may not be on disk, so the segment must never exist without it.
         """
         payload = encode_data(start.hard_state, start.operations)
-        size = max(self._limits.start_bytes, HEADER_BYTES + _encoded_length(payload, mirror=True))
-        file = self._create(NEW_TMP, size)
+        length = _encoded_length(payload, mirror=True)
+        is_full = not self._fits(max(self._limits.start_bytes, length))
+        path, file, size = self._take_file(length, may_use_preallocated=is_full)
+        previous = start.previous_end, start.previous_crc
         header = self._start_segment(
-            start.first_index,
-            previous=(start.previous_end, start.previous_crc),
-            size=size,
-            reopened=start.reopened,
+            file, start.first_index, previous=previous, size=size, reopened=start.reopened
         )
         block = self._encode(payload, mirror=True)
-        file.pwrite(encode_header(header) + block, 0)
+        end = HEADER_BYTES + length
+        file.pwrite(encode_header(header) + block + bytes(min(-end % PAGE_BYTES, size - end)), 0)
         file.fdatasync()
-        self._files.rename(NEW_TMP, segment_path(self._seq))
+        self._files.rename(path, segment_path(self._seq))
         self._files.fsync_directory(DIRECTORY)
         self._offset += len(block)
         self._index_max = max(_highest_indexes(start.operations))
@@ -340,26 +350,29 @@ class Wal:
     def _open_next(self, first_index: int, length: int) -> File:
         """Write the next segment's header and rename it. The caller syncs the directory."""
         end, crc = self._offset, self._crc
-        with self._lock:
-            use_preallocated = (
-                self._preallocated and HEADER_BYTES + length <= self._limits.segment_bytes
-            )
-            self._preallocated = self._preallocated and not use_preallocated
-        size = self._limits.segment_bytes
-        if not use_preallocated:
-            size = max(self._limits.start_bytes, HEADER_BYTES + length)
-        path = PREALLOCATED if use_preallocated else NEW_TMP
-        file = self._files.open(PREALLOCATED) if use_preallocated else self._create(NEW_TMP, size)
+        path, file, size = self._take_file(length, may_use_preallocated=True)
         self._seq += 1
-        header = self._start_segment(first_index, previous=(end, crc), size=size, reopened=False)
-        header = msgspec.structs.replace(header, recycled=any(file.pread(PAGE_BYTES, 0)))
+        header = self._start_segment(
+            file, first_index, previous=(end, crc), size=size, reopened=False
+        )
         file.pwrite(encode_header(header).ljust(min(PAGE_BYTES, size), b"\0"), 0)
         file.fdatasync()
         self._files.rename(path, segment_path(self._seq))
         return file
 
+    def _take_file(self, length: int, *, may_use_preallocated: bool) -> tuple[str, File, int]:
+        """Return the path, the file and the size of a segment that can hold `length` of frames."""
+        with self._lock:
+            size = self._preallocated_bytes
+            use_preallocated = may_use_preallocated and HEADER_BYTES + length <= size
+            self._preallocated_bytes = 0 if use_preallocated else size
+        if use_preallocated:
+            return PREALLOCATED, self._files.open(PREALLOCATED), size
+        size = max(self._limits.start_bytes, HEADER_BYTES + length)
+        return NEW_TMP, self._create(NEW_TMP, size), size
+
     def _start_segment(
-        self, first_index: int, *, previous: tuple[int, int], size: int, reopened: bool
+        self, file: File, first_index: int, *, previous: tuple[int, int], size: int, reopened: bool
     ) -> SegmentHeader:
         """Reset the write position and the salt for segment `_seq`, and return its header."""
         salt = self._random_bytes(SALT_BYTES)
@@ -377,6 +390,7 @@ class Wal:
             previous_end=previous[0],
             previous_crc=previous[1],
             reopened=reopened,
+            recycled=any(file.pread(PAGE_BYTES, 0)),
         )
 
     def _create(self, path: str, size: int) -> File:
@@ -389,19 +403,22 @@ class Wal:
 
     def needs_preallocation(self) -> bool:
         """Return whether there is no preallocated segment."""
-        return not self._preallocated
+        return not self._preallocated_bytes
 
     def preallocate_segment(self) -> None:
-        """Zero-fill a file so that the next segment needs no block allocation. This is slow.
+        """Zero-fill a file so that the next segment needs no free space. This is slow.
 
-        Does nothing if disk space is low. The log then uses small segments, which leaves the last
-        reserve for deletes.
+        If disk space is low, the file is small or is not created, which leaves the last reserve for
+        deletes.
         """
-        needed_bytes = self._limits.segment_bytes + last_reserve_bytes(self._files.total_bytes())
-        if self._preallocated or self._files.free_bytes() < needed_bytes:
+        if self._preallocated_bytes:
+            return
+        sizes = self._limits.segment_bytes, self._limits.start_bytes
+        size = next(filter(self._fits, sizes), 0)
+        if not size:
             return
         try:
-            self._fill_preallocated()
+            self._fill_preallocated(size)
         except OSError as error:
             if error.errno != errno.ENOSPC:
                 raise
@@ -411,14 +428,14 @@ class Wal:
             self._files.rename(PREALLOCATED_TMP, PREALLOCATED)
         self._files.fsync_directory(DIRECTORY)
         with self._lock:
-            self._preallocated = True
+            self._preallocated_bytes = size
 
-    def _fill_preallocated(self) -> None:
+    def _fill_preallocated(self, size: int) -> None:
         file = self._files.open(PREALLOCATED_TMP, create=True)
         try:
             file.truncate(0)
-            for length in range(0, self._limits.segment_bytes, PREALLOCATE_STEP_BYTES):
-                file.allocate(min(length + PREALLOCATE_STEP_BYTES, self._limits.segment_bytes))
+            for length in range(0, size, PREALLOCATE_STEP_BYTES):
+                file.allocate(min(length + PREALLOCATE_STEP_BYTES, size))
                 file.fdatasync()
         finally:
             file.close()
@@ -435,16 +452,28 @@ class Wal:
                 if not self._sealed or not self._is_removable(self._sealed[0], through):
                     return
                 oldest = self._sealed.pop(0)
-                recycle = not self._preallocated and oldest.size_bytes == self._limits.segment_bytes
-            if recycle:
-                with self._preallocated_name_lock:
-                    self._files.rename(segment_path(oldest.seq), PREALLOCATED)
+            if not self._preallocated_bytes and self._is_worth_recycling(oldest.size_bytes):
+                self._recycle(oldest)
             else:
                 self._files.remove(segment_path(oldest.seq))
-            self._files.fsync_directory(DIRECTORY)
-            if recycle:
-                with self._lock:
-                    self._preallocated = True
+                self._files.fsync_directory(DIRECTORY)
+
+    def _is_worth_recycling(self, size_bytes: int) -> bool:
+        """Return True for a full-size segment, and for another one if no new one would fit."""
+        limits = self._limits
+        is_usable = size_bytes >= limits.start_bytes and not self._fits(limits.segment_bytes)
+        return size_bytes == limits.segment_bytes or is_usable
+
+    def _recycle(self, segment: SealedSegment) -> None:
+        with self._preallocated_name_lock:
+            self._files.rename(segment_path(segment.seq), PREALLOCATED)
+        self._files.fsync_directory(DIRECTORY)
+        size = min(segment.size_bytes, self._limits.segment_bytes)
+        if size < segment.size_bytes:
+            with closing(self._files.open(PREALLOCATED)) as file:
+                file.truncate(size)
+        with self._lock:
+            self._preallocated_bytes = size
 
     def _is_removable(self, segment: SealedSegment, through: Index) -> bool:
         return segment.index_max < through and segment.seq < self._synced_seq
@@ -470,8 +499,8 @@ class Wal:
     def total_bytes(self) -> int:
         """Return the total size of all segments, including the preallocated one."""
         with self._lock:
-            preallocated = self._limits.segment_bytes if self._preallocated else 0
-            return sum(sealed.size_bytes for sealed in self._sealed) + self._size + preallocated
+            sealed_bytes = sum(sealed.size_bytes for sealed in self._sealed)
+            return sealed_bytes + self._size + self._preallocated_bytes
 
 
 def _encoded_length(payload: bytes, *, mirror: bool) -> int:

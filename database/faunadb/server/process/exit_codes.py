@@ -17,6 +17,7 @@ from faunadb.errors import Corrupt
 USAGE = 64
 IO_ERROR = 74
 IDENTITY_OR_CORRUPTION = 78
+VOLUME_FULL_HINT = "The data volume is full. Expand it, or remove unrelated files from it."
 TERMINATION_MESSAGE = Path("/dev/termination-log")  # exists only in a Kubernetes container
 
 

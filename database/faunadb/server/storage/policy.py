@@ -26,7 +26,14 @@ from functools import partial
 
 from faunadb.disk.directory import BuiltState, DataDirectory
 from faunadb.disk.ports import CAPACITY_BYTES_MAX
-from faunadb.disk.space import Space, SpaceDecision, admit, last_reserve_bytes, room_needed
+from faunadb.disk.space import (
+    Space,
+    SpaceDecision,
+    admit,
+    last_reserve_bytes,
+    room_needed,
+    state_reserve_bytes,
+)
 from faunadb.disk.stream.outgoing import OutgoingTransfers
 from faunadb.disk.stream.sender import RecentLog, SenderLimits
 from faunadb.disk.wal.writer import LOG_MEMORY_BYTES
@@ -221,8 +228,10 @@ class StoragePolicy:
             )
         )
         log_applied = wal.removable_bytes(applied)
+        reserve_bytes = state_reserve_bytes(self._files.total_bytes())
+        held_bytes = directory.engine.hold_reserve(reserve_bytes) if directory.has_state else 0
         free, usage = self._files.free_bytes(), directory.engine.usage()
-        own_bytes = usage.file_bytes + wal.total_bytes()
+        own_bytes = usage.file_bytes + held_bytes + wal.total_bytes()
         capacity = min(free + own_bytes, CAPACITY_BYTES_MAX)
         free = capacity - own_bytes
         if self.admission is not None and is_busy:

@@ -112,7 +112,7 @@ def test_preallocation_does_not_use_the_last_reserve() -> None:
     storage = Storage(disk, Random(1))
     wal = storage.open().wal
     used = disk.capacity_bytes - disk.free_bytes()
-    required_bytes = LIMITS.segment_bytes + last_reserve_bytes(0)
+    required_bytes = LIMITS.start_bytes + last_reserve_bytes(0)
 
     disk.capacity_bytes = used + required_bytes - 1
     wal.preallocate_segment()
