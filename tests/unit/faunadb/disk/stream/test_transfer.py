@@ -85,8 +85,10 @@ class Copy:
 
     def add(self, data: bytes) -> None:
         """Write a block, and check the invariant of a partial state."""
-        self.receiver.add(block := decode(data, Block))
-        position = block.position
+        position = (block := decode(data, Block)).position
+        if position.cursor != block.after.cursor:
+            assert block.source_index == position.applied, "pairs follow all their entries"
+        self.receiver.add(block)
         assert 0 == position.restarts
         assert block.after.done_bytes <= position.done_bytes <= position.total_bytes
         if not block.after.is_started:
