@@ -174,6 +174,7 @@ nav:
       - explanation/time.md
       - explanation/authorization.md
       - explanation/failure-handling.md
+      - explanation/fencing.md
       - explanation/threat-model.md
       - explanation/untrusted-clients.md
       - explanation/encryption-at-rest.md

@@ -126,6 +126,12 @@ class RateLimited(TooManyPending):
     """A database has exceeded its request rate. The request was not started."""
 
 
+class LeaseExpired(TooManyPending):
+    """The cluster cannot prove that it is still the primary. Nothing was proposed."""
+
+    code = "lease_expired"
+
+
 class DeadlineExceeded(Unavailable):
     """The client's deadline passed before the write was proposed. It will never be applied."""
 

@@ -4,6 +4,7 @@
     Log         appending to and compacting the write-ahead log (WAL)
     StoredLog   reading committed entries that are no longer in memory
     Peers       sending messages to other members
+    RecordStore the fencing record in an object store
     Clock       monotonic and wall-clock time
     Random      random numbers, which the simulator derives from its seed
 
@@ -12,10 +13,11 @@ Implementations report I/O failures only as OSError. A failed fsync is fatal to 
 
 from collections.abc import Callable
 from enum import Enum, auto
-from typing import Protocol
+from typing import Literal, Protocol
 
 import msgspec
 
+from faunadb.model.fencing import Record
 from faunadb.raft.entries import (
     Configuration,
     Entry,
@@ -242,6 +244,41 @@ class Peers(Protocol):
         ...
 
 
+class RecordProblem(msgspec.Struct, frozen=True):
+    """The reason why the fencing record cannot be read or written."""
+
+    kind: Literal["unreachable", "unauthenticated", "unsupported"]
+    message: str
+
+
+class RecordRead(msgspec.Struct, frozen=True):
+    """The result of reading the fencing record. If the record is missing, every field is None."""
+
+    record: Record | None = None
+    version: tuple[str, str] | None = None
+    problem: RecordProblem | None = None
+
+
+class RecordStore(Protocol):
+    """The fencing record of each group. A request calls `done` later, as an event of the member."""
+
+    def read(self, group: str, done: Callable[[RecordRead], None]) -> None: ...
+
+    def write(
+        self,
+        group: str,
+        record: Record,
+        replaced: RecordRead,
+        done: Callable[[RecordProblem | None], None],
+    ) -> None:
+        """Write `record` if the store still has what `replaced` found. Only a read shows that."""
+        ...
+
+    def probe(self, group: str, done: Callable[[RecordProblem | None], None]) -> None:
+        """Check that the store accepts writes and honours their conditions."""
+        ...
+
+
 __all__ = [
     "Clock",
     "Configuration",
@@ -252,6 +289,7 @@ __all__ = [
     "LogRestart",
     "Peers",
     "Random",
+    "RecordStore",
     "Recovered",
     "StoredLog",
 ]

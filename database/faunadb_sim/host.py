@@ -321,6 +321,7 @@ class Host:
         self.extra_sync_us = 0  # a lasting slowdown of every sync
         self.is_lost = False  # the member must be replaced
         self.is_destroyed = False
+        self.on_start: Callable[[Member], None] = lambda _: None
         self._floor_us = 0
         self._saved_time: tuple[SteadyTime, int] | None = None  # the CLOCK file, with its uptime
         self._version: int | None = None  # feature level of the most recent process
@@ -459,6 +460,7 @@ class Host:
         for note in directory.notes:
             self.scheduler.record(f"m{self.id} {note}")
         self.process = Process(self, directory)
+        self.on_start(self.process.member)
         version = self.process.state.supported_feature_level
         if self._version not in {None, version}:
             self.scheduler.record_fault(

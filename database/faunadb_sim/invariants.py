@@ -18,7 +18,7 @@ paused may have a stale view, provided that it has no effect on the others or on
 import heapq
 import itertools
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 
 from faunadb.model.codec import decode_payload, transactions_in
 from faunadb.node.routing.router import QUERIES_PENDING_MAX
@@ -51,6 +51,7 @@ class InvariantChecker:
         self._index_of_ts: dict[int, int] = {}
         self._commit_seen: dict[MemberId, int] = {}
         self.newest_ts = 0  # the highest timestamp returned to a client
+        self.on_transaction: Callable[[int], None] = lambda _: None  # at its first application
         self._time_may_be_wrong = False
         self._acknowledged_ts: list[int] = []  # writes acknowledged in the current event
         self._configuration: Configuration | None = None  # at the last checked commit
@@ -234,6 +235,7 @@ class InvariantChecker:
         transactions = transactions_in(decode_payload(entry.payload))
         for transaction in transactions:
             self._index_of_ts[transaction.ts] = entry.index
+            self.on_transaction(transaction.ts)
         if len(transactions) > 1:
             groups = [each.request.nonce[:-1] for each in transactions if each.request]
             self.coverage["batch of transactions"] += 1

@@ -77,6 +77,8 @@ class Options(msgspec.Struct, frozen=True):
     slow_sync_ms: float  # of a random subset of the disks
     slow_link_ms: float  # added to the latency of every link
 
+    role_changes_s: float  # the duration of the last phase (`fencing/role_changes.py`), or 0
+
     def feature_level_at(self, now_us: int) -> int:
         """Return the feature level of a process that starts at `now_us`."""
         return FEATURE_LEVEL + (int(now_us / 1_000_000 / self.release_s) if self.release_s else 0)
@@ -137,6 +139,7 @@ def generate_options(seed: int) -> Options:
         slow_sync_ms=maybe(0.2, 300, 2000),
         slow_link_ms=maybe(0.15, 50, 400),
         index_builds=maybe(0.25, 0.3, 1.0),
+        role_changes_s=maybe(0.1, 60, 120),
     )
     if options.burst_ms > 10:  # only the IDs that a member generates share an idempotency record
         return msgspec.structs.replace(options, clients=8, without_request_id=0.7)

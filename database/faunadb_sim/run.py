@@ -10,6 +10,7 @@
     slowness    in some seeds, disks or links become slow, and then the leader fails. Progress:
                 while a majority is connected and its disks complete their syncs, each write must
                 commit within a bound. Recovery follows.
+    roles       in some seeds, the cluster takes a lease, and loses and regains its role
 
 There are three kinds of disaster:
 
@@ -46,6 +47,7 @@ from faunadb_sim.clients import (
     make_query,
 )
 from faunadb_sim.faults import FaultInjector, SlowHardware
+from faunadb_sim.fencing.role_changes import RoleChanges, with_rare_faults
 from faunadb_sim.history import Operation
 from faunadb_sim.host import Host, Incarnation, check_same_states
 from faunadb_sim.invariants import InvariantChecker, check_times
@@ -161,6 +163,8 @@ class Simulation:
                 self._run_on_slow_hardware()
                 self._recover()
             self._check_results()
+            if self.options.role_changes_s:
+                self._change_roles()
         except Exception as error:  # a crash in the product must also be reported with its seed
             frame = traceback.extract_tb(error.__traceback__)[-1]
             where = f"{Path(frame.filename).name}:{frame.lineno} in {frame.name}"
@@ -230,6 +234,20 @@ class Simulation:
             for _ in range(PROGRESS_WRITES):
                 _check_progress(self.scheduler, others, slow.progress_s)
         slow.stop()
+
+    def _change_roles(self) -> None:
+        """Run after the check of the history, because a standby's reads share their timestamps."""
+        self.scheduler.record("=== role changes")
+        changes = RoleChanges(self.scheduler, self.hosts, self.checker)
+        options = with_rare_faults(self.options)
+        self._faults = FaultInjector(self.scheduler, options, self.network, self.hosts, self.add)
+        self._faults.start()
+        self.scheduler.run(self.scheduler.now_us + int(self.options.role_changes_s * US_PER_S))
+        self._faults.stop()
+        changes.stop()
+        self._run_until(lambda: changes.is_writable, 4 * RECOVERY_S, "the role was not regained")
+        self._recover()
+        check_same_states(list(self.hosts.values()))
 
     def _recover(self) -> None:
         self.scheduler.record("=== recovery")

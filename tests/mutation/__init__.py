@@ -12,6 +12,7 @@ from mutation.backups import MUTATIONS as BACKUPS
 from mutation.batches import MUTATIONS as BATCHES
 from mutation.databases import MUTATIONS as DATABASES
 from mutation.disk import MUTATIONS as DISK
+from mutation.fencing import MUTATIONS as FENCING
 from mutation.model import Mutation
 from mutation.network import MUTATIONS as NETWORK
 from mutation.node import MUTATIONS as NODE
@@ -36,6 +37,7 @@ MUTATIONS: tuple[Mutation, ...] = (
     *PREPARED,
     *BACKUPS,
     *STANDBY,
+    *FENCING,
 )
 
 __all__ = ["MUTATIONS", "Mutation"]

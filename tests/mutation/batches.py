@@ -22,8 +22,8 @@ MUTATIONS = (
     Mutation(
         name="audited transaction shares an entry",
         file="node/leader/leader.py",
-        old="if not evaluated.effects.audit and self.proposals.reserve(cost):",
-        new="if self.proposals.reserve(cost):",
+        old="elif not evaluated.effects.audit and self.proposals.reserve(",
+        new="elif self.proposals.reserve(",
         test=f"{BATCHES}::test_audited_transaction_has_an_entry_of_its_own",
         fails_with="Malformed",
     ),

@@ -88,8 +88,8 @@ MUTATIONS = (
     Mutation(
         name="client writes are accepted while writes are disabled",
         file="node/leader/leader.py",
-        old="elif not self._tip.is_open:",
-        new="elif False:",
+        old=" or not self._tip.is_open:\n            done(",
+        new=":\n            done(",
         test=f"{NODE}/test_member.py::test_cluster_serves_only_reads_until_writes_are_enabled",
     ),
     Mutation(

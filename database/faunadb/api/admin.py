@@ -25,6 +25,7 @@ from faunadb.net.tls import certificate_cluster_ids, certificate_roles, split_na
 from faunadb.node.admin.models import (
     AdminError,
     ConfirmClockRequest,
+    FencingRequest,
     InitRequest,
     MembershipRequest,
     OpenRequest,
@@ -65,6 +66,8 @@ _STATUS: dict[str, int] = {
     "promotion_refused": 409,
     "role_changed": 409,
     "request_expired": 409,
+    "fencing_pending": 409,
+    "fencing_refused": 409,
     "replay_refused": 409,
     "log_gone": 410,
     "request_size_exceeded": 413,
@@ -106,6 +109,7 @@ class AdminServer:
         app.router.add_post("/cluster/demote", self._demote)
         app.router.add_post("/cluster/promote", self._promote)
         app.router.add_post("/cluster/role", self._settle_role)
+        app.router.add_post("/cluster/fencing", self._fencing)
         app.router.add_post("/cluster/replay", self._replay)
         app.router.add_post("/root-secrets", self._root_secrets)
         app.router.add_get("/compaction", self._compaction, allow_head=False)
@@ -250,6 +254,10 @@ class AdminServer:
     async def _settle_role(self, request: web.Request) -> web.Response:
         settle = self._administration.standby.settle
         return await self._change_role(request, "cluster.settle_role", SettleRequest, settle)
+
+    async def _fencing(self, request: web.Request) -> web.Response:
+        change = self._administration.standby.set_fencing
+        return await self._change_role(request, "cluster.fencing", FencingRequest, change)
 
     async def _change_role(
         self,

@@ -23,6 +23,7 @@ from faunadb.node.admin.models import (
     ClusterStatus,
     CompactionReport,
     ConfigurationReport,
+    FencingRequest,
     InitReport,
     InitRequest,
     MemberName,
@@ -140,6 +141,10 @@ class RoleAdministration(Protocol):
 
     async def settle(
         self, request: SettleRequest, on_proposed: Callable[[], None]
+    ) -> RoleReport: ...
+
+    async def set_fencing(
+        self, request: FencingRequest, on_proposed: Callable[[], None]
     ) -> RoleReport: ...
 
     async def replay(self, request: ReplayRequest) -> ReplayResponse: ...

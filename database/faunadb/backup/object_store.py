@@ -72,6 +72,14 @@ class ObjectExists(StoreFailed):
     """`put_new` found an existing object with this key."""
 
 
+class PreconditionFailed(StoreFailed):
+    """A conditional write found another version of the object than the expected one."""
+
+
+class ConditionUnsupported(StoreFailed):
+    """The store does not implement conditional writes."""
+
+
 class InvalidStoreConfig(ValueError):
     """The store's URL or credentials are invalid."""
 
@@ -81,6 +89,13 @@ class StoredObject(NamedTuple):
 
     key: str
     size_bytes: int
+
+
+class ObjectVersion(NamedTuple):
+    """The condition for replacing an object. GCS compares `generation`, and the others `e_tag`."""
+
+    e_tag: str
+    generation: str
 
 
 class ObjectStore(Protocol):
@@ -193,17 +208,18 @@ def _read_secrets(kind: str, folder: Path | None, ca_file: Path | None) -> dict[
     return found
 
 
-def _connect(url: StoreUrl, secrets: dict[str, str]) -> _Client:
+def _connect(url: StoreUrl, secrets: dict[str, str], attempt_s: float | None) -> _Client:
     """Create a client. Without credentials in `secrets`, it finds them in the environment."""
     endpoint = url.options.get("endpoint", "").rstrip("/")
     client: dict[str, Any] = {
-        "timeout": timedelta(seconds=TRANSFER_S_MAX),
+        "timeout": timedelta(seconds=attempt_s or TRANSFER_S_MAX),
         "connect_timeout": timedelta(seconds=10),
         "allow_http": endpoint.startswith("http://"),
     }
     if CA_FILE in secrets:
         client["root_certificate"] = secrets[CA_FILE]
-    retry = {"retry_timeout": timedelta(seconds=RETRY_S_MAX), "max_retries": RETRIES_MAX}
+    retries = RETRIES_MAX if attempt_s is None else 0
+    retry = {"retry_timeout": timedelta(seconds=RETRY_S_MAX), "max_retries": retries}
     common: dict[str, Any] = {
         "prefix": url.path or None,
         "client_options": client,
@@ -253,12 +269,22 @@ def _connect_azure(url: StoreUrl, secrets: dict[str, str], common: dict[str, Any
 
 
 class CloudObjectStore:
-    """A prefix in an S3, GCS or Azure bucket. An upload is one request, so it is never partial."""
+    """A prefix in an S3, GCS or Azure bucket. An upload is one request, so it is never partial.
 
-    def __init__(self, url: StoreUrl, credentials_dir: Path | None, ca_file: Path | None) -> None:
+    With `attempt_s`, each request has that timeout and is not retried.
+    """
+
+    def __init__(
+        self,
+        url: StoreUrl,
+        credentials_dir: Path | None,
+        ca_file: Path | None,
+        attempt_s: float | None = None,
+    ) -> None:
         self._url, self._credentials_dir, self._ca_file = url, credentials_dir, ca_file
+        self._attempt_s = attempt_s
         secrets = _read_secrets(url.kind, credentials_dir, ca_file)
-        self._connection = secrets, _connect(url, secrets)
+        self._connection = secrets, _connect(url, secrets, attempt_s)
         self._name = f"{url.kind}://{url.bucket}/{url.path}".rstrip("/")
 
     def put(self, key: str, data: bytes | bytearray) -> None:
@@ -276,19 +302,43 @@ class CloudObjectStore:
         except (AlreadyExistsError, PreconditionError):
             raise ObjectExists(f"{self._name}/{key} exists") from None
         except (BaseError, OSError) as error:
-            if isinstance(error, NotSupportedError) or error_code(str(error)) == "NotImplemented":
+            if _is_unsupported(error):
                 self.put(key, data)
             else:
                 self._fail(key, error)
 
+    def put_if(self, key: str, data: bytes | bytearray, expected: ObjectVersion | None) -> None:
+        """Replace the version `expected` of an object, or with None create the object.
+
+        Raises `PreconditionFailed` or `ConditionUnsupported`. Unlike `put_new`, it never falls back
+        to an unconditional write. After any other error, the write may have taken effect.
+        """
+        mode: Any = "create"
+        if expected is not None:
+            given = {"e_tag": expected.e_tag, "version": expected.generation}
+            mode = {name: value for name, value in given.items() if value}
+        try:
+            obstore.put(self._client(), key, data, mode=mode, use_multipart=False)
+        except (AlreadyExistsError, PreconditionError):
+            raise PreconditionFailed(f"{self._name}/{key} has changed") from None
+        except (BaseError, OSError) as error:
+            if _is_unsupported(error):
+                raise ConditionUnsupported(f"{self._name} rejects conditional writes") from error
+            self._fail(key, error)
+
     def get(self, key: str, bytes_max: int) -> memoryview:
+        return self.get_versioned(key, bytes_max)[0]
+
+    def get_versioned(self, key: str, bytes_max: int) -> tuple[memoryview, ObjectVersion]:
+        """Like `get`, and also return the version that was read."""
         try:
             found = obstore.get(self._client(), key)
             if found.meta["size"] > bytes_max:
                 raise StoreFailed(
                     f"{self._name}/{key} has {found.meta['size']} bytes; the limit is {bytes_max}"
                 )
-            return memoryview(found.bytes())
+            version = ObjectVersion(found.meta["e_tag"] or "", found.meta["version"] or "")
+            return memoryview(found.bytes()), version
         except (BaseError, OSError) as error:
             if (
                 isinstance(error, FileNotFoundError)
@@ -326,7 +376,7 @@ class CloudObjectStore:
         try:
             secrets = _read_secrets(self._url.kind, self._credentials_dir, self._ca_file)
             if secrets != self._connection[0]:
-                self._connection = secrets, _connect(self._url, secrets)
+                self._connection = secrets, _connect(self._url, secrets, self._attempt_s)
         except InvalidStoreConfig as error:
             raise StoreFailed(str(error)) from error
         return self._connection[1]
@@ -381,6 +431,10 @@ class CloudObjectStore:
             raise error
         location = f"{self._name}/{key}".rstrip("/")
         raise StoreFailed(f"{location}: {summarize(str(error))}") from error
+
+
+def _is_unsupported(error: Exception) -> bool:
+    return isinstance(error, NotSupportedError) or error_code(str(error)) == "NotImplemented"
 
 
 class Subfolder:

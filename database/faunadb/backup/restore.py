@@ -281,7 +281,8 @@ class Restorer:
         source = f"{self._options.subfolder}/{archive_folder(manifest.cluster_id, incarnation)}"
         source = source.lstrip("/") if self._options.is_standby else ""
         read_ts = max(metadata.last_ts, metadata.demoted_us)
-        return Standby(source, *metadata.applied, read_ts, metadata.demoted_us)
+        tenure = metadata.tenure(manifest.incarnation_salt)
+        return Standby(source, *metadata.applied, read_ts, metadata.demoted_us, tenure)
 
     def _ceiling(self, metadata: StateMetadata) -> int:
         """Return the backup's timestamp ceiling, unless a new cluster can start at the right time.

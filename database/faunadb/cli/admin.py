@@ -18,6 +18,7 @@ from urllib.parse import urlsplit
 import click
 
 from faunadb.cli.program import run_program
+from faunadb.model.role import LEASE_S_MAX, LEASE_S_MIN
 from faunadb.net.tls import client_context, with_port
 from faunadb.server.process.exit_codes import IO_ERROR, fail, finish
 
@@ -166,7 +167,8 @@ def demote(**options: Any) -> None:
 @click.option(
     "--accept-data-loss",
     is_flag=True,
-    help="Promote without a token. Nothing stops the source, so make sure that it is not running.",
+    help="Promote without a token. Only a fencing record stops the source, so without one make "
+    "sure that the source is not running.",
 )
 @click.option(
     "--target-time",
@@ -183,25 +185,82 @@ def demote(**options: Any) -> None:
 @click.option(
     "--force",
     is_flag=True,
-    help="Promote even if the object store is unreachable or the replay has stopped.",
+    help="Promote even if the object store or the fencing record is unreachable, or the replay "
+    "has stopped.",
 )
 @click.option("--prepare", is_flag=True, help="Apply the archive, but do not promote.")
 @role_conditions
 def promote(**options: Any) -> None:
     """Make a standby writable, once it has applied the archive of its source.
 
-    The command waits for as long as that takes. To withdraw the promotion, interrupt it.
+    The command waits for as long as that takes. To withdraw the promotion, interrupt it. Once it
+    has claimed a fencing record, the source stays stopped, and you must repeat the command.
     """
     from faunadb.backup.replay import format_time  # noqa: PLC0415 - keeps --help fast
 
-    send = _role_request("/cluster/promote", options)
-    shown = ""
-    while "error" in (response := send(expected_errors=("promotion_pending",))):
-        if (message := response["error"]["message"]) != shown:
-            click.echo(f"Waiting: {(shown := message)}", err=True)
+    response = _repeat_while_pending(_role_request("/cluster/promote", options))
     if promotion := response["promotion"]:
         promotion["last_transaction_time"] = format_time(promotion["last_ts"])
     print_json(response)
+
+
+def _repeat_while_pending(send: Callable[..., Any]) -> Any:
+    shown = ""
+    while "error" in (response := send(expected_errors=("promotion_pending", "fencing_pending"))):
+        if (message := response["error"]["message"]) != shown:
+            click.echo(f"Waiting: {(shown := message)}", err=True)
+    return response
+
+
+@click.group()
+def fencing() -> None:
+    """Make a primary obey the fencing record in the members' --fencing-store."""
+
+
+@fencing.command("set")
+@endpoint_options
+@click.option(
+    "--lease",
+    "lease_s",
+    type=click.IntRange(LEASE_S_MIN, LEASE_S_MAX),
+    metavar="SECONDS",
+    help="Also stop writing when the record has been unreadable for this long. A failover then "
+    "waits until this cluster has stopped.",
+)
+@click.option(
+    "--force",
+    is_flag=True,
+    help="Claim a record that is lost, outdated or unreachable. Make sure that no other cluster "
+    "is the primary.",
+)
+@role_conditions
+def fencing_set(lease_s: int | None, **options: Any) -> None:
+    """Turn fencing on, or change its lease. A missing record is created."""
+    _change_fencing(options | {"lease_s": lease_s or 0})
+
+
+@fencing.command("remove")
+@endpoint_options
+@click.option("--force", is_flag=True, help="Do not check that this cluster holds the record.")
+@role_conditions
+def fencing_remove(**options: Any) -> None:
+    """Turn fencing off. The record stays in the store."""
+    _change_fencing(options | {"remove": True})
+
+
+@fencing.command("override-lease")
+@endpoint_options
+@role_conditions
+def fencing_override_lease(**options: Any) -> None:
+    """Accept writes without a lease until the record is readable again.
+
+    A failover cannot stop this cluster meanwhile. Make sure that no other cluster is promoted.
+    """
+    _change_fencing(options | {"override_lease": True})
+
+
+def _change_fencing(options: dict[str, Any]) -> None:
+    print_json(_repeat_while_pending(_role_request("/cluster/fencing", options)))
 
 
 @click.group()
@@ -382,5 +441,5 @@ async def _request(
 
 ADMIN_COMMANDS = (
     *(init, enable_writes, status, transfer_leader, confirm_clock),
-    *(demote, promote, member, inspect),
+    *(demote, promote, fencing, member, inspect),
 )

@@ -9,10 +9,11 @@ import click
 import uvloop
 
 from faunadb.cli.program import run_program
+from faunadb.model.role import SITE_CHARACTERS_MAX
 from faunadb.raft.entries import MemberId
 from faunadb.server.process.exit_codes import USAGE, fail
 from faunadb.server.process.log import LEVELS, Logger
-from faunadb.server.settings import Address, MemberSettings, RecoverSingle, Tuning
+from faunadb.server.settings import Address, FencingSettings, MemberSettings, RecoverSingle, Tuning
 
 
 class _AddressType(click.ParamType[Address]):
@@ -292,6 +293,36 @@ JWKS_ALLOW_OPTION = click.option(
     "volume, and at most 4096.",
 )
 @JWKS_ALLOW_OPTION
+@click.option(
+    "--fencing-store",
+    metavar="URL",
+    help="Bucket and prefix of the fencing record, as an s3://, gs:// or az:// URL. Give the same "
+    "one to all members of the primary and its standbys, and then run `faunadb fencing set`.",
+)
+@click.option(
+    "--fencing-key-dir",
+    type=click.Path(exists=True, file_okay=False, path_type=Path),
+    help="Directory with the keys that authenticate the fencing record, like those that encrypt "
+    "backups. Required with --fencing-store.",
+)
+@click.option(
+    "--fencing-credentials-dir",
+    type=click.Path(exists=True, file_okay=False, path_type=Path),
+    help="Directory with the credentials for --fencing-store. By default they come from the "
+    "environment.",
+)
+@click.option(
+    "--fencing-ca-file",
+    type=click.Path(exists=True, dir_okay=False, path_type=Path),
+    help="PEM file with additional CAs to trust for --fencing-store.",
+)
+@click.option(
+    "--fencing-site",
+    default="",
+    metavar="NAME",
+    help="Name of this cluster in the fencing record. A rebuilt cluster takes over the record only "
+    "under the same name and cluster ID.",
+)
 def serve(**options: Any) -> None:
     """Run one member of a cluster.
 
@@ -327,11 +358,24 @@ def _parse_options(options: dict[str, Any]) -> MemberSettings:
         log_level=options["log_level"],
         tuning=Tuning(**{field.name: options[field.name] for field in fields(Tuning)}),
         recovery=recovery,
+        fencing=_parse_fencing(options),
         cors_origins=frozenset(options["cors_origins"]),
         has_console=not options["no_console"],
         allows_http2=not options["no_http2"],
         typechecked=not options["no_typecheck"],
     )
+
+
+def _parse_fencing(options: dict[str, Any]) -> FencingSettings | None:
+    values = [options[f"fencing_{field.name}"] for field in fields(FencingSettings)]
+    if not any(values):
+        return None
+    settings = FencingSettings(*values)
+    if not settings.store or settings.key_dir is None:
+        fail(USAGE, "usage", "fencing requires both --fencing-store and --fencing-key-dir")
+    if len(settings.site) > SITE_CHARACTERS_MAX:
+        fail(USAGE, "usage", f"--fencing-site has more than {SITE_CHARACTERS_MAX} characters")
+    return settings
 
 
 def _parse_recovery(options: dict[str, Any]) -> RecoverSingle | None:

@@ -7,6 +7,7 @@
     CHECKPOINT            the durable version of the state          checkpoint.py
     CHECKPOINT.next       the space for the next checkpoint         marker_files.py
     CLOCK                 cluster time during this boot             server/time_keeper.py
+    LEASE                 the write lease during this boot          server/fencing.py
     wal/                  write-ahead log                           wal/
     state-{n}/            LMDB state                                state_dirs.py
     incoming/             a state that is being received            stream/incoming.py

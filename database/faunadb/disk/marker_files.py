@@ -9,6 +9,7 @@ Note: the checksum also covers the magic, so one kind of file cannot be mistaken
 fields up to the checksum must be the same in all versions.
 """
 
+import contextlib
 import struct
 from contextlib import closing
 from typing import TypeVar
@@ -16,7 +17,7 @@ from typing import TypeVar
 import msgspec
 from crc32c import crc32c
 
-from faunadb.errors import Malformed, check_format
+from faunadb.errors import Malformed, UnsupportedFormat, check_format
 from faunadb.ports import Files
 
 _HEAD = struct.Struct("<8sHHI")
@@ -85,6 +86,29 @@ def read_small_file(files: Files, path: str) -> bytes:
         return file.pread(size, 0)
     finally:
         file.close()
+
+
+def read_volatile(files: Files, path: str, magic: bytes, type_: type[T]) -> T | None:
+    """Return what `overwrite_volatile` has written, or None if the file is missing or invalid."""
+    try:
+        return decode_marker(magic, type_, read_small_file(files, path))
+    except (OSError, Malformed, UnsupportedFormat):
+        return None
+
+
+def overwrite_volatile(files: Files, path: str, magic: bytes, value: msgspec.Struct) -> bool:
+    """Write a marker that is useless after a reboot, and return whether that succeeded.
+
+    The file is overwritten in place, which also works on a full disk, and is not synced.
+    """
+    block = encode_marker(magic, value)
+    try:
+        with contextlib.closing(files.open(path, create=True)) as file:
+            file.pwrite(block, 0)
+            file.truncate(len(block))
+    except OSError:
+        return False
+    return True
 
 
 def write_synced(files: Files, path: str, block: bytes) -> None:

@@ -28,7 +28,7 @@ import msgspec
 
 from faunadb.errors import Malformed
 from faunadb.model.audit import Denial
-from faunadb.model.role import Role
+from faunadb.model.role import Role, Tenure
 from faunadb.model.values import Date, Fields, Long, Ref, Time, TransactionTime, Uuid, Value
 
 FORMAT_VERSION = 4
@@ -297,6 +297,7 @@ class Standby(msgspec.Struct, frozen=True, array_like=True):
     - `term` and `index` are the last replayed entry of that log, or else the end of its own data.
     - `read_ts` is the timestamp of its reads. It has every transaction up to that time.
     - `demoted_us` is the time of the demotion with which the data ends, or 0.
+    - `tenure` is the period of the primary that wrote the end of the data.
     """
 
     source: str
@@ -304,6 +305,7 @@ class Standby(msgspec.Struct, frozen=True, array_like=True):
     index: int
     read_ts: int
     demoted_us: int = 0
+    tenure: Tenure = Tenure()
 
 
 class Demote(msgspec.Struct, frozen=True, tag=11, array_like=True):
@@ -325,9 +327,10 @@ class Promote(msgspec.Struct, frozen=True, tag=12, array_like=True):
 
 
 class SetRole(msgspec.Struct, frozen=True, tag=14, array_like=True):
-    """A command that gives a rebuilt cluster the role that it had. `ts` is as in `Demote`.
+    """A command that restores a rebuilt cluster's role, or changes the fencing of a primary.
 
     A standby that remains one keeps its position. A primary that becomes one has no token.
+    `ts` is as in `Demote`.
     """
 
     ts: int
@@ -411,8 +414,8 @@ def standby_after(
 ) -> Standby | None:
     """Return a cluster's position after its own `entry`, or None if it is then a primary."""
     match payload:
-        case Demote(ts):
-            return Standby("", *entry, ts, ts)
+        case Demote(ts, role):
+            return Standby("", *entry, ts, 0 if role.is_fenced else ts, role.tenure)
         case Replay():
             return payload.standby
         case Promote():

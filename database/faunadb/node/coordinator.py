@@ -16,11 +16,13 @@ from faunadb.node.cluster.compaction_scheduler import GRANTED, CompactionSchedul
 from faunadb.node.cluster.disk_admission import DiskAdmission, LocalDisk
 from faunadb.node.cluster.steady_time import SteadyTime
 from faunadb.node.effects import EffectRunner
+from faunadb.node.fencing.enforcer import Enforcer
 from faunadb.node.leader.leadership import Leadership
 from faunadb.node.routing.messages import (
     CheckRequest,
     ClusterTime,
     CompactionTicket,
+    FencingStatus,
     HashReport,
     MemberStatus,
     NodeMessage,
@@ -45,7 +47,7 @@ from faunadb.raft.events import (
 
 STATUS_EVERY_TICKS = 100
 RATES_EVERY_TICKS = 10
-STEER_EVERY_TICKS = 10
+STEER_EVERY_TICKS = 10  # also the interval of the fencing policy
 DISK_CHECK_EVERY_TICKS = 10  # while entries are being applied
 HASH_EVERY_TICKS = 3000
 CHECK_EVERY_TICKS = 10
@@ -86,7 +88,7 @@ class StorageService(LocalDisk, StoredState, Protocol):
 
 
 class Coordinator:
-    """Runs the policies for time, disk space, feature levels, compaction, rates and `checks`."""
+    """Runs the policies for time, space, feature levels, compaction, rates, fencing and checks."""
 
     def __init__(
         self,
@@ -102,9 +104,10 @@ class Coordinator:
         disk_admission: DiskAdmission,
         snapshots: StorageService,
         rates: RateLimiter,
+        fencing: Enforcer,
     ) -> None:
         self._own_id, self._core, self._state = core.member, core, state
-        self._leadership, self._router = leadership, router
+        self._leadership, self._router, self._fencing = leadership, router, fencing
         self._effects, self._messenger = effects, messenger
         self._clock, self._cluster_clock = clock, cluster_clock
         self._disk_admission, self._snapshots, self._rates = disk_admission, snapshots, rates
@@ -136,6 +139,7 @@ class Coordinator:
             self._messenger.broadcast(RateUsage(usage))
         if elapsed.ends(STEER_EVERY_TICKS):
             self._steer_clock()
+            self._fencing.tick()
         if elapsed.ends(HASH_EVERY_TICKS):
             self._leadership.propose(HashPoint())
         if elapsed.ends(CHECK_EVERY_TICKS):
@@ -152,6 +156,8 @@ class Coordinator:
                 self.checks.received(sender, message)
             case CompactionTicket(ticket):
                 self._scheduler.record_ticket(sender, ticket, self._clock.monotonic_s())
+            case FencingStatus():
+                self._fencing.received(sender, message)
             case RateUsage(usage):
                 self._rates.add_usage(usage, self._clock.monotonic_s())
 
@@ -170,7 +176,7 @@ class Coordinator:
     # ------------------------------------------------------------ status reports
 
     def report_status(self) -> None:
-        """Report this member's wall clock, feature level and disk space to the leader.
+        """Report this member's wall clock, feature level, disk space and lease to the leader.
 
         The leader records its own status directly.
         """
@@ -186,6 +192,8 @@ class Coordinator:
                 self._core.term, wall_us, level, self._disk_admission.local_level(), time
             )
             self._messenger.send(self._core.leader, status)
+            if fencing := self._fencing.status():
+                self._messenger.send(self._core.leader, fencing)
 
     def _on_member_status(self, sender: MemberId, status: MemberStatus) -> None:
         """Record a member's status on the leader, and reply with the cluster time."""
@@ -209,14 +217,21 @@ class Coordinator:
             leader.propose(RaiseFeatureLevel(level))
 
     def _maybe_transfer_leadership(self) -> None:
-        """Transfer leadership if this leader's clock is skewed or its disk is limiting writes.
+        """Transfer leadership if this leader's clock is skewed, or its disk or lease limits writes.
 
         The successor must not have the same problem, or the two would transfer leadership back and
-        forth (safety rules 11 and 21).
+        forth (safety rules 11, 21 and 38).
         """
         if self._leadership.leader is None:
             return
-        excluded = self._cluster_clock.skewed_voters()
+        others = {peer.id for peer in self._core.configuration.value.voters} - {self._own_id}
+        losing = self._fencing.losing_lease(others)
+        if self._fencing.is_losing_lease:
+            if losing != others:
+                self._effects.step(TransferRequested(excluded=losing))
+                return
+            losing = frozenset()  # No voter is better off, so the other reasons decide.
+        excluded = losing | self._cluster_clock.skewed_voters()
         if not self._cluster_clock.is_own_clock_wrong():
             short_of_space = self._disk_admission.voters_short_of_space()
             if short_of_space is None:

@@ -22,8 +22,10 @@ from faunadb.node.cluster.clock import ClusterClock
 from faunadb.node.cluster.disk_admission import DiskAdmission, append_cost
 from faunadb.node.cluster.readiness import Readiness, Sample
 from faunadb.node.cluster.steady_time import SteadyTime
+from faunadb.node.cluster.write_permit import WritePermit
 from faunadb.node.coordinator import Coordinator, ElapsedTicks, StorageService
 from faunadb.node.effects import EffectRunner
+from faunadb.node.fencing.enforcer import Enforcer
 from faunadb.node.leader.forwarded_writes import ForwardedWrites
 from faunadb.node.leader.leadership import Leadership
 from faunadb.node.query.engine import QueryEngine
@@ -105,14 +107,11 @@ class Member:
     ) -> None:
         self.memory = memory = memory or MemoryBudget()
         self.on_audited: Callable[[Entry], None] = lambda _: None  # see `node/audit.py`
-        self.identity, self.own_id = identity, identity.member_id
-        self.core, self.state = core, state
+        self.identity, self.own_id, self.core, self.state = identity, core.member, core, state
         self._log, self._stored_log, self._snapshots = log, stored_log, snapshots
         self._clock, self._random = clock, random
         cluster_clock = ClusterClock(core, clock, saved_time)
-
-        self.readiness = Readiness()
-        self.tenant_admission = TenantAdmission(memory)
+        self.readiness, self.tenant_admission = Readiness(), TenantAdmission(memory)
         self.disk_admission = DiskAdmission(self.own_id, core, snapshots)
         self.callers = Callers(state, engine, clock, cluster_clock)
         self.reads = LocalReads(state, self.callers, engine, workers, clock, memory=memory)
@@ -126,7 +125,9 @@ class Member:
             admission=self.disk_admission,
             memory=memory,
             verify=snapshots.verify_first,
+            permit=WritePermit(identity.incarnation_salt.hex(), clock),
         )
+        self.fencing = Enforcer(identity, state, self.leadership, clock, random)
         self._messenger = Messenger(core, peers, clock)
         self._forwarded = ForwardedWrites(self.leadership, self._messenger, memory)
         self.router = Router(
@@ -150,10 +151,10 @@ class Member:
             disk_admission=self.disk_admission,
             snapshots=snapshots,
             rates=self.tenant_admission.rates,
+            fencing=self.fencing,
         )
-        self._change_tokens = 0
         self._changes: dict[int, Callable[[ChangeResult], None]] = {}
-        self._ticks = self._flush_at_tick = self._stall_ticks = 0
+        self._ticks = self._flush_at_tick = self._stall_ticks = self._change_tokens = 0
         self._is_apply_paused = False
         peers.set_peers(core.configuration.value)
 

@@ -21,6 +21,7 @@ from faunadb.api.transport.server_state import ServerState
 from faunadb.cache import CACHES, MEMO
 from faunadb.histogram import BUCKET_BOUNDS_S, Histogram
 from faunadb.net.tls import Credentials
+from faunadb.node.admin.fencing import fencing_report
 from faunadb.node.admin.models import DiskReport, StandbyReport
 from faunadb.node.admin.standby import REPLAYER_SILENT_S
 from faunadb.node.member import TICK_S
@@ -119,6 +120,7 @@ class _Collector:
         if self._running is not None:
             yield from _member_metrics(self._running)
             yield from _readiness_metrics(self._running)
+            yield from _fencing_metrics(self._running)
             yield from _latency_metrics(self._running)
             yield from _storage_metrics(self._running)
             yield from _copy_metrics(self._running)
@@ -418,9 +420,11 @@ def _member_metrics(running: RunningMember) -> Iterator[Metric]:
     )
     yield _gauge(
         "accepting_writes",
-        "1 if client writes are enabled, this is no standby, and there is disk space for them.",
+        "1 if client writes are enabled, this is no standby, fencing allows them, and there is "
+        "disk space for them.",
         member.state.is_open
         and member.state.record.standby is None
+        and not member.fencing.permit.obstacle(member.state.record.role)
         and member.disk_admission.level().label == "all",
     )
 
@@ -501,6 +505,35 @@ def _histogram(name: str, help_text: str, histogram: Histogram) -> Metric:
         help_text,
         buckets=list(zip(bounds, map(float, counts), strict=True)),
         sum_value=histogram.sum_s,
+    )
+
+
+def _fencing_metrics(running: RunningMember) -> Iterator[Metric]:
+    member = running.node.member
+    report, role = fencing_report(member), member.state.record.role
+    fencing = role.fencing if role.is_primary else None
+    is_required = report is not None and report.is_required
+    yield _gauge(
+        "fencing_record_usable",
+        "1 if this member can use the fencing record. Absent unless the primary obeys one.",
+        report.access in ("ok", "starting") if report and is_required else None,
+    )
+    yield _gauge(
+        "fencing_lease_remaining_seconds",
+        "Rest of this member's lease. Absent unless this primary needs a lease to write.",
+        report.lease_ms / 1000
+        if report and fencing and fencing.lease_s and not fencing.is_overridden
+        else None,
+    )
+    yield _gauge(
+        "fencing_overridden",
+        "1 if this primary writes without having confirmed that it holds the fencing record.",
+        fencing.is_overridden if fencing else None,
+    )
+    yield _gauge(
+        "fenced",
+        "1 if the cluster stopped writing for another primary, and follows no source yet.",
+        report.unreplicated is not None if report else None,
     )
 
 

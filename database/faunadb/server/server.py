@@ -35,6 +35,7 @@ from faunadb.server.bootstrap import DirectoryOpener
 from faunadb.server.context import MemberContext
 from faunadb.server.database import MemberDatabase
 from faunadb.server.drainer import Drainer
+from faunadb.server.fencing import FencingService
 from faunadb.server.monitoring.watchers import (
     log_disk_changes,
     log_mismatches,
@@ -74,6 +75,7 @@ class MemberServer:
         )
         self._settings, self._credentials, self._version = settings, credentials, startup.version
         self._log = Logger(settings.log_format, settings.name, settings.log_level)
+        self._fencing = FencingService(settings.fencing, self._log) if settings.fencing else None
         authenticator = Authenticator()
         assert settings.root_secret_file is not None
         try:
@@ -246,6 +248,8 @@ class MemberServer:
             group.create_task(log_disk_changes(node, compactor, self._log)),
             group.create_task(log_stalls(node, running.wal, self._log)),
         ]
+        fencing = self._fencing
+        fencing_task = group.create_task(fencing.run(node, running.files)) if fencing else None
         await self._stopped.wait()
         self._log.event("server_stopping")
         for task in log_tasks:
@@ -254,6 +258,8 @@ class MemberServer:
         network.close()
         await network_task
         member_task.cancel()
+        if fencing_task is not None:
+            fencing_task.cancel()
 
     async def _hand_over(self, running: RunningMember) -> None:
         """Move leadership and the clients to other members, and finish the remaining requests."""

@@ -42,6 +42,17 @@ class RecoverSingle:
 
 
 @dataclass(frozen=True)
+class FencingSettings:
+    """The store of the fencing record, and the name of this cluster's site in that record."""
+
+    store: str
+    key_dir: Path
+    credentials_dir: Path | None
+    ca_file: Path | None
+    site: str
+
+
+@dataclass(frozen=True)
 class Tuning:
     """The settings that `docs/how-to/tune.md` explains."""
 
@@ -78,6 +89,7 @@ class MemberSettings:
     log_level: Level = "info"
     tuning: Tuning = Tuning()
     recovery: RecoverSingle | None = None
+    fencing: FencingSettings | None = None
     cors_origins: frozenset[str] = frozenset()
     has_console: bool = True
     allows_http2: bool = True

@@ -9,14 +9,12 @@ error. The member then gets the time from the other members or from the wall clo
 """
 
 import asyncio
-import contextlib
 import secrets
 from pathlib import Path
 
 import msgspec
 
-from faunadb.disk.marker_files import decode_marker, encode_marker, read_small_file
-from faunadb.errors import Malformed, UnsupportedFormat
+from faunadb.disk.marker_files import overwrite_volatile, read_volatile
 from faunadb.node.cluster.clock import CLOCK_SKEW_MAX_US
 from faunadb.node.cluster.steady_time import STEP_MAX_US, SteadyTime
 from faunadb.ports import Clock, Files
@@ -69,9 +67,8 @@ class TimeKeeper:
 
     def load(self) -> SteadyTime | None:
         """Return the present cluster time, or None if none was saved during this boot."""
-        try:
-            saved = decode_marker(_MAGIC, _SavedTime, read_small_file(self._files, CLOCK_FILE))
-        except (OSError, Malformed, UnsupportedFormat):
+        saved = read_volatile(self._files, CLOCK_FILE, _MAGIC, _SavedTime)
+        if saved is None:
             return None
         elapsed_us = self._clock.uptime_us() - saved.uptime_us
         if saved.boot_id != self._boot_id or elapsed_us < 0:
@@ -87,14 +84,7 @@ class TimeKeeper:
                 await asyncio.to_thread(self._save, current)
 
     def _save(self, current: _SavedTime) -> None:
-        """Overwrite the file in place, which also works on a full disk."""
-        block = encode_marker(_MAGIC, current)
-        with (
-            contextlib.suppress(OSError),
-            contextlib.closing(self._files.open(CLOCK_FILE, create=True)) as file,
-        ):
-            file.pwrite(block, 0)
-            file.truncate(len(block))
+        if overwrite_volatile(self._files, CLOCK_FILE, _MAGIC, current):
             self._saved = current
 
     def _log_change(self, time: SteadyTime) -> None:

@@ -112,6 +112,7 @@ NODE_MESSAGES: list[routing_messages.NodeMessage] = [
     routing_messages.ReadPointRequest(1, 2, 3),
     routing_messages.ReadPoint(1, 2, 3),
     routing_messages.MemberStatus(1, 2, 3, 0, None),
+    routing_messages.FencingStatus("role", False, 1),
     routing_messages.CompactionTicket(1),
     routing_messages.ClusterTime(1, SteadyTime(2)),
     routing_messages.HashReport(1, b"h" * 16, is_confirmed=True),

@@ -268,7 +268,7 @@ class Host:
             has_state=peer.id not in cluster.without_state,
         )
         self.member = Member(
-            identity=Identity(b"c" * 16, peer.id, nonce, 1, b"s" * 16, b"k" * 32),
+            identity=Identity(b"c" * 16, peer.id, nonce, *cluster.incarnation, b"k" * 32),
             core=Core(CoreConfig(), peer.id, nonce, restored),
             state=self.state,
             engine=self.engine,
@@ -385,6 +385,7 @@ class Cluster:
     cut_links: set[frozenset[MemberId]] = field(default_factory=set)
     make_kv: Callable[[int], KeyValue] = lambda _: MemoryKeyValue()
     make_memory: Callable[[], MemoryBudget] = MemoryBudget
+    incarnation: tuple[int, bytes] = (1, b"s" * 16)
     on_internal_error: Callable[[Exception], object] = (
         reraise  # receives internal errors of the query engine
     )

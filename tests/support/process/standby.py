@@ -2,7 +2,7 @@
 
 import contextlib
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -18,9 +18,14 @@ from support.process.cluster import (
 
 
 @contextlib.contextmanager
-def seeded_standby(store: Path, count: int, *options: str) -> Iterator[Cluster]:
-    """Run a standby with `count` voters. `options` are added to `faunadb restore`."""
-    with cluster(count, formed=False, started=False) as members:
+def seeded_standby(
+    store: Path, count: int, *options: str, arguments: Sequence[str] = ()
+) -> Iterator[Cluster]:
+    """Run a standby with `count` voters.
+
+    `options` are added to `faunadb restore`, and `arguments` to `faunadb serve`.
+    """
+    with cluster(count, formed=False, started=False, arguments=arguments) as members:
         first = members[1]
         run_program(
             *("restore", "--standby", "--store", f"file://{store}", *options),

@@ -3,6 +3,7 @@
 import msgspec
 import pytest
 
+from faunadb.node.cluster.write_permit import WritePermit
 from faunadb.raft.timing import Timing
 from faunadb_sim.options import LINK_MESSAGES_MAX, Options, generate_options
 from faunadb_sim.run import Simulation
@@ -125,3 +126,21 @@ def test_cluster_is_rebuilt_after_losing_its_majority(disaster: str) -> None:
     assert result.faults["repair add_learner"] >= 2
     assert result.operations_unknown <= (options.clients if disaster == "lose" else 0)
     assert result.operations_ok > 100
+
+
+def role_change_options() -> Options:
+    return msgspec.structs.replace(fault_free_options(), fault_phase_s=0.1, role_changes_s=80)
+
+
+def test_cluster_with_a_lease_loses_and_regains_its_role() -> None:
+    result = Simulation(1, options=role_change_options()).run()
+
+    assert "" == result.violation
+    for situation in ("rival became the primary", "role change: Failover"):
+        assert result.coverage[situation], result.coverage
+
+
+def test_write_beside_another_primary_is_a_violation(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(WritePermit, "remaining_us", lambda *_: 10**9)
+
+    assert "two primaries" in Simulation(1, options=role_change_options()).run().violation

@@ -31,6 +31,7 @@ from faunadb.model.codec import (
     payload_of,
     transactions_in,
 )
+from faunadb.model.role import Tenure
 from faunadb.node.cluster.clock import CEILING_AHEAD_US
 from faunadb.raft.entries import Entry, EntryKind
 from faunadb.store.horizon import HISTORY_MIN_US
@@ -77,7 +78,8 @@ class Batch:
         self._ceiling = max(self._ceiling, highest_us_in(payload))
         demoted_us = _demoted_us(self._standby.demoted_us, payload)
         read_ts = max(self._standby.read_ts, time_us)
-        self._standby = Standby(self._standby.source, entry.term, entry.index, read_ts, demoted_us)
+        source, tenure = self._standby.source, _tenure(self._standby.tenure, payload)
+        self._standby = Standby(source, entry.term, entry.index, read_ts, demoted_us, tenure)
         return True
 
     def _add_part(self, changes: Sequence[Change]) -> None:
@@ -139,10 +141,21 @@ def _proven_us(payload: Payload | None) -> int:
 
 def _demoted_us(before: int, payload: Payload | None) -> int:
     match payload:
-        case Demote(ts):
-            return ts
+        case Demote(ts, role):
+            return 0 if role.is_fenced else ts
         case Replay():
             return payload.standby.demoted_us
         case Promote(role=role) | SetRole(role=role) if role.is_primary:
             return 0
+    return before
+
+
+def _tenure(before: Tenure, payload: Payload | None) -> Tenure:
+    match payload:
+        case Replay():
+            return payload.standby.tenure
+        case Demote(role=role) | Promote(role=role):
+            return role.tenure
+        case SetRole(role=role) if role.is_primary and role.group:
+            return role.tenure
     return before

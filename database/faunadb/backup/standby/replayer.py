@@ -190,7 +190,9 @@ class Replayer:
             found = decode_payload(entry.payload) if changes_role(entry.payload) else None
             expected = hint.ts, self._leader.state_hash
             if isinstance(found, Promote) and (found.ts, found.state_hash) == expected:
-                position = Standby(reader.source, entry.term, entry.index, hint.ts)
+                position = Standby(
+                    reader.source, entry.term, entry.index, hint.ts, 0, found.role.tenure
+                )
                 await self._send(Replay(position, hint.ts, ()))
                 self._log("source_joined", source=reader.source, index=entry.index)
                 return

@@ -14,8 +14,10 @@ from typing import Literal
 import msgspec
 
 from faunadb.model.codec import Standby
-from faunadb.model.role import Label, Operation, Role, TimeUs
+from faunadb.model.fencing import Record
+from faunadb.model.role import LEASE_S_MIN, Label, LeaseS, Operation, Role, TimeUs
 from faunadb.node.cluster.readiness import ServingState
+from faunadb.node.cluster.write_permit import Obstacle
 from faunadb.node.state.recent_mismatches import MismatchReport
 
 REPORT_FORMAT = 1
@@ -181,6 +183,34 @@ class RoleReport(msgspec.Struct, frozen=True):
     time_us: int  # the leader's time, with which it compares `not_after`
 
 
+RecordAccess = Literal[
+    "ok", "starting", "not_configured", "missing", "unreachable", "unauthenticated", "unsupported"
+]
+
+
+class UnreplicatedWrites(msgspec.Struct, frozen=True):
+    """The transactions of a fenced cluster that the new primary lacks, by their timestamps.
+
+    There are none if `after_ts` is not below `until_ts`. `after_ts` is None until it is known.
+    """
+
+    after_ts: int | None
+    until_ts: int
+
+
+class FencingReport(msgspec.Struct, frozen=True, kw_only=True):
+    """A member's view of the fencing record."""
+
+    access: RecordAccess
+    message: str  # explains `access`
+    record: Record | None  # None unless the latest read has found it
+    is_holder: bool  # The record is held by this cluster in its present role.
+    is_required: bool  # This primary, or the source of this standby, obeys the record.
+    lease_ms: int  # the rest of this member's lease
+    obstacle: Obstacle  # why this member would refuse writes as the leader
+    unreplicated: UnreplicatedWrites | None  # None unless the cluster was fenced
+
+
 DrainState = Literal["serving", "draining", "drained"]
 
 
@@ -243,6 +273,7 @@ class ClusterReport(msgspec.Struct, frozen=True, kw_only=True):
     drain: DrainState | None = None  # None if the member has no shutdown delay
     root_secrets: RootSecretsReport | None = None  # None if the file has no generation
     cluster_role: Role | None = None  # None in state "waiting"
+    fencing: FencingReport | None = None  # None without a fencing record
     standby: StandbyReport | None = None  # None on a primary
     promotion: PromotionReport | None = None  # the latest one
     mismatches: tuple[MismatchReport, ...] = ()  # the latest ones, oldest first
@@ -442,6 +473,32 @@ class SettleRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     cluster_role: Role
 
 
+class FencingRequest(RoleRequest, frozen=True, forbid_unknown_fields=True):
+    """A request to make a primary obey the fencing record, with a lease unless `lease_s` is 0.
+
+    - `remove` ends fencing instead.
+    - `override_lease` instead lets the primary write until it next reads that it holds the record.
+    - `force` is the consent to do without a record that is lost, outdated or unreachable.
+    - `prepare` checks the request and changes nothing.
+    """
+
+    lease_s: LeaseS = 0
+    remove: bool = False
+    override_lease: bool = False
+    force: bool = False
+    prepare: bool = False
+
+    def __post_init__(self) -> None:
+        if 0 < self.lease_s < LEASE_S_MIN:
+            raise ValueError(f"lease_s must be 0 or at least {LEASE_S_MIN}")
+        if bool(self.lease_s) + self.remove + self.override_lease > 1:
+            raise ValueError("lease_s, remove and override_lease are mutually exclusive")
+
+    @property
+    def operation(self) -> Operation:
+        return "OverrideLease" if self.override_lease else "SetFencing"
+
+
 class PendingPromotion(msgspec.Struct, frozen=True):
     """A promotion that waits for the replayer. `id` is random."""
 
@@ -492,6 +549,8 @@ AdminErrorCode = Literal[
     "voters_missing",
     "promotion_pending",
     "promotion_refused",
+    "fencing_pending",
+    "fencing_refused",
     "role_changed",
     "request_expired",
     "replay_refused",

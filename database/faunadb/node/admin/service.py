@@ -17,6 +17,7 @@ import msgspec
 
 from faunadb.errors import FaunaError
 from faunadb.model.codec import FEATURE_LEVEL
+from faunadb.node.admin.fencing import fencing_report
 from faunadb.node.admin.models import (
     AdminError,
     AdminErrorCode,
@@ -162,6 +163,7 @@ class MemberAdmin:
             refused_by=self._server.refused_by(),
             clock=_clock_report(member),
             cluster_role=state.record.role,
+            fencing=fencing_report(member),
             standby=self.standby.report(member),
             promotion=promotion_report(state.record),
             mismatches=tuple(state.mismatches.latest),

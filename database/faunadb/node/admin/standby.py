@@ -1,9 +1,10 @@
-"""The admin operations that change a cluster's role: demotion, replay and promotion.
+"""The admin operations that change a cluster's role: demotion, replay, promotion and fencing.
 
 The replayer (`backup/standby/`) sends the source's changes and its own state to the leader. A
 promotion is a request that the leader keeps in memory while it is being repeated. The replayer sees
 it, applies the rest of the archive, and reports that it has done so. Only then does a repetition of
-the request propose `Promote`, so a request that was withdrawn never takes effect.
+the request propose `Promote`, so a request that was withdrawn never takes effect. With a fencing
+record, the claim (`fencing.py`) comes between the two.
 
 Invariant: a request is judged only while the log holds no change of the role that the store lacks.
 
@@ -20,12 +21,14 @@ from time import monotonic
 import msgspec
 
 from faunadb.errors import Malformed
-from faunadb.model.codec import Demote, Promote, Replay, RoleEntry, SetRole, Standby, decode_payload
-from faunadb.model.role import RoleChange, newest
+from faunadb.model.codec import Replay, SetRole, Standby, decode_payload
+from faunadb.model.role import Tenure, newest
 from faunadb.model.times import format_time
 from faunadb.model.values import Time
+from faunadb.node.admin.fencing import demotion_tenure, fencing_step, has_claimed, promotion_step
 from faunadb.node.admin.models import (
     AdminError,
+    FencingRequest,
     PendingPromotion,
     PromoteRequest,
     PromotionReport,
@@ -38,6 +41,7 @@ from faunadb.node.admin.models import (
 )
 from faunadb.node.driver import MemberDriver
 from faunadb.node.leader.leader import Leader
+from faunadb.node.leader.role_entries import role_entry
 from faunadb.node.leader.standby import StandbyLeader
 from faunadb.node.member import Member
 from faunadb.ports import SpaceVerdict
@@ -67,6 +71,7 @@ class StandbyAdmin:
         self._reported_s = -math.inf
         self._promotion: PendingPromotion | None = None
         self._requested_s = self._repeated_s = -math.inf
+        self._drained_epoch = 0  # of the claim after whose wait the archive was read again
 
     def report(self, member: Member) -> StandbyReport | None:
         """Return the position of a standby, or None on a primary."""
@@ -89,7 +94,7 @@ class StandbyAdmin:
         async for leader in _while_requested(node, request, new_id, COMMIT_TIMEOUT_S):
             if leader is None:
                 return _role_report(member)
-            if _propose(node, leader, request, new_id):
+            if _propose(node, leader, request, new_id, demotion_tenure(member)):
                 on_proposed()
         raise AdminError("outcome_unknown", "the demotion has not committed; repeat the request")
 
@@ -99,14 +104,19 @@ class StandbyAdmin:
         reason, new_id = "the last change has not committed yet", _new_role_id()
         async for leader in _while_requested(node, request, new_id, PROMOTE_WAIT_S):
             if leader is None:
+                await _wait_for_permit(member)
                 return _role_report(member)
-            if obstacle := self._obstacle(request, member.state.record):
-                reason = obstacle
-            elif not _settled_standby(member):
+            obstacle = self._obstacle(request, member.state.record)
+            if not (obstacle or _settled_standby(member)):
                 continue
+            if isinstance(grant := obstacle or promotion_step(member, request, new_id), str):
+                reason = grant
             elif request.prepare:
                 return _role_report(member)
-            elif _propose(node, leader, request, new_id):
+            elif grant.has_waited and grant.tenure.epoch != self._drained_epoch:
+                # The old primary has written until it stopped, so the replayer makes another pass.
+                self._promotion, self._drained_epoch = None, grant.tenure.epoch
+            elif _propose(node, leader, request, new_id, grant.tenure):
                 self._promotion = None
                 on_proposed()
         raise AdminError("promotion_pending", reason)
@@ -116,7 +126,7 @@ class StandbyAdmin:
         node, member = self._require_leader()
         role = request.cluster_role
         async for _ in _polls(member, COMMIT_TIMEOUT_S):
-            if (leader := _steady_leader(member)) is None:
+            if (leader := member.leadership.steady_leader) is None:
                 continue
             if newest(leader.role, role) == leader.role:
                 return _role_report(member)
@@ -126,6 +136,23 @@ class StandbyAdmin:
             if node.act(leader.end_with, lambda ts, _: SetRole(ts, role)):
                 on_proposed()
         raise AdminError("outcome_unknown", "the role has not committed; repeat the request")
+
+    async def set_fencing(
+        self, request: FencingRequest, on_proposed: Callable[[], None]
+    ) -> RoleReport:
+        """Change a primary's obligations to the fencing record."""
+        node, member = self._require_leader()
+        reason, new_id = "the change has not committed yet", _new_role_id()
+        async for leader in _while_requested(node, request, new_id, PROMOTE_WAIT_S):
+            if leader is None:
+                return _role_report(member)
+            if isinstance(tenure := fencing_step(member, request, new_id), str):
+                reason = tenure
+            elif request.prepare:
+                return _role_report(member)
+            elif _propose(node, leader, request, new_id, tenure):
+                on_proposed()
+        raise AdminError("fencing_pending", reason)
 
     async def replay(self, request: ReplayRequest) -> ReplayResponse:
         """Record a replayer's report, and return the position once its changes are in the store."""
@@ -180,17 +207,22 @@ async def _while_requested(
     # Without a quorum, a later leader may have carried out the request in time.
     has_expired = _is_late(request, member) and await _is_confirmed(node, timeout_s)
     async for _ in _polls(member, timeout_s):
-        if (leader := _steady_leader(member)) is None:
+        if (leader := member.leadership.steady_leader) is None:
             continue
         if leader.role.id == new_id or _is_met(request, member):
             yield None
+        elif not _is_late(request, member):
+            if not request.not_after or member.leadership.now_us():
+                yield leader
+        elif is_claimed := has_claimed(member, request):
+            yield leader  # The claim was the first effect, and was made in time.
+        elif is_claimed is None:
+            continue
         elif has_expired:
             message = f"the request expired at {_format(request.not_after)} and had no effect"
             raise AdminError("request_expired", f"{message}; make a new one")
-        elif _is_late(request, member):
+        else:
             raise AdminError("outcome_unknown", "the request is overdue; repeat it for its outcome")
-        elif not request.not_after or member.leadership.now_us():
-            yield leader
 
 
 def _is_met(request: RoleRequest, member: Member) -> bool:
@@ -198,11 +230,13 @@ def _is_met(request: RoleRequest, member: Member) -> bool:
     role, incarnation = member.state.record.role, member.identity.incarnation
     if role.has_applied(request.code):
         return True
-    has_role = role.is_primary == isinstance(request, PromoteRequest)
+    is_fencing = isinstance(request, FencingRequest)
+    has_role = role.is_primary == isinstance(request, PromoteRequest) and not is_fencing
     if (
         request.expected_role_id not in ("", role.id)
         or request.expected_incarnation not in (0, incarnation)
         or (has_role and request.code)
+        or (is_fencing and not role.is_primary)
     ):
         raise AdminError(
             "role_changed",
@@ -231,16 +265,19 @@ def _new_role_id() -> str:
     return secrets.token_hex(8)
 
 
-def _propose(node: MemberDriver, leader: Leader, request: RoleRequest, new_id: str) -> bool:
+def _propose(
+    node: MemberDriver, leader: Leader, request: RoleRequest, new_id: str, tenure: Tenure
+) -> bool:
     """Propose the entry that carries out a request, or return False if it has to wait."""
-    record = node.member.state.record
-
-    def entry_at(ts: int, written_ts: int) -> RoleEntry:
-        change = RoleChange(request.operation, request.code, ts, max(written_ts, record.last_ts))
-        role = record.role.after(change, new_id)
-        return Promote(ts, role, record.state_hash) if role.is_primary else Demote(ts, role)
-
+    entry_at = role_entry(node.member.state.record, request.operation, request.code, new_id, tenure)
     return bool(node.act(leader.end_with, entry_at))
+
+
+async def _wait_for_permit(member: Member) -> None:
+    """Give a new primary a moment to get its first lease, so that the caller can write at once."""
+    async for _ in _polls(member, PROMOTE_WAIT_S):
+        if not member.fencing.permit.obstacle(member.state.record.role):
+            return
 
 
 def _role_report(member: Member) -> RoleReport:
@@ -366,13 +403,6 @@ async def _commit(node: MemberDriver, after: Standby, replay: Replay, size_bytes
     if verdict in (SpaceVerdict.FITS, None):
         raise AdminError("outcome_unknown", "the replayed changes have not committed")
     raise AdminError("replay_refused", "a member's disk is nearly full; expand the volumes")
-
-
-def _steady_leader(member: Member) -> Leader | None:
-    """Return the leader if the store has every change of the role that is in its log."""
-    leader = member.leadership.leader
-    is_steady = leader and not leader.final_index and leader.role == member.state.record.role
-    return leader if is_steady else None
 
 
 def _settled_standby(member: Member) -> StandbyLeader | None:

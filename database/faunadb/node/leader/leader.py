@@ -50,13 +50,19 @@ from faunadb.model.codec import (
 from faunadb.node.cluster.clock import ClusterClock
 from faunadb.node.cluster.disk_admission import DiskAdmission
 from faunadb.node.cluster.feature_level import FeatureLevels
+from faunadb.node.cluster.write_permit import (
+    Obstacle,
+    WritePermit,
+    permit_error,
+    withheld_acknowledgement,
+)
 from faunadb.node.leader.proposals import PROPOSALS_PENDING_MAX, Proposals
 from faunadb.node.leader.read_index import ReadIndexBatcher
 from faunadb.node.leader.reservations import Attempt, Conflict, ReservationCounts, Reservations
 from faunadb.node.leader.timestamps import LeaderTimestamps
 from faunadb.node.leader.tip import LeaderTip
 from faunadb.node.query.responses import fill_txn_time
-from faunadb.node.requests import Done, Evaluated, NotLeader, Query, Write, tenant_path
+from faunadb.node.requests import Done, Evaluated, NotLeader, Outcome, Query, Write, tenant_path
 from faunadb.node.run_queue import RunQueue, Work
 from faunadb.node.tenants.budget import BACKLOG_BYTES_MAX, WRITE_BYTES_MAX, MemoryBudget, Refusal
 from faunadb.node.tenants.tenant import TenantPath
@@ -162,9 +168,10 @@ class Leader:
         admission: DiskAdmission,
         memory: MemoryBudget,
         reservation_counts: ReservationCounts,
+        permit: WritePermit,
     ) -> None:
         self._core, self._run_queue, self._memory = core, run_queue, memory
-        self.term = core.term
+        self.term, self._permit = core.term, permit
         self.read_index = ReadIndexBatcher()
         self.feature_levels = FeatureLevels()
         self.timestamps, self._tip, self._clock = timestamps, tip, clock
@@ -281,9 +288,16 @@ class Leader:
             write.done(error)
 
     @property
+    def is_open(self) -> bool:
+        """Whether client writes are enabled at the end of the log (safety rule 26)."""
+        return self._tip.is_open
+
+    @property
     def may_build(self) -> bool:
         """Whether a step of an index build could be proposed now."""
         if not self.has_lease or self._is_staging or not self._tip.is_open:
+            return False
+        if self._permit.obstacle(self.role):
             return False
         self.proposals.close_entry()  # so that its disk space is claimed
         return self._admission.check(WriteCost(), only_deletes=False) is SpaceVerdict.FITS
@@ -368,8 +382,13 @@ class Leader:
         if known.response is None:
             write.done(OutcomeUnknown(_RESPONSE_NOT_STORED))
         else:
-            self._reply_when_confirmed(known.response, write.done)
+            self._reply_when_confirmed(known.response, partial(self._acknowledge, write.done))
         return True
+
+    def _acknowledge(self, done: Done, outcome: Outcome | NotLeader) -> None:
+        """Repeat the response of an applied write, if fencing allows that (safety rule 38)."""
+        is_withheld = isinstance(outcome, QueryResponse) and self._permit.obstacle(self.role)
+        done(withheld_acknowledgement() if is_withheld else outcome)
 
     def _evaluate(
         self, write: Write, now_us: int | None, attempts_left: int, conflict: Conflict | None = None
@@ -483,8 +502,8 @@ class Leader:
                 self.propose(ceiling)
             response = _NOW_WRITES if writes else evaluated.response
             self._reply_when_confirmed(fill_txn_time(response, ts), done)
-        elif not self._tip.is_open:
-            done(TooManyPending(_WRITES_NOT_ENABLED, retry_after_s=1))
+        elif (obstacle := self._permit.obstacle(self.role)) or not self._tip.is_open:
+            done(_not_writable(obstacle))
         elif self._clock.monotonic_s() >= write.deadline_s:
             done(DeadlineExceeded("The deadline passed before the write was proposed."))
         elif refusal := _check_backlog(
@@ -499,13 +518,11 @@ class Leader:
             and (over := self._tip.check_quotas(evaluated.effects))
         ):
             done(over)
+        elif not evaluated.effects.audit and self.proposals.reserve(cost := _cost(evaluated)):
+            sealed = self._tip.seal(evaluated, ts) if writes else ()
+            self._propose_write(write, evaluated, ts, cost, sealed)
         else:
-            cost = _cost(evaluated)
-            if not evaluated.effects.audit and self.proposals.reserve(cost):
-                sealed = self._tip.seal(evaluated, ts) if writes else ()
-                self._propose_write(write, evaluated, ts, cost, sealed)
-            else:
-                self._propose_alone(write, evaluated, ts, cost)
+            self._propose_alone(write, evaluated, ts, _cost(evaluated))
 
     def _propose_alone(self, write: Write, evaluated: Evaluated, ts: int, cost: WriteCost) -> None:
         """Propose a write in an entry of its own, or hold it back or refuse it (safety rule 21)."""
@@ -613,6 +630,12 @@ def response_error(
     if not memory.fits_result(query.tenant.path, len(response.data)):
         return memory.refuse(Refusal.RESULT)
     return None
+
+
+def _not_writable(obstacle: Obstacle) -> FaunaError:
+    if obstacle:
+        return permit_error(obstacle)
+    return TooManyPending(_WRITES_NOT_ENABLED, retry_after_s=1)
 
 
 def _with_retry_count(evaluated: Evaluated, retries: int) -> Evaluated:

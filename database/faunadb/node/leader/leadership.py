@@ -11,6 +11,7 @@ from faunadb.errors import InvalidRequest, TooManyPending
 from faunadb.model.codec import Command, EnableWrites, LeaseWorker
 from faunadb.node.cluster.clock import ClusterClock
 from faunadb.node.cluster.disk_admission import DiskAdmission
+from faunadb.node.cluster.write_permit import WritePermit, withheld_acknowledgement
 from faunadb.node.leader.index_builder import BuildCounts, IndexBuilder
 from faunadb.node.leader.leader import Leader
 from faunadb.node.leader.reservations import ReservationCounts
@@ -55,8 +56,9 @@ class Leadership:
         admission: DiskAdmission,
         memory: MemoryBudget,
         verify: Verify,
+        permit: WritePermit,
     ) -> None:
-        self.own_id, self._memory, self._verify = core.member, memory, verify
+        self.own_id, self._memory, self._verify, self.permit = core.member, memory, verify, permit
         self.leader: Leader | None = None
         self.reservation_counts = ReservationCounts()
         self.build_counts = BuildCounts()
@@ -74,6 +76,14 @@ class Leadership:
         """The current leader, or `NO_MEMBER`. This member counts only once it can evaluate."""
         leader_id = self._core.leader
         return NO_MEMBER if leader_id == self.own_id and self.leader is None else leader_id
+
+    @property
+    def steady_leader(self) -> Leader | None:
+        """The leader if it can propose, and its log holds no role that the store lacks."""
+        leader = self.leader
+        if leader is None or leader.final_index or self._core.transferring_to:
+            return None
+        return leader if leader.role == self._state.record.role else None
 
     def write(self, writes: Sequence[Write]) -> None:
         """Evaluate writes at the tip, or end them with `NotLeader`."""
@@ -167,6 +177,7 @@ class Leadership:
             admission=self._admission,
             memory=self._memory,
             reservation_counts=self.reservation_counts,
+            permit=self.permit,
         )
         wake = partial(state.run_queue.defer, self._continue_builds)
         self._builder = IndexBuilder(self._clock, self.build_counts, tip.pending_builds, wake)
@@ -193,7 +204,8 @@ class Leadership:
             return
         leader.end_view()
         self.check_lease()
-        leader.proposals.committed([(entry.index, entry.term) for entry in entries])
+        error = withheld_acknowledgement() if self.permit.obstacle(leader.role) else None
+        leader.proposals.committed([(entry.index, entry.term) for entry in entries], error)
         leader.read_index.applied(entries[-1].index)
         if entries[0].index <= leader.removal_index <= entries[-1].index:
             self._state.run_queue.defer(self._remove_expired)

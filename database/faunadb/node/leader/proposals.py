@@ -146,8 +146,13 @@ class Proposals:
             proposal.deadline_s = max(proposal.deadline_s, write.deadline_s)
         return proposal is not None
 
-    def committed(self, applied: Iterable[tuple[Index, Term]]) -> None:
-        """Respond to the writes proposed at the indexes at which entries have been applied."""
+    def committed(
+        self, applied: Iterable[tuple[Index, Term]], error: OutcomeUnknown | None = None
+    ) -> None:
+        """Respond to the writes proposed at the indexes at which entries have been applied.
+
+        With `error`, the committed writes get that instead of an acknowledgement.
+        """
         committed: list[_Proposal] = []
         for index, term in applied:
             if (entry := self._entries.pop(index, None)) is None:
@@ -157,7 +162,7 @@ class Proposals:
                 committed += entry.proposals
             else:
                 _fail(entry.proposals)
-        self._respond(committed)
+        self._respond(committed, error)
 
     def expire(self, now_s: float) -> None:
         """Fail the writes that are past their deadline with `OutcomeUnknown`."""
@@ -188,13 +193,13 @@ class Proposals:
             if proposal.request is not None:
                 del self._requests[proposal.request]
 
-    def _respond(self, committed: Sequence[_Proposal]) -> None:
+    def _respond(self, committed: Sequence[_Proposal], error: OutcomeUnknown | None) -> None:
         """Send responses, in steps if there are many (safety rule 29)."""
         for proposal in committed[:STEP_RESPONSES_MAX]:
             for done in proposal.waiting:
-                done(proposal.response)
+                done(error or proposal.response)
         if len(committed) > STEP_RESPONSES_MAX:
-            self._run_queue.defer(partial(self._respond, committed[STEP_RESPONSES_MAX:]))
+            self._run_queue.defer(partial(self._respond, committed[STEP_RESPONSES_MAX:], error))
 
 
 def _is_small(cost: WriteCost) -> bool:

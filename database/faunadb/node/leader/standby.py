@@ -16,6 +16,7 @@ from faunadb.errors import FaunaError, ReadOnlyStandby, TooManyPending
 from faunadb.model.codec import Replay, Standby, transactions_in
 from faunadb.model.times import format_time
 from faunadb.model.values import Time
+from faunadb.node.cluster.write_permit import FENCED
 from faunadb.node.leader.leader import Leader, response_error
 from faunadb.node.leader.reservations import Conflict
 from faunadb.node.query.responses import fill_txn_time
@@ -96,7 +97,8 @@ class StandbyLeader(Leader):
         if isinstance(outcome, FaunaError):
             write.done(outcome)
         elif outcome.writes:
-            write.done(ReadOnlyStandby(_FOLLOWS if self.standby.source else _DEMOTED))
+            stopped = FENCED if self.role.is_fenced else _DEMOTED
+            write.done(ReadOnlyStandby(_FOLLOWS if self.standby.source else stopped))
         else:
             write.done(
                 _client_ahead_error(write.query.last_txn_ts, ts)

@@ -130,6 +130,14 @@ class ForwardedBatch(msgspec.Struct, frozen=True, array_like=True, tag=12):
     messages: list[Forwarded]
 
 
+class FencingStatus(msgspec.Struct, frozen=True, array_like=True, tag=14):
+    """What a member with the role `role_id` has read in the fencing record (safety rule 38)."""
+
+    role_id: str
+    is_superseded: bool
+    lease_us: int  # the rest of its lease
+
+
 NodeMessage = (
     Forward
     | Forwarded
@@ -144,6 +152,7 @@ NodeMessage = (
     | CompactionTicket
     | CancelForward
     | RateUsage
+    | FencingStatus
 )
 Batchable = Sequence[Forward] | Sequence[Forwarded]
 NODE_MESSAGE_KIND = 1

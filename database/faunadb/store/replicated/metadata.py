@@ -14,7 +14,7 @@ import msgspec
 
 from faunadb.errors import Malformed, check_format
 from faunadb.model.codec import FEATURE_LEVEL_BASE, Standby
-from faunadb.model.role import Role
+from faunadb.model.role import Role, Tenure
 from faunadb.store.keyspace.ids import WORKERS_MAX
 from faunadb.store.keyspace.keys import META, REQUESTS
 from faunadb.store.keyspace.ports import Reader, stored_bytes
@@ -78,6 +78,14 @@ class StateMetadata(msgspec.Struct, frozen=True, array_like=True):
     @property
     def applied_index(self) -> int:
         return self.applied[1]
+
+    def tenure(self, salt: str) -> Tenure:
+        """Return the period of a primary in which the data of the incarnation `salt` ends."""
+        tenure, standby = self.role.tenure, self.standby
+        # Without a source, the role is the later evidence if the data was restored to an old time.
+        if standby and (standby.source or not tenure.group or standby.tenure.epoch > tenure.epoch):
+            tenure = standby.tenure
+        return msgspec.structs.replace(tenure, group=tenure.group or self.role.group or salt)
 
     @property
     def demoted_us(self) -> int:

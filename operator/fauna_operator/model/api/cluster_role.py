@@ -6,9 +6,27 @@ import msgspec
 class RoleChangeRecord(msgspec.Struct, frozen=True):
     """One change of the role at `ts`, after the transaction at `last_ts`, both in microseconds."""
 
-    operation: str  # "Demote", "Promote", "Failover" or "UndoDemotion"
+    operation: str  # that of a FaunaRoleChange, or "Fence"
     code: str = ""  # of the request that caused it
     ts: int = 0
+    last_ts: int = 0
+
+
+class RoleFencing(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A primary's obligations to the fencing record."""
+
+    record_id: str
+    lease_s: int = 0  # 0 without a lease
+    holder: str = ""  # the salt of the incarnation that may write
+    site: str = ""  # the name of the cluster in the record
+    is_overridden: bool = False  # It writes without having confirmed that it holds the record.
+    claim_by_us: int = 0  # the deadline of a deferred claim, or 0
+
+
+class Branch(msgspec.Struct, frozen=True):
+    """The data with which a primary began: that of `epoch`, up to the transaction at `last_ts`."""
+
+    epoch: int = 0
     last_ts: int = 0
 
 
@@ -20,6 +38,9 @@ class ClusterRole(msgspec.Struct, frozen=True):
     changed_us: int = 0  # the time of the last change, or 0
     epoch: int = 0  # names the cluster's latest period as a primary
     history: tuple[RoleChangeRecord, ...] = ()  # the latest changes, oldest first
+    group: str = ""  # shared by the clusters with the same data, and names their fencing record
+    fencing: RoleFencing | None = None
+    branch: Branch = Branch()
 
     def change(self, code: str) -> RoleChangeRecord | None:
         """Return the change that the request with this code caused, or None."""

@@ -26,6 +26,8 @@ from faunadb.node.admin.models import (
     ClusterReport,
     CompactionReport,
     ConfigurationReport,
+    FencingReport,
+    FencingRequest,
     InitReport,
     InitRequest,
     MemberName,
@@ -118,6 +120,12 @@ class FakeAdministration:
     async def settle(self, request: SettleRequest, on_proposed: Callable[[], None]) -> RoleReport:
         self._change_role(request, on_proposed)
         return msgspec.convert(EXAMPLES["answer demote"], RoleReport)
+
+    async def set_fencing(
+        self, request: FencingRequest, on_proposed: Callable[[], None]
+    ) -> RoleReport:
+        self._change_role(request, on_proposed)
+        return msgspec.convert(EXAMPLES["answer promote"], RoleReport)
 
     def _change_role(self, request: object, on_proposed: Callable[[], None]) -> None:
         if request not in self.requests:
@@ -251,6 +259,7 @@ async def test_documented_cluster_reports_match_the_model(name: str) -> None:
         ("/cluster/confirm-clock", "request confirm-clock", "answer confirm-clock"),
         ("/cluster/demote", "request demote", "answer demote"),
         ("/cluster/promote", "request promote", "answer promote"),
+        ("/cluster/fencing", "request fencing", "answer promote"),
         ("/cluster/role", "request role", "answer demote"),
     ],
 )
@@ -324,6 +333,8 @@ async def test_conflict_errors_match_the_documentation(admin: AdminFixture, name
         ("POST", "/cluster/promote", {"target_ts": -1}, 400, "invalid_request"),
         ("POST", "/cluster/promote", {"target_ts": 2**63}, 400, "invalid_request"),
         ("POST", "/cluster/promote", {"accept_data_loss": "no"}, 400, "invalid_request"),
+        ("POST", "/cluster/fencing", {"lease_s": 19}, 400, "invalid_request"),
+        ("POST", "/cluster/fencing", {"lease_s": 20, "remove": True}, 400, "invalid_request"),
         ("POST", "/cluster/replay", b"", 400, "invalid_request"),
         ("POST", "/cluster/replay", b"\x81\xa1x" + b"\x91" * 60_000, 400, "invalid_request"),
         ("GET", "/nothing", None, 404, "not_found"),
@@ -477,6 +488,12 @@ async def test_documented_standby_report_matches_the_model() -> None:
     report = msgspec.convert(EXAMPLES["standby"], StandbyReport)
 
     assert EXAMPLES["standby"] == json.loads(msgspec.json.encode(report))
+
+
+def test_documented_fencing_report_has_every_field() -> None:
+    report = msgspec.convert(EXAMPLES["fencing"], FencingReport)
+
+    assert EXAMPLES["fencing"] == json.loads(msgspec.json.encode(report))
 
 
 async def test_repeated_changes_of_the_role_are_audited_once(admin: AdminFixture) -> None:

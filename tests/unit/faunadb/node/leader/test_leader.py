@@ -26,6 +26,8 @@ from faunadb.model.codec import (
     Transaction,
 )
 from faunadb.model.codec import decode_payload as decode
+from faunadb.model.role import Role
+from faunadb.node.cluster.write_permit import WritePermit
 from faunadb.node.leader.leader import RESPONSE_BYTES_MAX, UNCOMMITTED_BYTES_MAX, Leader
 from faunadb.node.leader.reservations import ReservationCounts
 from faunadb.node.leader.timestamps import LeaderTimestamps
@@ -50,6 +52,8 @@ class FakeTip:
 
     If `result` is None, the query is over budget and its callback is appended to `workers`.
     """
+
+    role = Role()
 
     def __init__(self) -> None:
         self.result: Evaluated | FaunaError | None = Evaluated(OK, WRITE)
@@ -138,6 +142,7 @@ class LeaderHarness:
             admission=self,
             memory=MemoryBudget(),
             reservation_counts=ReservationCounts(),
+            permit=WritePermit("", self.clock),
         )
         if granted:
             self.leader.lease_granted()

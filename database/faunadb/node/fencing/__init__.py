@@ -1,0 +1,1 @@
+"""Fencing: the reading and writing of the record that names the primary among several sites."""

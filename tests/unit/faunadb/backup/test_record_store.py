@@ -1,0 +1,114 @@
+"""The fencing record as an object: its authentication, and the probe of its store."""
+
+from pathlib import Path
+
+import pytest
+
+from faunadb.backup.object_store import (
+    ConditionUnsupported,
+    ObjectMissing,
+    ObjectVersion,
+    PreconditionFailed,
+    StoreFailed,
+)
+from faunadb.backup.record_store import RecordObjects, open_record_store
+from faunadb.model.fencing import Holder, Record
+from faunadb.ports import RecordRead
+
+RECORD = Record(id="r", epoch=7, state="Held", holder=Holder("east", "c", 1, "s"))
+
+
+class Store:
+    """A store in memory, with one fault or none."""
+
+    def __init__(self, fault: str = "") -> None:
+        self.fault, self.objects = fault, dict[str, list[bytes]]()
+
+    def get_versioned(self, key: str, bytes_max: int) -> tuple[memoryview, ObjectVersion]:
+        if key not in self.objects or self.fault == "reads lag behind a creation":
+            raise ObjectMissing(key)
+        versions = self.objects[key][:1] if self.fault == "reads are cached" else self.objects[key]
+        e_tag = "" if self.fault == "has no versions" else str(len(versions))
+        return memoryview(versions[-1]), ObjectVersion(e_tag, "")
+
+    def put_if(self, key: str, data: bytes | bytearray, expected: ObjectVersion | None) -> None:
+        if self.fault in ("is down", "rejects conditions"):
+            raise StoreFailed(key) if self.fault == "is down" else ConditionUnsupported(key)
+        versions = self.objects.setdefault(key, [])
+        is_ignored = self.fault == f"ignores {'If-Match' if expected else 'If-None-Match'}"
+        if not is_ignored and (expected.e_tag if expected else "0") != str(len(versions)):
+            raise PreconditionFailed(key)
+        versions.append(bytes(data))
+
+    def delete(self, key: str) -> None:
+        self.objects.pop(key, None)
+
+
+def keys(folder: Path, **named: str) -> Path:
+    folder.mkdir()
+    for name, digit in named.items():
+        (folder / name).write_text(digit * 64)
+    return folder
+
+
+@pytest.mark.parametrize(
+    ("fault", "kind"),
+    [
+        ("", None),
+        ("is down", "unreachable"),
+        ("ignores If-Match", "unsupported"),
+        ("ignores If-None-Match", "unsupported"),
+        ("rejects conditions", "unsupported"),
+        ("has no versions", "unsupported"),
+        ("reads are cached", "unsupported"),
+        ("reads lag behind a creation", "unsupported"),
+    ],
+)
+def test_probe_refuses_every_store_that_could_let_two_claims_win(
+    fault: str, kind: str | None, tmp_path: Path
+) -> None:
+    store = Store(fault)
+
+    problem = RecordObjects(store, tmp_path).probe("group")
+
+    assert kind == (problem and problem.kind)
+    assert {} == store.objects
+
+
+def test_write_replaces_only_the_version_that_was_read(tmp_path: Path) -> None:
+    records = RecordObjects(Store(), keys(tmp_path / "keys", current="a"))
+    missing = records.read("group")
+    assert RecordRead() == missing
+
+    assert records.write("group", RECORD, missing) is None
+    assert records.write("group", RECORD.with_lease(20), missing) is None
+    found = records.read("group")
+    assert RECORD == found.record
+    records.write("group", RECORD.with_lease(30), found)
+
+    assert RECORD.with_lease(30) == records.read("group").record
+
+
+def test_only_an_unchanged_record_with_a_known_key_and_its_own_name_is_accepted(
+    tmp_path: Path,
+) -> None:
+    store = Store()
+    RecordObjects(store, keys(tmp_path / "old", current="a")).write("group", RECORD, RecordRead())
+    rotated = RecordObjects(store, keys(tmp_path / "rotated", current="b", old="a"))
+    assert RECORD == rotated.read("group").record
+    (block,) = store.objects["group.primary"]
+    store.objects["other.primary"] = [block]
+    refused = [rotated.read("other")]
+    refused.append(RecordObjects(store, keys(tmp_path / "foreign", current="c")).read("group"))
+    flipped = (block[:at] + bytes([block[at] ^ 1]) + block[at + 1 :] for at in range(len(block)))
+
+    for forged in (b"", b'{"format": 1}', block[:-1], *flipped):
+        store.objects["group.primary"] = [forged]
+        refused.append(rotated.read("group"))
+
+    assert {"unauthenticated"} == {each.problem and each.problem.kind for each in refused}
+
+
+def test_folder_is_refused(tmp_path: Path) -> None:
+    with pytest.raises(ValueError, match="no conditional writes"):
+        open_record_store(f"file://{tmp_path}", tmp_path, None, None)
