@@ -104,6 +104,7 @@ nav:
           - how-to/encrypt-backups.md
           - how-to/restore.md
           - how-to/disaster-recovery.md
+          - how-to/fencing.md
           - how-to/quorum-loss.md
           - how-to/existing-volumes.md
           - how-to/delete-namespace.md
@@ -124,6 +125,7 @@ nav:
       - runbooks/FaunaClusterAutoRestored.md
       - runbooks/FaunaClusterBlocked.md
       - runbooks/FaunaClusterDegraded.md
+      - runbooks/FaunaClusterFenced.md
       - runbooks/FaunaClusterNeverBackedUp.md
       - runbooks/FaunaClusterNotRecoverable.md
       - runbooks/FaunaClusterNotStarted.md
@@ -132,6 +134,9 @@ nav:
       - runbooks/FaunaClusterUnavailable.md
       - runbooks/FaunaClusterWritesSlowed.md
       - runbooks/FaunaDatabaseNotReady.md
+      - runbooks/FaunaFencingOverridden.md
+      - runbooks/FaunaFencingRecordUnusable.md
+      - runbooks/FaunaLeaseExpired.md
       - runbooks/FaunaMemberBackgroundPaused.md
       - runbooks/FaunaMemberBehind.md
       - runbooks/FaunaMemberCertificateExpiring.md

@@ -2011,6 +2011,298 @@ spec:
                 - rule: >-
                     !has(self.reseed) || has(self.source) || !self.reseed.afterGap
                   message: standby.reseed requires standby.source
+              fencing:
+                description: >-
+                  A record in an object store with which a failover stops the old primary. Set
+                  it in every site. Adding it starts a rolling update and then turns fencing
+                  on. On a primary, removing it, moving it or changing the lease takes effect
+                  only through the FaunaRoleChange `SetFencing`.
+                type: object
+                required:
+                - storage
+                properties:
+                  storage:
+                    description: >-
+                      The bucket and prefix of the record, and in `encryption` the keys that
+                      authenticate it. All sites need the same. The members mount the credentials,
+                      so limit those to this prefix.
+                    type: object
+                    properties:
+                      s3:
+                        description: A bucket in Amazon S3 or in an S3-compatible object store.
+                        type: object
+                        required:
+                        - bucket
+                        properties:
+                          bucket:
+                            description: The name of the bucket, which must already exist.
+                            type: string
+                            minLength: 3
+                            maxLength: 63
+                            pattern: ^[A-Za-z0-9][-A-Za-z0-9._:]*$
+                          prefix:
+                            description: >-
+                              The key prefix. A backup is stored under `<prefix>/<cluster ID>/<backup
+                              ID>/`.
+                            type: string
+                            maxLength: 256
+                            default: ''
+                          region:
+                            description: The region of the bucket.
+                            type: string
+                            minLength: 1
+                            maxLength: 64
+                            pattern: ^[-A-Za-z0-9_.]*$
+                            default: us-east-1
+                          endpoint:
+                            description: >-
+                              The URL of an S3-compatible server, such as `http://minio.storage.svc:9000`.
+                              Leave it empty for Amazon S3.
+                            type: string
+                            maxLength: 256
+                            x-kubernetes-validations:
+                            - rule: >-
+                                self == '' || (isURL(self) && url(self).getScheme() in ['http',
+                                'https'])
+                              message: endpoint must be a URL that begins with http:// or https://
+                            default: ''
+                          forcePathStyle:
+                            description: >-
+                              Put the bucket name in the URL path instead of the host name.
+                              Most self-hosted servers require this.
+                            type: boolean
+                            default: false
+                          credentials:
+                            description: The credentials for the object store.
+                            type: object
+                            properties:
+                              secretName:
+                                description: >-
+                                  The name of a Secret with the keys `access-key-id` and `secret-access-key`,
+                                  and optionally `session-token` and `ca.crt`. If empty, the
+                                  pod uses the credentials that its environment provides.
+                                type: string
+                                maxLength: 253
+                                pattern: ^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$
+                                default: ''
+                            default: {}
+                          endpointCA:
+                            description: >-
+                              CA certificates to trust for the endpoint, in addition to the
+                              system's.
+                            type: object
+                            required:
+                            - name
+                            properties:
+                              name:
+                                description: The name of a Secret in the same namespace.
+                                type: string
+                                pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                                maxLength: 253
+                                minLength: 1
+                              key:
+                                description: >-
+                                  The key in the Secret that holds the certificates in PEM format.
+                                type: string
+                                minLength: 1
+                                maxLength: 253
+                                pattern: ^[-._a-zA-Z0-9]+$
+                                default: ca.crt
+                      pvc:
+                        description: >-
+                          An existing PersistentVolumeClaim (PVC) that the backup and restore
+                          Jobs mount. Log archiving requires the access mode ReadWriteMany.
+                        type: object
+                        required:
+                        - claimName
+                        properties:
+                          claimName:
+                            description: The name of the PVC, in the same namespace.
+                            type: string
+                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                            maxLength: 253
+                            minLength: 1
+                          subPath:
+                            description: >-
+                              A relative directory within the volume. If empty, the root of
+                              the volume is used.
+                            type: string
+                            maxLength: 256
+                            x-kubernetes-validations:
+                            - rule: '!self.matches(''(^|/)[.][.]?(/|$)'') && !self.startsWith(''/'')'
+                              message: subPath must be a relative path without . or .. components
+                            default: ''
+                      gcs:
+                        description: A bucket in Google Cloud Storage.
+                        type: object
+                        required:
+                        - bucket
+                        properties:
+                          bucket:
+                            description: The name of the bucket, which must already exist.
+                            type: string
+                            minLength: 3
+                            maxLength: 222
+                            pattern: ^[A-Za-z0-9][-A-Za-z0-9._:]*$
+                          prefix:
+                            description: >-
+                              The key prefix. A backup is stored under `<prefix>/<cluster ID>/<backup
+                              ID>/`.
+                            type: string
+                            maxLength: 256
+                            default: ''
+                          endpoint:
+                            description: >-
+                              The URL of a private endpoint or an emulator. Leave it empty for
+                              the public endpoint.
+                            type: string
+                            maxLength: 256
+                            pattern: ^(https?://.+)?$
+                            default: ''
+                          credentials:
+                            description: The credentials for the object store.
+                            type: object
+                            properties:
+                              secretName:
+                                description: >-
+                                  The name of a Secret with a service account key under `service-account.json`.
+                                  If empty, the pod uses its workload identity.
+                                type: string
+                                maxLength: 253
+                                pattern: ^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$
+                                default: ''
+                            default: {}
+                          endpointCA:
+                            description: >-
+                              CA certificates to trust for the endpoint, in addition to the
+                              system's.
+                            type: object
+                            required:
+                            - name
+                            properties:
+                              name:
+                                description: The name of a Secret in the same namespace.
+                                type: string
+                                pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                                maxLength: 253
+                                minLength: 1
+                              key:
+                                description: >-
+                                  The key in the Secret that holds the certificates in PEM format.
+                                type: string
+                                minLength: 1
+                                maxLength: 253
+                                pattern: ^[-._a-zA-Z0-9]+$
+                                default: ca.crt
+                      azure:
+                        description: A container in Azure Blob Storage.
+                        type: object
+                        required:
+                        - account
+                        - container
+                        properties:
+                          account:
+                            description: The name of the storage account.
+                            type: string
+                            minLength: 3
+                            maxLength: 24
+                            pattern: ^[a-z0-9]+$
+                          container:
+                            description: The name of the container, which must already exist.
+                            type: string
+                            minLength: 3
+                            maxLength: 63
+                            pattern: ^[-$a-z0-9]+$
+                          prefix:
+                            description: >-
+                              The key prefix. A backup is stored under `<prefix>/<cluster ID>/<backup
+                              ID>/`.
+                            type: string
+                            maxLength: 256
+                            default: ''
+                          endpoint:
+                            description: >-
+                              The URL of the account's blob service. If empty, it is `https://<account>.blob.core.windows.net`.
+                            type: string
+                            maxLength: 256
+                            pattern: ^(https?://.+)?$
+                            default: ''
+                          credentials:
+                            description: The credentials for the object store.
+                            type: object
+                            properties:
+                              secretName:
+                                description: >-
+                                  The name of a Secret with the key `account-key` or `sas-token`.
+                                  If empty, the pod uses its workload identity.
+                                type: string
+                                maxLength: 253
+                                pattern: ^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$
+                                default: ''
+                            default: {}
+                          endpointCA:
+                            description: >-
+                              CA certificates to trust for the endpoint, in addition to the
+                              system's.
+                            type: object
+                            required:
+                            - name
+                            properties:
+                              name:
+                                description: The name of a Secret in the same namespace.
+                                type: string
+                                pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                                maxLength: 253
+                                minLength: 1
+                              key:
+                                description: >-
+                                  The key in the Secret that holds the certificates in PEM format.
+                                type: string
+                                minLength: 1
+                                maxLength: 253
+                                pattern: ^[-._a-zA-Z0-9]+$
+                                default: ca.crt
+                      encryption:
+                        description: >-
+                          Encrypt and authenticate backups and archived log segments. Objects
+                          that none of the keys authenticates are refused. If a backup or a
+                          restore omits this, the keys in its cluster's `spec.backup.storage`
+                          are used.
+                        type: object
+                        required:
+                        - secretName
+                        properties:
+                          secretName:
+                            description: >-
+                              The name of a Secret in which every entry is a key of 64 hex digits.
+                              The entry `current` encrypts, and all entries decrypt. The operator
+                              never creates, changes or deletes it. Keep a copy outside Kubernetes.
+                            type: string
+                            minLength: 1
+                            maxLength: 253
+                            pattern: ^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$
+                    x-kubernetes-validations:
+                    - rule: >-
+                        [has(self.s3), has(self.gcs), has(self.azure), has(self.pvc)].exists_one(x,
+                        x)
+                      message: storage must set exactly one of s3, gcs, azure and pvc
+                    - rule: '!has(self.pvc)'
+                      message: fencing needs conditional writes, so use s3, gcs or azure
+                    - rule: has(self.encryption)
+                      message: fencing needs storage.encryption to authenticate the record
+                  leaseDuration:
+                    description: >-
+                      Stop writing when the record has been unreadable for this long, such as
+                      `60s`. A failover waits 1.25 times as long, so two clusters never accept
+                      writes at the same time. An outage of the store then stops all writes.
+                      If empty, there is no lease.
+                    type: string
+                    maxLength: 16
+                    pattern: ^([0-9]{1,4}[hms])+$
+                    x-kubernetes-validations:
+                    - rule: >-
+                        duration(self) >= duration('20s') && duration(self) <= duration('1h')
+                      message: fencing.leaseDuration must be from 20s to 1h
               confirm:
                 description: >-
                   The code from `status.consent`. It lets a new cluster start although an earlier
@@ -2219,6 +2511,10 @@ spec:
                       The source that the cluster last had as a standby. It may stay in the
                       spec of a primary.
                     type: string
+                  fencing:
+                    description: The `spec.fencing` whose store the members use.
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
               standby:
                 description: >-
                   The state of a standby. The condition Replaying shows its health.
@@ -2260,6 +2556,56 @@ spec:
                     description: >-
                       The FaunaBackup that the operator created after the promotion.
                     type: string
+              fencing:
+                description: >-
+                  The cluster's use of the fencing record. The condition Ready reports any problem.
+                type: object
+                properties:
+                  required:
+                    description: >-
+                      Whether this primary, or the source of this standby, obeys the record.
+                    type: boolean
+                  holder:
+                    description: >-
+                      The cluster that the record names. It is absent while the leader cannot
+                      read the record.
+                    type: string
+                  leaseSeconds:
+                    description: >-
+                      The duration of the lease that this primary needs to write. It is absent
+                      without a lease.
+                    type: integer
+                  overridden:
+                    description: >-
+                      Whether this primary writes without having confirmed that it holds the
+                      record.
+                    type: boolean
+                  claimDeadline:
+                    description: >-
+                      After a forced request, the time until which this primary may still claim
+                      the record.
+                    type: string
+                  fenced:
+                    description: >-
+                      Whether the cluster has stopped writing because the record names another
+                      primary.
+                    type: boolean
+                  unreplicatedWrites:
+                    description: >-
+                      The writes of a fenced cluster that the new primary lacks. It is absent
+                      if there are none.
+                    type: object
+                    required:
+                    - until
+                    properties:
+                      until:
+                        description: The time of this cluster's last transaction.
+                        type: string
+                      after:
+                        description: >-
+                          The new primary lacks this cluster's transactions after this time.
+                          It is absent until the new primary holds the record.
+                        type: string
               restartedAt:
                 description: >-
                   The last value of `spec.restartedAt`, even if that has been removed.

@@ -49,8 +49,9 @@ spec:
     schema:
       openAPIV3Schema:
         description: >-
-          A FaunaRoleChange demotes, promotes or reseeds a FaunaCluster. It runs at most once,
-          and only after its own consent code has been confirmed, so a copy of it has no effect.
+          A FaunaRoleChange demotes, promotes or reseeds a FaunaCluster, or changes its fencing.
+          It runs at most once, and only after its own consent code has been confirmed, so a
+          copy of it has no effect.
         type: object
         required:
         - spec
@@ -89,6 +90,8 @@ spec:
                   once it has all writes of its demoted source. `Failover` does so with what
                   the source's store holds. `UndoDemotion` makes a demoted cluster writable
                   again. `Reseed` replaces a standby's data with a new copy from its source.
+                  `SetFencing` applies a changed or removed `spec.fencing` to a primary. `OverrideLease`
+                  lets a primary write until it can read the fencing record again.
                 type: string
                 enum:
                 - Demote
@@ -96,6 +99,8 @@ spec:
                 - Failover
                 - UndoDemotion
                 - Reseed
+                - SetFencing
+                - OverrideLease
               token:
                 description: >-
                   For `Promote`: the `status.standby.demotionToken` of the demoted source.
@@ -112,8 +117,9 @@ spec:
               force:
                 description: >-
                   For `Failover`: proceed with the data that the standby has if it has no source,
-                  or cannot replay the source's store. For `Demote`: proceed without a working
-                  log archive, in which case no token is published.
+                  or cannot replay the source's store or use the fencing record. For `Demote`:
+                  proceed without a working log archive, in which case no token is published.
+                  For `SetFencing`: proceed although the record is lost, outdated or unreachable.
                 type: boolean
                 default: false
               timeout:
@@ -153,8 +159,9 @@ spec:
                 the operation Promote requires token, and no other operation accepts it
             - rule: '!has(self.targetTime) || self.operation == ''Failover'''
               message: targetTime requires the operation Failover
-            - rule: '!self.force || self.operation in [''Demote'', ''Failover'']'
-              message: force requires the operation Demote or Failover
+            - rule: >-
+                !self.force || self.operation in ['Demote', 'Failover', 'SetFencing']
+              message: force requires the operation Demote, Failover or SetFencing
           status:
             description: The progress and result of the request.
             type: object
@@ -256,6 +263,14 @@ spec:
                       The time after which the cluster no longer begins the change.
                     type: string
                     format: date-time
+                  leaseSeconds:
+                    description: >-
+                      For `SetFencing`: the duration of the lease that was confirmed.
+                    type: integer
+                  removesFencing:
+                    description: >-
+                      For `SetFencing`: whether the cluster stops using its fencing record.
+                    type: boolean
               tooLateToCancel:
                 description: Whether the object was deleted after the point of no return.
                 type: boolean

@@ -1,4 +1,4 @@
-"""The commands that promote, demote and reseed a cluster.
+"""The commands that promote, demote and reseed a cluster, and that change its fencing.
 
 Each creates a FaunaRoleChange, shows its consent, confirms it, and follows it to its result.
 Interrupting a command withdraws its request, unless that has passed its point of no return.
@@ -61,7 +61,8 @@ def _request_options(command: Command) -> Command:
 @click.option(
     "--force",
     is_flag=True,
-    help="Fail over with the data that the standby has, even if it cannot replay the store.",
+    help="Fail over with the data that the standby has, even if it cannot replay the store or "
+    "use the fencing record.",
 )
 @_request_options
 @click.pass_obj
@@ -90,7 +91,8 @@ def promote(
             raise Refused(
                 f"Nothing was changed. If the source of {name} is reachable, run kubectl fauna "
                 "demote on it and pass its token with --token. Otherwise add --accept-data-loss: "
-                "writes that it has not archived are lost, and it may go on accepting writes."
+                "writes that it has not archived are lost, and without spec.fencing it may go on "
+                "accepting writes."
             )
         operation = RoleOperation.PROMOTE if token else RoleOperation.FAILOVER
         request = _Request(kubectl, name, operation)
@@ -207,6 +209,54 @@ def reseed(
         click.echo(f"{name} is reseeded; its old volumes are quarantined until you delete them")
 
 
+@click.command("set-fencing")
+@click.argument("name")
+@click.option("--force", is_flag=True, help="Proceed although the record is lost or unreachable.")
+@click.option(
+    "--accept-data-loss",
+    is_flag=True,
+    help="With --force: confirm that no other cluster is the primary, or that writes may be lost.",
+)
+@_request_options
+@click.pass_obj
+def set_fencing(
+    kubectl: Kubectl, name: str, timeout: str, *, force: bool, accept_data_loss: bool, no_wait: bool
+) -> None:
+    """Apply a changed or removed spec.fencing to the primary NAME.
+
+    Creates a FaunaRoleChange. With --force, the cluster also claims a lost record again.
+    """
+    _get(kubectl, name)
+    request = _Request(kubectl, name, RoleOperation.SET_FENCING)
+    fields = {"force": force, "timeout": timeout}
+    request.run(fields, accept_data_loss=accept_data_loss, no_wait=no_wait)
+    if not no_wait:
+        click.echo(f"the fencing of {name} is changed")
+
+
+@click.command("override-lease")
+@click.argument("name")
+@click.option(
+    "--accept-data-loss",
+    is_flag=True,
+    help="Confirm that no other cluster is being promoted, or that writes may be lost.",
+)
+@_request_options
+@click.pass_obj
+def override_lease(
+    kubectl: Kubectl, name: str, timeout: str, *, accept_data_loss: bool, no_wait: bool
+) -> None:
+    """Let the primary NAME accept writes until it can read its fencing record again.
+
+    Creates a FaunaRoleChange. Without --accept-data-loss, this only shows what may be lost.
+    """
+    _get(kubectl, name)
+    request = _Request(kubectl, name, RoleOperation.OVERRIDE_LEASE)
+    request.run({"timeout": timeout}, accept_data_loss=accept_data_loss, no_wait=no_wait)
+    if not no_wait:
+        click.echo(f"{name} accepts writes without a lease")
+
+
 def _get(kubectl: Kubectl, name: str) -> Object:
     cluster = get_unpaused(kubectl, name)
     require_awake(cluster)
@@ -318,4 +368,4 @@ def _progress(resource: Object) -> str:
     return ": ".join(filter(None, (status.phase, status.message)))
 
 
-COMMANDS = (promote, demote, undo_demotion, reseed)
+COMMANDS = (promote, demote, undo_demotion, reseed, set_fencing, override_lease)

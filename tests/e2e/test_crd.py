@@ -39,7 +39,12 @@ STORE = {"s3": {"bucket": "backups"}}
 TIME = "2026-01-01T00:00:00Z"
 CODE = "failover-0123456789"
 ENCRYPTED_SOURCE = {"storage": {**STORE, "encryption": {"secretName": "k"}}, "clusterName": "a/b"}
+KEYS = {"encryption": {"secretName": "k"}}
+RECORD = {"s3": {"bucket": "record"}}
 INVALID_SPECS = [
+    ({"fencing": {"storage": RECORD}}, "fencing needs storage.encryption"),
+    ({"fencing": {"storage": {"pvc": {"claimName": "c"}, **KEYS}}}, "needs conditional writes"),
+    ({"fencing": {"storage": RECORD | KEYS, "leaseDuration": "19s"}}, "must be from 20s to 1h"),
     (
         {"standby": {"source": ENCRYPTED_SOURCE}, "backup": {"storage": STORE}},
         "must also set backup.storage.encryption",

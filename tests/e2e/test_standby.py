@@ -15,7 +15,7 @@ import pytest
 from devcluster.cluster import Cluster
 from devcluster.commands import wait_for
 from devcluster.deploy import Database, exists
-from fauna_client import QueryError, fql
+from fauna_client import FaunaError, QueryError, fql
 from fauna_operator.model.dates import epoch
 from kind_test_helpers.faults import Faults
 from support.e2e import sites as guide
@@ -302,3 +302,56 @@ def test_roles_change_only_with_consent(
         sites.run(guide.FORCE)
         write(west, "T.create({n: 4}).n")
         await_numbers(west, [1, 2, 3, 4])
+
+
+def assert_lease_expired(site: Database) -> None:
+    await_reason(site, "Ready", "LeaseExpired")
+    with pytest.raises(FaunaError, match="renew its lease"):
+        write(site, 'Collection.create({name: "Refused"}).name')
+
+
+@pytest.mark.extended
+def test_fenced_failover_stops_a_running_primary_with_three_members_in_each_site(
+    kubernetes: Cluster, namespace: str, tmp_path: Path
+) -> None:
+    source = Database(kubernetes, namespace)
+    with two_sites(source, tmp_path, replicas=3, standby_replicas=3) as sites:
+        east, west = sites.east, sites.west
+        sites.server.url("fencing")
+        await_status(east, "a backup", lambda s: "lastSuccessfulName" in s.get("backup", {}))
+        sites.run(guide.CREATE)
+        sites.run(guide.TURN_FENCING_ON)
+        sites.run(guide.SHORTEN_LEASE)
+        sites.run(guide.SHORTEN_LEASE.splitlines()[0].replace("east", "west"))
+        await_status(west, "the record", lambda status: status.get("fencing", {}).get("required"))
+
+        with clients(east) as workload:
+            switch(sites, workload, guide.SWITCH_OVER, west)
+            sites.run(guide.FOLLOW_NEW_SOURCE)
+            await_following(east)
+            switch(sites, workload, guide.SWITCH_BACK, east)
+        await_following(west)
+
+        # A lost record stops the writes, until the lease is overridden or the record is claimed.
+        (record,) = sites.server.data.glob("fencing/orders/*.primary")
+        record.unlink()
+        assert_lease_expired(east)
+        sites.run(guide.OVERRIDE_LEASE)
+        write(east, 'Collection.create({name: "Overridden"}).name')
+        sites.run(guide.RECLAIM_RECORD)
+        await_reason(east, "Ready", "AllMembersReady")
+
+        # The members stop without their operator, and the standby has all that they acknowledged.
+        operator = "kubectl -n east scale deployment -l app.kubernetes.io/name=fauna-operator"
+        sites.run(f"{operator} --replicas=0")
+        destination = access(west)
+        with clients(east) as workload:
+            workload.run_until(writes=WRITES)
+            with workload.fault("fenced failover"):
+                sites.run(guide.FAIL_OVER)
+                workload.move(*destination)
+            workload.run_until(writes=WRITES)
+        assert_read_only(east)
+        sites.run(f"{operator} --replicas=1")
+        await_reason(east, "Ready", "Fenced")
+        assert f'"holder":"{west.namespace}/orders"' in sites.run(guide.SHOW_FENCING)

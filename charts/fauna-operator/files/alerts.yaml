@@ -197,6 +197,38 @@ groups:
         annotations:
           summary: 'The standby {{ $labels.namespace }}/{{ $labels.fauna_dev_cluster }} is more than a minute behind its source'
           runbook_url: RUNBOOKS/FaunaStandbyLagging.md
+      - alert: FaunaLeaseExpired
+        expr: |-
+          max by (namespace, fauna_dev_cluster) (faunadb_fencing_lease_remaining_seconds) == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.fauna_dev_cluster }} refuses writes, because no member has a lease from the fencing record'
+          runbook_url: RUNBOOKS/FaunaLeaseExpired.md
+      - alert: FaunaFencingRecordUnusable
+        expr: |-
+          min by (namespace, fauna_dev_cluster) (faunadb_fencing_record_usable) == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'A member of {{ $labels.namespace }}/{{ $labels.fauna_dev_cluster }} cannot use the fencing record'
+          runbook_url: RUNBOOKS/FaunaFencingRecordUnusable.md
+      - alert: FaunaFencingOverridden
+        expr: |-
+          max by (namespace, fauna_dev_cluster) (faunadb_fencing_overridden) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.fauna_dev_cluster }} accepts writes without holding the fencing record'
+          runbook_url: RUNBOOKS/FaunaFencingOverridden.md
+      - alert: FaunaClusterFenced
+        expr: |-
+          max by (namespace, fauna_dev_cluster) (faunadb_fenced) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.fauna_dev_cluster }} has stopped writing, because another cluster is the primary'
+          runbook_url: RUNBOOKS/FaunaClusterFenced.md
       - alert: FaunaDatabaseNotReady
         expr: |-
           max by (namespace, name) (fauna_database_ready{reason!~"BuildingIndexes|ClusterHibernated|ClusterIsStandby"}) == 0

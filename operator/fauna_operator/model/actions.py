@@ -253,7 +253,7 @@ class ChangeRole(msgspec.Struct, frozen=True, tag=True):
     @property
     def id(self) -> str:
         """A value that is the same for all repetitions of the call, even to another leader."""
-        return f"{'prepare' if self.prepare else 'commit'} {self.code}"
+        return f"{'prepare' if self.prepare else 'commit'} {self.code or self.operation}"
 
     def __str__(self) -> str:
         return self.id

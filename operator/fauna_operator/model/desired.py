@@ -8,11 +8,22 @@ import msgspec
 
 from fauna_operator.errors import Refused
 from fauna_operator.model.api.cluster import Spec
-from fauna_operator.model.api.cluster_data import Backups, BootstrapRestore, Standby, StandbySource
+from fauna_operator.model.api.cluster_data import (
+    Backups,
+    BootstrapRestore,
+    Fencing,
+    Standby,
+    StandbySource,
+)
 from fauna_operator.model.api.cluster_members import (
     DEFAULT_IMAGE,
 )
-from fauna_operator.model.api.cluster_status import Accepted, BootstrapSource, cluster_status
+from fauna_operator.model.api.cluster_status import (
+    Accepted,
+    BootstrapSource,
+    cluster_status,
+    stored_role,
+)
 from fauna_operator.model.api.stores import BackupStore
 from fauna_operator.model.limits import SPEC_DEPTH_MAX, SPEC_VALUES_MAX, is_oversized
 
@@ -81,6 +92,25 @@ def _accept(resource: Mapping[str, Any], spec: Spec) -> tuple[Spec, Accepted, st
     return msgspec.structs.replace(spec, backup=kept), accepted, conflict
 
 
+def _accept_fencing(
+    resource: Mapping[str, Any], spec: Spec, accepted: Accepted
+) -> tuple[Spec, Accepted]:
+    """Keep the store of a record that is in use, so that no earlier manifest removes the fence.
+
+    A standby may change to another store, because a promotion checks that it has the right record.
+    """
+    status = cluster_status(resource)
+    role, given = stored_role(status), status.get("accepted", {}).get("fencing")
+    if given and role.fencing is not None and role.fencing.required:
+        kept = msgspec.convert(given, Fencing)
+        is_moved = spec.fencing is not None and spec.fencing.storage.address != kept.storage.address
+        if spec.fencing is None or (is_moved and role.standby is None):
+            spec = msgspec.structs.replace(spec, fencing=kept)
+            return spec, msgspec.structs.replace(accepted, fencing=given)
+    given = resource.get("spec", {}).get("fencing", {})
+    return spec, msgspec.structs.replace(accepted, fencing=given)
+
+
 def _is_itself(source: StandbySource, resource: Mapping[str, Any], backup: Backups) -> bool:
     """Two sites may use the same name, so a name counts only together with the store."""
     if source.cluster_id:
@@ -103,6 +133,7 @@ class Desired(msgspec.Struct, frozen=True):
     given_image: Mapping[str, Any] = {}  # `spec.image` without the operator's default
     accepted: Accepted = Accepted()  # the next `status.accepted`
     role_conflict: str = ""  # how `spec.standby` contradicts `status.role`, and what to do
+    keeps_fencing: bool = False  # `spec.fencing` is an earlier one, which the manifest has dropped
     root_storage: BackupStore | None = None  # `spec.backup.storage` without the subpath
 
     @classmethod
@@ -117,11 +148,14 @@ class Desired(msgspec.Struct, frozen=True):
         copy of a cluster does can reach the original's backups and archive. `spec.restarted_at`
         defaults to `status.restartedAt`, so that removing the field causes no further restart.
         `spec.bootstrap.restore` describes `status.bootstrapSource`, if that is set.
-        `spec.backup` is that of `status.accepted` while there is a `role_conflict`.
+        `spec.backup` is that of `status.accepted` while there is a `role_conflict`, and so is
+        `spec.fencing` with `keeps_fencing`.
         """
         metadata = resource["metadata"]
         spec = parse_spec(resource.get("spec", {}), default_image)
         spec, accepted, role_conflict = _accept(resource, spec)
+        given_fencing = spec.fencing
+        spec, accepted = _accept_fencing(resource, spec, accepted)
         status, root_storage = cluster_status(resource), spec.backup.storage
         if not spec.restarted_at:
             spec = msgspec.structs.replace(spec, restarted_at=status.get("restartedAt", ""))
@@ -143,6 +177,7 @@ class Desired(msgspec.Struct, frozen=True):
             given_image=resource.get("spec", {}).get("image", {}),
             accepted=accepted,
             role_conflict=role_conflict,
+            keeps_fencing=spec.fencing != given_fencing,
             root_storage=root_storage,
         )
 
@@ -154,6 +189,10 @@ class Desired(msgspec.Struct, frozen=True):
     def member(self, member_id: int) -> str:
         """Return the name of a member and of its pod."""
         return f"{self.name}-{member_id}"
+
+    def fencing_site(self, backup_subpath: str = "") -> str:
+        """Return the cluster's name in the fencing record, which differs for a copy."""
+        return f"{self.namespace}/{self.name}/{backup_subpath}".rstrip("/")
 
     def pvc_name(self, member_id: int) -> str:
         """Return the name of a member's PVC."""

@@ -14,7 +14,7 @@ import msgspec
 
 from fauna_operator.model.api.cluster import Spec
 from fauna_operator.model.api.cluster_members import DEFAULT_IMAGE
-from fauna_operator.model.api.cluster_role import ClusterRole
+from fauna_operator.model.api.cluster_role import ClusterRole, RoleFencing
 from fauna_operator.model.api.cluster_status import ClusterStatus
 from fauna_operator.model.backups import Micros
 from fauna_operator.model.certificates import (
@@ -235,6 +235,44 @@ class PromotionRecord(msgspec.Struct, frozen=True):
     last_ts: Micros  # of the last transaction before it
 
 
+class RecordHolder(msgspec.Struct, frozen=True):
+    """The cluster that the fencing record names."""
+
+    name: str = ""
+    cluster_id: str = ""
+
+
+class FencingRecord(msgspec.Struct, frozen=True):
+    """The fencing record, as a member has last read it."""
+
+    state: str  # "Claimed" or "Held"
+    holder: RecordHolder
+
+
+class UnreplicatedRange(msgspec.Struct, frozen=True):
+    """The transactions of a fenced cluster that the new primary lacks."""
+
+    after_ts: Micros | None  # None until it is known
+    until_ts: Micros
+
+
+class FencingReport(msgspec.Struct, frozen=True):
+    """A member's view of the fencing record."""
+
+    access: str  # such as "ok", "starting", "missing" or "unreachable"
+    message: str = ""  # explains `access`
+    record: FencingRecord | None = None
+    is_holder: bool = False
+    is_required: bool = False  # This primary, or the source of this standby, obeys the record.
+    obstacle: str = ""  # why it would refuse writes as the leader
+    unreplicated: UnreplicatedRange | None = None  # None unless the cluster was fenced
+
+    @property
+    def is_usable(self) -> bool:
+        """Whether the member has read the store, and found the record if there must be one."""
+        return self.access == "ok" or (self.access == "missing" and not self.is_required)
+
+
 class RoleCallResponse(msgspec.Struct, frozen=True):
     """The outcome of the last call that prepared or committed a FaunaRoleChange."""
 
@@ -284,6 +322,7 @@ class MemberResponse(msgspec.Struct, frozen=True):
     clock: ClockReport | None = None  # None until the member knows the cluster time
     blocks_election: bool = False  # it has no state, but a newer log than a candidate
     cluster_role: ClusterRole | None = None  # None in state "waiting"
+    fencing: FencingReport | None = None  # None without a store for the record, or a need for one
     standby: StandbyRecord | None = None  # None on a primary
     promotion: PromotionRecord | None = None
 
@@ -291,6 +330,12 @@ class MemberResponse(msgspec.Struct, frozen=True):
     def has_state(self) -> bool:
         """False while the member votes, but needs a snapshot before it can serve or lead."""
         return self.serving != "no_state"
+
+    @property
+    def obeyed_fencing(self) -> RoleFencing | None:
+        """The fencing settings of a primary, or None if it has none or is a standby."""
+        role = self.cluster_role
+        return role.fencing if role is not None and role.is_primary else None
 
     @property
     def is_behind(self) -> bool:

@@ -15,6 +15,7 @@ from fauna_operator.model.objects import Manifest
 from fauna_operator.model.root_secrets import ENTRY
 from fauna_operator.render.customize import JOB_CPU_MIN, customize, pod_template
 from fauna_operator.render.security import container_security_context, pod_security_context
+from fauna_operator.render.stores import StoreAccess, fencing_access
 
 DATA_DIR = "/var/lib/faunadb"
 TLS_DIR = "/etc/faunadb/tls"
@@ -51,6 +52,9 @@ def member_pod(desired: Desired, identity: ClusterIdentity, member_id: int) -> M
             member_id,
         ),
     }
+    if desired.spec.fencing is not None:
+        site = desired.fencing_site(identity.backup_subpath)
+        container_spec(pod)["args"].append(f"--fencing-site={site}")
     return customize(pod, pod_template(desired.spec, "member"))
 
 
@@ -178,6 +182,7 @@ def _container(desired: Desired, member_id: int, cluster_id: str, incarnation: i
             *(() if desired.spec.server.http2 else ("--no-http2",)),
             *(() if desired.spec.server.typechecked else ("--no-typecheck",)),
             *(("--pause-background-work",) if desired.spec.server.pause_background_work else ()),
+            *_fencing(desired).arguments,
         ],
         "ports": [
             {"name": "client", "containerPort": names.CLIENT_PORT},
@@ -198,6 +203,7 @@ def _container(desired: Desired, member_id: int, cluster_id: str, incarnation: i
                 {"name": volume["name"], "mountPath": CLIENT_TLS_DIR, "readOnly": True}
                 for volume in _server_secret_volumes(desired)
             ),
+            *_fencing(desired).mounts,
         ],
     }
 
@@ -244,7 +250,13 @@ def _volumes(desired: Desired, member_id: int) -> list[Manifest]:
             },
         },
         *_server_secret_volumes(desired),
+        *_fencing(desired).volumes,
     ]
+
+
+def _fencing(desired: Desired) -> StoreAccess:
+    fencing = desired.spec.fencing
+    return StoreAccess((), (), ()) if fencing is None else fencing_access(fencing.storage.as_dict)
 
 
 def _server_secret_volumes(desired: Desired) -> list[Manifest]:

@@ -17,7 +17,7 @@ from fauna_operator.model.api.stores import BackupStore
 from fauna_operator.render.customize import KINDS, pod_template
 from fauna_operator.render.stores import store_access
 
-STORE_FLAG = "--store="
+STORE_FLAGS = ("--store=", "--fencing-store=")
 
 
 class Restrictions(msgspec.Struct, frozen=True):
@@ -58,6 +58,8 @@ class Restrictions(msgspec.Struct, frozen=True):
         errors.append(self.store_error(spec.backup.storage))
         if spec.standby_source is not None:
             errors.append(self.store_error(spec.standby_source.storage))
+        if spec.fencing is not None:
+            errors.append(self.store_error(spec.fencing.storage))
         if not bootstrapped:
             errors.append(self.store_error(spec.bootstrap.restore.storage))
         return next(filter(None, errors), "")
@@ -65,8 +67,8 @@ class Restrictions(msgspec.Struct, frozen=True):
     def _arguments_error(self, arguments: Iterable[object]) -> str:
         if not self.endpoints:
             return ""
-        urls = [arg for arg in map(str, arguments) if arg.startswith(STORE_FLAG)]
-        for endpoint in (each for url in urls for each in _endpoints(url.removeprefix(STORE_FLAG))):
+        urls = [arg for arg in map(str, arguments) if arg.startswith(STORE_FLAGS)]
+        for endpoint in (each for url in urls for each in _endpoints(url.partition("=")[2])):
             if not any(_matches_endpoint(pattern, endpoint) for pattern in self.endpoints):
                 return _refusal(f"store endpoint {endpoint}", "allowedEndpoints", self.endpoints)
         return ""

@@ -81,3 +81,14 @@ def _cloud(scheme: str, store: Mapping[str, Any]) -> StoreAccess:
         ),
         tuple({"name": name, "mountPath": path, "readOnly": True} for name, path, _ in secrets),
     )
+
+
+def fencing_access(storage: Mapping[str, Any]) -> StoreAccess:
+    """Return the settings with which a member uses the fencing record in `storage`.
+
+    >>> fencing_access({"s3": {"bucket": "b"}, "encryption": {"secretName": "k"}}).arguments
+    ('--fencing-store=s3://b', '--fencing-key-dir=/etc/faunadb/backup-keys')
+    """
+    access = store_access(storage, writes=True)
+    flags = (each.removeprefix("--").removeprefix("encryption-") for each in access.arguments)
+    return access._replace(arguments=tuple(f"--fencing-{flag}" for flag in flags))

@@ -47,6 +47,10 @@ ENDPOINT = "http://minio.storage.svc:9000"
     REQUEST_BY_MANIFEST,
     CONFIRM_BY_MANIFEST,
 ) = re.findall(r"```sh\n(.*?)```", GUIDE, re.DOTALL)
+FENCING_GUIDE = (REPOSITORY / "docs/how-to/fencing.md").read_text()
+(TURN_FENCING_ON, SHOW_FENCING, OVERRIDE_LEASE, RECLAIM_RECORD, SHORTEN_LEASE) = re.findall(
+    r"```sh\n(.*?)```", FENCING_GUIDE, re.DOTALL
+)
 
 
 @dataclass(frozen=True)
@@ -80,8 +84,10 @@ class Sites:
 
 
 @contextlib.contextmanager
-def two_sites(east: Database, folder: Path, *, standby_replicas: int = 1) -> Iterator[Sites]:
-    """Create a second namespace, an operator in each, and a source with one member in `east`."""
+def two_sites(
+    east: Database, folder: Path, *, replicas: int = 1, standby_replicas: int = 1
+) -> Iterator[Sites]:
+    """Create a second namespace, an operator in each, and a source with `replicas` in `east`."""
     cluster, west = east.cluster, Database(east.cluster, f"{east.namespace}-west")
     cluster.make_namespace(west.namespace)
     try:
@@ -93,7 +99,7 @@ def two_sites(east: Database, folder: Path, *, standby_replicas: int = 1) -> Ite
             spec = load_yaml(sites.localized(EXAMPLE))["spec"]
             deploy.install_operator(cluster, east.namespace, replicas=1)
             backup = {**spec["backup"], "storage": spec["standby"]["source"]["storage"]}
-            east.create(deploy.manifest(cluster, replicas=1, backup=backup))
+            east.create(deploy.manifest(cluster, replicas=replicas, backup=backup))
             deploy.install_operator(cluster, west.namespace, replicas=1)
             spec |= {"replicas": standby_replicas}
             (folder / "standby.yaml").write_text(json.dumps(deploy.manifest(cluster, **spec)))

@@ -52,6 +52,7 @@ from fauna_operator.model.api.cluster_status import ClusterStatus, cluster_statu
 from fauna_operator.model.api.role_change import RoleOperation
 from fauna_operator.model.dates import epoch, iso
 from fauna_operator.model.objects import Manifest, Object, secret_data
+from fauna_operator.model.role_changes.terms import FENCING_OPERATIONS
 from fauna_operator.model.root_secrets import ENTRY
 from fauna_operator.render import is_up_to_date
 from fauna_operator.runtime.role_changes import write_status
@@ -343,6 +344,15 @@ def _role_request(action: ChangeRole) -> tuple[str, Object]:
     if action.operation == RoleOperation.DEMOTE:
         assert not action.prepare, "a demotion needs no preparation by the leader"
         return "/cluster/demote", guards
+    if action.operation in FENCING_OPERATIONS:
+        return "/cluster/fencing", {
+            **guards,
+            "lease_s": action.commit.lease_seconds,
+            "remove": action.commit.removes_fencing,
+            "override_lease": action.operation == RoleOperation.OVERRIDE_LEASE,
+            "force": action.force,
+            "prepare": action.prepare,
+        }
     return "/cluster/promote", {
         **guards,
         "token": action.token,

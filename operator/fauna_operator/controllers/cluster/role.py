@@ -12,16 +12,18 @@ import msgspec
 from fauna_operator.model import Desired, MemberResponse, Observed, names
 from fauna_operator.model.api.cluster_role import ClusterRole, newest
 from fauna_operator.model.api.cluster_status import (
+    FencingStatus,
     PromotionStatus,
     RoleStatus,
     StandbyStatus,
+    UnreplicatedWrites,
     stored_role,
 )
 from fauna_operator.model.conditions import ConditionState
 from fauna_operator.model.dates import exact_iso
 from fauna_operator.model.enums import ExternalReason, Reason, ReplayReason
 from fauna_operator.model.names import PRIMARY, STANDBY
-from fauna_operator.model.observed import ReplayReport
+from fauna_operator.model.observed import RecordHolder, ReplayReport
 
 REPORT_AGE_MS_MAX = 15_000  # a replayer reports about once a second
 LAG_STEP_S = 10  # a smaller change of the lag is not worth a status write
@@ -48,6 +50,7 @@ def role_status(desired: Desired, observed: Observed) -> RoleStatus:
             role=STANDBY if is_standby else PRIMARY,
             standby=_standby(desired, observed, leader, current) if is_standby else None,
             promotion=_promotion(desired, observed, leader, current),
+            fencing=_fencing(leader),
         )
     if (identity := observed.status_identity) is None or not current.role:
         return RoleStatus()
@@ -88,6 +91,26 @@ def _promotion(
     if promotion is not None and leader.open and observed.base_backup is not None:
         return msgspec.structs.replace(promotion, backup_name=backup_name(desired, promotion))
     return promotion
+
+
+def _fencing(leader: MemberResponse) -> FencingStatus | None:
+    if (report := leader.fencing) is None:
+        return None
+    holder = report.record.holder if report.record else RecordHolder()
+    status = FencingStatus(required=report.is_required, holder=holder.name or holder.cluster_id)
+    if lacking := report.unreplicated:
+        after = "" if lacking.after_ts is None else exact_iso(lacking.after_ts)
+        is_empty = lacking.after_ts is not None and lacking.after_ts >= lacking.until_ts
+        writes = None if is_empty else UnreplicatedWrites(exact_iso(lacking.until_ts), after)
+        return msgspec.structs.replace(status, fenced=True, unreplicated_writes=writes)
+    if (settings := leader.obeyed_fencing) is None:
+        return status
+    return msgspec.structs.replace(
+        status,
+        lease_seconds=settings.lease_s,
+        overridden=settings.is_overridden,
+        claim_deadline=exact_iso(settings.claim_by_us) if settings.claim_by_us else "",
+    )
 
 
 def backup_name(desired: Desired, promotion: PromotionStatus) -> str:

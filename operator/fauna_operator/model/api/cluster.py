@@ -5,7 +5,13 @@ from typing import Annotated
 import msgspec
 
 from fauna_operator.model.api.cluster_access import Auth, NetworkPolicy, ServiceOptions, Tls
-from fauna_operator.model.api.cluster_data import Backups, Bootstrap, Standby, StandbySource
+from fauna_operator.model.api.cluster_data import (
+    Backups,
+    Bootstrap,
+    Fencing,
+    Standby,
+    StandbySource,
+)
 from fauna_operator.model.api.cluster_members import (
     Image,
     InheritedMetadata,
@@ -153,6 +159,11 @@ class Spec(msgspec.Struct, frozen=True, rename="camel"):
     """Makes a new cluster a read-only standby, seeded from `source`. Adding or removing the field
     never changes the role of an existing cluster; only a FaunaRoleChange does. While the field
     contradicts the role, the cluster is not Ready and ignores changes to `backup`."""
+
+    fencing: Fencing | None = None
+    """A record in an object store with which a failover stops the old primary. Set it in every
+    site. Adding it starts a rolling update and then turns fencing on. On a primary, removing it,
+    moving it or changing the lease takes effect only through the FaunaRoleChange `SetFencing`."""
 
     confirm: Annotated[ConsentCode, OPTIONAL] = ""
     """The code from `status.consent`. It lets a new cluster start although an earlier cluster with

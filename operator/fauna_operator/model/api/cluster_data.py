@@ -23,6 +23,7 @@ from fauna_operator.model.api.markers import (
     marked,
 )
 from fauna_operator.model.api.stores import BackupStore
+from fauna_operator.model.api.units import seconds
 
 
 @marked(
@@ -221,3 +222,34 @@ class Standby(msgspec.Struct, frozen=True, rename="camel"):
     reseed: Reseed = Reseed()
     """When the operator replaces the data with a new copy from the source. The standby serves no
     queries meanwhile, and its old volumes are quarantined."""
+
+
+class Fencing(msgspec.Struct, frozen=True, rename="camel"):
+    """The record that names the primary among the clusters that share the data."""
+
+    storage: Annotated[
+        BackupStore,
+        Rule("!has(self.pvc)", "fencing needs conditional writes, so use s3, gcs or azure"),
+        Rule("has(self.encryption)", "fencing needs storage.encryption to authenticate the record"),
+    ]
+    """The bucket and prefix of the record, and in `encryption` the keys that authenticate it. All
+    sites need the same. The members mount the credentials, so limit those to this prefix."""
+
+    lease_duration: Annotated[
+        str,
+        Length(max=16),
+        Pattern("^([0-9]{1,4}[hms])+$"),
+        Rule(
+            "duration(self) >= duration('20s') && duration(self) <= duration('1h')",
+            "fencing.leaseDuration must be from 20s to 1h",
+        ),
+        OPTIONAL,
+    ] = ""
+    """Stop writing when the record has been unreadable for this long, such as `60s`. A failover
+    waits 1.25 times as long, so two clusters never accept writes at the same time. An outage of the
+    store then stops all writes. If empty, there is no lease."""
+
+    @property
+    def lease_s(self) -> int:
+        """Return the duration of the lease, or 0."""
+        return int(seconds(self.lease_duration))

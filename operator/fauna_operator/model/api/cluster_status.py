@@ -104,6 +104,42 @@ class PromotionStatus(msgspec.Struct, frozen=True, rename="camel", omit_defaults
     """The FaunaBackup that the operator created after the promotion."""
 
 
+class UnreplicatedWrites(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The `status.fencing.unreplicatedWrites` of a FaunaCluster."""
+
+    until: str
+    """The time of this cluster's last transaction."""
+
+    after: str = ""
+    """The new primary lacks this cluster's transactions after this time. It is absent until the new
+    primary holds the record."""
+
+
+class FencingStatus(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
+    """The `status.fencing` of a FaunaCluster."""
+
+    required: bool = False
+    """Whether this primary, or the source of this standby, obeys the record."""
+
+    holder: str = ""
+    """The cluster that the record names. It is absent while the leader cannot read the record."""
+
+    lease_seconds: int = 0
+    """The duration of the lease that this primary needs to write. It is absent without a lease."""
+
+    overridden: bool = False
+    """Whether this primary writes without having confirmed that it holds the record."""
+
+    claim_deadline: str = ""
+    """After a forced request, the time until which this primary may still claim the record."""
+
+    fenced: bool = False
+    """Whether the cluster has stopped writing because the record names another primary."""
+
+    unreplicated_writes: UnreplicatedWrites | None = None
+    """The writes of a fenced cluster that the new primary lacks. It is absent if there are none."""
+
+
 class Accepted(msgspec.Struct, frozen=True, omit_defaults=True):
     """The `status.accepted` of a FaunaCluster."""
 
@@ -113,6 +149,9 @@ class Accepted(msgspec.Struct, frozen=True, omit_defaults=True):
     source: str = ""
     """The source that the cluster last had as a standby. It may stay in the spec of a primary."""
 
+    fencing: Mapping[str, Any] = {}
+    """The `spec.fencing` whose store the members use."""
+
 
 class RoleStatus(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
     """The fields of a FaunaCluster's status that describe its role."""
@@ -121,6 +160,7 @@ class RoleStatus(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True
     confirmation_code: str = ""
     standby: StandbyStatus | None = None  # None unless the role is Standby
     promotion: PromotionStatus | None = None  # the latest one, even if a demotion followed it
+    fencing: FencingStatus | None = None  # None without a fencing record
 
     @property
     def follows_source(self) -> bool:
@@ -515,6 +555,9 @@ class ClusterStatus(TypedDict, total=False):
 
     promotion: Annotated[Object, DecodedAs(PromotionStatus)]
     """The cluster's latest promotion."""
+
+    fencing: Annotated[Object, DecodedAs(FencingStatus)]
+    """The cluster's use of the fencing record. The condition Ready reports any problem."""
 
     restartedAt: str
     """The last value of `spec.restartedAt`, even if that has been removed."""

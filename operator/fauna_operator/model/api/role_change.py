@@ -28,6 +28,8 @@ class RoleOperation(StrEnum):
     FAILOVER = "Failover"
     UNDO_DEMOTION = "UndoDemotion"
     RESEED = "Reseed"
+    SET_FENCING = "SetFencing"
+    OVERRIDE_LEASE = "OverrideLease"
 
 
 class ClusterReference(msgspec.Struct, frozen=True):
@@ -59,8 +61,8 @@ class ClusterReference(msgspec.Struct, frozen=True):
         "targetTime requires the operation Failover",
     ),
     Rule(
-        "!self.force || self.operation in ['Demote', 'Failover']",
-        "force requires the operation Demote or Failover",
+        "!self.force || self.operation in ['Demote', 'Failover', 'SetFencing']",
+        "force requires the operation Demote, Failover or SetFencing",
     ),
 )
 class RoleChangeSpec(msgspec.Struct, frozen=True, rename="camel"):
@@ -73,7 +75,8 @@ class RoleChangeSpec(msgspec.Struct, frozen=True, rename="camel"):
     """`Demote` stops the writes of a primary. `Promote` makes a standby writable once it has all
     writes of its demoted source. `Failover` does so with what the source's store holds.
     `UndoDemotion` makes a demoted cluster writable again. `Reseed` replaces a standby's data with a
-    new copy from its source."""
+    new copy from its source. `SetFencing` applies a changed or removed `spec.fencing` to a primary.
+    `OverrideLease` lets a primary write until it can read the fencing record again."""
 
     token: Annotated[str, Length(min=1, max=512), OPTIONAL] = ""
     """For `Promote`: the `status.standby.demotionToken` of the demoted source."""
@@ -89,8 +92,9 @@ class RoleChangeSpec(msgspec.Struct, frozen=True, rename="camel"):
 
     force: bool = False
     """For `Failover`: proceed with the data that the standby has if it has no source, or cannot
-    replay the source's store. For `Demote`: proceed without a working log archive, in which case no
-    token is published."""
+    replay the source's store or use the fencing record. For `Demote`: proceed without a working log
+    archive, in which case no token is published. For `SetFencing`: proceed although the record is
+    lost, outdated or unreachable."""
 
     timeout: Annotated[
         Duration,
@@ -106,7 +110,7 @@ class RoleChangeSpec(msgspec.Struct, frozen=True, rename="camel"):
     code fails the request."""
 
 
-class Commit(msgspec.Struct, frozen=True, rename="camel"):
+class Commit(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
     """The conditions under which a request that is past its point of no return takes effect."""
 
     role_id: str = msgspec.field(name="roleID")
@@ -117,6 +121,12 @@ class Commit(msgspec.Struct, frozen=True, rename="camel"):
 
     not_after: Time
     """The time after which the cluster no longer begins the change."""
+
+    lease_seconds: int = 0
+    """For `SetFencing`: the duration of the lease that was confirmed."""
+
+    removes_fencing: bool = False
+    """For `SetFencing`: whether the cluster stops using its fencing record."""
 
 
 class RoleChangeResult(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
@@ -183,8 +193,9 @@ FAUNA_ROLE_CHANGE = CustomResource(
     kind="FaunaRoleChange",
     short_name="frole",
     description=(
-        "A FaunaRoleChange demotes, promotes or reseeds a FaunaCluster. It runs at most once, and "
-        "only after its own consent code has been confirmed, so a copy of it has no effect."
+        "A FaunaRoleChange demotes, promotes or reseeds a FaunaCluster, or changes its fencing. It "
+        "runs at most once, and only after its own consent code has been confirmed, so a copy of "
+        "it has no effect."
     ),
     spec=RoleChangeSpec,
     status=RoleChangeStatus,

@@ -9,6 +9,8 @@ from fauna_operator.model.dates import epoch, exact_iso
 from fauna_operator.model.desired import Desired
 from fauna_operator.model.names import PRIMARY
 
+FENCING_OPERATIONS = (RoleOperation.SET_FENCING, RoleOperation.OVERRIDE_LEASE)
+
 
 def target_micros(spec: RoleChangeSpec) -> int:
     """Return `targetTime` in Unix microseconds, or 0. Raises `ValueError` if it is no date."""
@@ -26,9 +28,31 @@ def refusal(spec: RoleChangeSpec, desired: Desired, role: RoleStatus) -> str:
                 "force to stop the writes without a token"
             )
         return ""
+    if spec.operation in FENCING_OPERATIONS:
+        return _fencing_refusal(spec, desired, role)
     if role.role == PRIMARY:
         return f"the cluster is a primary, and the operation {spec.operation} requires a standby"
     return _standby_refusal(spec, desired, role)
+
+
+def _fencing_refusal(spec: RoleChangeSpec, desired: Desired, role: RoleStatus) -> str:
+    if role.role != PRIMARY:
+        return f"the cluster is a standby, and the operation {spec.operation} requires a primary"
+    is_turning_on = spec.operation == RoleOperation.SET_FENCING and desired.spec.fencing is not None
+    return "" if is_turning_on or _obeys_record(role) else "the cluster uses no fencing record"
+
+
+def _obeys_record(role: RoleStatus) -> bool:
+    return role.fencing is not None and role.fencing.required
+
+
+def wanted_lease_s(desired: Desired) -> int | None:
+    """Return the lease that SetFencing applies, which may be 0, or None if it ends fencing.
+
+    A record is moved by ending its use, after which the operator turns on the one in the spec.
+    """
+    fencing = desired.spec.fencing
+    return None if fencing is None or desired.keeps_fencing else fencing.lease_s
 
 
 def _standby_refusal(spec: RoleChangeSpec, desired: Desired, role: RoleStatus) -> str:
@@ -47,31 +71,25 @@ def _standby_refusal(spec: RoleChangeSpec, desired: Desired, role: RoleStatus) -
     return ""
 
 
-def terms(spec: RoleChangeSpec, desired: Desired, read_ts: int) -> tuple[Loss, str]:
+def terms(
+    spec: RoleChangeSpec, desired: Desired, role: RoleStatus, read_ts: int
+) -> tuple[Loss, str]:
     """Return the loss of a request that meets the requirements, and a description for the user.
 
     `read_ts` is the time in Unix microseconds up to which a standby has its source's writes.
     """
-    name, source = f"{desired.namespace}/{desired.name}", desired.spec.standby_source
-    other = source.name if source is not None else "the previous primary"
+    name, other = _names(desired)
     match spec.operation:
         case RoleOperation.DEMOTE:
             return Loss(), f"{name} stops accepting writes. No data is lost."
         case RoleOperation.PROMOTE:
             return Loss(), f"{name} becomes writable once it has all writes of {other}."
         case RoleOperation.FAILOVER:
-            target = target_micros(spec) or read_ts
-            after = exact_iso(min(target, read_ts) if spec.force else target)
-            return Loss(after=after), (
-                f"{name} becomes writable. Writes to {other} after {after} may be lost. Nothing "
-                f"stops {other} from accepting more writes."
-            )
+            return _failover_terms(spec, desired, role, read_ts)
+        case RoleOperation.SET_FENCING | RoleOperation.OVERRIDE_LEASE:
+            return _fencing_terms(spec, desired)
         case RoleOperation.UNDO_DEMOTION:
-            lost = "all writes to a standby that is promoted with this cluster's token"
-            return Loss(items=(lost,)), (
-                f"{name} becomes writable again. If a standby is promoted with its token, now or "
-                "later, both accept writes, and the writes to one of them are lost."
-            )
+            return _undo_terms(name, role)
         case RoleOperation.RESEED:
             lost = f"all data that the store of {other} does not hold"
             return Loss(items=(lost,)), (
@@ -80,3 +98,53 @@ def terms(spec: RoleChangeSpec, desired: Desired, read_ts: int) -> tuple[Loss, s
             )
         case _:
             assert_never(spec.operation)
+
+
+def _names(desired: Desired) -> tuple[str, str]:
+    """Return the names of the cluster and of its source."""
+    source = desired.spec.standby_source
+    other = source.name if source is not None else "the previous primary"
+    return f"{desired.namespace}/{desired.name}", other
+
+
+def _failover_terms(
+    spec: RoleChangeSpec, desired: Desired, role: RoleStatus, read_ts: int
+) -> tuple[Loss, str]:
+    (name, other), target = _names(desired), target_micros(spec) or read_ts
+    after = exact_iso(min(target, read_ts) if spec.force else target)
+    effect = f"Nothing stops {other} from accepting more writes."
+    if desired.spec.fencing is not None and role.fencing is not None:
+        effect = f"The fencing record stops {role.fencing.holder or other}."
+        if spec.force:
+            effect += " While the record is unusable, both clusters accept writes."
+    message = f"{name} becomes writable. Writes to {other} after {after} may be lost. {effect}"
+    return Loss(after=after), message
+
+
+def _undo_terms(name: str, role: RoleStatus) -> tuple[Loss, str]:
+    if _obeys_record(role):
+        return Loss(), f"{name} becomes writable again, unless its token has been used."
+    lost = "all writes to a standby that is promoted with this cluster's token"
+    return Loss(items=(lost,)), (
+        f"{name} becomes writable again. If a standby is promoted with its token, now or "
+        "later, both accept writes, and the writes to one of them are lost."
+    )
+
+
+def _fencing_terms(spec: RoleChangeSpec, desired: Desired) -> tuple[Loss, str]:
+    (name, _), lease_s = _names(desired), wanted_lease_s(desired)
+    if spec.operation == RoleOperation.OVERRIDE_LEASE:
+        effect = f"{name} accepts writes without a lease until it can read the fencing record."
+    elif lease_s is None:
+        effect = f"{name} stops using its fencing record, so a failover no longer stops it."
+    elif lease_s:
+        effect = f"{name} stops writing if it cannot read the fencing record for {lease_s} s."
+    else:
+        effect = f"{name} has no lease, so it can accept writes for a while after a failover."
+    if spec.operation == RoleOperation.SET_FENCING and not spec.force:
+        return Loss(), effect
+    lost = "the writes to one of two clusters, if another one is or becomes the primary meanwhile"
+    return Loss(items=(lost,)), (
+        f"{effect} If another cluster is or becomes the primary meanwhile, both accept writes, and "
+        "the writes to one of them are lost."
+    )

@@ -568,6 +568,46 @@ FaunaStandbyNotReplaying:
   - {at: 6, series: {SHOP Replaying=False: 1}, fires: SHOP}
   - {name: replaying, at: 6, series: {SHOP Replaying=False: 0}}
 
+FaunaLeaseExpired:
+  - at: 3
+    series:
+      faunadb_fencing_lease_remaining_seconds{MEMBER}: 0
+    fires: namespace="shop", fauna_dev_cluster="orders"
+  - name: a member has a lease
+    at: 3
+    series:
+      faunadb_fencing_lease_remaining_seconds{MEMBER}: 12
+
+FaunaFencingRecordUnusable:
+  - at: 6
+    series:
+      faunadb_fencing_record_usable{MEMBER}: 0
+    fires: namespace="shop", fauna_dev_cluster="orders"
+  - name: usable
+    at: 6
+    series:
+      faunadb_fencing_record_usable{MEMBER}: 1
+
+FaunaFencingOverridden:
+  - at: 6
+    series:
+      faunadb_fencing_overridden{MEMBER}: 1
+    fires: namespace="shop", fauna_dev_cluster="orders"
+  - name: held
+    at: 6
+    series:
+      faunadb_fencing_overridden{MEMBER}: 0
+
+FaunaClusterFenced:
+  - at: 2
+    series:
+      faunadb_fenced{MEMBER}: 1
+    fires: namespace="shop", fauna_dev_cluster="orders"
+  - name: not fenced
+    at: 2
+    series:
+      faunadb_fenced{MEMBER}: 0
+
 FaunaStandbyLagging:
   - at: 6
     series:

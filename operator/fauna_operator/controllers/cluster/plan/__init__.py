@@ -19,6 +19,7 @@ import msgspec
 from fauna_operator.controllers.cluster.plan import (
     adoption,
     certificates,
+    fencing_record,
     hibernation,
     identity,
     membership,
@@ -119,6 +120,7 @@ RULES = (
     Rule("complete_restore", recovery.complete_restore, progress_reason=Reason.RESTORING),
     Rule("ensure_labels", resources.ensure_labels),
     Rule("settle_role", role.settle_role),
+    Rule("report_fencing", fencing_record.report_fencing),
     Rule("report_role", standby.report_role),
     Rule("retire_members", resources.retire_members, OperationType.REMOVE_MEMBER),
     Rule("await_pending_change", membership.await_pending_change),
@@ -166,6 +168,7 @@ RULES = (
     Rule("report_invalid_window", rollout.report_invalid_window, polls=False),
     Rule("protect_deleted_pvcs", rollout.protect_deleted_pvcs),
     Rule("roll_out", rollout.roll_out, OperationType.ROLLOUT, Reason.UPDATING),
+    Rule("enable_fencing", fencing_record.enable_fencing),
 )
 
 

@@ -13,6 +13,8 @@ Invariants:
 
 from typing import Unpack
 
+from msgspec.structs import replace
+
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.model import Blocked, ChangeRole, Create, UpdateRoleChangeStatus
 from fauna_operator.model.api.role_change import (
@@ -36,7 +38,7 @@ from fauna_operator.model.names import PRIMARY, STANDBY
 from fauna_operator.model.observed import MemberResponse, RoleCallResponse
 from fauna_operator.model.restores import TERMINAL_PHASES
 from fauna_operator.model.role_changes.request import STALL_S_MAX, RoleChange, StatusChanges
-from fauna_operator.model.role_changes.terms import refusal, target_micros, terms
+from fauna_operator.model.role_changes.terms import refusal, target_micros, terms, wanted_lease_s
 from fauna_operator.render.restores import requested_reseed
 
 COMMIT_WINDOW_S = 60  # from the point of no return to the last moment at which a change may begin
@@ -50,6 +52,7 @@ UPLOADING_REASONS = (
     RecoveryReason.ARCHIVE_GAP,
     RecoveryReason.ARCHIVE_DAMAGED,
 )
+PROMOTIONS = (RoleOperation.PROMOTE, RoleOperation.FAILOVER, RoleOperation.UNDO_DEMOTION)
 # The leader's errors that end a request which is Committing.
 FINAL_ERRORS = {
     "request_expired": RoleChangeReason.NOT_COMMITTED,
@@ -101,21 +104,42 @@ def _offer(view: View, request: RoleChange) -> Outcome:
         return _fail(view, request, RoleChangeReason.CONSENT_INVALID, why)
     if failure := _failure(view, request):
         return _fail(view, request, *failure)
-    read_ts = leader.standby.read_ts if leader and leader.standby else 0
-    loss, description = terms(request.spec, view.desired, read_ts)
+    loss, description = terms(request.spec, view.desired, view.role, _shared_ts(leader))
     consent = _subject(view, request).offer(loss, description, request.deadline)
     message = f"{description} To proceed, set spec.confirm to {consent.code}."
     phase = RoleChangePhase.AWAITING_CONSENT
     return _report(view, request, phase=phase, consent=consent, message=message)
 
 
+def _shared_ts(leader: MemberResponse | None) -> int:
+    """Return the time up to which a standby has the writes of the other site's primary."""
+    if leader is None or leader.standby is None:
+        return 0
+    if leader.fencing is not None and (own := leader.fencing.unreplicated) is not None:
+        return own.after_ts or 0
+    return leader.standby.read_ts
+
+
 def _subject(view: View, request: RoleChange) -> Subject:
     spec, source = request.spec, view.desired.spec.standby_source
     reads = source.key if source is not None and spec.operation != RoleOperation.DEMOTE else ""
-    parameters = spec.token, spec.target_time, spec.force, reads
+    fencing = view.desired.spec.fencing
+    record = (fencing.storage.address, wanted_lease_s(view.desired)) if fencing else None
+    parameters = spec.token, spec.target_time, spec.force, reads, record
     role_id = view.role.confirmation_code
     return Subject(
         spec.operation.lower(), request.uid, history_of(view.identity), role_id, parameters
+    )
+
+
+def _supersedes(request: RoleChange, other: RoleChange) -> bool:
+    """Return whether `request` may overtake a promotion that a lost fencing record could block."""
+    is_forced = request.spec.force and request.spec.operation == RoleOperation.FAILOVER
+    return (
+        is_forced
+        and other.is_committing
+        and not other.spec.force
+        and other.spec.operation in PROMOTIONS
     )
 
 
@@ -125,7 +149,7 @@ def _failure(view: View, request: RoleChange) -> tuple[RoleChangeReason, str] | 
     others = [
         f"FaunaRoleChange {other.name}"
         for other in observed.role_changes
-        if other.uid != request.uid and other.is_running
+        if other.uid != request.uid and other.is_running and not _supersedes(request, other)
     ] + [
         f"FaunaRestore {restore.name}"
         for restore in observed.restore_requests
@@ -135,7 +159,7 @@ def _failure(view: View, request: RoleChange) -> tuple[RoleChangeReason, str] | 
         why = f"{others[0]} is in progress; create another request when it has ended"
         return RoleChangeReason.CONFLICT, why
     if consent is not None and not _subject(view, request).matches(consent):
-        why = "the cluster's role, history or source has changed; create another request"
+        why = "the cluster's role, history, source or fencing has changed; create another request"
         return RoleChangeReason.CONSENT_INVALID, why
     if consent is not None and request.spec.confirm not in ("", consent.code):
         why = "spec.confirm is not the code in status.consent; create another request"
@@ -165,8 +189,11 @@ def _prepare(view: View, request: RoleChange) -> Outcome:
         return _report(view, request, message=NO_LEADER)
     not_after = exact_iso(leader.clock.time_us + COMMIT_WINDOW_S * 1_000_000)
     commit = Commit(leader.cluster_role.id, view.identity.incarnation, not_after)
+    if request.spec.operation == RoleOperation.SET_FENCING:
+        lease_s = wanted_lease_s(view.desired)
+        commit = replace(commit, lease_seconds=lease_s or 0, removes_fencing=lease_s is None)
     if request.spec.operation != RoleOperation.DEMOTE:
-        return _prepare_promotion(view, request, leader, commit)
+        return _prepare_on_leader(view, request, leader, commit)
     archive = find_condition(view.observed.status, ConditionType.ARCHIVE_HEALTHY)
     is_uploading = archive.get("status") == "True" or archive.get("reason") in UPLOADING_REASONS
     if is_uploading or request.spec.force:
@@ -175,17 +202,17 @@ def _prepare(view: View, request: RoleChange) -> Outcome:
     return _report(view, request, message=f"waiting for the log archive to be healthy: {cause}")
 
 
-def _prepare_promotion(
+def _prepare_on_leader(
     view: View, request: RoleChange, leader: MemberResponse, commit: Commit
 ) -> Outcome:
-    """Let the standby drain its source's store. Each entry that it applies counts as progress."""
+    """Let the leader check the request. Each entry that a standby applies counts as progress."""
     call = _call(view, request, leader, commit)
     response = _response(view, call)
     if response is None or response.age_s > PREPARED_S_MAX:
         return Outcome((call,))
     if not response.error:
         return _pass_point_of_no_return(view, request, commit)
-    if response.error == "promotion_refused":
+    if response.error in ("promotion_refused", "fencing_refused"):
         return _fail(view, request, RoleChangeReason.REFUSED, response.message)
     changes: StatusChanges = {"message": response.message}
     if leader.standby is not None and leader.standby.index != request.status.replayed_index:
@@ -226,6 +253,8 @@ def _commit(view: View, request: RoleChange) -> Outcome:
         return _follow_reseed(view, request)
     if (leader := _open_leader(view)) is None:
         return _report(view, request, message=f"the outcome is unknown; {NO_LEADER}")
+    if any(each.is_running and _supersedes(each, request) for each in view.observed.role_changes):
+        return _report(view, request, message="a forced failover is taking its place")
     assert request.status.commit is not None, "it is written together with the phase"
     call = _call(view, request, leader, request.status.commit)
     response = _response(view, call)

@@ -238,9 +238,22 @@ def _members_to_wait_for(view: View, victim: Pod, target_hash: str) -> list[int]
                 continue
         updated = pod is not None and pod.template_hash == target_hash and not view.overdue(pod)
         updated = updated and not unschedulable_reason(view, peer.id)
-        if (peer.id in voters or updated) and not _is_stable(view, peer.id):
+        if ((peer.id in voters or updated) and not _is_stable(view, peer.id)) or (
+            updated and _cannot_renew_lease(view, peer.id)
+        ):
             waiting.append(peer.id)
     return waiting
+
+
+def _cannot_renew_lease(view: View, member_id: int) -> bool:
+    """Return whether a member lacks the access to the fencing record that the leader has."""
+    leader, response = view.observed.leader, view.observed.responses.get(member_id)
+    if leader is None or leader.obeyed_fencing is None or response is None:
+        return False
+    is_usable, is_usable_by_leader = (
+        bool(r.fencing and r.fencing.is_usable) for r in (response, leader)
+    )
+    return is_usable_by_leader and not is_usable
 
 
 def _is_stable(view: View, member_id: int) -> bool:

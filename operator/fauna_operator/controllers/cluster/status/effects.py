@@ -41,12 +41,15 @@ EFFECTS: dict[AnyReason, Effect] = {
     Reason.CHANGE_PENDING: Effect(Reason.SCALING, OperationStep.COMMIT, is_transient=True),
     Reason.CHANGING_ROLE: Effect(Reason.CHANGING_ROLE),
     Reason.CHECKING_BACKUPS: Effect(Reason.BOOTSTRAPPING, awaits_pod=True),
+    Reason.CLAIM_ABANDONED: Effect(stalls=True),
     Reason.CREATE_REFUSED: Effect(Reason.STALLED),
     Reason.DISK_FULL: Effect(stalls=True),
     Reason.DRAINING: Effect(
         Reason.SCALING, OperationStep.DRAIN, OperationType.REMOVE_MEMBER, is_transient=True
     ),
     Reason.EXISTING_BACKUPS: Effect(Reason.STALLED, stalls=True),
+    Reason.FENCED: Effect(stalls=True),
+    Reason.FENCING_RECORD_UNUSABLE: Effect(degrades=True),
     Reason.HIBERNATING: Effect(
         Reason.HIBERNATING, OperationStep.STOP_POD, OperationType.HIBERNATE, is_transient=True
     ),
@@ -55,6 +58,7 @@ EFFECTS: dict[AnyReason, Effect] = {
     Reason.INCONSISTENT_VOLUMES: Effect(Reason.STALLED, stalls=True),
     Reason.INVALID_MAINTENANCE_WINDOW: Effect(stalls=True),
     Reason.INVALID_POD_TEMPLATE: Effect(Reason.STALLED),
+    Reason.LEASE_EXPIRED: Effect(degrades=True),
     Reason.MEMBERS_NOT_READY: Effect(awaits_pod=True),
     Reason.NAME_CONFLICT: Effect(Reason.STALLED),
     Reason.NETWORK_POLICY_REFUSED: Effect(stalls=True),
@@ -86,6 +90,7 @@ EFFECTS: dict[AnyReason, Effect] = {
     Reason.SEED_FAILED: Effect(Reason.RESTORING),
     Reason.SERVICE_REFUSED: Effect(stalls=True),
     Reason.SOURCE_STILL_ARCHIVING: Effect(Reason.STALLED, stalls=True),
+    Reason.SPEC_CONTRADICTS_FENCING: Effect(stalls=True),
     Reason.SPEC_CONTRADICTS_ROLE: Effect(stalls=True),
     Reason.UNCLAIMED_VOLUMES: Effect(Reason.STALLED, stalls=True),
     Reason.UNSCHEDULABLE: Effect(Reason.UNSCHEDULABLE, OperationStep.CATCH_UP),

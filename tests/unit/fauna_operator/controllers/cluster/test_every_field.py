@@ -34,8 +34,8 @@ ROOT = Path(__file__).parents[5]
 CRD = load_yaml((ROOT / "crds/faunaclusters.yaml").read_text())
 SPEC = CRD["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"]
 IMMUTABLE_RULE = "self == oldSelf"
-# `bootstrap` applies only to a new cluster. test_standby.py covers `standby`.
-NOT_REVERTIBLE = (("bootstrap",), ("standby",))
+# `bootstrap` applies only to a new cluster. The other two have test files of their own.
+NOT_REVERTIBLE = (("bootstrap",), ("standby",), ("fencing",))
 STORES: Json = {
     "s3": {"bucket": "backups", "endpointCA": {"name": "ca"}},
     "gcs": {"bucket": "backups", "endpointCA": {"name": "ca"}},

@@ -10,6 +10,8 @@ Invariant: `spec.standby` decides the role only if there is no evidence, or with
 
 from collections.abc import Iterable
 
+from msgspec.structs import replace
+
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.model import SettleRole
 from fauna_operator.model.api.cluster_role import ClusterRole, newest
@@ -31,6 +33,8 @@ def settle_role(view: View) -> Outcome:
     is_open_standby = leader.open and leader.standby is not None
     if known.is_later_than(leader.cluster_role) and not (known.is_primary and is_open_standby):
         return Outcome((SettleRole(leader.member_id, known),))
+    if not leader.open and (role := _independent_role(view, known)):
+        return Outcome((SettleRole(leader.member_id, role),))
     if known.id == UNREADABLE:
         return Outcome.note(
             Reason.ROLE_NOT_CONFIRMED,
@@ -39,6 +43,18 @@ def settle_role(view: View) -> Outcome:
             f"fauna promote {view.desired.name} --accept-data-loss --force",
         )
     return NOTHING
+
+
+def _independent_role(view: View, role: ClusterRole) -> ClusterRole | None:
+    """Return the role of a primary's copy outside the original's group, or None if it stays in it.
+
+    Only a copy under the name in the fencing record is the same site, and has to obey that record.
+    """
+    if not (view.identity.backup_subpath and role.is_primary and role.group):
+        return None
+    if role.fencing and f"{role.fencing.site}/".startswith(f"{view.desired.fencing_site()}/"):
+        return None
+    return replace(role, changed_us=role.changed_us + 1, group="", fencing=None)
 
 
 def initial_role(
@@ -51,6 +67,9 @@ def initial_role(
     """
     is_primary = view.desired.spec.standby is None
     latest = newest(found.role, view.observed.predecessor_role, *others)
+    has_data = is_rebuilt or view.desired.spec.bootstrap.restore.storage is not None
+    if latest is not None and not has_data:  # It shares nothing with the earlier cluster's group.
+        latest = replace(latest, group="", fencing=None)
     if found.state == "failed":
         doubt = f"the role of an earlier cluster with this name is unknown: {found.detail}"
     elif latest is None:
@@ -81,4 +100,5 @@ def _chosen_role(
     if waiting != NOTHING:
         return waiting
     changed_us = max(round(view.now * 1e6), latest.changed_us + 1)
-    return ClusterRole(view.observed.new_cluster_id[-16:], is_primary, changed_us, latest.epoch)
+    role_id = view.observed.new_cluster_id[-16:]
+    return replace(latest, id=role_id, is_primary=is_primary, changed_us=changed_us, history=())

@@ -1,0 +1,135 @@
+"""The rules for the fencing record between sites, which the members read and enforce themselves.
+
+Invariants:
+- The operator only turns fencing on. Every later change needs the FaunaRoleChange SetFencing.
+- A primary that refuses writes, or writes without the guarantee in its spec, is not Ready.
+"""
+
+from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
+from fauna_operator.model import ChangeRole, MemberResponse
+from fauna_operator.model.api.cluster_status import FencingStatus
+from fauna_operator.model.api.role_change import Commit, RoleOperation
+from fauna_operator.model.dates import exact_iso
+from fauna_operator.model.enums import Reason
+from fauna_operator.model.observed import FencingReport
+
+ENABLE_RETRY_S = 3.0
+ENABLE_WINDOW_US = 60_000_000
+
+
+def report_fencing(view: View) -> Outcome:
+    """Report what keeps a cluster's use of the record from being Ready."""
+    leader, status, name = view.observed.leader, view.role.fencing, view.desired.name
+    assert leader is not None, "an earlier rule stops the plan if this is missing"
+    if not leader.open or leader.fencing is None or status is None:
+        return NOTHING
+    if status.fenced:
+        return Outcome.note(Reason.FENCED, _fenced_message(status))
+    problem = _access_problem(view)
+    if outcome := _primary_problem(view, leader.fencing, problem):
+        return outcome
+    if problem:
+        return Outcome.note(Reason.FENCING_RECORD_UNUSABLE, problem)
+    if _has_abandoned_claim(view, leader):
+        return Outcome.note(
+            Reason.CLAIM_ABANDONED,
+            "this standby has stopped the primary, but was not promoted, so no cluster accepts "
+            f"writes; run kubectl fauna promote {name} --accept-data-loss",
+        )
+    return _contradiction(view, leader)
+
+
+def _fenced_message(status: FencingStatus) -> str:
+    writes, lacks = status.unreplicated_writes, "it has all writes of this cluster"
+    if writes is not None and writes.after:
+        lacks = f"it lacks this cluster's writes after {writes.after}, up to {writes.until}"
+    elif writes is not None:
+        lacks = f"it may lack writes of this cluster up to {writes.until}"
+    return (
+        f"the cluster is read-only, because {status.holder or 'another cluster'} has claimed the "
+        f"fencing record; {lacks}. Export what you need, set spec.standby.source, and reseed"
+    )
+
+
+def _access_problem(view: View) -> str:
+    """Describe a member that cannot use the record, preferably the leader, or return ""."""
+    responses = view.observed.responses.values()
+    for each in sorted(responses, key=lambda r: (r is not view.observed.leader, r.member_id)):
+        report = each.fencing
+        if report is not None and not report.is_usable and report.access != "starting":
+            cause = "set spec.fencing" if report.access == "not_configured" else report.message
+            return f"{view.desired.member(each.member_id)} cannot use the fencing record: {cause}"
+    return ""
+
+
+def _primary_problem(view: View, report: FencingReport, problem: str) -> Outcome | None:
+    """Report a primary that obeys the record, and either refuses writes or does not hold it."""
+    status, name = view.role.fencing, view.desired.name
+    if view.role.standby is not None or status is None or not status.required:
+        return None
+    reclaim = f"run kubectl fauna set-fencing {name} --force"
+    if report.access == "ok" and report.record and report.record.state == "Held":
+        problem = problem or ("" if report.is_holder else f"the record is outdated; {reclaim}")
+    if report.obstacle and problem:
+        advice = f"if no other cluster is being promoted, run kubectl fauna override-lease {name}"
+        return Outcome.note(Reason.LEASE_EXPIRED, f"writes are refused: {problem}; {advice}")
+    if report.obstacle:
+        why = (
+            "writes resume when the cluster holds the fencing record and earlier leases have ended"
+        )
+        return Outcome.note(Reason.TAKING_OVER_RECORD, why)
+    if status.overridden:
+        why = "the cluster accepts writes without having confirmed that it holds the fencing record"
+        return Outcome.note(Reason.FENCING_OVERRIDDEN, "; ".join(filter(None, (why, problem))))
+    return Outcome.note(Reason.FENCING_RECORD_UNUSABLE, problem) if problem else None
+
+
+def _has_abandoned_claim(view: View, leader: MemberResponse) -> bool:
+    record = leader.fencing.record if leader.fencing else None
+    if record is None or leader.standby is None or _is_changing_role(view):
+        return False
+    return (record.state, record.holder.cluster_id) == ("Claimed", leader.cluster_id)
+
+
+def _contradiction(view: View, leader: MemberResponse) -> Outcome:
+    desired, settings = view.desired, leader.obeyed_fencing
+    if desired.keeps_fencing:
+        what = "spec.fencing was removed or moved, but the previous record stays in use"
+    elif settings and desired.spec.fencing and settings.lease_s != desired.spec.fencing.lease_s:
+        what = f"spec.fencing.leaseDuration is not in effect; the lease is {settings.lease_s} s"
+    else:
+        return NOTHING
+    where = f" {desired.name}" if settings else " on the primary"
+    advice = f"restore the field, or run kubectl fauna set-fencing{where}"
+    return Outcome.note(Reason.SPEC_CONTRADICTS_FENCING, f"{what}; {advice}")
+
+
+def enable_fencing(view: View) -> Outcome:
+    """Make a primary obey the record in its spec, once every member can use the store."""
+    leader, wanted = view.observed.leader, view.desired.spec.fencing
+    assert leader is not None, "an earlier rule stops the plan if this is missing"
+    if wanted is None or leader.standby or leader.obeyed_fencing or not leader.open:
+        return NOTHING
+    pods = view.observed.inventory.pods
+    responses = [view.observed.responses.get(pod.member_id) for pod in pods]
+    is_prepared = all(pod.template_hash == view.desired_hash for pod in pods) and all(
+        each is not None and each.fencing is not None and each.fencing.is_usable
+        for each in responses
+    )
+    if not is_prepared or not leader.cluster_role or not leader.clock or _is_changing_role(view):
+        why = "fencing is turned on when every member can use the store in spec.fencing"
+        return Outcome.note(Reason.ENABLING_FENCING, why)
+    not_after = exact_iso(leader.clock.time_us + ENABLE_WINDOW_US)
+    commit = Commit(leader.cluster_role.id, view.identity.incarnation, not_after, wanted.lease_s)
+    call = ChangeRole(leader.member_id, RoleOperation.SET_FENCING, "", commit, prepare=False)
+    response = view.observed.role_call_response
+    if response is None or response.call_id != call.id:
+        return Outcome((call,))
+    waiting = Outcome.note(
+        Reason.ENABLING_FENCING, response.message or "fencing is being turned on"
+    )
+    return Outcome((call,), waiting.blocked) if response.age_s >= ENABLE_RETRY_S else waiting
+
+
+def _is_changing_role(view: View) -> bool:
+    return any(change.is_running for change in view.observed.role_changes)
