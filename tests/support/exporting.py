@@ -16,7 +16,7 @@ from faunadb.api.endpoints.exports import (
     parse_export_request,
 )
 from faunadb.api.responses import Response, protocol_error
-from faunadb.backup.object_store import FolderObjectStore
+from faunadb.backup.stores.object_store import FolderObjectStore
 from faunadb.cli.connection import ENDPOINT_DEFAULT
 from faunadb.cli.export import writer
 from faunadb.cli.export.source import ExportSource

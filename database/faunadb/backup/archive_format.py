@@ -26,7 +26,8 @@ from typing import Annotated, NamedTuple
 import msgspec
 import zstandard
 
-from faunadb.backup.manifest import DAMAGED, LOG, MIB
+from faunadb.backup.manifest import LOG, MIB
+from faunadb.backup.stores.object_store import DAMAGED
 from faunadb.errors import Corrupt, Malformed
 from faunadb.model.times import TIME_US_MAX
 from faunadb.raft.entries import Entry

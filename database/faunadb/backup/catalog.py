@@ -43,9 +43,7 @@ from faunadb.backup.archive_format import (
     parse_listing,
     segments_covering,
 )
-from faunadb.backup.encryption import KEY_REQUIRED, Refused
 from faunadb.backup.manifest import (
-    DAMAGED,
     EXPIRED,
     LOG,
     MANIFEST,
@@ -54,8 +52,9 @@ from faunadb.backup.manifest import (
     name_tag,
     name_tag_of,
 )
-from faunadb.backup.object_store import ObjectMissing, ObjectStore, Subfolder
 from faunadb.backup.replay import claimed_summary, parse_time, stored_read_point, transaction_times
+from faunadb.backup.stores.encryption import KEY_REQUIRED, Refused
+from faunadb.backup.stores.object_store import DAMAGED, ObjectMissing, ObjectStore, Subfolder
 from faunadb.backup.verify import decode_backup_manifest, find_manifest
 from faunadb.errors import Corrupt, UnsupportedFormat
 

@@ -40,13 +40,13 @@ from faunadb.backup.manifest import (
     encode_manifest,
     name_tag,
 )
-from faunadb.backup.object_store import ObjectExists, ObjectStore
 from faunadb.backup.parts import PartWriter, iter_copy_pairs
 from faunadb.backup.progress import Progress
 from faunadb.backup.restore import RestoreOptions, Restorer
 from faunadb.backup.retention import set_kept
 from faunadb.backup.role_records import record_role
 from faunadb.backup.snapshot_source import FetchedSnapshot
+from faunadb.backup.stores.object_store import ObjectExists, ObjectStore
 from faunadb.backup.verify import (
     base_pairs,
     discard_unfinished,

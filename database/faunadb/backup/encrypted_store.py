@@ -16,7 +16,9 @@ from pathlib import Path
 import msgspec
 
 from faunadb.backup.archive_format import READ_POINT, decode_segment, parse_listing
-from faunadb.backup.encryption import (
+from faunadb.backup.manifest import MANIFEST, MIB, decode_manifest, encode_manifest, redacted
+from faunadb.backup.replay import summarize_entries
+from faunadb.backup.stores.encryption import (
     Keyring,
     Refused,
     decrypt,
@@ -25,9 +27,7 @@ from faunadb.backup.encryption import (
     is_encrypted,
     read_keyring,
 )
-from faunadb.backup.manifest import MANIFEST, MIB, decode_manifest, encode_manifest, redacted
-from faunadb.backup.object_store import ObjectStore, StoredObject, StoreFailed
-from faunadb.backup.replay import summarize_entries
+from faunadb.backup.stores.object_store import ObjectStore, StoredObject, StoreFailed
 from faunadb.errors import Corrupt
 
 SUMMARY_BYTES_MAX = 32 * MIB  # a redacted manifest is less than half the size of the original

@@ -17,7 +17,7 @@ from typing import Annotated
 
 import msgspec
 
-from faunadb.backup.encryption import encrypted_size
+from faunadb.backup.stores.encryption import encrypted_size
 from faunadb.errors import Corrupt, check_format
 from faunadb.model.role import Role
 
@@ -30,7 +30,6 @@ MANIFEST_BYTES_MAX = 64 * MIB  # 100,000 parts, 6 TiB
 MANIFEST = "manifest.json"
 KEEP, EXPIRED = "keep", "expired"  # markers in a backup's folder; see `retention.py`
 LOG = "log"  # folder of the log archive, next to the cluster's backups
-DAMAGED = ".damaged"  # appended to an object's key, it names the record of that object's damage
 _ZEROS = "0" * 64
 _CLUSTER_ID = re.compile(r"[0-9a-f]{32}")
 _BACKUP_ID = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,126}")

@@ -38,10 +38,10 @@ from faunadb.backup.archive_format import (
     parse_listing,
     segments_covering,
 )
-from faunadb.backup.encryption import KEY_REQUIRED, Refused
 from faunadb.backup.manifest import LOG, Manifest
-from faunadb.backup.object_store import ObjectMissing, ObjectStore
 from faunadb.backup.progress import Progress
+from faunadb.backup.stores.encryption import KEY_REQUIRED, Refused
+from faunadb.backup.stores.object_store import ObjectMissing, ObjectStore
 from faunadb.errors import Corrupt, Malformed, UnsupportedFormat, check_format
 from faunadb.model.codec import (
     FORMAT_VERSION,

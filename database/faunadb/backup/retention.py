@@ -17,8 +17,8 @@ from contextlib import suppress
 
 from faunadb.backup.catalog import catalog_of
 from faunadb.backup.manifest import EXPIRED, KEEP, MANIFEST, Manifest, Retention, backup_folder
-from faunadb.backup.object_store import ObjectMissing, ObjectStore
 from faunadb.backup.replay import format_time, parse_time
+from faunadb.backup.stores.object_store import ObjectMissing, ObjectStore
 from faunadb.backup.verify import discard
 from faunadb.errors import Corrupt
 

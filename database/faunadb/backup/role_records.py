@@ -13,7 +13,7 @@ from collections.abc import Iterable
 import msgspec
 
 from faunadb.backup.manifest import LOG
-from faunadb.backup.object_store import ObjectStore
+from faunadb.backup.stores.object_store import ObjectStore
 from faunadb.errors import Corrupt
 from faunadb.model.role import Role, newest
 from faunadb.model.times import TIME_US_MAX

@@ -15,7 +15,6 @@ from contextlib import suppress
 from functools import partial
 
 from faunadb.backup.archive_format import SEGMENT_BYTES_MAX, Segment, decode_segment
-from faunadb.backup.encryption import Refused
 from faunadb.backup.manifest import (
     EXPIRED,
     MANIFEST,
@@ -26,9 +25,15 @@ from faunadb.backup.manifest import (
     backup_folder,
     decode_manifest,
 )
-from faunadb.backup.object_store import ObjectMissing, ObjectStore, StoreFailed, record_damage
 from faunadb.backup.parts import Pair, check_part, read_part
 from faunadb.backup.progress import Progress
+from faunadb.backup.stores.encryption import Refused
+from faunadb.backup.stores.object_store import (
+    ObjectMissing,
+    ObjectStore,
+    StoreFailed,
+    record_damage,
+)
 from faunadb.errors import Corrupt
 
 

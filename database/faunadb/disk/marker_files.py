@@ -9,7 +9,6 @@ Note: the checksum also covers the magic, so one kind of file cannot be mistaken
 fields up to the checksum must be the same in all versions.
 """
 
-import contextlib
 import struct
 from contextlib import closing
 from typing import TypeVar
@@ -103,7 +102,7 @@ def overwrite_volatile(files: Files, path: str, magic: bytes, value: msgspec.Str
     """
     block = encode_marker(magic, value)
     try:
-        with contextlib.closing(files.open(path, create=True)) as file:
+        with closing(files.open(path, create=True)) as file:
             file.pwrite(block, 0)
             file.truncate(len(block))
     except OSError:

@@ -27,7 +27,7 @@ from faunadb.server.settings import FencingSettings
 from faunadb.server.time_keeper import current_boot_id
 
 if TYPE_CHECKING:
-    from faunadb.backup.record_store import RecordObjects
+    from faunadb.backup.stores.record_store import RecordObjects
 
 LEASE_FILE = "LEASE"
 _MAGIC = b"FAUNALSE"
@@ -73,7 +73,7 @@ class FencingService:
 
     def __init__(self, settings: FencingSettings, logger: Logger) -> None:
         # The client library takes memory that members without fencing do not need.
-        from faunadb.backup.record_store import open_record_store  # noqa: PLC0415
+        from faunadb.backup.stores.record_store import open_record_store  # noqa: PLC0415
 
         self._site, self._logger = settings.site, logger
         self._logged: tuple[str, bool, str] | None = None

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from faunadb.backup.object_store import ObjectExists, ObjectMissing, StoreFailed, open_store
+from faunadb.backup.stores.object_store import ObjectExists, ObjectMissing, StoreFailed, open_store
 from faunadb.backup.verify import discard
 from support.backup import CLUSTER_ID
 from support.backup.history import History, minute

@@ -4,10 +4,10 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from faunadb.backup.manifest import Manifest, Part
-from faunadb.backup.object_store import FolderObjectStore, ObjectStore, StoredObject
 from faunadb.backup.parts import Pair, PartWriter
 from faunadb.backup.progress import Progress
 from faunadb.backup.snapshot_source import Candidate, FetchedSnapshot
+from faunadb.backup.stores.object_store import FolderObjectStore, ObjectStore, StoredObject
 from faunadb.disk.files import DirectoryFile, DirectoryFiles
 from faunadb.disk.ports import DATA_NAME
 from faunadb.model.codec import (

@@ -14,9 +14,9 @@ from faunadb.backup.archive_format import (
     encode_segment,
 )
 from faunadb.backup.manifest import MANIFEST, Retention, backup_folder, encode_manifest
-from faunadb.backup.object_store import ObjectStore
 from faunadb.backup.replay import format_time
 from faunadb.backup.role_records import record_role
+from faunadb.backup.stores.object_store import ObjectStore
 from faunadb.model.codec import Demote, EnableWrites, Promote, Transaction, encode_payload
 from faunadb.model.role import Role
 from faunadb.raft.entries import Entry, EntryKind, Index, Term

@@ -13,12 +13,12 @@ from typing import Any, TypeVar
 import msgspec
 import pytest
 
+from faunadb.backup.archive.archiver import ArchiveLimits, Archiver
+from faunadb.backup.archive.log_source import LogBatch, MemberFailed, MemberLogStatus, Survey
 from faunadb.backup.archive_format import Incarnation, archive_folder
-from faunadb.backup.archiver import ArchiveLimits, Archiver
-from faunadb.backup.log_source import LogBatch, MemberFailed, MemberLogStatus, Survey
-from faunadb.backup.object_store import ObjectStore
 from faunadb.backup.standby.replayer import Replayer
 from faunadb.backup.standby.source import SourceSelector
+from faunadb.backup.stores.object_store import ObjectStore
 from faunadb.model.codec import Standby
 from faunadb.model.role import Role, seeded
 from faunadb.node.admin import standby

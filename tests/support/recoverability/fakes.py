@@ -8,11 +8,16 @@ from typing import Any, NamedTuple
 
 from msgspec.structs import replace
 
+from faunadb.backup.archive.log_source import LogBatch, LogGone, MemberLogStatus, Survey
 from faunadb.backup.archive_format import Incarnation
-from faunadb.backup.log_source import LogBatch, LogGone, MemberLogStatus, Survey
-from faunadb.backup.object_store import ObjectExists, ObjectMissing, StoredObject, StoreFailed
 from faunadb.backup.progress import Progress
 from faunadb.backup.snapshot_source import Candidate, FetchedSnapshot
+from faunadb.backup.stores.object_store import (
+    ObjectExists,
+    ObjectMissing,
+    StoredObject,
+    StoreFailed,
+)
 from faunadb.disk.lmdb_engine import LmdbEngine
 from faunadb.model.codec import EnableWrites, Payload, Transaction, encode_payload
 from faunadb.node.admin.models import ReadPointReport

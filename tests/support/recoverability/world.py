@@ -23,14 +23,14 @@ from fauna_operator.model import names
 from fauna_operator.model.backups import KIND, ArchiverReport
 from fauna_operator.model.dates import iso
 from fauna_operator.model.objects import Manifest
+from faunadb.backup.archive.archive_retention import trim_periodically
+from faunadb.backup.archive.archiver import ArchiveLimits, Archiver
 from faunadb.backup.archive_format import Incarnation, TargetUnreachable
-from faunadb.backup.archive_retention import trim_periodically
-from faunadb.backup.archiver import ArchiveLimits, Archiver
 from faunadb.backup.create import BackupContext, BackupOptions, make_backup
 from faunadb.backup.encrypted_store import EncryptedStore
 from faunadb.backup.monitor.checker import StoreChecker
-from faunadb.backup.object_store import ObjectStore, StoreFailed
 from faunadb.backup.progress import Progress
+from faunadb.backup.stores.object_store import ObjectStore, StoreFailed
 from faunadb.backup.verify import discard
 from faunadb.cli.backup import commands, run
 from faunadb.errors import Corrupt

@@ -18,9 +18,9 @@ from crc32c import crc32c
 from fauna_operator.controllers.cluster.plan.view import CORRUPTION_REASONS
 from faunadb.backup import manifest, replay
 from faunadb.backup.catalog import read_catalog
-from faunadb.backup.object_store import FolderObjectStore, ObjectStore
 from faunadb.backup.progress import Progress
 from faunadb.backup.restore import RestoreOptions, Restorer
+from faunadb.backup.stores.object_store import FolderObjectStore, ObjectStore
 from faunadb.backup.verify import find_manifest
 from faunadb.cli.inspect_data import summarize_directory
 from faunadb.disk import marker_files

@@ -10,13 +10,19 @@ from collections.abc import Callable
 
 from msgspec.structs import replace
 
+from faunadb.backup.archive.archiver import ArchiveStatus
 from faunadb.backup.archive_format import Segment, parse_listing
-from faunadb.backup.archiver import ArchiveStatus
 from faunadb.backup.catalog import Catalog, catalog_of
-from faunadb.backup.encryption import Refused
-from faunadb.backup.manifest import DAMAGED, MIB
+from faunadb.backup.manifest import MIB
 from faunadb.backup.monitor.recovery import Recovery, assess, with_progress
-from faunadb.backup.object_store import ObjectMissing, ObjectStore, StoreFailed, record_damage
+from faunadb.backup.stores.encryption import Refused
+from faunadb.backup.stores.object_store import (
+    DAMAGED,
+    ObjectMissing,
+    ObjectStore,
+    StoreFailed,
+    record_damage,
+)
 from faunadb.backup.verify import segment_damage
 
 INTERVAL_S = 30.0

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from prometheus_client import CollectorRegistry, ProcessCollector, generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
-from faunadb.backup.archiver import ArchiveStatus
+from faunadb.backup.archive.archiver import ArchiveStatus
 from faunadb.backup.monitor.recovery import Recovery
 
 _PREFIX = "faunadb_archiver_"

@@ -5,7 +5,7 @@ from typing import Literal
 import msgspec
 from msgspec.structs import replace
 
-from faunadb.backup.archiver import READY_LAG_S, ArchiveStatus
+from faunadb.backup.archive.archiver import READY_LAG_S, ArchiveStatus
 from faunadb.backup.catalog import Catalog, Timeline
 
 Reason = Literal[

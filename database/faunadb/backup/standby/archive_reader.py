@@ -17,10 +17,10 @@ from faunadb.backup.archive_format import (
     parse_listing,
     segments_covering,
 )
-from faunadb.backup.encryption import Refused
-from faunadb.backup.object_store import ObjectStore
 from faunadb.backup.replay import stored_read_point
 from faunadb.backup.standby.source import SEED_AGAIN, ReplayStopped
+from faunadb.backup.stores.encryption import Refused
+from faunadb.backup.stores.object_store import ObjectStore
 from faunadb.errors import Corrupt, UnsupportedFormat
 from faunadb.raft.entries import Entry
 

@@ -19,11 +19,10 @@ from typing import Protocol, TypeVar, TypeVarTuple
 
 from msgspec.structs import replace
 
+from faunadb.backup.archive.archiver import LogEvent
+from faunadb.backup.archive.log_source import MemberFailed
 from faunadb.backup.archive_format import ArchiveListing, segments_covering
-from faunadb.backup.archiver import LogEvent
 from faunadb.backup.catalog import Catalog, Timeline, read_catalog
-from faunadb.backup.log_source import MemberFailed
-from faunadb.backup.object_store import ObjectStore, StoreFailed
 from faunadb.backup.replay import format_time
 from faunadb.backup.standby.archive_reader import ArchiveReader, check_end
 from faunadb.backup.standby.batch import Batch
@@ -35,6 +34,7 @@ from faunadb.backup.standby.source import (
     seed_backups,
     source_of,
 )
+from faunadb.backup.stores.object_store import ObjectStore, StoreFailed
 from faunadb.errors import Corrupt
 from faunadb.model.codec import (
     Promote,

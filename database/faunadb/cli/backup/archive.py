@@ -22,16 +22,21 @@ import msgspec
 from aiohttp import web
 from prometheus_client import CONTENT_TYPE_LATEST
 
-from faunadb.backup.archive_retention import trim_periodically
-from faunadb.backup.archiver import ArchiveLimits, Archiver
+from faunadb.backup.archive.archive_retention import trim_periodically
+from faunadb.backup.archive.archiver import ArchiveLimits, Archiver
+from faunadb.backup.archive.log_source import LogSource
 from faunadb.backup.encrypted_store import EncryptedStore
-from faunadb.backup.log_source import LogSource
 from faunadb.backup.manifest import MIB, check_cluster_id
 from faunadb.backup.monitor.checker import StoreChecker
 from faunadb.backup.monitor.metrics import render_archiver_metrics
-from faunadb.backup.object_store import InvalidStoreConfig, ObjectStore, StoreFailed, open_store
 from faunadb.backup.standby.replayer import Replayer
 from faunadb.backup.standby.source import SourceSelector
+from faunadb.backup.stores.object_store import (
+    InvalidStoreConfig,
+    ObjectStore,
+    StoreFailed,
+    open_store,
+)
 from faunadb.net.http_listener import HttpLimits, HttpListener
 from faunadb.server.process.exit_codes import IO_ERROR, USAGE, fail, primary_exception
 from faunadb.server.process.log import Logger

@@ -10,9 +10,9 @@ import time
 
 from faunadb.backup.archive_format import TargetUnreachable
 from faunadb.backup.catalog import Catalog, Timeline, read_catalog
-from faunadb.backup.object_store import ObjectStore
 from faunadb.backup.replay import format_time
 from faunadb.backup.restore_point import describe_window
+from faunadb.backup.stores.object_store import ObjectStore
 
 LISTED_MAX = 3  # the result must fit in a container's termination message
 

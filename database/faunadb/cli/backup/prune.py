@@ -14,8 +14,8 @@ from collections.abc import Iterable
 
 from faunadb.backup.catalog import Timeline, catalog_of
 from faunadb.backup.manifest import MANIFEST, backup_folder
-from faunadb.backup.object_store import ObjectStore, StoredObject, Subfolder
 from faunadb.backup.replay import format_time
+from faunadb.backup.stores.object_store import ObjectStore, StoredObject, Subfolder
 from faunadb.cli.results import PruneResult
 
 CLUSTER_FOLDER = re.compile(r"(?:(copy-[0-9a-f]{8})/)?([0-9a-f]{32})")

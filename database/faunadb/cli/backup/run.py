@@ -38,15 +38,6 @@ from faunadb.backup.create import (
     verify_backup,
 )
 from faunadb.backup.encrypted_store import EncryptedStore
-from faunadb.backup.encryption import Refused
-from faunadb.backup.object_store import (
-    InvalidStoreConfig,
-    ObjectStore,
-    StoreFailed,
-    Subfolder,
-    open_store,
-    record_damage,
-)
 from faunadb.backup.outrun import BackupOutrun
 from faunadb.backup.progress import Progress
 from faunadb.backup.restore import (
@@ -60,6 +51,15 @@ from faunadb.backup.restore_point import RestorePoint, RestoreQuery, select
 from faunadb.backup.role_records import recorded_role
 from faunadb.backup.snapshot_source import MemberRefused, MemberSnapshotSource, NoMemberAvailable
 from faunadb.backup.standby.source import seed_catalog
+from faunadb.backup.stores.encryption import Refused
+from faunadb.backup.stores.object_store import (
+    InvalidStoreConfig,
+    ObjectStore,
+    StoreFailed,
+    Subfolder,
+    open_store,
+    record_damage,
+)
 from faunadb.cli.backup.catalog_output import catalog_json, catalog_lines
 from faunadb.cli.backup.namesakes import describe_namesakes, find_active, find_namesakes, folders_of
 from faunadb.cli.backup.prune import CLUSTER_FOLDER, PruneRefused, folder_sizes, prune

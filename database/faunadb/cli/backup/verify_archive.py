@@ -15,8 +15,8 @@ from faunadb.backup import replay
 from faunadb.backup.catalog import Backup, Catalog, read_catalog
 from faunadb.backup.create import BackupContext
 from faunadb.backup.manifest import Manifest
-from faunadb.backup.object_store import record_damage
 from faunadb.backup.restore import load_backup
+from faunadb.backup.stores.object_store import record_damage
 from faunadb.backup.verify import base_pairs, find_damaged_part, find_manifest, segment_damage
 from faunadb.cli.results import ArchiveVerdict
 from faunadb.disk.lmdb_engine import LmdbEngines

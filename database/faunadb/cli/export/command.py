@@ -44,7 +44,7 @@ def run_export(
     store_ca_file: Path | None,
 ) -> None:
     """Export a database and print a summary. Raises `click.ClickException`."""
-    from faunadb.backup import object_store  # noqa: PLC0415 - see the module's note
+    from faunadb.backup.stores import object_store  # noqa: PLC0415 - see the module's note
     from faunadb.cli.export.source import ExportSource  # noqa: PLC0415
     from faunadb.cli.export.writer import write_export  # noqa: PLC0415
 

@@ -17,7 +17,7 @@ from contextlib import suppress
 import click
 import msgspec
 
-from faunadb.backup.object_store import ObjectStore, StoreFailed
+from faunadb.backup.stores.object_store import ObjectStore, StoreFailed
 from faunadb.cli.cluster_client import RequestFailed
 from faunadb.cli.export.source import ExportSource
 from faunadb.fql.wire.exports import INCOMPLETE_FILE, ExportedCollection, ExportSnapshot

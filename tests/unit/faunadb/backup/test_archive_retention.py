@@ -6,6 +6,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from faunadb.backup.archive.archive_retention import trim
 from faunadb.backup.archive_format import (
     Gap,
     Incarnation,
@@ -15,9 +16,8 @@ from faunadb.backup.archive_format import (
     gap_key,
     parse_listing,
 )
-from faunadb.backup.archive_retention import trim
 from faunadb.backup.manifest import encode_manifest
-from faunadb.backup.object_store import FolderObjectStore
+from faunadb.backup.stores.object_store import FolderObjectStore
 from faunadb.errors import Corrupt
 from support.backup import CLUSTER_ID, SALT, apply_log, make_log, make_manifest
 from support.store import MemoryKeyValue

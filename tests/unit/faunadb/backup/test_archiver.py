@@ -10,7 +10,16 @@ from unittest.mock import Mock
 import msgspec
 import pytest
 
-from faunadb.backup import archiver
+from faunadb.backup.archive import archiver
+from faunadb.backup.archive.archiver import READY_LAG_S, ArchiveLimits, Archiver, Lag
+from faunadb.backup.archive.log_source import (
+    LogBatch,
+    LogGone,
+    MemberFailed,
+    MemberLogStatus,
+    Survey,
+    rank_members,
+)
 from faunadb.backup.archive_format import (
     ArchiveListing,
     Incarnation,
@@ -20,19 +29,15 @@ from faunadb.backup.archive_format import (
     encode_segment,
     parse_listing,
 )
-from faunadb.backup.archiver import READY_LAG_S, ArchiveLimits, Archiver, Lag
 from faunadb.backup.catalog import read_catalog
-from faunadb.backup.log_source import (
-    LogBatch,
-    LogGone,
-    MemberFailed,
-    MemberLogStatus,
-    Survey,
-    rank_members,
-)
 from faunadb.backup.manifest import encode_manifest
-from faunadb.backup.object_store import FolderObjectStore, ObjectStore, StoredObject, StoreFailed
 from faunadb.backup.replay import stored_read_point
+from faunadb.backup.stores.object_store import (
+    FolderObjectStore,
+    ObjectStore,
+    StoredObject,
+    StoreFailed,
+)
 from faunadb.model.codec import HashPoint, RaiseCeiling, Transaction, encode_payload
 from faunadb.node.admin.models import ReadPointReport
 from faunadb.raft.entries import Entry, EntryKind, Index, Term

@@ -7,8 +7,8 @@ import pytest
 
 from faunadb.backup.catalog import read_catalog
 from faunadb.backup.manifest import Retention
-from faunadb.backup.object_store import StoreFailed, Subfolder
 from faunadb.backup.retention import GRACE_S, expire, set_kept
+from faunadb.backup.stores.object_store import StoreFailed, Subfolder
 from faunadb.backup.verify import discard
 from support.backup import CLUSTER_ID
 from support.backup.history import History, minute

@@ -7,10 +7,10 @@ import pytest
 
 from faunadb.backup.archive_format import TargetUnreachable
 from faunadb.backup.catalog import read_catalog
-from faunadb.backup.object_store import FolderObjectStore, ObjectStore, Subfolder
 from faunadb.backup.progress import Progress
 from faunadb.backup.replay import Target, format_time, make_plan, predict_end
 from faunadb.backup.restore_point import RestoreQuery, select
+from faunadb.backup.stores.object_store import FolderObjectStore, ObjectStore, Subfolder
 from support.backup import CLUSTER_ID
 from support.backup.history import History, minute
 

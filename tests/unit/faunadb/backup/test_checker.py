@@ -8,12 +8,12 @@ from pathlib import Path
 import pytest
 
 from fauna_operator.controllers.archive.model import CHECK_AGE_S_MAX
-from faunadb.backup.archiver import ArchiveStatus
+from faunadb.backup.archive.archiver import ArchiveStatus
 from faunadb.backup.catalog import read_catalog
 from faunadb.backup.encrypted_store import EncryptedStore
 from faunadb.backup.monitor.checker import StoreChecker
 from faunadb.backup.monitor.recovery import Recovery
-from faunadb.backup.object_store import FolderObjectStore, record_damage
+from faunadb.backup.stores.object_store import FolderObjectStore, record_damage
 from support.backup import CLUSTER_ID
 from support.backup.history import History, minute
 from support.recoverability.fakes import VirtualLoop

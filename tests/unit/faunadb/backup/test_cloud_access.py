@@ -16,8 +16,13 @@ from threading import Thread
 import pytest
 
 from fauna_operator import pki
-from faunadb.backup import object_store
-from faunadb.backup.object_store import InvalidStoreConfig, ObjectMissing, StoreFailed, open_store
+from faunadb.backup.stores import object_store
+from faunadb.backup.stores.object_store import (
+    InvalidStoreConfig,
+    ObjectMissing,
+    StoreFailed,
+    open_store,
+)
 
 STS = """<AssumeRoleWithWebIdentityResponse><AssumeRoleWithWebIdentityResult><Credentials>
 <AccessKeyId>issued</AccessKeyId><SecretAccessKey>s</SecretAccessKey><SessionToken>t</SessionToken>

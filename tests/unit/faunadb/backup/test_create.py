@@ -17,10 +17,15 @@ import pytest
 from faunadb.backup.archive_format import TargetUnreachable
 from faunadb.backup.create import BackupContext, BackupOptions, Verify, make_backup
 from faunadb.backup.manifest import Manifest, Retention
-from faunadb.backup.object_store import FolderObjectStore, ObjectMissing, ObjectStore, StoreFailed
 from faunadb.backup.progress import Progress
 from faunadb.backup.restore_point import RestoreQuery, select
 from faunadb.backup.snapshot_source import FetchedSnapshot
+from faunadb.backup.stores.object_store import (
+    FolderObjectStore,
+    ObjectMissing,
+    ObjectStore,
+    StoreFailed,
+)
 from faunadb.backup.verify import base_pairs, discard, find_manifest, missing_part, read_back
 from faunadb.cli.backup.namesakes import find_namesakes
 from faunadb.cli.results import BackupResult

@@ -14,8 +14,8 @@ import pytest
 
 from faunadb.api.admin import AdminServer
 from faunadb.api.ports import LogStream, SnapshotStream
+from faunadb.backup.archive.log_source import LogGone, LogSource, MemberFailed
 from faunadb.backup.archive_format import Incarnation
-from faunadb.backup.log_source import LogGone, LogSource, MemberFailed
 from faunadb.cli.dev_ca import write_dev_ca
 from faunadb.model.role import Role
 from faunadb.net.tls import server_context

@@ -6,7 +6,7 @@ from threading import Thread
 
 import pytest
 
-from faunadb.backup.object_store import (
+from faunadb.backup.stores.object_store import (
     FolderObjectStore,
     InvalidStoreConfig,
     ObjectExists,

@@ -14,9 +14,9 @@ from faunadb.backup.archive_format import (
 )
 from faunadb.backup.catalog import catalog_of, read_catalog
 from faunadb.backup.encrypted_store import EncryptedStore
-from faunadb.backup.object_store import FolderObjectStore
 from faunadb.backup.replay import Target, make_plan
 from faunadb.backup.restore_point import RestoreQuery, select
+from faunadb.backup.stores.object_store import FolderObjectStore
 from faunadb.cli.backup.namesakes import find_active, find_namesakes
 from faunadb.cli.backup.prune import PruneRefused, prune
 from support.backup import CLUSTER_ID

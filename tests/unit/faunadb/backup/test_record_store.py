@@ -4,14 +4,14 @@ from pathlib import Path
 
 import pytest
 
-from faunadb.backup.object_store import (
+from faunadb.backup.stores.object_store import (
     ConditionUnsupported,
     ObjectMissing,
     ObjectVersion,
     PreconditionFailed,
     StoreFailed,
 )
-from faunadb.backup.record_store import RecordObjects, open_record_store
+from faunadb.backup.stores.record_store import RecordObjects, open_record_store
 from faunadb.model.fencing import Holder, Record
 from faunadb.ports import RecordRead
 

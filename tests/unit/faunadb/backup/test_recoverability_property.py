@@ -23,10 +23,11 @@ from fauna_operator.controllers.archive.base_backups import BACKOFF_S_MAX
 from fauna_operator.controllers.archive.reconciler import POLL_S
 from fauna_operator.model.backups import KIND
 from fauna_operator.model.objects import Manifest
-from faunadb.backup.archiver import READY_LAG_S
-from faunadb.backup.manifest import DAMAGED, MANIFEST
+from faunadb.backup.archive.archiver import READY_LAG_S
+from faunadb.backup.manifest import MANIFEST
 from faunadb.backup.monitor.checker import INTERVAL_S, REPEATED_READS_MAX
 from faunadb.backup.replay import format_time, parse_time
+from faunadb.backup.stores.object_store import DAMAGED
 from faunadb.cli.backup import commands
 from support.k8s.fake_jobs import backup
 from support.recoverability.fakes import MemoryObjectStore, State, VirtualLoop

@@ -12,7 +12,6 @@ from faunadb.backup.archive_format import (
     archive_folder,
     encode_segment,
 )
-from faunadb.backup.object_store import FolderObjectStore, ObjectStore
 from faunadb.backup.progress import Progress
 from faunadb.backup.replay import (
     ReplayEnd,
@@ -23,6 +22,7 @@ from faunadb.backup.replay import (
     parse_time,
     predict_end,
 )
+from faunadb.backup.stores.object_store import FolderObjectStore, ObjectStore
 from faunadb.errors import Corrupt
 from faunadb.model.codec import decode_payload, encode_payload, payload_of, transactions_in
 from faunadb.raft.entries import Entry, EntryKind, Index, Term

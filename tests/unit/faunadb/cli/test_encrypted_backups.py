@@ -14,13 +14,20 @@ import pytest
 import zstandard
 from click.testing import CliRunner, Result
 
+from faunadb.backup.archive.archive_retention import trim
 from faunadb.backup.archive_format import decode_segment, encode_segment
-from faunadb.backup.archive_retention import trim
 from faunadb.backup.encrypted_store import EncryptedStore
-from faunadb.backup.encryption import MAGIC, Refused, decrypt, encrypt, encrypted_size, read_keyring
 from faunadb.backup.manifest import Retention
-from faunadb.backup.object_store import FolderObjectStore, StoreFailed, Subfolder
 from faunadb.backup.replay import format_time
+from faunadb.backup.stores.encryption import (
+    MAGIC,
+    Refused,
+    decrypt,
+    encrypt,
+    encrypted_size,
+    read_keyring,
+)
+from faunadb.backup.stores.object_store import FolderObjectStore, StoreFailed, Subfolder
 from faunadb.cli.main import commands
 from faunadb.raft.entries import Entry, EntryKind, Index, Term
 from support.backup import CLUSTER_ID

@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from faunadb.backup.archive_retention import trim
+from faunadb.backup.archive.archive_retention import trim
 from faunadb.backup.catalog import read_catalog
-from faunadb.backup.object_store import FolderObjectStore, StoreFailed, Subfolder
+from faunadb.backup.stores.object_store import FolderObjectStore, StoreFailed, Subfolder
 from faunadb.cli.backup.catalog_output import catalog_json
 from faunadb.cli.backup.prune import PruneRefused, folder_sizes, prune
 from support.backup import CLUSTER_ID

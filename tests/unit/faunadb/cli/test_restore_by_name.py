@@ -14,7 +14,7 @@ from click.testing import CliRunner, Result
 
 from faunadb.backup.archive_format import Range, gap_key
 from faunadb.backup.manifest import Manifest
-from faunadb.backup.object_store import FolderObjectStore, StoreFailed, Subfolder
+from faunadb.backup.stores.object_store import FolderObjectStore, StoreFailed, Subfolder
 from faunadb.backup.verify import find_manifest
 from faunadb.cli.backup.run import _check_archive
 from faunadb.cli.main import commands

@@ -8,9 +8,9 @@ import pytest
 from click.testing import CliRunner
 
 from faunadb.backup.encrypted_store import EncryptedStore
-from faunadb.backup.object_store import FolderObjectStore
 from faunadb.backup.replay import format_time
 from faunadb.backup.role_records import UNREADABLE, record_role
+from faunadb.backup.stores.object_store import FolderObjectStore
 from faunadb.cli.main import commands
 from faunadb.disk.lmdb_engine import LmdbEngines
 from faunadb.disk.state_dirs import state_path

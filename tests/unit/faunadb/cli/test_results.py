@@ -11,7 +11,7 @@ import msgspec
 import pytest
 from click.testing import CliRunner
 
-from faunadb.backup.object_store import FolderObjectStore
+from faunadb.backup.stores.object_store import FolderObjectStore
 from faunadb.cli import results
 from faunadb.cli.main import commands
 from support.backup import CLUSTER_ID

@@ -12,7 +12,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, BinaryIO, cast
 
-from faunadb.backup.object_store import CloudObjectStore, InvalidStoreConfig, parse_store_url
+from faunadb.backup.stores.object_store import CloudObjectStore, InvalidStoreConfig, parse_store_url
 from faunadb.cli.importer.errors import ImportFailed
 
 # The errors that reading corrupt content raises.

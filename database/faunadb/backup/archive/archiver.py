@@ -32,6 +32,14 @@ from typing import NamedTuple, Protocol
 
 import msgspec
 
+from faunadb.backup.archive.log_source import (
+    LogBatch,
+    LogGone,
+    MemberFailed,
+    MemberLogStatus,
+    Survey,
+    rank_members,
+)
 from faunadb.backup.archive_format import (
     READ_POINT,
     SEGMENT_BYTES_MAX,
@@ -50,18 +58,10 @@ from faunadb.backup.archive_format import (
     parse_incarnation,
     parse_listing,
 )
-from faunadb.backup.log_source import (
-    LogBatch,
-    LogGone,
-    MemberFailed,
-    MemberLogStatus,
-    Survey,
-    rank_members,
-)
 from faunadb.backup.manifest import LOG, MIB
-from faunadb.backup.object_store import ObjectStore, StoreFailed
 from faunadb.backup.replay import stored_read_point
 from faunadb.backup.role_records import record_role
+from faunadb.backup.stores.object_store import ObjectStore, StoreFailed
 from faunadb.errors import Corrupt, Malformed
 from faunadb.model.codec import (
     Payload,

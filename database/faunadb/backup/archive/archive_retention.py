@@ -28,9 +28,9 @@ from faunadb.backup.archive_format import (
     parse_incarnation,
     parse_listing,
 )
-from faunadb.backup.encryption import Refused
-from faunadb.backup.manifest import DAMAGED, MANIFEST
-from faunadb.backup.object_store import ObjectStore, StoreFailed
+from faunadb.backup.manifest import MANIFEST
+from faunadb.backup.stores.encryption import Refused
+from faunadb.backup.stores.object_store import DAMAGED, ObjectStore, StoreFailed
 from faunadb.backup.verify import decode_backup_manifest, find_manifest
 from faunadb.errors import Corrupt
 

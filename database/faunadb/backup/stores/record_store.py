@@ -13,8 +13,8 @@ from typing import Protocol
 
 import msgspec
 
-from faunadb.backup.encryption import Refused, decrypt, encrypt, is_encrypted, read_keyring
-from faunadb.backup.object_store import (
+from faunadb.backup.stores.encryption import Refused, decrypt, encrypt, is_encrypted, read_keyring
+from faunadb.backup.stores.object_store import (
     CloudObjectStore,
     ConditionUnsupported,
     InvalidStoreConfig,

@@ -35,9 +35,9 @@ import obstore
 from obstore.exceptions import AlreadyExistsError, BaseError, NotSupportedError, PreconditionError
 from obstore.store import AzureStore, GCSStore, S3Store
 
-from faunadb.backup.manifest import DAMAGED
-from faunadb.backup.store_errors import error_code, summarize
+from faunadb.backup.stores.store_errors import error_code, summarize
 
+DAMAGED = ".damaged"  # appended to an object's key, it names the record of that object's damage
 TRANSFER_S_MAX = 600  # per object: 64 MiB at 0.1 MiB/s
 RETRY_S_MAX = 60  # for longer outages, the Job is retried
 RETRIES_MAX = 40

@@ -1,0 +1,1 @@
+"""Access to object stores (S3, GCS, Azure and folders), and the encryption of their objects."""
