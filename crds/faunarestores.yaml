@@ -80,7 +80,8 @@ spec:
             type: object
           spec:
             description: >-
-              The source and the target of the restore. The spec is immutable.
+              The source and the target of the restore. Only `confirm` can be set after the
+              creation.
             type: object
             required:
             - source
@@ -531,32 +532,23 @@ spec:
                                   message: >-
                                     size must be at least 128Mi, because a smaller volume has
                                     no room for the log and its reserves
+                      acceptDataLoss:
+                        description: >-
+                          Lets a restore of `latest` leave out known writes that cannot be restored.
+                          It never allows an earlier cluster of the same name to be selected.
+                        type: boolean
+                        default: false
                 x-kubernetes-validations:
                 - rule: has(self.inPlace) != has(self.newCluster)
                   message: target must set exactly one of inPlace and newCluster
               confirm:
                 description: >-
-                  The consent to lose data. An in-place restore requires it, unless it is a
-                  dry run.
-                type: object
-                properties:
-                  clusterUID:
-                    description: >-
-                      The `metadata.uid` of the target FaunaCluster. It prevents a restore into
-                      the wrong cluster.
-                    type: string
-                    maxLength: 64
-                    pattern: ^[-A-Za-z0-9]*$
-                    default: ''
-                  acceptDataLoss:
-                    description: >-
-                      Acknowledges that writes after the restore point are lost. An in-place
-                      restore always requires it. A restore of `latest` into a new cluster requires
-                      it only if it would leave out known writes. It never allows an earlier
-                      cluster of the same name to be selected.
-                    type: boolean
-                    default: false
-                default: {}
+                  The code from `status.consent`, which an in-place restore waits for. A FaunaRestore
+                  that is created with a code fails, so a manifest that is applied again has
+                  no effect.
+                type: string
+                maxLength: 48
+                pattern: ^[a-z][-a-z]*-[0-9a-f]{10}$
               timeout:
                 description: The time limit of the Job that reads the backup.
                 type: string
@@ -573,14 +565,18 @@ spec:
                 type: boolean
                 default: false
             x-kubernetes-validations:
-            - rule: self == oldSelf
-              message: spec is immutable; create another FaunaRestore
             - rule: >-
-                !has(self.target.inPlace) || self.dryRun || (has(self.confirm) && has(self.confirm.clusterUID)
-                && self.confirm.clusterUID != '' && self.confirm.acceptDataLoss)
+                self.source == oldSelf.source && self.target == oldSelf.target && self.timeout
+                == oldSelf.timeout && self.dryRun == oldSelf.dryRun
+              message: only confirm can be set later; create another FaunaRestore
+            - rule: >-
+                !has(oldSelf.confirm) || (has(self.confirm) && self.confirm == oldSelf.confirm)
               message: >-
-                an in-place restore requires confirm.clusterUID (the metadata.uid of the FaunaCluster)
-                and confirm.acceptDataLoss set to true
+                confirm cannot be changed once it is set; to cancel, delete the FaunaRestore
+            - rule: >-
+                !has(self.confirm) || (has(self.target.inPlace) && !self.dryRun)
+              message: >-
+                confirm requires target.inPlace, and cannot be combined with dryRun
             - rule: >-
                 !has(self.source.survivingMember) || has(self.target.inPlace)
               message: source.survivingMember requires target.inPlace
@@ -604,6 +600,7 @@ spec:
                 enum:
                 - Pending
                 - Validating
+                - AwaitingConsent
                 - SafetyBackup
                 - Creating
                 - Accepted
@@ -622,6 +619,56 @@ spec:
                 format: date-time
               completedAt:
                 description: The time when the restore completed or failed.
+                type: string
+                format: date-time
+              clusterUID:
+                description: >-
+                  The `metadata.uid` of the FaunaCluster whose data is replaced. The restore
+                  fails if that object is replaced.
+                type: string
+              consent:
+                description: >-
+                  What an in-place restore would lose, and the code for `spec.confirm` that
+                  lets it proceed.
+                type: object
+                required:
+                - code
+                - loss
+                - message
+                - expiresAt
+                properties:
+                  code:
+                    description: >-
+                      The value to set as `spec.confirm`. It is valid only for this object,
+                      and only while the cluster's identity, role and history stay the same.
+                      Writes and replay do not void it.
+                    type: string
+                  loss:
+                    description: >-
+                      The most that the operation may lose. It is empty if nothing is lost.
+                    type: object
+                    properties:
+                      after:
+                        description: Writes after this time may be lost.
+                        type: string
+                        format: date-time
+                      items:
+                        description: Other data that may be lost.
+                        type: array
+                        items:
+                          type: string
+                  message:
+                    description: What the operation does, and what it may lose.
+                    type: string
+                  expiresAt:
+                    description: The time after which the code is no longer accepted.
+                    type: string
+                    format: date-time
+              startBy:
+                description: >-
+                  The time after which the restore fails instead of stopping the members. It
+                  is the expiry of the consent, and is extended for a safety backup that is
+                  running.
                 type: string
                 format: date-time
               source:

@@ -1,6 +1,6 @@
 # Recovers from the permanent loss of a majority, using the member with the most complete log. It is
-# refused while the cluster has a leader. See docs/how-to/quorum-loss.md. Set clusterUID to the output of:
-#   kubectl get faunacluster orders -o jsonpath='{.metadata.uid}'
+# refused while the cluster has a leader. See docs/how-to/quorum-loss.md. It changes nothing until you
+# set spec.confirm to status.consent.code.
 apiVersion: fauna.dev/v1alpha1
 kind: FaunaRestore
 metadata:
@@ -10,6 +10,3 @@ spec:
     survivingMember: {auto: true}
   target:
     inPlace: {clusterName: orders}
-  confirm:
-    clusterUID: 00000000-0000-0000-0000-000000000000
-    acceptDataLoss: true

@@ -3,6 +3,7 @@
 `status` exits with 3 for a cluster that accepts writes but is running out of disk space.
 """
 
+import json
 import sys
 import time
 from collections.abc import Callable
@@ -13,7 +14,9 @@ from typing import Any, NoReturn
 import click
 
 from fauna_operator.model.api.cluster_status import cluster_status
-from fauna_operator.model.objects import Manifest
+from fauna_operator.model.api.common import stored_status
+from fauna_operator.model.api.restore import RestoreStatus
+from fauna_operator.model.objects import Manifest, Object
 from fauna_plugin import lifecycle, manifests, output, standby
 from fauna_plugin.client_commands.bulk import bulk
 from fauna_plugin.client_commands.console import console
@@ -191,7 +194,9 @@ def backup(kubectl: Kubectl, cluster: str, name: str, verify: str, *, no_wait: b
     help="With --in-place, do not back up the current data first. Required if the cluster is down.",
 )
 @click.option(
-    "--no-wait", is_flag=True, help="Create the resource, print its name and exit without waiting."
+    "--no-wait",
+    is_flag=True,
+    help="Print the name of the resource and exit once it is created and, if needed, confirmed.",
 )
 @_kubectl_options
 @click.pass_obj
@@ -223,7 +228,7 @@ def restore(kubectl: Kubectl, /, *, in_place: str, to: str, no_wait: bool, **opt
         spec = _new_cluster_spec(kubectl, given, source, options)
         manifest = manifests.restore_to_new(_timestamped_name(to), source_spec, to, spec)
         if options["accept_data_loss"]:
-            manifest["spec"]["confirm"] = {"acceptDataLoss": True}
+            manifest["spec"]["target"]["newCluster"]["acceptDataLoss"] = True
     else:
         manifest = manifests.restore_in_place(
             _timestamped_name(in_place),
@@ -232,7 +237,8 @@ def restore(kubectl: Kubectl, /, *, in_place: str, to: str, no_wait: bool, **opt
             accepted=options["accept_data_loss"],
             safety_backup=not options["no_safety_backup"],
         )
-    _create_and_wait(kubectl, manifest, wait=not no_wait)
+    confirms = bool(in_place) and options["accept_data_loss"]
+    _create_and_wait(kubectl, manifest, wait=not no_wait, confirms=confirms)
     if in_place and not options["accept_data_loss"]:
         click.echo("Nothing was changed. This was a dry run; add --accept-data-loss to restore.")
 
@@ -364,12 +370,15 @@ for _command in (
     commands.add_command(_command)
 
 
-def _create_and_wait(kubectl: Kubectl, manifest: Manifest, *, wait: bool) -> None:
+def _create_and_wait(
+    kubectl: Kubectl, manifest: Manifest, *, wait: bool, confirms: bool = False
+) -> None:
     """Create a backup or restore and, with `wait`, follow it. Exits with 1 if it fails."""
     kind, name = manifest["kind"], manifest["metadata"]["name"]
     kubectl.create(manifest)
     click.echo(f"{kind} {name}", err=True)
-    if not wait:
+    is_running = not confirms or _confirm_restore(kubectl, name)
+    if not wait and is_running:
         click.echo(name)
         return
     plural = BACKUP if kind == "FaunaBackup" else RESTORE
@@ -379,6 +388,26 @@ def _create_and_wait(kubectl: Kubectl, manifest: Manifest, *, wait: bool) -> Non
         click.echo(line)
     if output.has_failed(finished):
         sys.exit(FAILED)
+
+
+def _confirm_restore(kubectl: Kubectl, name: str) -> bool:
+    """Wait for the consent of a FaunaRestore and give it. Return False if it ends before that."""
+
+    def is_decided(resource: Object) -> bool:
+        return output.has_ended(resource) or bool(stored_status(resource, RestoreStatus).consent)
+
+    try:
+        resource = wait_with_progress(lambda: kubectl.get(RESTORE, name), is_decided)
+    except KeyboardInterrupt:
+        click.echo(f"\nFaunaRestore {name} was not confirmed, so it changes nothing.", err=True)
+        raise
+    consent = stored_status(resource, RestoreStatus).consent
+    if consent is None or output.has_ended(resource):
+        return False
+    click.echo(consent.message, err=True)
+    patch = json.dumps({"spec": {"confirm": consent.code}})
+    kubectl.text("patch", RESTORE, name, "--type=merge", "-p", patch)
+    return True
 
 
 def _timestamped_name(name: str) -> str:

@@ -81,14 +81,9 @@ def restore_in_place(
     name: str, source: Manifest, cluster: Object, *, accepted: bool, safety_backup: bool
 ) -> Manifest:
     """Return an in-place FaunaRestore. It is a dry run unless the data loss is `accepted`."""
-    metadata = cluster["metadata"]
-    in_place = {"clusterName": metadata["name"], "safetyBackup": safety_backup}
+    in_place = {"clusterName": cluster["metadata"]["name"], "safetyBackup": safety_backup}
     spec: Manifest = {"source": source, "target": {"inPlace": in_place}}
-    if accepted:
-        spec["confirm"] = {"clusterUID": metadata["uid"], "acceptDataLoss": True}
-    else:
-        spec["dryRun"] = True
-    return _resource("FaunaRestore", name, spec)
+    return _resource("FaunaRestore", name, spec if accepted else {**spec, "dryRun": True})
 
 
 def restore_to_new(name: str, source: Manifest, cluster: str, spec: Manifest) -> Manifest:

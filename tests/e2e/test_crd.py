@@ -199,6 +199,28 @@ def test_role_change_is_immutable_except_that_it_can_be_confirmed_once(
             patch(confirm=code)
 
 
+def test_restore_is_immutable_except_that_it_can_be_confirmed_once(
+    kubernetes: Cluster, namespace: str
+) -> None:
+    def patch(**spec: Any) -> None:
+        where = ("-n", namespace, "faunarestore", "back")
+        kubernetes.kubectl("patch", *where, "--type=merge", "-p", json.dumps({"spec": spec}))
+
+    spec = {"source": {"backupName": "b"}, "target": {"inPlace": {"clusterName": "orders"}}}
+    kind = {"apiVersion": "fauna.dev/v1alpha1", "kind": "FaunaRestore"}
+    manifest = json.dumps({**kind, "metadata": {"name": "back"}, "spec": spec})
+    kubernetes.kubectl("create", "-n", namespace, "-f", "-", stdin=manifest)
+    changes = {"source": {"backupName": "c"}, "target": {"inPlace": {"safetyBackup": False}}}
+    for key, value in {**changes, "timeout": "1h", "dryRun": True}.items():
+        with pytest.raises(CommandFailed, match="only confirm can be set later"):
+            patch(**{key: value})
+
+    patch(confirm=CODE)
+    for code in (None, CODE.replace("0", "f")):
+        with pytest.raises(CommandFailed, match="confirm cannot be changed"):
+            patch(confirm=code)
+
+
 def test_examples_are_accepted(kubernetes: Cluster, namespace: str) -> None:
     for example in sorted((ROOT / "examples").glob("*.yaml")):
         kubernetes.kubectl("create", "-n", namespace, "--dry-run=server", "-f", str(example))

@@ -83,7 +83,7 @@ def test_every_example_works_with_only_its_placeholders_replaced(
             assert "True" == deploy.condition(status, "Ready"), deploy.describe(status)
             print(manifest["kind"], manifest["metadata"]["name"], "is Ready")
 
-        [recovery] = apply("quorum-loss.yaml", orders.resource()["metadata"]["uid"])
+        [recovery] = apply("quorum-loss.yaml")
         status = await_status(recovery)
         assert ("Failed", True) == (status["phase"], "leader" in status["message"])
     assert kubernetes.images["faunadb"] == orders.status()["image"]

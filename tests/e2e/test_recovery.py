@@ -94,7 +94,7 @@ def test_cluster_recovers_from_one_survivor(installed: Database) -> None:
 
 
 def test_recovery_is_refused_while_quorum_exists(installed: Database) -> None:
-    """A wrong cluster UID is also refused, and no pod is stopped in either case."""
+    """A code from another restore is also refused, and no pod is stopped in either case."""
     installed.create(deploy.manifest(installed.cluster, updateStrategy=FAST_UPDATES))
     installed.await_ready()
     restores, topology = Restores(installed), Topology(installed)
@@ -105,8 +105,8 @@ def test_recovery_is_refused_while_quorum_exists(installed: Database) -> None:
     assert "Failed" == status["phase"]
     assert "is the leader and has a quorum" in status["message"]
 
-    restores.create("other", AUTO, confirm={"clusterUID": "somebody", "acceptDataLoss": True})
+    restores.create("other", AUTO, confirm="recover-0123456789")
     status = restores.await_phase("other", "Completed", "Failed")
-    assert ("Failed", True) == (status["phase"], "clusterUID" in status["message"])
+    assert ("Failed", True) == (status["phase"], "spec.confirm" in status["message"])
     assert before == {pod["metadata"]["uid"] for pod in installed.pods()}
     assert 1 == topology.status()["incarnation"]

@@ -76,7 +76,7 @@ def test_dry_run_validates_backup_and_changes_nothing(env: BackupEnv, first_back
 @pytest.mark.parametrize(
     ("spec", "message"),
     [
-        ({"confirm": {}}, "in-place restore requires confirm.clusterUID"),
+        ({"confirm": "yes"}, "spec.confirm"),
         ({"source": {}}, "source must set exactly one"),
         ({"target": {}}, "target must set exactly one"),
         (
@@ -96,7 +96,6 @@ def test_incomplete_restore_spec_is_rejected(env: BackupEnv, spec: Json, message
                 "spec": {
                     "source": {"survivingMember": {"auto": True}},
                     "target": {"inPlace": {"clusterName": "orders"}},
-                    "confirm": {"clusterUID": "a", "acceptDataLoss": True},
                     **spec,
                 },
             },

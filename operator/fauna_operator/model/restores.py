@@ -1,7 +1,8 @@
 """A parsed FaunaRestore, and the updates of its status.
 
 Note: the restore controller writes the status up to the phase Accepted. From then on the cluster
-controller writes it, because only that controller creates and deletes member pods.
+controller writes it, because only that controller creates and deletes member pods. It hands a
+quorum recovery back in the phase AwaitingConsent, once it has found a survivor.
 """
 
 import hashlib
@@ -9,6 +10,7 @@ from typing import TypedDict, Unpack
 
 import msgspec
 
+from fauna_operator.model.api.consent import Consent, Loss
 from fauna_operator.model.api.restore import (
     DataLoss,
     ExternalBackup,
@@ -16,7 +18,8 @@ from fauna_operator.model.api.restore import (
     RestoreStatus,
 )
 from fauna_operator.model.conditions import condition_status, conditions, readiness
-from fauna_operator.model.dates import iso
+from fauna_operator.model.consent import History, Subject
+from fauna_operator.model.dates import epoch, iso
 from fauna_operator.model.enums import AnyReason, ConditionStatus, ConditionType, RestorePhase
 from fauna_operator.model.limits import bounded
 from fauna_operator.model.objects import Object
@@ -35,6 +38,7 @@ CLUSTER_OWNED_PHASES = frozenset(
 
 
 LATEST = "latest"  # as a target time: the latest recoverable point
+CONSENT_LIFETIME_S = 3_600
 
 
 class RestoreRequest(msgspec.Struct, frozen=True):
@@ -66,7 +70,7 @@ class RestoreRequest(msgspec.Struct, frozen=True):
     def fingerprint(self) -> str:
         """Return `name/hash`, which is the same if the restore is created again from its manifest.
 
-        The hash covers only the source, because `confirm` changes with the cluster's UID.
+        The hash covers only the source, because `confirm` changes with the restore's UID.
         """
         source = msgspec.json.encode(self.resource["spec"]["source"], order="sorted")
         return f"{self.name}/{hashlib.sha256(source).hexdigest()[:8]}"
@@ -86,9 +90,43 @@ class RestoreRequest(msgspec.Struct, frozen=True):
     def accepts_data_loss(self) -> bool:
         """Return whether "latest" may leave out known writes.
 
-        An in-place restore is either confirmed or a dry run, which reports the loss.
+        An in-place restore reports the loss in its consent, or as the result of its dry run.
         """
-        return self.spec.confirm.accept_data_loss or self.spec.target.in_place is not None
+        new_cluster = self.spec.target.new_cluster
+        return new_cluster is None or new_cluster.accept_data_loss
+
+    @property
+    def is_confirmed(self) -> bool:
+        """Return whether `spec.confirm` has the code that the status offers."""
+        return self.status.consent is not None and self.spec.confirm == self.status.consent.code
+
+    def subject(self, history: History, role_id: str) -> Subject:
+        """Return what the consent is bound to, given the cluster's current history and role."""
+        operation = "recover" if self.from_survivor else "restore"
+        return Subject(operation, self.uid, history, role_id, self.status.cluster_uid)
+
+    def consent_error(self, history: History, role_id: str) -> str:
+        """Return why `spec.confirm` or the offered consent can never take effect, or ""."""
+        consent = self.status.consent
+        if self.spec.confirm and not self.is_confirmed:
+            return (
+                "spec.confirm is not a code that was issued to this FaunaRestore; create another "
+                "one without spec.confirm, and then set it to status.consent.code"
+            )
+        if consent is not None and not self.subject(history, role_id).matches(consent):
+            return (
+                f"the consent is void, because FaunaCluster {self.cluster} has changed its role or "
+                "was restored, or this FaunaRestore is a copy; create another FaunaRestore"
+            )
+        return ""
+
+    def deadline_error(self, now: float) -> str:
+        """Return why it is too late to stop the members, or ""."""
+        start_by = self.status.start_by
+        if not start_by or now < epoch(start_by):
+            return ""
+        outcome = "could not start" if self.is_confirmed else "was not confirmed"
+        return f"the restore {outcome} by {start_by}; create another FaunaRestore"
 
     @property
     def target_index(self) -> int | None:
@@ -119,6 +157,9 @@ class RestoreChanges(TypedDict, total=False):
     cause: AnyReason | None
     phase: RestorePhase
     message: str
+    cluster_uid: str
+    consent: Consent | None
+    start_by: str
     source: ExternalBackup | None
     target_index: int
     warnings: tuple[str, ...]
@@ -134,6 +175,22 @@ class RestoreChanges(TypedDict, total=False):
     state_hash: str
     possible_data_loss: DataLoss | None
     safety_backup_name: str
+
+
+def awaiting_consent(subject: Subject, loss: Loss, terms: str, now: float) -> RestoreChanges:
+    """Return the status fields with which a restore offers its only consent."""
+    consent = subject.offer(loss, terms, now + CONSENT_LIFETIME_S)
+    return {
+        "phase": RestorePhase.AWAITING_CONSENT,
+        "message": consent_request(consent),
+        "consent": consent,
+        "start_by": consent.expires_at,
+    }
+
+
+def consent_request(consent: Consent) -> str:
+    """Return the message of a restore that waits for `spec.confirm`."""
+    return f"{consent.message} To proceed, set spec.confirm to {consent.code}."
 
 
 def updated_restore_status(

@@ -136,7 +136,6 @@ def _in_place_restore(desired: Desired, name: str, component: str, source: Manif
         "spec": {
             "source": source,
             "target": {"inPlace": {"clusterName": desired.name, "safetyBackup": False}},
-            "confirm": {"clusterUID": desired.uid, "acceptDataLoss": True},
         },
     }
 
@@ -149,6 +148,18 @@ def is_automatic(resource: Object) -> bool:
 def is_reseed(resource: Object) -> bool:
     """Return whether a FaunaRestore was created by the operator to reseed a standby."""
     return _component(resource) == names.RESEED
+
+
+def needs_consent(request: RestoreRequest) -> bool:
+    """Return whether a restore needs `spec.confirm`.
+
+    One that the operator creates does not. The policy or the FaunaRoleChange that it stems from is
+    checked instead, before the members are stopped, so its label alone permits nothing.
+    """
+    if request.spec.target.in_place is None or request.spec.dry_run:
+        return False
+    is_own = is_automatic(request.resource) or is_reseed(request.resource)
+    return request.from_survivor or not is_own
 
 
 def _component(resource: Object) -> str:

@@ -24,6 +24,7 @@ from fauna_operator.model import (
 )
 from fauna_operator.policy import DEFAULT_POLICY
 from fauna_operator.render import member_pod
+from support.k8s.fake_restore import with_consent
 from support.process.cluster import Cluster, MemberProcess, wait_until
 
 pytestmark = pytest.mark.process
@@ -39,9 +40,8 @@ RESOURCE = {
     "spec": {
         "source": {"survivingMember": {"auto": True}},
         "target": {"inPlace": {"clusterName": "orders"}},
-        "confirm": {"clusterUID": "u1", "acceptDataLoss": True},
     },
-    "status": {"phase": "Accepted", "startedAt": "2026-01-01T00:00:00Z"},
+    "status": {"phase": "Accepted", "startedAt": "2026-01-01T00:00:00Z", "clusterUID": "u1"},
 }
 
 
@@ -81,6 +81,7 @@ def test_operator_recovers_real_cluster_from_survivor(shared_cluster: Cluster) -
     refused = recover(observe(members, identity, request))
     assert "is the leader and has a quorum" in str(refused.actions[0])
 
+    request = with_consent(request, identity)
     survivor, *lost = members
     for member in lost:
         member.kill()

@@ -3,12 +3,15 @@
 If a wait times out, the exception includes the restore's status.
 """
 
+import contextlib
 import json
+import threading
+import time
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from devcluster.api import Json
+from devcluster.api import Json, Refused
 from devcluster.commands import wait_for
 from devcluster.deploy import API_PATH, Database
 from devcluster.progress import say
@@ -28,11 +31,9 @@ class Restores:
         return f"{API_PATH}/namespaces/{self.database.namespace}/faunarestores"
 
     def create(self, name: str, source: Json, target: Json | None = None, **spec: Any) -> None:
-        """Create a FaunaRestore. Without `target`, it is a confirmed in-place restore."""
-        if target is None:
-            target = {"inPlace": {"clusterName": self.database.name}}
-            uid = self.database.resource()["metadata"]["uid"]
-            spec = {"confirm": {"clusterUID": uid, "acceptDataLoss": True}, **spec}
+        """Create a FaunaRestore. Without `target`, it is in place, and a thread confirms it."""
+        confirms = target is None and not spec.keys() & {"confirm", "dryRun"}
+        target = target or {"inPlace": {"clusterName": self.database.name}}
         self.database.cluster.api.create(
             self.path,
             {
@@ -42,6 +43,18 @@ class Restores:
                 "spec": {"source": source, "target": target, **spec},
             },
         )
+        if confirms:
+            threading.Thread(target=self._confirm, args=(name,), daemon=True).start()
+
+    def _confirm(self, name: str) -> None:
+        """Confirm a restore once it offers a code. Give up if it ends or is deleted."""
+        with contextlib.suppress(Refused, OSError):  # the test notices an unconfirmed restore
+            while (status := self.status(name)).get("phase") not in ("Completed", "Failed"):
+                if consent := status.get("consent"):
+                    patch = {"spec": {"confirm": consent["code"]}}
+                    self.database.cluster.api.merge(f"{self.path}/{name}", patch)
+                    return
+                time.sleep(POLL_INTERVAL_S)
 
     def status(self, name: str) -> Json:
         found: Json = self.database.cluster.api.get(f"{self.path}/{name}").get("status", {})

@@ -26,9 +26,12 @@ from fauna_operator.model import (
     Progress,
     names,
 )
+from fauna_operator.model.api.consent import Loss
 from fauna_operator.model.conditions import find_condition
+from fauna_operator.model.consent import history_of
+from fauna_operator.model.identity import ClusterIdentity
 from fauna_operator.model.objects import ANY_LABELS, Labels, Manifest
-from fauna_operator.model.restores import CLUSTER_OWNED_PHASES
+from fauna_operator.model.restores import CLUSTER_OWNED_PHASES, RestoreRequest
 from support.job_results import example
 from support.k8s.api_faults import InvariantViolation
 from support.k8s.copies import deep_copy
@@ -38,6 +41,17 @@ PVC, POD, RESTORE = "PersistentVolumeClaim", "Pod", "FaunaRestore"
 RESTORED_LAST = 5
 TICK_S = 3.0
 IDLE_TICKS = 7  # longer than the operator waits for a missing leader
+ALL_WRITES = Loss(after="1970-01-01T00:00:00Z")
+
+
+def with_consent(
+    request: RestoreRequest, identity: ClusterIdentity, loss: Loss = ALL_WRITES, role_id: str = ""
+) -> RestoreRequest:
+    """Return a restore that is confirmed for this cluster. A `role_id` of "" is unknown."""
+    consent = request.subject(history_of(identity), role_id).offer(loss, "", 0)
+    spec = msgspec.structs.replace(request.spec, confirm=consent.code)
+    status = msgspec.structs.replace(request.status, consent=consent)
+    return msgspec.structs.replace(request, spec=spec, status=status)
 
 
 @dataclass
@@ -79,6 +93,7 @@ class RestoreEnvironment(ClusterEnvironment):
     newest_backup: str = "b1"  # the backup that a Job selects
     newest_subfolder: str = ""  # the folder of the store in which it finds that backup
     job_fails: bool = False
+    confirms_restores: bool = True  # the user sets `spec.confirm` as soon as a code is offered
     unreadable: bool = False  # the store's Secret is missing, so validation Jobs never start
     unschedulable: set[int] = field(default_factory=set)  # members whose node is tainted
     inspections: dict[str, Manifest] = field(default_factory=dict)  # the results, by Job name
@@ -114,6 +129,13 @@ class RestoreEnvironment(ClusterEnvironment):
         return example(
             "dry run by ID", **point, target_index=target, subfolder=self.newest_subfolder
         )
+
+    async def replace_status(self, resource: Manifest) -> Manifest:
+        try:
+            return await super().replace_status(resource)
+        finally:  # the write may have succeeded although its response is lost
+            if resource["kind"] == RESTORE and self.confirms_restores:
+                self.confirm_restore(resource["metadata"]["name"])
 
     async def create(self, manifest: Manifest) -> Manifest:
         stored = deep_copy(manifest)
@@ -379,8 +401,7 @@ class RestoreEnvironment(ClusterEnvironment):
     # -- Actions of users ----------------------------------------------------------------------
 
     def request_restore(self, source: Manifest, name: str, **in_place: Any) -> None:
-        """Create a confirmed in-place FaunaRestore."""
-        cluster = self.objects[names.KIND, NAME]
+        """Create an in-place FaunaRestore. See `confirms_restores`."""
         self.put(
             {
                 "apiVersion": names.API_VERSION,
@@ -389,10 +410,17 @@ class RestoreEnvironment(ClusterEnvironment):
                 "spec": {
                     "source": source,
                     "target": {"inPlace": {"clusterName": NAME, **in_place}},
-                    "confirm": {"clusterUID": cluster["metadata"]["uid"], "acceptDataLoss": True},
                 },
             }
         )
+
+    def confirm_restore(self, name: str) -> None:
+        """Set `spec.confirm` to the code that a FaunaRestore offers, if it offers one."""
+        restore = self.objects.get((RESTORE, name), {})
+        consent = restore.get("status", {}).get("consent")
+        if consent and "confirm" not in restore["spec"]:
+            restore["spec"]["confirm"] = consent["code"]
+            self._bump_version(restore)
 
     def restores(self) -> dict[str, str]:
         """Return the phase of every FaunaRestore."""

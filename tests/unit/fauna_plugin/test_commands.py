@@ -290,12 +290,23 @@ def test_in_place_restore_is_dry_run_without_accept_data_loss(plugin: Plugin) ->
     assert matches_schema({"spec": created["spec"]}, schema("restore"))
 
 
-def test_survivor_restore_confirms_with_cluster_uid(plugin: Plugin) -> None:
-    plugin.run("restore", "--survivor", "auto", "--in-place", "orders", "--accept-data-loss")
+@pytest.mark.parametrize("phase", ["AwaitingConsent", "Failed"])
+def test_accepted_restore_is_confirmed_with_its_own_code(plugin: Plugin, phase: str) -> None:
+    code, message = "recover-0123456789", "Writes may be lost."
+    consent = {"code": code, "loss": {}, "message": message, "expiresAt": "2026-01-01T00:00:00Z"}
+    plugin.put(outcome={"phase": phase, "consent": consent})
+    arguments = ("--survivor", "auto", "--in-place", "orders", "--accept-data-loss", "--no-wait")
+
+    result = plugin.run("restore", *arguments)
+
     spec = plugin.created("faunarestores")["spec"]
     assert {"survivingMember": {"auto": True}} == spec["source"]
-    assert {"clusterUID": "u-1", "acceptDataLoss": True} == spec["confirm"]
+    assert {"source", "target"} == spec.keys()
     assert matches_schema({"spec": spec}, schema("restore"))
+    patches = [json.loads(args[-1]) for args in plugin.kubectl_calls() if "patch" in args]
+    is_offered = phase == "AwaitingConsent"
+    assert [{"spec": {"confirm": code}}] * is_offered == patches
+    assert (is_offered, is_offered) == (result.exit_code == 0, message in result.output)
 
 
 @pytest.mark.parametrize("accepts", [False, True])
@@ -303,7 +314,7 @@ def test_restore_to_new_cluster_passes_on_consent(plugin: Plugin, *, accepts: bo
     plugin.put(**{"faunabackups.fauna.dev/b-1": {"spec": {"clusterRef": {"name": "orders"}}}})
     plugin.run("restore", "b-1", "--to", "copy", *["--accept-data-loss"] * accepts)
     spec = plugin.created("faunarestores")["spec"]
-    assert ({"acceptDataLoss": True} if accepts else None) == spec.get("confirm")
+    assert accepts == spec["target"]["newCluster"].get("acceptDataLoss", False)
     assert matches_schema({"spec": spec}, schema("restore"))
 
 

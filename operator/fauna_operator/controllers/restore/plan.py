@@ -1,9 +1,9 @@
 """The planner for a FaunaRestore, up to the point where the cluster controller takes over.
 
-    Pending → Validating → Completed                        dry run
-    Pending → Validating → [SafetyBackup] → Accepted → …    in place, from a backup
-    Pending → Accepted → …                                  in place, from a surviving member
-    Pending → [Validating] → Creating → Completed           into a new cluster
+    Pending → Validating → Completed                                      dry run
+    Pending → Validating → AwaitingConsent → [SafetyBackup] → Accepted    in place, from a backup
+    Pending → Accepted → AwaitingConsent → Accepted                       in place, from a survivor
+    Pending → [Validating] → Creating → Completed                         into a new cluster
 
 `plan` is pure. Each step either writes a new status or creates one object, and the inputs of a step
 are stored in the status before it runs.
@@ -21,9 +21,11 @@ import msgspec
 from fauna_operator.model import Desired, Job, names
 from fauna_operator.model.api.cluster_data import Bootstrap, BootstrapRestore
 from fauna_operator.model.api.cluster_status import ClusterStatus
+from fauna_operator.model.api.consent import Loss
 from fauna_operator.model.api.restore import ExternalBackup, RestoreStatus
 from fauna_operator.model.backups import Backup
 from fauna_operator.model.conditions import find_condition
+from fauna_operator.model.consent import History, reported_history
 from fauna_operator.model.dates import epoch, iso
 from fauna_operator.model.enums import (
     AnyReason,
@@ -40,16 +42,19 @@ from fauna_operator.model.restores import (
     TERMINAL_PHASES,
     RestoreChanges,
     RestoreRequest,
+    awaiting_consent,
+    consent_request,
     updated_restore_status,
 )
 from fauna_operator.model.results.jobs import ValidationResult
 from fauna_operator.policy import OperatorPolicy
 from fauna_operator.render.customize import supersedes, template_error
 from fauna_operator.render.ownership import conflict_message
-from fauna_operator.render.restores import RestoreJobSpec, trial_job
+from fauna_operator.render.restores import RestoreJobSpec, needs_consent, trial_job
 
 UNUSED_CLUSTER_ID = "0" * 32  # for a validation Job, which creates no member
 STALLED_S = 60.0  # a shorter fault of the archiver may only be its restart
+START_S_MIN = 600  # the time to stop the members that is left after a long safety backup
 
 
 class TargetCluster(msgspec.Struct, frozen=True):
@@ -58,6 +63,11 @@ class TargetCluster(msgspec.Struct, frozen=True):
     desired: Desired
     status: ClusterStatus
     spec: Manifest = {}  # the stored spec, unparsed
+
+    @property
+    def situation(self) -> tuple[History, str]:
+        """Return the history and the role ID that a consent is bound to."""
+        return reported_history(self.status), self.status.get("confirmationCode", "")
 
 
 class Observation(msgspec.Struct, frozen=True):
@@ -99,6 +109,7 @@ def plan(
         return _validate(request, observed, now, _desired(request, observed, policy))
     steps = {
         RestorePhase.PENDING: _start,
+        RestorePhase.AWAITING_CONSENT: _await_consent,
         RestorePhase.SAFETY_BACKUP: _await_safety_backup,
         RestorePhase.CREATING: _create_cluster,
     }
@@ -119,7 +130,8 @@ def _skip_if_applied(request: RestoreRequest, observed: Observation, now: float)
             "repeated; to restore again, use a different name"
         )
         return _update_status(request, now, phase=RestorePhase.COMPLETED, message=message)
-    if not target.status.get("clusterID") and _rejection(request, observed):
+    is_in_place = request.spec.target.in_place is not None
+    if not target.status.get("clusterID") and (is_in_place or _rejection(request, observed)):
         # The cluster may be about to adopt volumes that record this restore.
         return _wait(request, now, f"FaunaCluster {request.cluster} has no identity yet")
     return None
@@ -133,19 +145,17 @@ def _rejection(request: RestoreRequest, observed: Observation) -> str:
     """Return why the restore can never succeed, or "". This is checked before every step."""
     if request.spec.target.in_place is None:
         return _new_cluster_rejection(request, observed)
-    target, confirm = observed.target, request.spec.confirm
+    target = observed.target
     if target is None:
         phase, deleted = request.status.phase, f"FaunaCluster {request.cluster} was deleted"
         if phase in (RestorePhase.STARTING, RestorePhase.SCALING_UP):
             deleted += " after the point of no return; its retained volumes hold the restored data"
         return deleted if phase != RestorePhase.PENDING else ""
-    if request.spec.dry_run and not confirm.cluster_uid:
-        return ""
-    if confirm.cluster_uid != target.desired.uid:
-        return f"confirm.clusterUID does not match the UID of FaunaCluster {request.cluster}"
-    if not confirm.accept_data_loss and not request.spec.dry_run:
-        return "confirm.acceptDataLoss must be true for an in-place restore"
-    return ""
+    if request.status.cluster_uid not in ("", target.desired.uid):
+        return f"FaunaCluster {request.cluster} was deleted and created again"
+    if request.status.phase in CLUSTER_OWNED_PHASES:
+        return ""  # the cluster controller checks the consent up to the point of no return
+    return request.consent_error(*target.situation)
 
 
 def _new_cluster_rejection(request: RestoreRequest, observed: Observation) -> str:
@@ -186,7 +196,10 @@ def _start(request: RestoreRequest, observed: Observation, now: float) -> Step:
         return _wait(request, now, why)
     if observed.other_restores:
         return _wait(request, now, f"waiting for FaunaRestore {', '.join(observed.other_restores)}")
-    return _update_status(request, now, **_first_phase(request, source) | {"source": source})
+    changes = _first_phase(request, source) | {"source": source}
+    if request.spec.target.in_place is not None and observed.target is not None:
+        changes["cluster_uid"] = observed.target.desired.uid
+    return _update_status(request, now, **changes)
 
 
 def _first_phase(request: RestoreRequest, source: ExternalBackup | None) -> RestoreChanges:
@@ -376,7 +389,7 @@ def _missing_consent(request: RestoreRequest, observed: Observation, job: Job, n
             return (
                 "the source cluster is running but its log is not being archived, so its writes "
                 f"after {last} would be left out; correct its ArchiveHealthy condition, or add "
-                "--accept-data-loss (confirm.acceptDataLoss in a manifest)"
+                "--accept-data-loss (target.newCluster.acceptDataLoss in a manifest)"
             )
     return ""
 
@@ -389,9 +402,11 @@ def _after_validation(request: RestoreRequest, observed: Observation, job: Job, 
         if why := _missing_consent(request, observed, job, now):
             return _update_status(request, now, phase=RestorePhase.FAILED, message=why)
         return _store_selection(request, source, job, now)
+    result = job.result(ValidationResult)
+    if needs_consent(request):
+        return _offer_consent(request, observed, result, now)
     if not request.spec.dry_run:
         return _update_status(request, now, **_phase_after_validation(request))
-    result = job.result(ValidationResult)
     index, micros = result.index, result.txn_ts
     loss = request.possible_loss(micros, now)
     return _update_status(
@@ -403,6 +418,39 @@ def _after_validation(request: RestoreRequest, observed: Observation, job: Job, 
         restored_time=iso(micros / 1e6) if micros else "",
         possible_data_loss=loss,
     )
+
+
+def _offer_consent(
+    request: RestoreRequest, observed: Observation, result: ValidationResult, now: float
+) -> Step:
+    """Report what the validated backup would replace, and offer the code that allows it."""
+    target, source = observed.target, request.status.source
+    assert target is not None, "an in-place restore has a target after Pending"
+    assert source is not None, "the source is stored when the restore leaves Pending"
+    cluster = f"{request.namespace}/{request.cluster}"
+    if source.cluster_id == target.status.get("clusterID") and not request.spec.source.standby:
+        loss = Loss(after=iso(result.txn_ts / 1e6))
+        terms = f"Writes to {cluster} after {loss.after} will be lost."
+    else:
+        loss = Loss(items=(f"all data of {cluster}",))
+        terms = f"All data of {cluster} will be replaced with that of another cluster."
+    subject = request.subject(*target.situation)
+    return _update_status(request, now, **awaiting_consent(subject, loss, terms, now))
+
+
+def _await_consent(request: RestoreRequest, observed: Observation, now: float) -> Step:
+    """Move on once the restore is confirmed, unless its occasion has passed."""
+    assert observed.target is not None, "an in-place restore has a target after Pending"
+    why = request.deadline_error(now)
+    is_available = find_condition(observed.target.status, ConditionType.AVAILABLE, "True")
+    if request.from_survivor and is_available:
+        why = f"FaunaCluster {request.cluster} is available again, so there is nothing to recover"
+    if why:
+        return _update_status(request, now, phase=RestorePhase.FAILED, message=why)
+    if not request.is_confirmed:
+        assert request.status.consent is not None, "it is stored together with the phase"
+        return _wait(request, now, consent_request(request.status.consent))
+    return _update_status(request, now, **_phase_after_validation(request))
 
 
 def validation_job_name(request: RestoreRequest) -> str:
@@ -425,6 +473,9 @@ def _desired(request: RestoreRequest, observed: Observation, policy: OperatorPol
 def _await_safety_backup(request: RestoreRequest, observed: Observation, now: float) -> Step:
     """Back up the data that the restore will overwrite, and wait for that backup."""
     name, safety_backup = request.status.safety_backup_name, observed.safety_backup
+    has_started = safety_backup is not None and safety_backup.record.phase != BackupPhase.PENDING
+    if not has_started and (why := request.deadline_error(now)):
+        return _update_status(request, now, phase=RestorePhase.FAILED, message=why)
     if safety_backup is None:
         return Step(create=_safety_backup_manifest(request, observed))
     if (
@@ -447,6 +498,7 @@ def _await_safety_backup(request: RestoreRequest, observed: Observation, now: fl
         now,
         phase=RestorePhase.ACCEPTED,
         message="waiting for the cluster controller to start the restore",
+        start_by=max(request.status.start_by, iso(epoch(record.completed_at) + START_S_MIN)),
     )
 
 

@@ -16,6 +16,7 @@ from fauna_operator.model.api.common import (
     TargetTime,
     Time,
 )
+from fauna_operator.model.api.consent import Consent, ConsentCode
 from fauna_operator.model.api.markers import (
     OPTIONAL,
     REQUIRED,
@@ -25,7 +26,6 @@ from fauna_operator.model.api.markers import (
     KeyedBy,
     Keywords,
     Length,
-    Pattern,
     Range,
     Rule,
     marked,
@@ -173,6 +173,10 @@ class NewCluster(msgspec.Struct, frozen=True, rename="camel"):
     spec: Annotated[Mapping[str, Any], _STORAGE_SIZE, REQUIRED] = {}
     """The spec of the new FaunaCluster, without `bootstrap`."""
 
+    accept_data_loss: bool = False
+    """Lets a restore of `latest` leave out known writes that cannot be restored. It never allows an
+    earlier cluster of the same name to be selected."""
+
 
 @marked(
     Rule(
@@ -192,29 +196,19 @@ class RestoreTarget(msgspec.Struct, frozen=True, rename="camel"):
     """Create a FaunaCluster for the restored data. It gets its own cluster ID."""
 
 
-class Confirm(msgspec.Struct, frozen=True, rename="camel"):
-    """The consent to replace an existing cluster's data, or to leave out known writes."""
-
-    cluster_uid: Annotated[str, Length(max=64), Pattern("^[-A-Za-z0-9]*$")] = msgspec.field(
-        name="clusterUID", default=""
-    )
-    """The `metadata.uid` of the target FaunaCluster. It prevents a restore into the wrong
-    cluster."""
-
-    accept_data_loss: bool = False
-    """Acknowledges that writes after the restore point are lost. An in-place restore always
-    requires it. A restore of `latest` into a new cluster requires it only if it would leave out
-    known writes. It never allows an earlier cluster of the same name to be selected."""
-
-
 @marked(
-    Rule("self == oldSelf", "spec is immutable; create another FaunaRestore"),
     Rule(
-        "!has(self.target.inPlace) || self.dryRun || (has(self.confirm)"
-        " && has(self.confirm.clusterUID) && self.confirm.clusterUID != ''"
-        " && self.confirm.acceptDataLoss)",
-        "an in-place restore requires confirm.clusterUID (the metadata.uid of the FaunaCluster) "
-        "and confirm.acceptDataLoss set to true",
+        "self.source == oldSelf.source && self.target == oldSelf.target"
+        " && self.timeout == oldSelf.timeout && self.dryRun == oldSelf.dryRun",
+        "only confirm can be set later; create another FaunaRestore",
+    ),
+    Rule(
+        "!has(oldSelf.confirm) || (has(self.confirm) && self.confirm == oldSelf.confirm)",
+        "confirm cannot be changed once it is set; to cancel, delete the FaunaRestore",
+    ),
+    Rule(
+        "!has(self.confirm) || (has(self.target.inPlace) && !self.dryRun)",
+        "confirm requires target.inPlace, and cannot be combined with dryRun",
     ),
     Rule(
         "!has(self.source.survivingMember) || has(self.target.inPlace)",
@@ -228,7 +222,7 @@ class Confirm(msgspec.Struct, frozen=True, rename="camel"):
     ),
 )
 class RestoreSpec(msgspec.Struct, frozen=True, rename="camel"):
-    """The source and the target of the restore. The spec is immutable."""
+    """The source and the target of the restore. Only `confirm` can be set after the creation."""
 
     source: RestoreSource
     """The data to restore. Set exactly one of `backupName`, `external` and `survivingMember`."""
@@ -236,8 +230,9 @@ class RestoreSpec(msgspec.Struct, frozen=True, rename="camel"):
     target: RestoreTarget
     """Where to restore the data. Set exactly one of `inPlace` and `newCluster`."""
 
-    confirm: Confirm = Confirm()
-    """The consent to lose data. An in-place restore requires it, unless it is a dry run."""
+    confirm: Annotated[ConsentCode, OPTIONAL] = ""
+    """The code from `status.consent`, which an in-place restore waits for. A FaunaRestore that is
+    created with a code fails, so a manifest that is applied again has no effect."""
 
     timeout: Duration = "12h"
     """The time limit of the Job that reads the backup."""
@@ -294,6 +289,17 @@ class RestoreStatus(msgspec.Struct, frozen=True, rename="camel", omit_defaults=T
 
     completed_at: Time = ""
     """The time when the restore completed or failed."""
+
+    cluster_uid: str = msgspec.field(name="clusterUID", default="")
+    """The `metadata.uid` of the FaunaCluster whose data is replaced. The restore fails if that
+    object is replaced."""
+
+    consent: Consent | None = None
+    """What an in-place restore would lose, and the code for `spec.confirm` that lets it proceed."""
+
+    start_by: Time = ""
+    """The time after which the restore fails instead of stopping the members. It is the expiry of
+    the consent, and is extended for a safety backup that is running."""
 
     source: Annotated[ExternalBackup, UNVALIDATED] | None = None
     """The location of the backup, as resolved when the restore was accepted."""

@@ -39,6 +39,7 @@ class RestorePhase(StrEnum):
 
     PENDING = "Pending"
     VALIDATING = "Validating"
+    AWAITING_CONSENT = "AwaitingConsent"  # a quorum recovery has it after a first `ACCEPTED`
     SAFETY_BACKUP = "SafetyBackup"
     CREATING = "Creating"  # only for a new cluster
     ACCEPTED = "Accepted"  # the cluster controller writes the status from here on

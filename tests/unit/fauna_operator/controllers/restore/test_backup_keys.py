@@ -83,7 +83,6 @@ def key_secret(manifest: dict[str, Any]) -> str:
 
 def created_objects(spec: dict[str, Any], observed: restore_plan.Observation) -> list[Any]:
     """Plan a restore until it waits, and return what it creates. Its validation Job succeeds."""
-    spec = {"confirm": {"clusterUID": "u1", "acceptDataLoss": True}, **spec}
     resource, created = {"metadata": METADATA, "spec": spec, "status": {}}, []
     result = {"from_cluster_id": ID, "backup_id": "b1", "index": 7}
     for _ in range(10):
@@ -92,6 +91,8 @@ def created_objects(spec: dict[str, Any], observed: restore_plan.Observation) ->
         )
         if step.status is not None:
             resource["status"] = step.status.as_dict
+            if step.status.consent is not None:
+                resource["spec"] = {**spec, "confirm": step.status.consent.code}
         elif step.create is not None:
             created.append(step.create)
             if step.create["kind"] != "Job":

@@ -401,11 +401,11 @@ def test_latest_needs_consent_while_the_running_source_is_not_archived(
         for kind, state in states.items()
     ]
     source = {"status": {"clusterID": "a" * 32, "conditions": entries}}
-    spec = {
+    spec: dict[str, Any] = {
         "source": {"external": {"storage": STORAGE}},
         "target": {"newCluster": {"name": "copy", "spec": {"storage": {"size": "1Gi"}}}},
-        "confirm": {"acceptDataLoss": consents},
     }
+    spec["target"]["newCluster"]["acceptDataLoss"] = consents
     status = {"phase": "Validating", "source": {"storage": STORAGE}}
     metadata = {"name": "back", "namespace": NAMESPACE, "uid": "r1"}
     request = RestoreRequest.from_resource({"metadata": metadata, "spec": spec, "status": status})

@@ -13,9 +13,11 @@ import pytest
 
 from fauna_operator.controllers.restore.plan import Observation, Step, TargetCluster, plan
 from fauna_operator.model import ClusterIdentity, Desired, Job, RestoreOrigin, RestoreRequest
+from fauna_operator.model.api.consent import Loss
 from fauna_operator.model.api.restore import ExternalBackup, RestoreSpec
 from fauna_operator.model.api.stores import BackupStore, S3Credentials, S3Store
 from fauna_operator.model.backups import Backup
+from fauna_operator.model.dates import epoch
 from fauna_operator.policy import DEFAULT_POLICY
 from fauna_operator.render import member_pod
 from fauna_operator.render.restores import RestoreJobSpec, restore_job, trial_job
@@ -30,14 +32,13 @@ NAMED = {"backupName": "nightly"}
 IN_PLACE = {"inPlace": {"clusterName": "orders"}}
 NO_SAFETY_BACKUP = {"inPlace": {"clusterName": "orders", "safetyBackup": False}}
 COPY = {"newCluster": {"name": "copy", "spec": {"storage": {"size": "1Gi"}}}}
-CONFIRM = {"clusterUID": "u1", "acceptDataLoss": True}
 BOOTSTRAP = {
     "restore": {"storage": STORED, "clusterID": ID, "backupID": "b1", "timeout": "12h"},
 }
 
 
 def request(source: Any, target: Any, status: Any = None, **spec: Any) -> RestoreRequest:
-    full_spec = {"source": source, "target": target, "confirm": CONFIRM, **spec}
+    full_spec = {"source": source, "target": target, **spec}
     metadata = {"name": "back", "namespace": "shop", "uid": "r1", "resourceVersion": "1"}
     metadata["creationTimestamp"] = "2026-01-01T00:00:00Z"
     return RestoreRequest.from_resource(
@@ -49,7 +50,7 @@ def target(name: str = "orders", bootstrap: Any = None, **status: Any) -> Target
     spec = {"storage": {"size": "1Gi"}, **({"bootstrap": bootstrap} if bootstrap else {})}
     metadata = {"name": name, "namespace": "shop", "uid": "u1"}
     desired = Desired.from_resource({"metadata": metadata, "spec": {"storage": {"size": "1Gi"}}})
-    return TargetCluster(desired, status, spec)
+    return TargetCluster(desired, {"clusterID": ID, **status}, spec)
 
 
 def backup(**record: Any) -> Backup:
@@ -100,19 +101,33 @@ VALIDATION_JOB = Job(
 )
 
 
+def confirmed(in_place: Any, **status: Any) -> RestoreRequest:
+    """Return a restore whose consent was offered at the time 1000, and has been given."""
+    observed = Observation(target(), validation_job=VALIDATION_JOB)
+    offered = plan(
+        request(EXTERNAL, in_place, VALIDATING), observed, 1_000.0, DEFAULT_POLICY
+    ).status
+    assert offered is not None
+    assert offered.consent is not None
+    return request(EXTERNAL, in_place, {**offered.as_dict, **status}, confirm=offered.consent.code)
+
+
 @pytest.mark.parametrize(
     ("restore", "observed", "expected"),
     [
         (request(EXTERNAL, IN_PLACE), Observation(), "Pending: FaunaCluster orders not found"),
         (
-            request(EXTERNAL, IN_PLACE, confirm={"clusterUID": "u2", "acceptDataLoss": True}),
-            Observation(target(clusterID=ID)),
-            "Failed: confirm.clusterUID does not match the UID of FaunaCluster orders",
+            request(EXTERNAL, IN_PLACE, {**VALIDATING, "clusterUID": "u2"}),
+            Observation(target()),
+            "Failed: FaunaCluster orders was deleted and created again",
         ),
         (
-            request(EXTERNAL, IN_PLACE, confirm={"clusterUID": "u1"}),
-            Observation(target(clusterID=ID)),
-            "Failed: confirm.acceptDataLoss must be true for an in-place restore",
+            request(EXTERNAL, IN_PLACE, confirm="restore-0123456789"),
+            Observation(target()),
+            (
+                "Failed: spec.confirm is not a code that was issued to this FaunaRestore; create "
+                "another one without spec.confirm, and then set it to status.consent.code"
+            ),
         ),
         (
             request(EXTERNAL, IN_PLACE),
@@ -145,13 +160,13 @@ VALIDATION_JOB = Job(
             "Validating: Job back-validate is validating the backup",
         ),
         (
-            request(EXTERNAL, IN_PLACE, VALIDATING),
-            Observation(target(), validation_job=VALIDATION_JOB),
+            confirmed(IN_PLACE),
+            Observation(target()),
             "SafetyBackup: creating FaunaBackup back-safety",
         ),
         (
-            request(EXTERNAL, NO_SAFETY_BACKUP, VALIDATING),
-            Observation(target(), validation_job=VALIDATION_JOB),
+            confirmed(NO_SAFETY_BACKUP),
+            Observation(target()),
             ACCEPTED,
         ),
         (
@@ -257,6 +272,40 @@ def test_plan_returns_expected_step(
     restore: RestoreRequest, observed: Observation, expected: str
 ) -> None:
     assert expected == describe(plan(restore, observed, 1_000.0, DEFAULT_POLICY))
+
+
+@pytest.mark.parametrize(
+    ("cluster_id", "loss"),
+    [(ID, Loss(after="1970-01-01T00:00:01Z")), ("ab", Loss(items=("all data of shop/orders",)))],
+)
+def test_consent_names_the_loss(cluster_id: str, loss: Loss) -> None:
+    observed = Observation(target(clusterID=cluster_id), validation_job=VALIDATION_JOB)
+    status = plan(request(EXTERNAL, IN_PLACE, VALIDATING), observed, 1.0, DEFAULT_POLICY).status
+    assert status is not None
+    assert status.consent is not None
+    assert ("AwaitingConsent", loss) == (status.phase, status.consent.loss)
+
+
+@pytest.mark.parametrize(
+    "change",
+    [{"clusterID": "ab"}, {"backupSubpath": "c"}, {"incarnation": 2}, {"confirmationCode": "x"}],
+)
+@pytest.mark.parametrize("phase", ["AwaitingConsent", "SafetyBackup"])
+def test_change_of_role_or_history_voids_the_consent(change: Any, phase: str) -> None:
+    restore = confirmed(IN_PLACE, phase=phase)
+    step = plan(restore, Observation(target(**change)), 1_000.0, DEFAULT_POLICY)
+    assert describe(step).startswith("Failed: the consent is void")
+
+
+def test_only_a_safety_backup_that_has_started_extends_the_deadline() -> None:
+    restore, late = confirmed(IN_PLACE, **SAFETY_BACKUP), epoch("2026-01-01T01:00:01Z")
+
+    def step(safety_backup: Backup) -> Step:
+        return plan(restore, Observation(target(), None, safety_backup), late, DEFAULT_POLICY)
+
+    assert describe(step(backup(startedAt=""))).startswith("Failed: the restore could not start by")
+    assert "SafetyBackup: FaunaBackup back-safety is Running" == describe(step(backup()))
+    assert "2026-01-01T01:10:00Z" == getattr(step(DONE).status, "start_by", "")
 
 
 def test_created_cluster_is_recognized_after_api_server_adds_defaults() -> None:

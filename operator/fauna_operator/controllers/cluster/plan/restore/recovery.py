@@ -33,6 +33,7 @@ from fauna_operator.controllers.cluster.volumes import new_volume_size
 from fauna_operator.model import Action, Annotate, Create, Delete, Job, PersistIdentity, Pvc
 from fauna_operator.model.api.cluster_status import RestoreOrigin
 from fauna_operator.model.api.restore import ExternalBackup
+from fauna_operator.model.consent import history_of
 from fauna_operator.model.dates import iso
 from fauna_operator.model.enums import Reason, RestorePhase
 from fauna_operator.model.names import RESTORE
@@ -42,8 +43,10 @@ from fauna_operator.model.results.jobs import RestoreResult
 from fauna_operator.render.customize import SUPERSEDED, supersedes
 from fauna_operator.render.restores import (
     RestoreJobSpec,
+    auto_restore_name,
     is_automatic,
     is_reseed,
+    needs_consent,
     restore_job,
     restore_pvc,
     source_backups,
@@ -109,12 +112,9 @@ def _prepare(view: View, request: RestoreRequest) -> Outcome:
 
 def _precondition_error(view: View, request: RestoreRequest) -> str:
     """Return why a restore must not proceed, or "". This is checked before every step."""
-    confirm, status = request.spec.confirm, request.status
-    dry_run = request.spec.dry_run  # a dry run never reaches the commit point
-    if confirm.cluster_uid != view.desired.uid and not (dry_run and not confirm.cluster_uid):
-        return f"confirm.clusterUID must be the UID of this FaunaCluster, {view.desired.uid}"
-    if not confirm.accept_data_loss and not dry_run:
-        return "confirm.acceptDataLoss must be true"
+    status = request.status
+    if status.cluster_uid != view.desired.uid:
+        return f"FaunaCluster {request.cluster} was deleted and created again"
     if not view.identity.bootstrapped:
         return "the cluster has not been bootstrapped yet"
     if any(each.startswith(f"{request.name}/") for each in view.identity.applied_restores):
@@ -124,7 +124,19 @@ def _precondition_error(view: View, request: RestoreRequest) -> str:
         )
     if status.old_incarnation and status.old_incarnation != view.identity.incarnation:
         return f"another restore has moved the cluster to incarnation {view.identity.incarnation}"
-    return ""
+    return _consent_error(view, request)
+
+
+def _consent_error(view: View, request: RestoreRequest) -> str:
+    """Return why the restore has no consent for the cluster as it is now, or ""."""
+    phase = request.status.phase
+    is_selecting = request.from_survivor and phase == RestorePhase.ACCEPTED
+    if needs_consent(request) and not request.is_confirmed and not is_selecting:
+        return "the restore was not confirmed; create another FaunaRestore"
+    # A restore that has already stopped the cluster may wait for a dead node to be fenced.
+    has_started = phase != RestorePhase.ACCEPTED and view.observed.leader is None
+    error = request.consent_error(history_of(view.identity), view.role.confirmation_code)
+    return error or ("" if has_started else request.deadline_error(view.now))
 
 
 def _restore_in_place(view: View, request: RestoreRequest) -> Outcome:
@@ -164,7 +176,8 @@ def _restore_in_place(view: View, request: RestoreRequest) -> Outcome:
 
 def _why_obsolete(view: View, request: RestoreRequest) -> str:
     """Return why a restore that the operator created must no longer start, or ""."""
-    if is_automatic(request.resource) and not is_total_loss(view):
+    is_current = request.name == auto_restore_name(view.desired, view.identity)
+    if is_automatic(request.resource) and not (is_current and is_total_loss(view)):
         return "a volume may still hold data, or spec.backup.autoRestore was disabled"
     if is_reseed(request.resource) and not may_reseed(view, request):
         return "neither spec.standby.reseed nor a FaunaRoleChange allows this reseed any longer"

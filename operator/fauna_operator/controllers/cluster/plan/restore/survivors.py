@@ -1,7 +1,8 @@
 """Selection of the surviving member from which a cluster recovers after losing quorum.
 
 The survivor is the member with the newest log among those that have a state. It is selected
-before any member is stopped, because a stopped member cannot be queried. If a leader appears before
+before any member is stopped, because a stopped member cannot be queried. The first selection only
+offers the consent, and the selection is repeated once that is given. If a leader appears before
 the commit point (see `recovery.py`), the recovery fails and the cluster continues unchanged.
 Afterwards, the new incarnation rejects members of the old one (safety rule 25 in
 docs/internals/safety.md).
@@ -24,10 +25,13 @@ from fauna_operator.controllers.cluster.plan.fencing import (
 )
 from fauna_operator.controllers.cluster.plan.view import EXIT_IDENTITY, Outcome, View
 from fauna_operator.model import Action, Create, MemberResponse, Pod
+from fauna_operator.model.api.consent import Loss
 from fauna_operator.model.api.restore import DataLoss
+from fauna_operator.model.consent import history_of
+from fauna_operator.model.dates import epoch
 from fauna_operator.model.desired import quorum
 from fauna_operator.model.enums import Reason, RestorePhase
-from fauna_operator.model.restores import RestoreChanges, RestoreRequest
+from fauna_operator.model.restores import RestoreChanges, RestoreRequest, awaiting_consent
 from fauna_operator.render import member_pod
 
 LEADERLESS_S_MIN = 15.0  # a shorter period without a leader may be an ordinary election
@@ -115,11 +119,30 @@ def _record_selection(view: View, request: RestoreRequest, response: MemberRespo
         "possible_data_loss": loss,
         "warnings": warnings,
     }
+    source = f"member {response.member_id} at log index {response.last}"
     if request.spec.dry_run:
-        source = f"member {response.member_id} at log index {response.last}"
         message = "; ".join((f"would recover from {source}", f"{loss} would be lost", *warnings))
         fields |= {"phase": RestorePhase.COMPLETED, "message": message}
+    elif not request.is_confirmed:
+        cluster = f"{request.namespace}/{request.cluster}"
+        terms = f"Recovers from {source}. Writes to {cluster} after {loss.after} may be lost."
+        subject = request.subject(history_of(view.identity), view.role.confirmation_code)
+        fields |= awaiting_consent(subject, Loss(loss.after), terms, view.now)
+    elif not _has_selection(request) and _exceeds_consent(request, response, loss):
+        why = f"a recovery from {source} may lose more than was confirmed: {loss}"
+        return fail_restore(view, request, f"{why}; create another FaunaRestore")
     return report(view, request, **fields)
+
+
+def _exceeds_consent(request: RestoreRequest, survivor: MemberResponse, loss: DataLoss) -> bool:
+    """Return whether the survivor may lack writes that the one named in the consent had.
+
+    A member that has restarted can report an earlier transaction although its log is unchanged.
+    """
+    status = request.status
+    assert status.consent is not None, "only called for a confirmed recovery"
+    has_same_log = survivor.member_id == status.member and survivor.last >= status.restored_index
+    return not has_same_log and epoch(loss.after) < epoch(status.consent.loss.after)
 
 
 def _newer_logs(view: View, survivor: MemberResponse) -> tuple[str, ...]:

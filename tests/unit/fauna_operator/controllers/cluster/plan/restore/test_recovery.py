@@ -27,9 +27,11 @@ from fauna_operator.model import (
     UpdateRestoreStatus,
     Watermark,
 )
-from fauna_operator.model.api.restore import Confirm, DataLoss
+from fauna_operator.model.api.consent import Loss
+from fauna_operator.model.api.restore import DataLoss
 from fauna_operator.policy import DEFAULT_POLICY
 from fauna_operator.render import member_pod
+from support.k8s.fake_restore import with_consent
 
 ID = "6f1c2b0e9a7d4f53b8e1d2c3a4f5e607"
 NOW = 1_000.0
@@ -46,14 +48,12 @@ STORED = {"storage": {"pvc": {"claimName": "nas"}}, "clusterID": ID, "backupID":
 
 
 def request(spec_source: dict[str, Any], uid: str = "u1", **status: Any) -> RestoreRequest:
-    spec = {
-        "source": spec_source,
-        "target": {"inPlace": {"clusterName": "orders"}},
-        "confirm": {"clusterUID": uid, "acceptDataLoss": True},
-    }
+    """Return a confirmed restore of the FaunaCluster with this UID."""
+    spec = {"source": spec_source, "target": {"inPlace": {"clusterName": "orders"}}}
     metadata = {"name": "back", "namespace": "shop", "uid": "r1", "resourceVersion": "1"}
-    full_status = {"phase": "Accepted", "startedAt": "2026-01-01T00:00:00Z", **status}
-    return RestoreRequest.from_resource({"metadata": metadata, "spec": spec, "status": full_status})
+    full_status = {"phase": "Accepted", "startedAt": "2026-01-01T00:00:00Z", "clusterUID": uid}
+    resource = {"metadata": metadata, "spec": spec, "status": {**full_status, **status}}
+    return with_consent(RestoreRequest.from_resource(resource), IDENTITY)
 
 
 def pod(member_id: int, **overrides: Any) -> Pod:
@@ -126,6 +126,8 @@ LEADING = response(
 @pytest.mark.parametrize("phase", ["Accepted", "Fencing"])
 def test_recovery_fails_if_a_leader_exists(phase: str) -> None:
     restore = request(AUTO) if phase == "Accepted" else fencing_request(1, 9)
+    role_id = view(LEADING, restore=restore).role.confirmation_code
+    restore = with_consent(restore, IDENTITY, role_id=role_id)
 
     outcome = recover(
         view(response(1, 9), LEADING, restore=restore, pods=(pod(1),), pvcs=(pvc(1),))
@@ -287,7 +289,7 @@ def test_named_survivor_is_rejected_if_another_member_has_more_entries() -> None
 
 
 @pytest.mark.parametrize(
-    ("uid", "message"), [("u2", "confirm.clusterUID must be the UID of this FaunaCluster, u1")]
+    ("uid", "message"), [("u2", "FaunaCluster orders was deleted and created again")]
 )
 def test_wrong_cluster_uid_is_rejected(uid: str, message: str) -> None:
     """The cluster controller repeats the restore controller's check."""
@@ -296,9 +298,27 @@ def test_wrong_cluster_uid_is_rejected(uid: str, message: str) -> None:
     assert [f"report back Failed: {message}"] == action_texts(outcome)
 
 
+@pytest.mark.parametrize(
+    ("member_id", "last", "txn_s", "phase"),
+    [(1, 9, 50, "Fencing"), (1, 9, 40, "Fencing"), (2, 9, 50, "Fencing"), (2, 8, 40, "Failed")],
+)
+def test_survivor_must_be_within_the_confirmed_loss(
+    member_id: int, last: int, txn_s: int, phase: str
+) -> None:
+    offered = request(AUTO, member=1, restoredIndex=9)
+    restore = with_consent(offered, IDENTITY, Loss("1970-01-01T00:00:50Z"))
+    survivor = response(member_id, last, txn_ts=txn_s * 1_000_000)
+
+    outcome = recover(
+        view(survivor, restore=restore, pods=(pod(member_id),), pvcs=(pvc(member_id),))
+    )
+
+    assert action_texts(outcome)[0].startswith(f"report back {phase}")
+
+
 def test_dry_run_reports_survivor_and_data_loss_without_confirmation() -> None:
     restore = request(AUTO)
-    spec = msgspec.structs.replace(restore.spec, confirm=Confirm(), dry_run=True)
+    spec = msgspec.structs.replace(restore.spec, confirm="", dry_run=True)
     dry_run = msgspec.structs.replace(restore, spec=spec)
 
     outcome = recover(
