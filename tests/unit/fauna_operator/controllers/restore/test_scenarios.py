@@ -377,9 +377,12 @@ def test_stale_operator_does_not_recreate_pods_of_old_incarnation() -> None:
 def test_each_successive_restore_increments_incarnation_once() -> None:
     env = ready_cluster()
     env.request_restore(EXTERNAL, "one", safetyBackup=False)
+    env.request_restore(EXTERNAL, "queued", safetyBackup=False)
+    run(env)
+    assert "the consent is void" in restore_status(env, "queued")["message"]
     env.request_restore(EXTERNAL, "two", safetyBackup=False)
     run(env)
-    assert {"one": "Completed", "two": "Completed"} == env.restores()
+    assert {"one": "Completed", "queued": "Failed", "two": "Completed"} == env.restores()
     assert 3 == env.current_incarnation()
     for member_id in voters(env)[:2]:
         env.destroy_volume(member_id)
