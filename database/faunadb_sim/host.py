@@ -224,7 +224,9 @@ class Process:
         def store() -> None:
             work()
             host.scheduler.coverage["checkpoint taken"] += 1
-            host.scheduler.coverage["commits waited for a checkpoint"] += self.state.is_flushing
+            host.scheduler.coverage["commits waited for a checkpoint"] += (
+                self.state.unstored.is_flushing
+            )
             host.later(host.sync_us(), "checkpoint done", partial(host.act, done))
 
         is_slow = host.options.slow_checkpoints and host.scheduler.occurs(SLOW_CHECKPOINTS)

@@ -324,7 +324,7 @@ MUTATIONS = (
     Mutation(
         name="new leader ignores entries that are applied but not stored",
         file="node/state/applied.py",
-        old="        tail = (*self._unflushed, *tail)\n",
+        old="        tail = (*self.unstored.entries, *tail)\n",
         new="",
         test=f"{BOUNDED}::test_new_leader_sees_entries_that_it_has_not_stored_yet",
     ),

@@ -183,8 +183,8 @@ class Member:
         Work that earlier batches left over first gets one time slice. Call this again soon while
         `has_backlog` is true.
         """
-        if self.state.is_flushing:
-            self.state.continue_flush()
+        if self.state.unstored.is_flushing:
+            self.state.unstored.continue_flush()
             self.leadership.check_lease()
         self._pace_apply()
         self.state.run_queue.next_slice()
@@ -199,15 +199,17 @@ class Member:
     def has_backlog(self) -> bool:
         """Whether work is waiting for the next `flush_batch`."""
         return (
-            self.state.can_continue_flush or bool(self.state.run_queue) or self.router.has_backlog
+            self.state.unstored.can_continue_flush
+            or bool(self.state.run_queue)
+            or self.router.has_backlog
         )
 
     @property
     def ticks_until_due(self) -> int:
         """The number of ticks, at least 1, for which the member can sleep if no event arrives."""
         is_busy = (
-            self.state.is_flushing
-            or self.state.is_flush_due
+            self.state.unstored.is_flushing
+            or self.state.unstored.is_due
             or self._effects.is_syncing
             or self._stall_ticks
             or self._is_starting_to_lead
@@ -215,7 +217,7 @@ class Member:
             or self.coordinator.is_disk_check_urgent
         )
         ticks = 1 if is_busy else min(self.core.ticks_until_due, SLEEP_TICKS_MAX)
-        if self.state.unstored_bytes:
+        if self.state.unstored.size_bytes:
             return max(1, min(ticks, self._flush_at_tick - self._ticks))
         return ticks
 
@@ -223,7 +225,7 @@ class Member:
         """Advance the timers by `count` ticks, at most `ticks_until_due`, and do what is due."""
         elapsed = ElapsedTicks(self._ticks, self._ticks + count)
         self._ticks = elapsed.end
-        if self._ticks >= self._flush_at_tick or self.state.is_flush_due:
+        if self._ticks >= self._flush_at_tick or self.state.unstored.is_due:
             self.state.start_flush()
         if self._is_starting_to_lead and self.leadership.start():
             self.router.leader_changed()
@@ -310,7 +312,7 @@ class Member:
         if self.core.role is Role.LEADER:
             for entry in audited(entries):
                 self.on_audited(entry)
-        if not self.state.unstored_bytes:
+        if not self.state.unstored.size_bytes:
             self._flush_at_tick = self._ticks + FLUSH_AFTER_TICKS
         self.state.apply(entries)
         self.coordinator.applied(entries)
@@ -379,15 +381,17 @@ class Member:
         them accumulate. They drain without further messages, so refusing more cannot deadlock.
         """
         return (
-            self.state.is_backlogged
-            and self.state.unstored_bytes + self.core.unapplied_bytes > self.memory.backlog_bytes
+            self.state.unstored.is_backlogged
+            and self.state.unstored.size_bytes + self.core.unapplied_bytes
+            > self.memory.backlog_bytes
         )
 
     def _pace_apply(self) -> None:
         """Pause or resume the delivery of committed entries, to match the speed of the store."""
         # Deferred entries are few and do not drain, so no request should wait for their memory.
-        self.memory.count_unstored(self.state.unstored_bytes if self.state.is_flush_due else 0)
-        if self.state.is_backlogged != self._is_apply_paused:
+        unstored = self.state.unstored
+        self.memory.count_unstored(unstored.size_bytes if unstored.is_due else 0)
+        if unstored.is_backlogged != self._is_apply_paused:
             self._is_apply_paused = not self._is_apply_paused
             self._effects.step(ApplyPaused(self._is_apply_paused))
 

@@ -153,7 +153,7 @@ class Leadership:
         state = self._state
         state.start_flush()
         tail = self._core.entries_after(state.applied)
-        if state.unstored_bytes + sum(len(entry.raw) for entry in tail) > TAIL_BYTES_MAX:
+        if state.unstored.size_bytes + sum(len(entry.raw) for entry in tail) > TAIL_BYTES_MAX:
             return False
         highest_us = state.highest_us(tail)
         tip = LeaderTip(

@@ -4,14 +4,12 @@ Applied entries are already durable in the log, so writing them to the store can
 writes then share the pages of one store commit, and no response waits for it. Reads on the event
 loop see the deferred entries through an overlay, which is filled only when a read needs it.
 
-The member starts a flush after half a second, or once `DEFERRED_BYTES_MAX` are waiting. A flush
+The member starts a flush after half a second, or once the queue `is_due`. A flush
 starts at once for an entry that changes the catalog or a setting, while a stream is open, and
 before a worker or an event feed reads the store.
 
-A flush that needs more than one time slice, because an entry is large or its pages are not in
-memory, continues in later batches (safety rule 29 in `docs/internals/safety.md`). Until it ends,
-reads wait unless the overlay can hold the entries, and properties such as `last_ts` may lag
-behind `applied`. A flush also pauses between two transactions while the checkpoints are behind.
+A flush can pause (see `flush_queue.py`). Until it ends, reads wait unless the overlay can hold the
+entries, and properties such as `last_ts` may lag behind `applied`.
 
 Invariants: a read returns what it would return after a flush. The overlay continues the store
 without a gap, and holds no change to a schema or to the metadata other than its times.
@@ -20,7 +18,6 @@ Note: installing a snapshot replaces the store. `reopen` must then rebuild every
 the old one, such as the state machine and the schema caches.
 """
 
-import math
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
@@ -35,7 +32,8 @@ from faunadb.model.codec import (
     transactions_in,
 )
 from faunadb.model.schema import Schema
-from faunadb.node.run_queue import SLICE_S, RunQueue, Work
+from faunadb.node.run_queue import RunQueue, Work
+from faunadb.node.state.flush_queue import FlushQueue
 from faunadb.node.state.recent_mismatches import RecentMismatches
 from faunadb.node.state.subscriptions import Subscriptions
 from faunadb.node.state.tenant_directory import TenantDirectory
@@ -60,18 +58,9 @@ from faunadb.store.schema import SchemaCache
 from faunadb.store.writes.dead_ranges import StoredDeadRanges
 from faunadb.store.writes.effects import changes_schema
 
-# Deferring more would save few pages, and the flush or the overlay would take several time slices.
-DEFERRED_BYTES_MAX = 64 * 1024
-# The limits of one store transaction. A larger entry gets a transaction of its own.
-FLUSH_ENTRIES_MAX = 256
-FLUSH_BYTES_MAX = 1024 * 1024
-# With this much waiting behind the open store transaction, no further entries are applied.
-BACKLOG_ENTRIES_MAX = 1024
-BACKLOG_BYTES_MAX = 1024 * 1024
-
 
 class AppliedState:
-    """The store `kv`, the applied entries that wait for it, and the caches derived from it.
+    """The store `kv`, the applied entries that are still `unstored`, and the derived caches.
 
     `process` is 16 random bytes that identify this run of the program. `supported_feature_level` is
     the highest feature level that this version supports. All compilation and evaluation on the
@@ -92,15 +81,16 @@ class AppliedState:
         on_hash_changes: HashListener = lambda _: None,
     ) -> None:
         self.supported_feature_level = supported_feature_level
-        self._clock, self.process, self._is_disk_behind = clock, process, is_disk_behind
-        self._on_hash_changes = on_hash_changes
+        self.process, self._on_hash_changes = process, on_hash_changes
         self.new_hashes: list[Hashed] = []  # until they are reported to the other members
         self.mismatches = RecentMismatches()
         self.transactions_total = 0  # stored since this process started
-        self._unflushed: list[Entry] = []
-        self.unstored_bytes = 0  # the size of the unflushed entries
-        self._waiting_bytes = 0  # the size of the unflushed entries outside the open transaction
-        self._flush_steps: Iterator[bool | None] | None = None  # a flush that has paused
+        self.unstored = FlushQueue(
+            lambda entries: self._machine.apply_in_steps(entries),  # noqa: PLW0108 - see `reopen`
+            self._on_stored,
+            clock.monotonic_s,
+            is_disk_behind,
+        )
         self._waiting_for_store: deque[tuple[Index, Work, TenantPath]] = deque()
         self.run_queue = RunQueue(clock.monotonic_s)
         self.subscriptions = Subscriptions()
@@ -113,7 +103,7 @@ class AppliedState:
         self.kv = kv
         self._machine = StateMachine(kv, self.supported_feature_level, self._on_hash_changes)
         self._applied = Index(self._machine.record.applied_index)
-        assert not self._unflushed, "flush before replacing the store"
+        assert not self.unstored.entries, "flush before replacing the store"
         self.schemas = SchemaCache()
         self._overlay = Overlay(self.record, window_bytes=0)
         self.tenants = TenantDirectory(self.read)
@@ -162,60 +152,26 @@ class AppliedState:
         """The highest committed timestamp ceiling."""
         return self._updated_overlay().ceiling
 
-    @property
-    def is_flush_due(self) -> bool:
-        """Whether too much waits for the store to defer it any longer."""
-        return self.unstored_bytes >= DEFERRED_BYTES_MAX
-
-    @property
-    def is_flushing(self) -> bool:
-        """Whether a flush has paused, so that `continue_flush` must be called."""
-        return self._flush_steps is not None
-
-    @property
-    def can_continue_flush(self) -> bool:
-        """Whether `is_flushing`, and the flush does not wait for a checkpoint."""
-        return self.is_flushing and not self._is_disk_behind()
-
-    @property
-    def is_backlogged(self) -> bool:
-        """Whether so many entries wait for the store that no more should be applied."""
-        return self.is_flushing and (
-            len(self._unflushed) >= BACKLOG_ENTRIES_MAX or self._waiting_bytes >= BACKLOG_BYTES_MAX
-        )
-
     def apply(self, entries: tuple[Entry, ...]) -> None:
         """Apply committed entries. They reach the store with the next flush."""
-        self._unflushed.extend(entries)
+        self.unstored.add(entries)
         self._applied = entries[-1].index
-        size_bytes = sum(len(entry.raw) for entry in entries)
-        self.unstored_bytes += size_bytes
-        self._waiting_bytes += size_bytes
-        is_full = (
-            len(self._unflushed) >= FLUSH_ENTRIES_MAX or self._waiting_bytes >= FLUSH_BYTES_MAX
-        )
         # Routing, tenants and the admin API use the stored catalog and metadata.
-        if is_full or self.subscriptions or not all(map(_is_deferrable, entries)):
+        if self.unstored.is_full or self.subscriptions or not all(map(_is_deferrable, entries)):
             self.start_flush()
 
     def flush(self) -> None:
         """Write all applied entries to the store, however long that takes."""
-        self._flush_for(math.inf)
+        self.unstored.flush_all()
 
     def start_flush(self) -> None:
-        """Write applied entries to the store for one time slice, unless `is_flushing`."""
-        if self._unflushed and not self.is_flushing:
-            self._flush_for(SLICE_S)
-
-    def continue_flush(self) -> None:
-        """Write applied entries to the store for one time slice if `can_continue_flush`."""
-        if self.can_continue_flush:
-            self._flush_for(SLICE_S)
+        """Write applied entries to the store for one time slice, unless a flush has paused."""
+        self.unstored.start_flush()
 
     def when_stored(self, work: Work, tenant: TenantPath = ()) -> None:
         """Run `work` once every entry applied so far is in the store."""
         self.start_flush()
-        if self._unflushed:
+        if self.unstored.entries:
             self._waiting_for_store.append((self._applied, work, tenant))
         else:
             work()
@@ -243,13 +199,14 @@ class AppliedState:
     def _updated_overlay(self) -> Overlay:
         """Add the applied entries to the overlay, or start a flush if it cannot hold one."""
         while self._overlay.last_index < self._applied:
-            if not self._add_to_overlay(self._unflushed[self._overlay.last_index - self.stored]):
+            entry = self.unstored.entries[self._overlay.last_index - self.stored]
+            if not self._add_to_overlay(entry):
                 self.start_flush()
                 break
         return self._overlay
 
     def _add_to_overlay(self, entry: Entry) -> bool:
-        if self.is_flush_due or not _is_deferrable(entry):
+        if self.unstored.is_due or not _is_deferrable(entry):
             return False
         payload = _payload(entry)
         writes = _writes_of(transactions_in(payload))
@@ -263,35 +220,6 @@ class AppliedState:
         """Invalidate the caches for the writes up to `last_ts`, which `read` has begun to show."""
         self.tenants.applied(writes)
         self.dead_ranges.stored([key for key, _ in writes], last_ts)
-
-    def _flush_for(self, seconds: float) -> None:
-        """Flush for about `seconds`. A failure is fatal, and leaves the entries unflushed."""
-        now_s = self._clock.monotonic_s
-        until_s = now_s() + seconds
-        steps, self._flush_steps = self._flush_steps or self._store_entries(), None
-        for is_waiting in steps:
-            if now_s() >= until_s or (is_waiting and seconds < math.inf):
-                self._flush_steps = steps
-                return
-
-    def _store_entries(self) -> Iterator[bool | None]:
-        """Write the unflushed entries to the store, and yield wherever the flush can pause.
-
-        Yields True where it should wait for a checkpoint.
-        """
-        while self._unflushed:
-            if self._is_disk_behind():
-                yield True
-            count = size = 0
-            for entry in self._unflushed[:FLUSH_ENTRIES_MAX]:
-                if count and size + len(entry.raw) > FLUSH_BYTES_MAX:
-                    break
-                count, size = count + 1, size + len(entry.raw)
-            self._waiting_bytes -= size
-            outcomes = yield from self._machine.apply_in_steps(self._unflushed[:count])
-            del self._unflushed[:count]
-            self.unstored_bytes -= size
-            self._on_stored(outcomes)
 
     def _on_stored(self, outcomes: Sequence[EntryOutcome]) -> None:
         waiting, stored = self._waiting_for_store, self._machine.record.applied_index
@@ -331,7 +259,7 @@ class AppliedState:
     def overlay(self, tail: tuple[Entry, ...]) -> Overlay:
         """Return the writes that the store lacks: those of the applied entries and of `tail`."""
         overlay = Overlay(self.record, self._conflict_window_bytes)
-        tail = (*self._unflushed, *tail)
+        tail = (*self.unstored.entries, *tail)
         overlay.load([((entry.term, entry.index), _payload(entry)) for entry in tail])
         return overlay
 
@@ -339,7 +267,7 @@ class AppliedState:
         """Return the highest timestamp or ceiling in the applied state and in `tail`."""
         record = self.record
         highest = max(record.last_ts, record.ceiling)
-        for entry in (*self._unflushed, *tail):
+        for entry in (*self.unstored.entries, *tail):
             highest = max(highest, highest_us_in(_payload(entry)))
         return highest
 

@@ -23,7 +23,7 @@ from faunadb.node.query.metered_reader import KEYS_ON_LOOP, TIME_ON_LOOP_S
 from faunadb.node.requests import Outcome, Write
 from faunadb.node.routing.messages import ReadPointRequest
 from faunadb.node.run_queue import SLICE_S
-from faunadb.node.state.applied import BACKLOG_ENTRIES_MAX
+from faunadb.node.state.flush_queue import BACKLOG_ENTRIES_MAX
 from faunadb.node.workers.jobs import SUMMARY_CHARS_MAX
 from faunadb.state_machine import STEP_PAIRS_MAX
 from faunadb.store.catalog.index_backfill import STEP_VISITED_MAX
@@ -372,7 +372,7 @@ def start_slow_flush(leader: Host, monkeypatch: pytest.MonkeyPatch, hosts: list[
     """Commit 100 documents, and keep `hosts` in the middle of storing them."""
     for host in hosts:
         host.state.flush()
-        monkeypatch.setattr(host.state, "continue_flush", lambda: None)
+        monkeypatch.setattr(host.state.unstored, "continue_flush", lambda: None)
         monkeypatch.setattr(type(host.member), "has_backlog", False)
     leader.data("Set.sequence(0, 100).forEach(n => Job.create({id: n + 1, n: n}))")
     for host in hosts:
@@ -380,7 +380,7 @@ def start_slow_flush(leader: Host, monkeypatch: pytest.MonkeyPatch, hosts: list[
     leader.cluster.tick(20 + FLUSH_AFTER_TICKS)
     for host in hosts:
         store(host).key_s = 0.0
-        assert host.state.is_flushing
+        assert host.state.unstored.is_flushing
 
 
 def test_new_leader_sees_entries_that_it_has_not_stored_yet(
@@ -397,7 +397,7 @@ def test_new_leader_sees_entries_that_it_has_not_stored_yet(
     old.member.transfer_leadership()
     new = cluster.elect(after=old, open_for_clients=False)
 
-    assert new.state.is_flushing
+    assert new.state.unstored.is_flushing
     assert 99 == new.data("Job.byId(100)!.update({})!.n")
 
 

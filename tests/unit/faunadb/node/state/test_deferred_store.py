@@ -5,7 +5,7 @@ from random import Random
 import pytest
 
 from faunadb.node.member import FLUSH_AFTER_TICKS
-from faunadb.node.state.applied import DEFERRED_BYTES_MAX
+from faunadb.node.state.flush_queue import DEFERRED_BYTES_MAX
 from faunadb.store.replicated.metadata import read_metadata
 from support.node.cluster import Cluster, Host, query
 from support.node.helpers import run_workers, value
@@ -72,7 +72,7 @@ def test_large_backlog_is_not_deferred(one: Host, *, is_read: bool) -> None:
     for _ in range(2):
         text = Random(0).randbytes(DEFERRED_BYTES_MAX // 2).hex()[: DEFERRED_BYTES_MAX - 9000]
         one.data(f'A.create({{text: "{text}", more: "{text[::-1][:8000]}"}}).id')
-    assert one.state.is_flush_due
+    assert one.state.unstored.is_due
 
     if is_read:
         one.data("A.byId(1).exists()")

@@ -104,8 +104,8 @@ def test_follower_refuses_large_appends_while_its_store_is_behind(
     cluster, leader = small_cluster()
     slow = cluster.others(leader)[0]
     with monkeypatch.context() as patch:
-        patch.setattr(slow.state, "_flush_for", lambda _: None)
-        patch.setattr(slow.state, "_flush_steps", iter(()))
+        patch.setattr(slow.state.unstored, "_flush_for", lambda _: None)
+        patch.setattr(slow.state.unstored, "_flush_steps", iter(()))
         patch.setattr(Host, "is_busy", property(lambda host: host.inbox or host.log.can_sync))
         for _ in range(30):
             outcomes = leader.submit(query(f'A.create({{s: "{incompressible_text(2**17)}"}}).id'))

@@ -1,0 +1,123 @@
+"""The applied entries that wait for the store, and the flushes that write them in time slices.
+
+A flush that needs more than one time slice, because an entry is large or its pages are not in
+memory, continues in later batches (safety rule 29 in `docs/internals/safety.md`). It also pauses
+between two transactions while the checkpoints are behind.
+"""
+
+import math
+from collections.abc import Callable, Generator, Iterator, Sequence
+
+from faunadb.node.run_queue import SLICE_S
+from faunadb.raft.entries import Entry
+from faunadb.state_machine import Outcome
+
+# Deferring more would save few pages, and the flush or the overlay would take several time slices.
+DEFERRED_BYTES_MAX = 64 * 1024
+# The limits of one store transaction. A larger entry gets a transaction of its own.
+FLUSH_ENTRIES_MAX = 256
+FLUSH_BYTES_MAX = 1024 * 1024
+# With this much waiting behind the open store transaction, no further entries are applied.
+BACKLOG_ENTRIES_MAX = 1024
+BACKLOG_BYTES_MAX = 1024 * 1024
+
+Store = Callable[[Sequence[Entry]], Generator[None, None, Sequence[Outcome]]]
+
+
+class FlushQueue:
+    """The unstored `entries`, oldest first, which have `size_bytes` in the log.
+
+    `store` writes entries in one transaction, and yields wherever it can pause. `on_stored` gets
+    their outcomes once they have left the queue. No transaction begins while `is_disk_behind`
+    returns True, except in `flush_all`.
+    """
+
+    def __init__(
+        self,
+        store: Store,
+        on_stored: Callable[[Sequence[Outcome]], None],
+        now_s: Callable[[], float],
+        is_disk_behind: Callable[[], bool],
+    ) -> None:
+        self._store, self._on_stored = store, on_stored
+        self._now_s, self._is_disk_behind = now_s, is_disk_behind
+        self.entries: list[Entry] = []
+        self.size_bytes = 0
+        self._waiting_bytes = 0  # the size of the entries outside the open transaction
+        self._flush_steps: Iterator[bool | None] | None = None  # a flush that has paused
+
+    @property
+    def is_due(self) -> bool:
+        """Whether too much waits for the store to defer it any longer."""
+        return self.size_bytes >= DEFERRED_BYTES_MAX
+
+    @property
+    def is_full(self) -> bool:
+        """Whether the waiting entries fill a transaction."""
+        return len(self.entries) >= FLUSH_ENTRIES_MAX or self._waiting_bytes >= FLUSH_BYTES_MAX
+
+    @property
+    def is_flushing(self) -> bool:
+        """Whether a flush has paused, so that `continue_flush` must be called."""
+        return self._flush_steps is not None
+
+    @property
+    def can_continue_flush(self) -> bool:
+        """Whether `is_flushing`, and the flush does not wait for a checkpoint."""
+        return self.is_flushing and not self._is_disk_behind()
+
+    @property
+    def is_backlogged(self) -> bool:
+        """Whether so many entries wait for the store that no more should be applied."""
+        return self.is_flushing and (
+            len(self.entries) >= BACKLOG_ENTRIES_MAX or self._waiting_bytes >= BACKLOG_BYTES_MAX
+        )
+
+    def add(self, entries: Sequence[Entry]) -> None:
+        self.entries.extend(entries)
+        size_bytes = sum(len(entry.raw) for entry in entries)
+        self.size_bytes += size_bytes
+        self._waiting_bytes += size_bytes
+
+    def flush_all(self) -> None:
+        """Write all entries to the store, however long that takes."""
+        self._flush_for(math.inf)
+
+    def start_flush(self) -> None:
+        """Write entries to the store for one time slice, unless `is_flushing`."""
+        if self.entries and not self.is_flushing:
+            self._flush_for(SLICE_S)
+
+    def continue_flush(self) -> None:
+        """Write entries to the store for one time slice if `can_continue_flush`."""
+        if self.can_continue_flush:
+            self._flush_for(SLICE_S)
+
+    def _flush_for(self, seconds: float) -> None:
+        """Flush for about `seconds`. A failure is fatal, and leaves the entries in the queue."""
+        now_s = self._now_s
+        until_s = now_s() + seconds
+        steps, self._flush_steps = self._flush_steps or self._store_entries(), None
+        for is_waiting in steps:
+            if now_s() >= until_s or (is_waiting and seconds < math.inf):
+                self._flush_steps = steps
+                return
+
+    def _store_entries(self) -> Iterator[bool | None]:
+        """Write the entries to the store, and yield wherever the flush can pause.
+
+        Yields True where it should wait for a checkpoint.
+        """
+        while self.entries:
+            if self._is_disk_behind():
+                yield True
+            count = size = 0
+            for entry in self.entries[:FLUSH_ENTRIES_MAX]:
+                if count and size + len(entry.raw) > FLUSH_BYTES_MAX:
+                    break
+                count, size = count + 1, size + len(entry.raw)
+            self._waiting_bytes -= size
+            outcomes = yield from self._store(self.entries[:count])
+            del self.entries[:count]
+            self.size_bytes -= size
+            self._on_stored(outcomes)
