@@ -164,12 +164,7 @@ class Wal:
 
     def _is_last_sealed_needed(self) -> bool:
         """Return whether only the previous segment can become the next preallocated one."""
-        return not self._preallocated_bytes and not self._fits(self._limits.start_bytes)
-
-    def _fits(self, size_bytes: int) -> bool:
-        """Return whether a new file would leave the last reserve free."""
-        files = self._files
-        return files.free_bytes() >= size_bytes + last_reserve_bytes(files.total_bytes())
+        return not self._preallocated_bytes and not _fits(self._files, self._limits.start_bytes)
 
     def _trim_last_sealed(self, end: int) -> None:
         """Free the unused rest of the previous process's segment, so that restarts cost no space.
@@ -191,7 +186,7 @@ class Wal:
         """
         payload = encode_data(start.hard_state, start.operations)
         length = _encoded_length(payload, mirror=True)
-        is_full = not self._fits(max(self._limits.start_bytes, length))
+        is_full = not _fits(self._files, max(self._limits.start_bytes, length))
         path, file, size = self._take_file(length, may_use_preallocated=is_full)
         previous = start.previous_end, start.previous_crc
         header = self._start_segment(
@@ -369,7 +364,7 @@ class Wal:
         if use_preallocated:
             return PREALLOCATED, self._files.open(PREALLOCATED), size
         size = max(self._limits.start_bytes, HEADER_BYTES + length)
-        return NEW_TMP, self._create(NEW_TMP, size), size
+        return NEW_TMP, _create(self._files, NEW_TMP, size), size
 
     def _start_segment(
         self, file: File, first_index: int, *, previous: tuple[int, int], size: int, reopened: bool
@@ -393,12 +388,6 @@ class Wal:
             recycled=any(file.pread(PAGE_BYTES, 0)),
         )
 
-    def _create(self, path: str, size: int) -> File:
-        file = self._files.open(path, create=True)
-        file.truncate(0)
-        file.allocate(size)
-        return file
-
     # ------------------------------------------------------------ maintenance (any thread)
 
     def needs_preallocation(self) -> bool:
@@ -414,11 +403,11 @@ class Wal:
         if self._preallocated_bytes:
             return
         sizes = self._limits.segment_bytes, self._limits.start_bytes
-        size = next(filter(self._fits, sizes), 0)
+        size = next((each for each in sizes if _fits(self._files, each)), 0)
         if not size:
             return
         try:
-            self._fill_preallocated(size)
+            _fill_preallocated(self._files, size)
         except OSError as error:
             if error.errno != errno.ENOSPC:
                 raise
@@ -429,16 +418,6 @@ class Wal:
         self._files.fsync_directory(DIRECTORY)
         with self._lock:
             self._preallocated_bytes = size
-
-    def _fill_preallocated(self, size: int) -> None:
-        file = self._files.open(PREALLOCATED_TMP, create=True)
-        try:
-            file.truncate(0)
-            for length in range(0, size, PREALLOCATE_STEP_BYTES):
-                file.allocate(min(length + PREALLOCATE_STEP_BYTES, size))
-                file.fdatasync()
-        finally:
-            file.close()
 
     def compact(self, through: Index) -> None:
         """Remove or recycle the oldest segments whose entries all precede `through`.
@@ -461,7 +440,8 @@ class Wal:
     def _is_worth_recycling(self, size_bytes: int) -> bool:
         """Return True for a full-size segment, and for another one if no new one would fit."""
         limits = self._limits
-        is_usable = size_bytes >= limits.start_bytes and not self._fits(limits.segment_bytes)
+        is_short = not _fits(self._files, limits.segment_bytes)
+        is_usable = size_bytes >= limits.start_bytes and is_short
         return size_bytes == limits.segment_bytes or is_usable
 
     def _recycle(self, segment: SealedSegment) -> None:
@@ -501,6 +481,29 @@ class Wal:
         with self._lock:
             sealed_bytes = sum(sealed.size_bytes for sealed in self._sealed)
             return sealed_bytes + self._size + self._preallocated_bytes
+
+
+def _fits(files: Files, size_bytes: int) -> bool:
+    """Return whether a new file would leave the last reserve free."""
+    return files.free_bytes() >= size_bytes + last_reserve_bytes(files.total_bytes())
+
+
+def _create(files: Files, path: str, size: int) -> File:
+    file = files.open(path, create=True)
+    file.truncate(0)
+    file.allocate(size)
+    return file
+
+
+def _fill_preallocated(files: Files, size: int) -> None:
+    file = files.open(PREALLOCATED_TMP, create=True)
+    try:
+        file.truncate(0)
+        for length in range(0, size, PREALLOCATE_STEP_BYTES):
+            file.allocate(min(length + PREALLOCATE_STEP_BYTES, size))
+            file.fdatasync()
+    finally:
+        file.close()
 
 
 def _encoded_length(payload: bytes, *, mirror: bool) -> int:
