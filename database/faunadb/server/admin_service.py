@@ -94,7 +94,7 @@ class AdminService(MemberAdmin):
     async def snapshot(self, after: Position, *, fresh: bool) -> SnapshotStream:
         """Stream the state from the block after `after`, or from the start. Raises `AdminError`.
 
-        `fresh` first waits until the state has every write that was committed before the call.
+        A `fresh` snapshot has every write that was committed before the call.
         """
         self._require_recovered()
         running = self._context.running
@@ -107,8 +107,10 @@ class AdminService(MemberAdmin):
         if not running.directory.has_state:
             raise AdminError("unavailable", "this member is being repaired; use another member")
         snapshots, identity = running.snapshots, running.directory.identity
+        running.node.act(running.state.start_flush)  # A snapshot has only the stored entries.
+        index_min = running.state.applied if fresh else 0
         try:
-            transfer = snapshots.policy.outgoing.open(Purpose.BACKUP, after)
+            transfer = snapshots.policy.outgoing.open(Purpose.BACKUP, after, index_min)
         except StreamAborted as error:
             raise AdminError("unavailable", f"{error}; retry later") from error
         return SnapshotStream(
