@@ -97,6 +97,14 @@ MUTATIONS = (
         test=f"{TESTS}/wal/test_scan.py::test_torn_write_whose_first_pages_were_lost_is_reported",
     ),
     Mutation(
+        name="shortened segment passes for a torn write",
+        file="disk/wal/scan.py",
+        old="        self._check_size()\n",
+        new="",
+        test=f"{TESTS}/wal/test_scan.py::test_shortened_segment_is_refused_unless_the_log_ends_in_it",
+        fails_with="Failed",
+    ),
+    Mutation(
         name="recovery does not rewrite the last operations that it read",
         file="disk/wal/scan.py",
         old="            operations=self._operations,",

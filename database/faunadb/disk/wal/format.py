@@ -43,7 +43,7 @@ FORMAT_VERSION = 1
 FRAME_PAYLOAD_BYTES_MAX = 1 << 30  # far above a batch (writer.FRAME_BYTES_MAX) or an entry
 FRAMES_AHEAD_MAX = 1 << 20  # far more frames than fit in a segment
 
-_HEADER = struct.Struct("<8sHHI16sQI4x16sQQ8sQI")
+_HEADER = struct.Struct("<8sHHI16sQII16sQQ8sQI")
 _HEADER_CRC = struct.Struct("<I")
 _FRAME_HEAD = struct.Struct("<IBBH")
 _FRAME_CRC = struct.Struct("<I")
@@ -72,6 +72,8 @@ class SegmentHeader(msgspec.Struct, frozen=True):
     then exclude the repeated frame.
 
     `recycled` marks a file that held another segment before, whose leftovers follow the frames.
+
+    `size_bytes` is the size of the file. Only the start of its successor can reduce that.
     """
 
     cluster_id: bytes  # 16
@@ -85,6 +87,7 @@ class SegmentHeader(msgspec.Struct, frozen=True):
     previous_crc: int
     reopened: bool
     recycled: bool = False
+    size_bytes: int = 0
 
 
 class FrameKind(IntEnum):
@@ -161,6 +164,7 @@ def encode_header(header: SegmentHeader) -> bytes:
         header.cluster_id,
         header.member_id,
         header.incarnation,
+        header.size_bytes,
         header.incarnation_salt,
         header.seq,
         header.first_index,
@@ -183,6 +187,7 @@ def decode_header(block: bytes) -> SegmentHeader:
         cluster_id,
         member_id,
         incarnation,
+        size_bytes,
         incarnation_salt,
         seq,
         first_index,
@@ -210,6 +215,7 @@ def decode_header(block: bytes) -> SegmentHeader:
         previous_crc=previous_crc,
         reopened=bool(reopened),
         recycled=bool(recycled),
+        size_bytes=size_bytes,
     )
 
 

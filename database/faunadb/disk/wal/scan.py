@@ -8,6 +8,7 @@ committed data. An invalid frame is classified as follows:
     only its own mirror frame after it    torn tail, but the mirror's term and vote apply
     any other valid frame after it        corrupt: the later frame proves that it was synced
     in a sealed segment                   corrupt
+    at the end of a file that has shrunk  corrupt: the lost part may have held synced frames
 
 The member does not need the frames before the checkpoint's `log_start`. If one of them is damaged,
 the scan begins again at `log_start`, and the earlier entries are unavailable. It never skips a
@@ -403,6 +404,7 @@ class _SegmentScanner:
                 self._check_torn_tail(error)
                 self._describe_torn_tail(error)
                 break
+        self._check_size()
         if self._header.reopened and self._number == 0:
             raise Corrupt("frame", f"{self._location()}: the first frame was synced but is missing")
 
@@ -456,6 +458,17 @@ class _SegmentScanner:
             "frame",
             f"{self._location()}: {error}, but frame {later[-1].number} after it is intact",
         ) from error
+
+    def _check_size(self) -> None:
+        """Raise `Corrupt` if the file has shrunk, unless the log ends in its remaining part."""
+        rest, expected_bytes = self._ahead, self._header.size_bytes
+        is_cut = len(rest) < FRAME_HEADER_BYTES or len(rest) < claimed_bytes(rest)
+        if is_cut and self.size_bytes < expected_bytes:
+            raise Corrupt(
+                "tail",
+                f"segment {self._header.seq} has {self.size_bytes} bytes, expected"
+                f" {expected_bytes}, so the frames from byte {self.at} on may be lost",
+            )
 
     def _describe_torn_tail(self, error: Malformed) -> None:
         """Describe the data after the last valid frame, unless it consists only of zeros.

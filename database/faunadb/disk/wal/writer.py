@@ -386,6 +386,7 @@ class Wal:
             previous_crc=previous[1],
             reopened=reopened,
             recycled=any(file.pread(PAGE_BYTES, 0)),
+            size_bytes=size,
         )
 
     # ------------------------------------------------------------ maintenance (any thread)

@@ -50,6 +50,7 @@ HEADER = SegmentHeader(
     previous_end=1536,
     previous_crc=0xDEADBEEF,
     reopened=True,
+    size_bytes=1 << 20,
 )
 SEED = crc_seed(HEADER.salt)
 STATE = HardState(Term(3), MemberId(2), Index(9))

@@ -92,6 +92,22 @@ def test_truncated_tail_is_reported_once_with_its_size_and_place(storage: Storag
     assert () == storage.opened.notes
 
 
+def test_shortened_segment_is_refused_unless_the_log_ends_in_it() -> None:
+    """A write never changes the size of a segment, so a cut is not a torn write."""
+    storage = with_large_segments()
+    for large in (100, 2000, 100, 100):
+        storage.append(1, large=large)
+    file, end = storage.disk.open(newest(storage)), storage.opened.wal.position().end
+
+    for size_bytes in (end + 4096, end + 512):
+        file.truncate(size_bytes)
+        assert 4 == scan_log(storage.disk, storage.identity(), WalLimits()).last_index
+    for size_bytes in reversed(range(HEADER_BYTES, end + 512, 8)):
+        file.truncate(size_bytes)
+        with pytest.raises(Corrupt, match=f"has {size_bytes} bytes"):
+            scan_log(storage.disk, storage.identity(), WalLimits())
+
+
 def test_torn_write_whose_first_pages_were_lost_is_reported() -> None:
     storage = with_large_segments()
     storage.append(1)
