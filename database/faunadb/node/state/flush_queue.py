@@ -45,6 +45,7 @@ class FlushQueue:
         self.size_bytes = 0
         self._waiting_bytes = 0  # the size of the entries outside the open transaction
         self._flush_steps: Iterator[bool | None] | None = None  # a flush that has paused
+        self._failure: Exception | None = None
 
     @property
     def is_due(self) -> bool:
@@ -94,14 +95,24 @@ class FlushQueue:
             self._flush_for(SLICE_S)
 
     def _flush_for(self, seconds: float) -> None:
-        """Flush for about `seconds`. A failure is fatal, and leaves the entries in the queue."""
+        """Flush for about `seconds`. A failure leaves the entries in the queue.
+
+        Every later flush repeats the failure, so that the member stops even if the first caller was
+        a request. A retry would add the entries to the range hashes twice.
+        """
+        if self._failure is not None:
+            raise self._failure
         now_s = self._now_s
         until_s = now_s() + seconds
         steps, self._flush_steps = self._flush_steps or self._store_entries(), None
-        for is_waiting in steps:
-            if now_s() >= until_s or (is_waiting and seconds < math.inf):
-                self._flush_steps = steps
-                return
+        try:
+            for is_waiting in steps:
+                if now_s() >= until_s or (is_waiting and seconds < math.inf):
+                    self._flush_steps = steps
+                    return
+        except Exception as error:
+            self._failure = error
+            raise
 
     def _store_entries(self) -> Iterator[bool | None]:
         """Write the entries to the store, and yield wherever the flush can pause.

@@ -1,6 +1,8 @@
 """Tests of applied entries that have not reached the store, and of the reads that see them."""
 
+import errno
 from random import Random
+from unittest.mock import Mock
 
 import pytest
 
@@ -51,6 +53,23 @@ def test_reads_after_each_write_cause_no_store_transaction(three: Cluster) -> No
             indexes.add(stored_index(host))
 
     assert all(4 <= len(indexes) <= 6 for indexes in stored), stored
+
+
+def test_failed_flush_is_not_retried_although_its_caller_survives(
+    one: Host, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A status request starts a flush, and an error there only fails that request."""
+    before = settled(one)
+    one.data("A.create({n: 1}).n")
+    with monkeypatch.context() as patch:
+        patch.setattr(one.kv, "write", Mock(side_effect=OSError(errno.EIO, "the commit failed")))
+        with pytest.raises(OSError, match="the commit failed"):
+            one.state.start_flush()
+
+    with pytest.raises(OSError, match="the commit failed"):
+        one.cluster.tick(FLUSH_AFTER_TICKS)
+
+    assert before == stored_index(one)
 
 
 def test_sleeping_member_stores_a_write_after_the_delay(one: Host) -> None:
