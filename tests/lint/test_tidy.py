@@ -28,7 +28,6 @@ LARGE_CLASSES = {
     "FaultInjector": 31,  # one method for each kind of fault
 }
 LARGE_FOLDERS = {
-    "database/faunadb/backup": 19,
     "database/faunadb/fql/runtime": 20,
     "database/faunadb/fql/typecheck": 17,
     "database/faunadb_sim": 20,
