@@ -40,7 +40,7 @@ from fauna_operator.model.observed import CONTACT_MS_MAX
 from fauna_operator.model.problems import PERSISTENT_REASONS, creation_failure
 
 ELECTION_S_MAX = 15.0  # a longer period without a leader is an outage, not an election
-RESUME_S_MAX = 300.0  # a cluster that has no leader this long after hibernation has an outage
+START_S_MAX = 300.0  # members that take longer to start than this have an outage
 # The reasons of Available that the Hibernated condition repeats.
 HIBERNATION_REASONS = (Reason.HIBERNATING, Reason.HIBERNATED, Reason.RESUMING)
 # The reason of the Progressing condition for each type of `status.operation`.
@@ -165,7 +165,7 @@ def _hibernation(desired: Desired, observed: Observed, plan: Plan) -> ConditionS
     previous = find_condition(observed.status, ConditionType.AVAILABLE)
     was_stopped = previous.get("reason") in HIBERNATION_REASONS
     has_data = identity is not None and identity.bootstrapped
-    if was_stopped and has_data and not observed.leader and observed.leaderless_s < RESUME_S_MAX:
+    if was_stopped and has_data and not observed.leader and observed.leaderless_s < START_S_MAX:
         return "False", Reason.RESUMING, "the members are starting after hibernation"
     return None
 
@@ -210,12 +210,12 @@ def _drain_blocked(desired: Desired, observed: Observed) -> ConditionStates:
 
 def _available(desired: Desired, observed: Observed) -> ConditionState:
     """Report whether a majority has confirmed a leader and the cluster accepts writes."""
-    leader, config, identity = observed.leader, observed.configuration, observed.status_identity
+    leader, config = observed.leader, observed.configuration
     if leader is not None and config is not None:
         voters = len(config.voters)
         if not leader.open:
-            reason = Reason.RESTORING if _is_restored(observed) else Reason.BOOTSTRAPPING
-            return "False", reason, f"{voters} of {desired.spec.voters} voters have joined"
+            joined = f"{voters} of {desired.spec.voters} voters have joined"
+            return "False", _start_reason(observed), joined
         if leader.writes not in ("all", None):
             refused = "all writes" if leader.writes == "none" else "writes other than deletions"
             _, cause = space_shortage(desired, observed) or ("", "a majority has no disk space")
@@ -223,9 +223,27 @@ def _available(desired: Desired, observed: Observed) -> ConditionState:
         if down := [peer.id for peer in config.voters if not is_reachable(observed, peer.id)]:
             return "True", Reason.QUORUM_DEGRADED, f"the leader cannot reach members {down}"
         return "True", Reason.QUORUM_HEALTHY, f"all {voters} voters are in contact with the leader"
+    return _starting(desired, observed) or _available_without_leader(desired, observed)
+
+
+def _starting(desired: Desired, observed: Observed) -> ConditionState | None:
+    """Return the Available condition of a cluster that has not served yet and is not overdue."""
+    identity = observed.status_identity
     if identity is None or not identity.bootstrapped:
         return "False", Reason.BOOTSTRAPPING, _bootstrap_message(desired, observed)
-    return _available_without_leader(desired, observed)
+    # A restored cluster is bootstrapped before its first pod exists.
+    previous = find_condition(observed.status, ConditionType.AVAILABLE)
+    if (
+        previous.get("reason") in (Reason.BOOTSTRAPPING, Reason.RESTORING)
+        and all(seconds < START_S_MAX for seconds in observed.unready_s.values())
+        and all(seconds < ELECTION_S_MAX for seconds in observed.ready_s.values())
+    ):
+        return "False", _start_reason(observed), "the members are starting"
+    return None
+
+
+def _start_reason(observed: Observed) -> Reason:
+    return Reason.RESTORING if _is_restored(observed) else Reason.BOOTSTRAPPING
 
 
 def _is_restored(observed: Observed) -> bool:

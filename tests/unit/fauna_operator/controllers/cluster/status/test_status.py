@@ -149,6 +149,28 @@ def test_condition_reflects_observation(
     assert expected == condition(status_for(observation), kind)
 
 
+@pytest.mark.parametrize(("responding", "outage"), [(0, "Unreachable"), (1, "QuorumLost")])
+@pytest.mark.parametrize("previous", ["Bootstrapping", "Restoring", "QuorumHealthy", "Unreachable"])
+@pytest.mark.parametrize(
+    ("timers", "is_overdue"),
+    [
+        ({"inventory": Inventory(ca=CA)}, False),
+        ({"unready_s": {"p1": 299.0}}, False),
+        ({"unready_s": {"p1": 300.0}}, True),
+        ({"ready_s": {"p1": 14.0}}, False),
+        ({"ready_s": {"p1": 15.0}}, True),
+    ],
+)
+def test_first_start_is_an_outage_only_when_a_pod_is_overdue(
+    responding: int, outage: str, previous: str, timers: dict[str, Any], is_overdue: bool
+) -> None:
+    available = {"type": "Available", "status": "False", "reason": previous, "message": ""}
+    observation = leaderless(responding, before={"conditions": [available]}, **timers)
+    is_starting = previous in ("Bootstrapping", "Restoring") and not is_overdue
+    expected = "Bootstrapping" if is_starting else outage
+    assert ("False", expected) == condition(status_for(observation), "Available")
+
+
 @pytest.mark.parametrize(
     ("observation", "advice"),
     [
