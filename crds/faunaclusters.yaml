@@ -2840,23 +2840,49 @@ spec:
                       type: object
                       properties:
                         doneBytes:
-                          description: The part of `totalBytes` that the member has received.
+                          description: The part of `totalBytes` that has been transferred.
                           type: integer
                           format: int64
                         totalBytes:
                           description: >-
-                            The size of the data at the start of the snapshot. Later writes
-                            are sent in addition.
+                            The size of the data at the start of the copy. Later writes are
+                            sent in addition.
                           type: integer
                           format: int64
                         restarts:
-                          description: How often the snapshot has started again.
+                          description: How often the copy has started again.
                           type: integer
                           format: int64
                         remainingSeconds:
                           description: >-
-                            The estimated time until the snapshot ends. It is absent after a
-                            minute without progress.
+                            The estimated time until the copy ends. It is absent after a minute
+                            without progress.
+                          type: integer
+                          format: int64
+                    backup:
+                      description: >-
+                        The progress of the backup that the member is sending, in steps of about
+                        2%.
+                      type: object
+                      properties:
+                        doneBytes:
+                          description: The part of `totalBytes` that has been transferred.
+                          type: integer
+                          format: int64
+                        totalBytes:
+                          description: >-
+                            The size of the data at the start of the copy. Later writes are
+                            sent in addition.
+                          type: integer
+                          format: int64
+                        restarts:
+                          description: How often the copy has started again.
+                          type: integer
+                          format: int64
+                        remainingSeconds:
+                          description: >-
+                            The estimated time until the copy ends. It is absent after a minute
+                            without progress.
                           type: integer
                           format: int64
                     version:

@@ -9,13 +9,16 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import fields
+from functools import partial
 from typing import Any, NoReturn
 
 import click
 
+from fauna_operator.model.api.backup import BackupStatus
 from fauna_operator.model.api.cluster_status import cluster_status
 from fauna_operator.model.api.common import stored_status
 from fauna_operator.model.api.restore import RestoreStatus
+from fauna_operator.model.enums import BackupPhase
 from fauna_operator.model.objects import Manifest, Object
 from fauna_plugin import lifecycle, manifests, output, standby
 from fauna_plugin.client_commands.bulk import bulk
@@ -382,12 +385,23 @@ def _create_and_wait(
         click.echo(name)
         return
     plural = BACKUP if kind == "FaunaBackup" else RESTORE
-    finished = wait_with_progress(lambda: kubectl.get(plural, name), output.has_ended)
+    describe = partial(_backup_progress, kubectl) if plural == BACKUP else output.progress
+    finished = wait_with_progress(lambda: kubectl.get(plural, name), output.has_ended, describe)
     click.echo(f"{name}: {output.progress(finished)}")
     for line in output.restore_point_lines(finished):
         click.echo(line)
     if output.has_failed(finished):
         sys.exit(FAILED)
+
+
+def _backup_progress(kubectl: Kubectl, backup: Object) -> str:
+    """Describe a backup, with the bytes that its cluster has sent if it is running."""
+    parts = [output.progress(backup)]
+    if stored_status(backup, BackupStatus).reported_phase == BackupPhase.RUNNING:
+        with suppress(Refused):  # The backup continues even if its cluster cannot be read.
+            cluster = kubectl.get(CLUSTER, backup["spec"]["clusterRef"]["name"])
+            parts += output.copy_lines(cluster, "backup")
+    return ", ".join(parts)
 
 
 def _confirm_restore(kubectl: Kubectl, name: str) -> bool:

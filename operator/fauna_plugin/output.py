@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
+from typing import Literal
 
 from fauna_operator.model.api.backup import BackupStatus
 from fauna_operator.model.api.cluster_status import (
@@ -51,7 +52,8 @@ def cluster_lines(cluster: Object, backups: Sequence[Object], now: float) -> Ite
     )
     yield from _role_lines(cluster)
     yield from _block("", _members(status.get("members", ())))
-    yield from _block("Snapshots", list(_snapshots(status.get("members", ()))))
+    yield from _block("Snapshots", copy_lines(cluster, "snapshot"))
+    yield from _block("Backup in progress", copy_lines(cluster, "backup"))
     yield from _block("Problems", _problems(status.get("conditions", ())))
     if operation := status.get("operation"):
         parts = (
@@ -235,13 +237,16 @@ def _members(members: Iterable[MemberStatus]) -> list[str]:
     return _table(rows)
 
 
-def _snapshots(members: Iterable[MemberStatus]) -> Iterator[str]:
-    for each in members:
-        if snapshot := each.get("snapshot"):
-            done, total = snapshot["doneBytes"] >> 20, snapshot["totalBytes"] >> 20
-            remaining_s, restarts = snapshot.get("remainingSeconds"), snapshot["restarts"]
+def copy_lines(cluster: Object, field: Literal["snapshot", "backup"]) -> list[str]:
+    """Return the progress of each member that is receiving a snapshot, or sending a backup."""
+    lines = []
+    for member in cluster_status(cluster).get("members", ()):
+        if copy := member.get(field):
+            done, total = copy["doneBytes"] >> 20, copy["totalBytes"] >> 20
+            remaining_s, restarts = copy.get("remainingSeconds"), copy["restarts"]
             rest = "no progress" if remaining_s is None else f"about {remaining_s} s left"
-            yield f"{each['name']}  {done} of {total} MiB, {rest}, restarts: {restarts}"
+            lines.append(f"{member['name']}  {done} of {total} MiB, {rest}, restarts: {restarts}")
+    return lines
 
 
 def _problems(conditions: Iterable[Condition]) -> list[str]:

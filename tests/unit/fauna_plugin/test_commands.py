@@ -4,15 +4,18 @@ import json
 import re
 import sys
 import threading
+import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 from click.testing import CliRunner, Result
 
+from fauna_plugin import waiting
 from fauna_plugin.__main__ import commands
 from fauna_plugin.kubectl import NotFound, Refused
 from fauna_plugin.lifecycle import rotation_progress
@@ -265,6 +268,23 @@ def test_backup_creates_valid_resource_and_prints_result(plugin: Plugin) -> None
     created = plugin.created("faunabackups")
     assert {"clusterRef": {"name": "orders"}, "verify": "Restore"} == created["spec"]
     assert matches_schema({"spec": created["spec"]}, schema("backup"))
+
+
+def test_running_backup_shows_the_bytes_that_its_cluster_has_sent(
+    plugin: Plugin, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    sent = {"doneBytes": 2**20, "totalBytes": 2**22, "restarts": 0, "remainingSeconds": 9}
+    cluster = {**CLUSTER, "status": {"members": [{"name": "orders-2", "backup": sent}]}}
+    plugin.put(**{"faunaclusters.fauna.dev/orders": cluster}, outcome={"phase": "Running"})
+
+    def complete(_seconds: float) -> None:
+        backup = {**plugin.created("faunabackups"), "status": {"phase": "Completed"}}
+        plugin.put(**{"faunabackups.fauna.dev/b-1": backup})
+
+    monkeypatch.setattr(waiting, "time", SimpleNamespace(monotonic=time.monotonic, sleep=complete))
+    result = plugin.run("backup", "orders", "--name", "b-1")
+
+    assert "Running, orders-2  1 of 4 MiB, about 9 s left, restarts: 0" in result.output
 
 
 def test_failed_backup_prints_error_and_exits_with_1(plugin: Plugin) -> None:

@@ -270,20 +270,20 @@ class ConfigurationStatus(TypedDict, total=False):
     """The Raft index of the configuration entry."""
 
 
-class SnapshotStatus(TypedDict, total=False):
-    """The `snapshot` of an entry of `status.members`."""
+class CopyStatus(TypedDict, total=False):
+    """The `snapshot` or `backup` of an entry of `status.members`."""
 
     doneBytes: Int64
-    """The part of `totalBytes` that the member has received."""
+    """The part of `totalBytes` that has been transferred."""
 
     totalBytes: Int64
-    """The size of the data at the start of the snapshot. Later writes are sent in addition."""
+    """The size of the data at the start of the copy. Later writes are sent in addition."""
 
     restarts: Int64
-    """How often the snapshot has started again."""
+    """How often the copy has started again."""
 
     remainingSeconds: Int64
-    """The estimated time until the snapshot ends. It is absent after a minute without progress."""
+    """The estimated time until the copy ends. It is absent after a minute without progress."""
 
 
 class MemberStatus(TypedDict, total=False):
@@ -324,8 +324,11 @@ class MemberStatus(TypedDict, total=False):
     ready: bool
     """Whether the member's pod is Ready."""
 
-    snapshot: SnapshotStatus
+    snapshot: CopyStatus
     """The progress of the snapshot that the member is receiving, in steps of about 2%."""
+
+    backup: CopyStatus
+    """The progress of the backup that the member is sending, in steps of about 2%."""
 
     version: str
     """The database version that the member reports."""

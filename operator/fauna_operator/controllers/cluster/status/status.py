@@ -15,9 +15,9 @@ from fauna_operator.controllers.cluster.status.conditions import (
     members_with_volumes,
     phase,
 )
+from fauna_operator.controllers.cluster.status.copies import copy_fields
 from fauna_operator.controllers.cluster.status.operation import current_operation
 from fauna_operator.controllers.cluster.status.root_secret import root_secret_fields
-from fauna_operator.controllers.cluster.status.snapshots import snapshot_status
 from fauna_operator.controllers.cluster.volumes import in_use, pending_replacements, volume_state
 from fauna_operator.model import Blocked, Desired, Observed, Plan
 from fauna_operator.model.api.cluster_status import (
@@ -253,9 +253,7 @@ def _members(desired: Desired, observed: Observed) -> list[MemberStatus]:
             entry["problem"] = str(pod.problem)
         if why := replacements.get(member_id):
             entry["pendingReplacement"] = why
-        if snapshot := snapshot_status(observed, member_id):
-            entry["snapshot"] = snapshot
-        entries.append(entry)
+        entries.append(entry | copy_fields(observed, member_id))
     return entries
 
 
