@@ -7,7 +7,7 @@ Note: a document that the caller cannot read counts as missing. The creation the
 constraint, which reveals no more than `create` does.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 
 from faunadb.fql.documents import writes
 from faunadb.fql.documents.writes import Fields
@@ -18,6 +18,8 @@ from faunadb.fql.runtime.state import Doc, Runtime
 from faunadb.fql.runtime.storable import Path, path_text, to_stored
 from faunadb.model.schema import CollectionDefinition, IndexDefinition, IndexStatus
 from faunadb.model.values import Value
+
+PATHS_SHOWN_MAX, PATH_CHARS_MAX = 16, 255
 
 
 def upsert(
@@ -67,7 +69,7 @@ def _constraint(coll: CollectionDefinition, key: Fields) -> tuple[IndexDefinitio
             if index.status is IndexStatus.COMPLETE:
                 return index, [values[path] for path in paths]
             is_building = True
-    fields = ", ".join(f".{path_text(path)}" for path in _leaves(key, (), set()))
+    fields = _field_list(list(_leaves(key, (), set())))
     if is_building:
         raise query_error(
             "invalid_index_invocation",
@@ -78,6 +80,12 @@ def _constraint(coll: CollectionDefinition, key: Fields) -> tuple[IndexDefinitio
         f"`{coll.name}` has no constraint `unique [{fields}]`. Pass exactly the fields of a unique "
         "constraint as the key, and the other fields in the second argument.",
     )
+
+
+def _field_list(paths: Sequence[Path]) -> str:
+    """Format paths for an error, whose size must not be the product of a key's dimensions."""
+    shown = [f".{path_text(path)[:PATH_CHARS_MAX]}" for path in paths[:PATHS_SHOWN_MAX]]
+    return ", ".join(shown + ["..."] * (len(paths) > PATHS_SHOWN_MAX))
 
 
 def _leaves(fields: Fields, prefix: Path, whole: set[Path]) -> dict[Path, Value]:

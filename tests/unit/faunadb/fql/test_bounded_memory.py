@@ -67,6 +67,7 @@ ARGUMENTS = {
     "numbers": list(range(13_000)),
     "wide": dict.fromkeys(map(str, range(10_000)), 1),
     "named": {"n" * 40_000: 1},
+    "branched": {"\U0001f600" + "n" * 10_000: dict.fromkeys(map(str, range(300)), 1)},
     "uuid": Uuid(bytes(16)),
 }
 DEEP = "Array.sequence(0, 100).fold([text.slice(1, 20000)], (x, _) => [x])"
@@ -74,7 +75,7 @@ ARRAYS = [
     "[1]", "numbers", shared("1", 7), shared("blob", 3), shared("named", 3), shared("text", 2),
     DEEP,
 ]  # fmt: skip
-OBJECTS = ["({ a: 1 })", "wide", *[f"({{ a: {array} }})" for array in ARRAYS[2:5]]]
+OBJECTS = ["({ a: 1 })", "wide", "branched", *[f"({{ a: {array} }})" for array in ARRAYS[2:5]]]
 CLOSURE = f"{{ let v = {shared('text', 2)}; (...xs) => v }}"
 SETS = [
     "C.all()", "numbers.toSet()", f"{shared('blob', 3)}.toSet()", f"{shared('1', 7)}.toSet()",
