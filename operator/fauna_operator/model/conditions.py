@@ -65,9 +65,10 @@ def readiness(ready: ConditionState, *, stalled: bool) -> ConditionStates:
 
 
 def has_quorum(status: ClusterStatus) -> bool:
-    """Return whether a FaunaCluster serves reads, even if it has no disk space for writes."""
+    """Return whether a FaunaCluster serves reads, even if it lacks the space or lease to write."""
     available = find_condition(status, ConditionType.AVAILABLE)
-    return available.get("status") == "True" or available.get("reason") == Reason.DISK_FULL
+    is_read_only = available.get("reason") in (Reason.DISK_FULL, Reason.LEASE_EXPIRED)
+    return available.get("status") == "True" or is_read_only
 
 
 def stored_conditions(status: Object) -> list[Condition]:

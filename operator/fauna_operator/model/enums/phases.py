@@ -13,6 +13,7 @@ class ClusterPhase(StrEnum):
     REPLACING = "Replacing"
     DEGRADED = "Degraded"
     DISK_FULL = "DiskFull"
+    LEASE_EXPIRED = "LeaseExpired"
     QUORUM_LOST = "QuorumLost"  # there is no leader
     UNREACHABLE = "Unreachable"  # no member responds to the operator
     UNOBSERVED = "Unobserved"  # the operator cannot read the cluster's Kubernetes objects

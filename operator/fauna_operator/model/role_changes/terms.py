@@ -113,8 +113,12 @@ def _failover_terms(
     (name, other), target = _names(desired), target_micros(spec) or read_ts
     after = exact_iso(min(target, read_ts) if spec.force else target)
     effect = f"Nothing stops {other} from accepting more writes."
-    if desired.spec.fencing is not None and role.fencing is not None:
-        effect = f"The fencing record stops {role.fencing.holder or other}."
+    if desired.spec.fencing is not None and role.fencing is not None and _obeys_record(role):
+        holder = role.fencing.holder or other
+        effect = (
+            f"The fencing record stops {holder}. Without a lease, {holder} accepts writes until it "
+            "has read the record."
+        )
         if spec.force:
             effect += " While the record is unusable, both clusters accept writes."
     message = f"{name} becomes writable. Writes to {other} after {after} may be lost. {effect}"

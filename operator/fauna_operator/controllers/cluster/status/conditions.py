@@ -17,7 +17,7 @@ from fauna_operator.controllers.cluster.volumes import (
     space_shortage,
     volumes_ready,
 )
-from fauna_operator.model import Blocked, Create, Desired, Observed, Plan
+from fauna_operator.model import Blocked, Create, Desired, MemberResponse, Observed, Plan
 from fauna_operator.model.api.cluster_status import MemberStatus
 from fauna_operator.model.conditions import (
     ConditionState,
@@ -56,6 +56,7 @@ STALLED_REASONS = (Reason.STALLED, Reason.UNSCHEDULABLE)  # these need intervent
 UNAVAILABLE_PHASES: dict[AnyReason, ClusterPhase] = {
     Reason.BOOTSTRAPPING: ClusterPhase.BOOTSTRAPPING,
     Reason.DISK_FULL: ClusterPhase.DISK_FULL,
+    Reason.LEASE_EXPIRED: ClusterPhase.LEASE_EXPIRED,
     Reason.HIBERNATING: ClusterPhase.HIBERNATING,
     Reason.HIBERNATED: ClusterPhase.HIBERNATED,
     Reason.RESUMING: ClusterPhase.RESUMING,
@@ -216,14 +217,26 @@ def _available(desired: Desired, observed: Observed) -> ConditionState:
         if not leader.open:
             joined = f"{voters} of {desired.spec.voters} voters have joined"
             return "False", _start_reason(observed), joined
-        if leader.writes not in ("all", None):
-            refused = "all writes" if leader.writes == "none" else "writes other than deletions"
-            _, cause = space_shortage(desired, observed) or ("", "a majority has no disk space")
-            return "False", Reason.DISK_FULL, f"{refused} are refused: {cause}"
+        if refusal := _writes_refused(desired, observed, leader):
+            return refusal
         if down := [peer.id for peer in config.voters if not is_reachable(observed, peer.id)]:
             return "True", Reason.QUORUM_DEGRADED, f"the leader cannot reach members {down}"
         return "True", Reason.QUORUM_HEALTHY, f"all {voters} voters are in contact with the leader"
     return _starting(desired, observed) or _available_without_leader(desired, observed)
+
+
+def _writes_refused(
+    desired: Desired, observed: Observed, leader: MemberResponse
+) -> ConditionState | None:
+    """Return the Available condition of a primary that serves only reads, otherwise None."""
+    if leader.writes not in ("all", None):
+        refused = "all writes" if leader.writes == "none" else "writes other than deletions"
+        _, cause = space_shortage(desired, observed) or ("", "a majority has no disk space")
+        return "False", Reason.DISK_FULL, f"{refused} are refused: {cause}"
+    if leader.standby is None and leader.fencing and leader.fencing.obstacle == "lease_expired":
+        why = "writes are refused, because the leader has no lease from the fencing record"
+        return "False", Reason.LEASE_EXPIRED, why
+    return None
 
 
 def _starting(desired: Desired, observed: Observed) -> ConditionState | None:
