@@ -240,6 +240,10 @@ def test_runbook_commands_run(plugin: Plugin, page: Path, monkeypatch: pytest.Mo
     clock = {"time_us": 1_800_000_000_000_000, "offset_us": 0}
     monkeypatch.setattr("fauna_plugin.__main__.confirm_clocks", lambda *_: clock)
     put_cluster(plugin)
+    consent = {"code": "c-1", "loss": {}, "message": "", "expiresAt": "2026-01-01T00:00:00Z"}
+    plugin.put(outcome={"phase": "Completed", "consent": consent})
+    plugin.put(pvc__PVC={"metadata": {"name": "PVC", "labels": {"fauna.dev/quarantined": "true"}}})
+    monkeypatch.setattr(waiting, "POLL_S", -1)  # A command that would poll for ever fails instead.
     for line in re.findall(r"kubectl fauna ([^`\n]+)", page.read_text()):
         args = line.replace("NAMESPACE", "shop").replace("NAME", "orders")
         result = plugin.run(*args.replace("POD", "orders-3").split())
