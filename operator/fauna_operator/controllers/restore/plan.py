@@ -431,9 +431,15 @@ def _offer_consent(
     if source.cluster_id == target.status.get("clusterID") and not request.spec.source.standby:
         loss = Loss(after=iso(result.txn_ts / 1e6))
         terms = f"Writes to {cluster} after {loss.after} will be lost."
+        # A restore or a reseed since the backup may have brought in writes that are older than it.
+        if result.from_incarnation not in (0, target.status.get("incarnation", 1)):
+            older = f"earlier writes that incarnation {result.from_incarnation} did not have"
+            loss, terms = Loss(loss.after, (older,)), f"{terms} So will any {older}."
     else:
         loss = Loss(items=(f"all data of {cluster}",))
         terms = f"All data of {cluster} will be replaced with that of another cluster."
+    if request.spec.source.standby:
+        terms += " It will be a read-only standby."
     subject = request.subject(*target.situation)
     return _update_status(request, now, **awaiting_consent(subject, loss, terms, now))
 

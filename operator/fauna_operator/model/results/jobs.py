@@ -40,6 +40,7 @@ class ValidationResult(msgspec.Struct, frozen=True):
     """The result of `faunadb restore --dry-run`: the point that a restore would reach."""
 
     from_cluster_id: str = ""
+    from_incarnation: int = 0
     backup_id: str = ""
     subfolder: str = ""
     warnings: tuple[str, ...] = ()

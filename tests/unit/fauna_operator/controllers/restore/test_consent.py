@@ -58,6 +58,13 @@ def test_restore_waits_for_its_code(source: Manifest) -> None:
     assert ({"back": "Completed"}, [1, 2]) == (env.restores(), list(env.groups))
 
 
+@pytest.mark.parametrize("standby", [True, False])
+def test_consent_says_if_the_cluster_becomes_a_standby(*, standby: bool) -> None:
+    env = awaiting({**EXTERNAL, "standby": standby})
+
+    assert standby == ("read-only standby" in restore_status(env, "back")["consent"]["message"])
+
+
 @SOURCES
 @pytest.mark.parametrize("phase", ["", "AwaitingConsent", "Accepted"])
 def test_copy_of_a_confirmed_restore_never_runs(source: Manifest, phase: str) -> None:
