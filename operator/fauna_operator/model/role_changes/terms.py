@@ -111,7 +111,8 @@ def _failover_terms(
     spec: RoleChangeSpec, desired: Desired, role: RoleStatus, read_ts: int
 ) -> tuple[Loss, str]:
     (name, other), target = _names(desired), target_micros(spec) or read_ts
-    after = exact_iso(min(target, read_ts) if spec.force else target)
+    after_ts = min(target, read_ts) if spec.force else target
+    after = exact_iso(after_ts)
     effect = f"Nothing stops {other} from accepting more writes."
     if desired.spec.fencing is not None and role.fencing is not None and _obeys_record(role):
         holder = role.fencing.holder or other
@@ -121,8 +122,8 @@ def _failover_terms(
         )
         if spec.force:
             effect += " While the record is unusable, both clusters accept writes."
-    message = f"{name} becomes writable. Writes to {other} after {after} may be lost. {effect}"
-    return Loss(after=after), message
+    lost = f"Writes to {other} after {after}" if after_ts else f"Writes to {other} of any age"
+    return Loss(after=after), f"{name} becomes writable. {lost} may be lost. {effect}"
 
 
 def _undo_terms(name: str, role: RoleStatus) -> tuple[Loss, str]:

@@ -104,20 +104,25 @@ def _offer(view: View, request: RoleChange) -> Outcome:
         return _fail(view, request, RoleChangeReason.CONSENT_INVALID, why)
     if failure := _failure(view, request):
         return _fail(view, request, *failure)
-    loss, description = terms(request.spec, view.desired, view.role, _shared_ts(leader))
+    shared_ts = _shared_ts(leader, is_forced=request.spec.force)
+    loss, description = terms(request.spec, view.desired, view.role, shared_ts)
     consent = _subject(view, request).offer(loss, description, request.deadline)
     message = f"{description} To proceed, set spec.confirm to {consent.code}."
     phase = RoleChangePhase.AWAITING_CONSENT
     return _report(view, request, phase=phase, consent=consent, message=message)
 
 
-def _shared_ts(leader: MemberResponse | None) -> int:
-    """Return the time up to which a standby has the writes of the other site's primary."""
+def _shared_ts(leader: MemberResponse | None, *, is_forced: bool) -> int:
+    """Return the time up to which a standby has the other site's writes, or 0 if that is unknown.
+
+    A standby with writes of its own may have diverged at any time. Only the replay, which a forced
+    failover skips, rules that out.
+    """
     if leader is None or leader.standby is None:
         return 0
     if leader.fencing is not None and (own := leader.fencing.unreplicated) is not None:
         return own.after_ts or 0
-    return leader.standby.read_ts
+    return 0 if is_forced and not leader.standby.source else leader.standby.read_ts
 
 
 def _subject(view: View, request: RoleChange) -> Subject:

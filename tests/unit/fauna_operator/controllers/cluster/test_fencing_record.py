@@ -222,6 +222,19 @@ def test_fenced_cluster_reports_its_unreplicated_writes_as_the_loss_of_a_failove
     assert "stops west/orders" in consent["message"]
 
 
+@pytest.mark.parametrize("is_enrolled", [True, False])
+def test_failover_promises_to_stop_only_a_source_that_obeys_the_record(
+    *, is_enrolled: bool
+) -> None:
+    env = FencingEnvironment(**vars(new_standby(fencing=fencing())))
+    env.report = {"is_required": is_enrolled}
+    settle(env)
+
+    confirmed(env, "r", "Failover")
+
+    assert is_enrolled != ("Nothing stops" in env.change_status("r")["consent"]["message"])
+
+
 def test_forced_failover_supersedes_one_that_a_lost_record_blocks() -> None:
     env = FencingEnvironment(**vars(new_standby(fencing=fencing())))
     settle(env)
