@@ -1,5 +1,5 @@
 encrypted: {archive: 101496cf7d35, backup: b6d4b03e8961, delete: 111854d60aba, inspect: fc6345c84368,
-  listing: 8efb164c953b, restore: 6c099883af5e, validate: 5af24ea3bf56}
+  listing: 8efb164c953b, restore: 13dcd73b2e66, validate: 5af24ea3bf56}
 minimal:
   archive:
     apiVersion: apps/v1
@@ -298,7 +298,7 @@ minimal:
     apiVersion: batch/v1
     kind: Job
     metadata:
-      annotations: {fauna.dev/pvc-uid: pvc, fauna.dev/template-hash: 31eae4d6b3f5}
+      annotations: {fauna.dev/pvc-uid: pvc, fauna.dev/template-hash: fd88b96fa4e9}
       labels: {app.kubernetes.io/managed-by: fauna-operator, fauna.dev/cluster: orders, fauna.dev/component: restore}
       name: r
       namespace: default
@@ -321,7 +321,8 @@ minimal:
           automountServiceAccountToken: false
           containers:
           - args: [restore, '--store=s3://backups', --from-cluster-id=c, --backup-id=b, --data-dir=/var/lib/faunadb,
-              --cluster-id=c, --incarnation=1, --member-id=1, --name=orders-1.orders-members.default.svc]
+              --cluster-id=c, --incarnation=1, --member-id=1, --name=orders-1.orders-members.default.svc,
+              --cluster-name=default/orders]
             image: faunadb:latest
             imagePullPolicy: IfNotPresent
             name: faunadb
@@ -410,8 +411,8 @@ minimal:
           - emptyDir: {sizeLimit: 256Mi}
             name: tmp
 scheduled: {archive: 8af93f40b61b, backup: 697855b6fa2a, delete: cac4a856b2d7, inspect: de83a2c52c48,
-  listing: 1fa45ed13911, restore: 2d69cefc88c5, validate: 67a3b38973eb}
+  listing: 1fa45ed13911, restore: 4a69618de9b0, validate: 67a3b38973eb}
 templated: {archive: af87a6f87699, backup: 3b4991d18d4f, delete: 4c8c1e90b133, inspect: 3826efa0c16f,
-  listing: 8d3d7581a087, restore: 3c0500a4eb3d, validate: f59ac74a43ae}
+  listing: 8d3d7581a087, restore: 9e8f8bb6ae04, validate: f59ac74a43ae}
 volume: {archive: a88906674a2f, backup: fb37c052ac8f, delete: 67d73538f54b, inspect: fc6345c84368, listing: 031ab4366534,
-  restore: 8cb2f40c942c, validate: 0e385b57e40c}
+  restore: ce27ec7bef3e, validate: 0e385b57e40c}
