@@ -321,13 +321,11 @@ def test_backup_fails_over_when_source_member_dies(s3: S3Server) -> None:
             text=True,
         )
         assert process.stderr is not None
-        source_address = next(line for line in process.stderr if "download" in line).split(
-            "member="
-        )[1]
+        words = next(line for line in process.stderr if "download" in line).split()
         [lost] = [
             member
             for member in members.members
-            if source_address.strip() == f"{member.address.host}:{member.address.admin_port}"
+            if f"member={member.address.host}:{member.address.admin_port}" in words
         ]
         assert lost in members.followers()
         lost.kill()
