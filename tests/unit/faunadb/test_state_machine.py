@@ -301,9 +301,9 @@ def test_duplicate_request_is_applied_and_reported(grouping: str) -> None:
 
     outcomes = [outcome for batch in batches for outcome in machine.apply(batch)]
 
-    (mismatch,) = [each for each in outcomes if isinstance(each, Mismatch)]
-    assert (machine.record.applied_index, START + 2) == (mismatch.index, mismatch.ts)
-    assert mismatch.duplicate.startswith(REQUESTS)
+    mismatches = [each for each in outcomes if isinstance(each, Mismatch)]
+    assert [(machine.record.applied_index, START + 2)] == [(m.index, m.ts) for m in mismatches]
+    assert mismatches[0].duplicate.startswith(REQUESTS)
     assert second.writes[0] in kv.pairs.items()
     with kv.read() as reader:
         assert compute_state_hash(reader) == machine.record.state_hash

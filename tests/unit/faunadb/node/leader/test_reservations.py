@@ -213,6 +213,7 @@ def test_attempt_at_a_fixed_timestamp_cannot_write(leader: Host) -> None:
     long = reserve(leader, f"{SLOW}if (Job.byId(1)!.n > 0) {HOT}")
     assert 2 == leader.data(HOT)
     leader.cluster.tick(5)
+    leader.state.flush()  # A worker sees only what is stored.
     while leader.workers.jobs:
         finish_job(leader)
 
@@ -226,6 +227,7 @@ def test_attempt_at_a_fixed_timestamp_does_not_hide_later_documents(leader: Host
     reserve(leader, SLOW + "if (Job.byId(1)!.n + Other.all().count() < 0) Other.create({})")
     leader.data("Other.create({id: 41})")
     leader.cluster.tick(5)
+    leader.state.flush()
     finish_job(leader)
 
     assert 1 == leader.data("Job.create({n: Other.all().count()}).n")
