@@ -19,6 +19,7 @@ pytestmark = pytest.mark.process
 CORRUPTION = 78
 ACCOUNT = keys.document_prefix(0, 1024, 500)
 BALANCE = "Account(500)!.balance"
+READ_IN_WORKER = "Set.sequence(0, 5000).count()"  # It waits until all earlier writes are stored.
 
 
 def balance(member: MemberProcess) -> object:
@@ -30,8 +31,7 @@ def balance(member: MemberProcess) -> object:
 
 def account_leaf(member: MemberProcess) -> tuple[Path, int, bytes]:
     """Return the state file, and the offset and contents of the page with the account's version."""
-    assert balance(member) is not None
-    assert member.status(), "this stores the earlier writes"
+    assert member.query(READ_IN_WORKER).data
     (path,) = member.data_dir.glob("state-*/data.mdb")
     data = path.read_bytes()
     spans = (span for span in live_spans(data) if span.target is Target.KEYS)

@@ -33,7 +33,7 @@ def open_accounts(members: Cluster) -> None:
         assert leader.query(text, headers={"x-query-timeout-ms": "60000"}).status == 200
     for member in members.members:
         assert member.query(BALANCE).data == 0
-        assert member.status(), "this stores the writes"
+        assert member.query(IN_WORKER).data, "a worker waits until the writes are stored"
 
 
 def hide_newest_version(member: MemberProcess) -> None:
