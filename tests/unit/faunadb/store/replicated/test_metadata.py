@@ -25,6 +25,8 @@ from faunadb.store.replicated.metadata import (
 from faunadb.store.writes.effects import Effects, ReadSet
 from support.store import MemoryKeyValue
 
+FORMAT = metadata_pair(StateMetadata())[1][:1]  # the version byte
+
 
 def test_metadata_round_trips() -> None:
     """An empty state has the default metadata."""
@@ -35,7 +37,7 @@ def test_metadata_round_trips() -> None:
         assert record == read_metadata(reader)
 
 
-@pytest.mark.parametrize("raw", [b"", b"\x02", b"\x02\xc1", b"\x02\x91\x05"])
+@pytest.mark.parametrize("raw", [b"", FORMAT, FORMAT + b"\xc1", FORMAT + b"\x91\x05"])
 def test_invalid_metadata_is_malformed(raw: bytes) -> None:
     kv = MemoryKeyValue()
     kv.pairs[metadata_pair(StateMetadata())[0]] = raw
