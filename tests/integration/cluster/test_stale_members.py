@@ -7,6 +7,8 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+from faunadb.disk import checkpoint
+from faunadb.disk.marker_files import decode_redundant_marker
 from faunadb.state_machine import StateHash
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.keyspace.ports import PAGE_BYTES
@@ -76,6 +78,12 @@ def alerts(member: MemberProcess) -> bool:
     return "\nfaunadb_members_diverged 1.0" in member.admin("/metrics").body
 
 
+def is_confirmed(member: MemberProcess) -> bool:
+    """Return whether the member's hash counts toward a majority against another member."""
+    marker = (member.data_dir / checkpoint.NAME).read_bytes()
+    return decode_redundant_marker(checkpoint.MAGIC, checkpoint.Checkpoint, marker).is_confirmed
+
+
 def files_of(member: MemberProcess) -> dict[Path, int]:
     paths = [*member.data_dir.glob("wal/0*"), *member.data_dir.glob("state-*/data.mdb")]
     return {path: path.stat().st_mtime_ns for path in (*paths, member.data_dir / "CHECKPOINT")}
@@ -86,6 +94,7 @@ def test_member_with_another_history_stops_and_keeps_its_files() -> None:
     with cluster(3) as members:
         leader, (odd, other) = members.leader(), members.followers()
         assert leader.query('Collection.create({name: "Account"})').data
+        wait_until(lambda: is_confirmed(leader) and is_confirmed(other), "the first comparison")
         odd.signal(signal.SIGTERM)
         assert 0 == odd.exit_code()
         with edited_state(odd.data_dir) as engine, engine.write() as writer:
