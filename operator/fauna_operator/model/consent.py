@@ -54,6 +54,11 @@ class Subject(msgspec.Struct, frozen=True):
         return f"{self.operation}-{digest([self, loss, expiry])[:10]}"
 
 
+def consent_request(consent: Consent) -> str:
+    """Return the message of a request that waits for `spec.confirm`."""
+    return f"{consent.message} To proceed, set spec.confirm to {consent.code}."
+
+
 def history_of(identity: ClusterIdentity) -> History:
     """Return the values that tell one history of a cluster's data from every other."""
     return identity.cluster_id, identity.backup_subpath, identity.incarnation

@@ -509,6 +509,11 @@ class Observed(msgspec.Struct, frozen=True):
         return next((member for member in members if member.id == member_id), None)
 
     @property
+    def is_changing_role(self) -> bool:
+        """Whether a FaunaRoleChange is confirmed and has not ended."""
+        return any(request.is_running for request in self.role_changes)
+
+    @property
     def members_without_state(self) -> list[int]:
         """The IDs of the members that report a damaged or deleted state, in ascending order."""
         return sorted(key for key, response in self.responses.items() if not response.has_state)

@@ -18,7 +18,7 @@ from fauna_operator.model.api.restore import (
     RestoreStatus,
 )
 from fauna_operator.model.conditions import condition_status, conditions, readiness
-from fauna_operator.model.consent import History, Subject
+from fauna_operator.model.consent import History, Subject, consent_request
 from fauna_operator.model.dates import epoch, iso
 from fauna_operator.model.enums import AnyReason, ConditionStatus, ConditionType, RestorePhase
 from fauna_operator.model.limits import bounded
@@ -186,11 +186,6 @@ def awaiting_consent(subject: Subject, loss: Loss, terms: str, now: float) -> Re
         "consent": consent,
         "start_by": consent.expires_at,
     }
-
-
-def consent_request(consent: Consent) -> str:
-    """Return the message of a restore that waits for `spec.confirm`."""
-    return f"{consent.message} To proceed, set spec.confirm to {consent.code}."
 
 
 def updated_restore_status(

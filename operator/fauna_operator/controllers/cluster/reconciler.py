@@ -362,8 +362,12 @@ class ClusterReconciler(Reconciler):
             return delay_s
         # Unschedulable pods need no polling: a watch event arrives when one is scheduled.
         unready = any(not pod.ready and not pod.unschedulable for pod in observed.inventory.pods)
-        changes_role = any(request.is_running for request in observed.role_changes)
-        if decision.waiting or unready or changes_role or unconfirmed_members(observed):
+        if (
+            decision.waiting
+            or unready
+            or observed.is_changing_role
+            or unconfirmed_members(observed)
+        ):
             return WAITING_S
         delay_s = ROTATING_S if waiting_for(desired, observed, self._now()) else IDLE_S
         if observed.leader is not None and observed.leader.standby is not None:

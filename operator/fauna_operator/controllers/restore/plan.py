@@ -25,7 +25,7 @@ from fauna_operator.model.api.consent import Loss
 from fauna_operator.model.api.restore import ExternalBackup, RestoreStatus
 from fauna_operator.model.backups import Backup
 from fauna_operator.model.conditions import find_condition
-from fauna_operator.model.consent import History, reported_history
+from fauna_operator.model.consent import History, consent_request, reported_history
 from fauna_operator.model.dates import epoch, iso
 from fauna_operator.model.enums import (
     AnyReason,
@@ -43,7 +43,6 @@ from fauna_operator.model.restores import (
     RestoreChanges,
     RestoreRequest,
     awaiting_consent,
-    consent_request,
     updated_restore_status,
 )
 from fauna_operator.model.results.jobs import ValidationResult

@@ -86,7 +86,7 @@ def _primary_problem(view: View, report: FencingReport, problem: str) -> Outcome
 
 def _has_abandoned_claim(view: View, leader: MemberResponse) -> bool:
     record = leader.fencing.record if leader.fencing else None
-    if record is None or leader.standby is None or _is_changing_role(view):
+    if record is None or leader.standby is None or view.observed.is_changing_role:
         return False
     return (record.state, record.holder.cluster_id) == ("Claimed", leader.cluster_id)
 
@@ -116,7 +116,8 @@ def enable_fencing(view: View) -> Outcome:
         each is not None and each.fencing is not None and each.fencing.is_usable
         for each in responses
     )
-    if not is_prepared or not leader.cluster_role or not leader.clock or _is_changing_role(view):
+    may_start = is_prepared and not view.observed.is_changing_role
+    if not may_start or not leader.cluster_role or not leader.clock:
         why = "fencing is turned on when every member can use the store in spec.fencing"
         return Outcome.note(Reason.ENABLING_FENCING, why)
     not_after = exact_iso(leader.clock.time_us + ENABLE_WINDOW_US)
@@ -129,7 +130,3 @@ def enable_fencing(view: View) -> Outcome:
         Reason.ENABLING_FENCING, response.message or "fencing is being turned on"
     )
     return Outcome((call,), waiting.blocked) if response.age_s >= ENABLE_RETRY_S else waiting
-
-
-def _is_changing_role(view: View) -> bool:
-    return any(change.is_running for change in view.observed.role_changes)

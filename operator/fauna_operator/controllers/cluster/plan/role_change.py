@@ -24,7 +24,7 @@ from fauna_operator.model.api.role_change import (
     RoleOperation,
 )
 from fauna_operator.model.conditions import find_condition
-from fauna_operator.model.consent import Subject, history_of
+from fauna_operator.model.consent import Subject, consent_request, history_of
 from fauna_operator.model.dates import epoch, exact_iso, iso
 from fauna_operator.model.enums import (
     ConditionType,
@@ -107,9 +107,8 @@ def _offer(view: View, request: RoleChange) -> Outcome:
     shared_ts = _shared_ts(leader, is_forced=request.spec.force)
     loss, description = terms(request.spec, view.desired, view.role, shared_ts)
     consent = _subject(view, request).offer(loss, description, request.deadline)
-    message = f"{description} To proceed, set spec.confirm to {consent.code}."
     phase = RoleChangePhase.AWAITING_CONSENT
-    return _report(view, request, phase=phase, consent=consent, message=message)
+    return _report(view, request, phase=phase, consent=consent, message=consent_request(consent))
 
 
 def _shared_ts(leader: MemberResponse | None, *, is_forced: bool) -> int:

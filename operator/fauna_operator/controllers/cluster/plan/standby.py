@@ -69,7 +69,7 @@ def may_reseed(view: View, restore: RestoreRequest) -> bool:
 
 def _policy_allows_reseed(view: View) -> bool:
     standby = view.desired.spec.standby
-    if standby is None or any(change.is_running for change in view.observed.role_changes):
+    if standby is None or view.observed.is_changing_role:
         return False
     return standby.reseed.after_gap and is_copy_of_source(view)
 
