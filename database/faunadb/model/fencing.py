@@ -1,7 +1,7 @@
 """The fencing record, which names the primary among the clusters that share one history.
 
 The record is an object in a store with conditional writes. This module has its versions and what a
-version means for a cluster's role. `node/cluster/fencing.py` reads and writes it. See safety rule
+version means for a cluster's role. `node/fencing/` reads and writes it. See safety rule
 38 in `docs/internals/safety.md`.
 
 Invariants:
