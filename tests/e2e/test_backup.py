@@ -229,14 +229,17 @@ def test_schedule_creates_backups_and_applies_retention(env: BackupEnv) -> None:
     """Only the last two backups and their data are kept. Suspending stops the schedule."""
     spec = {"schedule": "* * * * *", "immediate": True, "retention": {"keepLast": 2}}
     env.schedule("minutely", spec)
-    seen = dict[str, str]()
+    seen = set[str]()
+
+    def existing() -> list[str]:
+        names = [item["metadata"]["name"] for item in env.scheduled("minutely")]
+        seen.update(names)
+        return names
 
     def enough() -> bool:
-        found = env.scheduled("minutely")
-        seen.update({item["metadata"]["name"]: item["metadata"]["uid"] for item in found})
-        done = [item for item in found if item.get("status", {}).get("phase") == "Completed"]
-        return len(seen) >= 4 and len(done) == len(found) == 2
+        return len(seen.union(existing())) >= 4
 
+    # If a backup takes more than a minute, one is always running until the schedule is paused.
     wait_for("four backups", enough, seconds_max=2 * TIMEOUT_S, every=POLL_INTERVAL_S)
     path = env.path("faunascheduledbackups", "minutely")
     env.cluster.api.merge(path, {"spec": {"paused": True}})
@@ -246,9 +249,12 @@ def test_schedule_creates_backups_and_applies_retention(env: BackupEnv) -> None:
         return "nextScheduleTime" not in status and not status["active"]
 
     wait_for("the schedule to stop", idle, seconds_max=TIMEOUT_S, every=POLL_INTERVAL_S)
-    status = env.cluster.api.get(path)["status"]
-    retained = [item["metadata"]["name"] for item in env.scheduled("minutely")]
+    expired = lambda: len(existing()) <= 2  # noqa: E731
+    wait_for("the old backups to go", expired, seconds_max=TIMEOUT_S, every=POLL_INTERVAL_S)
+    status, retained = env.cluster.api.get(path)["status"], existing()
     print(f"\n{sorted(seen)}; left {retained}; missed {status['missedRuns']}")
+    assert sorted(seen)[-2:] == retained
+    assert ["Completed"] * 2 == [env.status(name)["phase"] for name in retained]
     root = env.folder(retained[-1]).parent
     stored = {manifest.parent.name for manifest in root.glob("minutely-*/manifest.json")}
     assert {env.status(name)["backupID"] for name in retained} == stored

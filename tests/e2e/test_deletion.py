@@ -25,7 +25,7 @@ from support.e2e.backups import (
     backup_store,
     take_retained_backup,
 )
-from support.e2e.releases import TIMEOUT_S, installed_release
+from support.e2e.releases import NAME, TIMEOUT_S, installed_release
 from support.e2e.sessions import connect
 from support.e2e.terminal import Terminal
 
@@ -152,7 +152,7 @@ def test_backups_without_an_object_expire_unless_they_were_kept(
     database = Database(kubernetes, namespace)
     kubectl = partial(kubernetes.kubectl, "-n", namespace)
     with (
-        installed_release(kubernetes, namespace, tmp_path, "replicas=1") as release,
+        installed_release(kubernetes, namespace, tmp_path, "replicas=1"),
         backup_store(kubernetes, namespace, tmp_path) as server,
     ):
         env, terminal = BackupEnv(database, server), Terminal(database, tmp_path)
@@ -162,26 +162,28 @@ def test_backups_without_an_object_expire_unless_they_were_kept(
         env.schedule("often", {"schedule": "* * * * *", "retention": {"keepLast": 1}})
 
         def next_run() -> tuple[str, Path]:
+            """Allow exactly one run. After a slow one, the next would start at once."""
+            schedule = env.path("faunascheduledbackups", "often")
+            kubernetes.api.merge(schedule, {"spec": {"paused": False}})
             (run,) = wait_for(
                 "a run", lambda: env.scheduled("often") or None, seconds_max=TIMEOUT_S
             )
+            kubernetes.api.merge(schedule, {"spec": {"paused": True}})
             env.await_phase(name := run["metadata"]["name"], "Completed")
             return name, env.folder(name)
 
         # Without the operator, nothing would record `keep`, so the deletion is rejected.
         name, kept = next_run()
         kubectl("scale", "deployment/fauna-operator", "--replicas=0")
-        wait_for("the operator to stop", lambda: not release.pods(), seconds_max=TIMEOUT_S)
-        kubernetes.api.merge(env.path("faunascheduledbackups", "often"), {"spec": {"paused": True}})
+        pods = f"/api/v1/namespaces/{namespace}/pods?labelSelector=app.kubernetes.io/name={NAME}"
+        stopped = lambda: not kubernetes.api.items(pods)  # noqa: E731
+        wait_for("the operator to stop", stopped, seconds_max=TIMEOUT_S)
         kubernetes.api.merge(env.path("faunabackups", name), {"spec": {"keep": True}})
         delete = f"kubectl -n shop delete faunabackup {name}"
         assert "spec.keep is not recorded" in terminal.run(delete)[1]
         kubectl("scale", "deployment/fauna-operator", "--replicas=1")
         wait_for("the deletion", lambda: terminal.run(delete)[0] == 0, seconds_max=120, every=1)
 
-        kubernetes.api.merge(
-            env.path("faunascheduledbackups", "often"), {"spec": {"paused": False}}
-        )
         name, old = next_run()
         kubectl("delete", "faunabackup", name)
         name, latest = next_run()

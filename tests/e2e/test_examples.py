@@ -16,7 +16,8 @@ from devcluster.paths import REPOSITORY
 from support.e2e.backups import backup_store
 from support.yaml_text import load_yaml_documents
 
-pytestmark = [pytest.mark.e2e, pytest.mark.extended]
+# The manifest's admission policies protect the PVCs of every namespace.
+pytestmark = [pytest.mark.e2e, pytest.mark.extended, pytest.mark.alone]
 
 EXAMPLES = REPOSITORY / "examples"
 PLACEHOLDERS = dict(
@@ -64,7 +65,7 @@ def test_every_example_works_with_only_its_placeholders_replaced(
         return [each for each in load_yaml_documents(text) if "fauna.dev" in each["apiVersion"]]
 
     def settled(kind: str, name: str) -> Json | None:
-        status: Json = kubernetes.get(kind, name, namespace)["status"]
+        status: Json = kubernetes.get(kind, name, namespace).get("status", {})
         ended = "True" in (deploy.condition(status, each) for each in ("Ready", "Stalled"))
         return status if ended else None
 
@@ -76,7 +77,7 @@ def test_every_example_works_with_only_its_placeholders_replaced(
     with backup_store(kubernetes, namespace, tmp_path) as server:
         server.url("backups")
         # test_standby.py applies standby.yaml, which needs a second namespace.
-        separate = {"quorum-loss.yaml", "standby.yaml"}
+        separate = {"quorum-loss.yaml", "role-change.yaml", "standby.yaml"}
         files = sorted({path.name for path in EXAMPLES.glob("*.yaml")} - separate)
         for manifest in [each for file in files for each in apply(file, server.endpoint)]:
             status = await_status(manifest)
@@ -86,4 +87,8 @@ def test_every_example_works_with_only_its_placeholders_replaced(
         [recovery] = apply("quorum-loss.yaml")
         status = await_status(recovery)
         assert ("Failed", True) == (status["phase"], "leader" in status["message"])
+
+        [failover] = apply("role-change.yaml")
+        status = await_status(failover)
+        assert ("Failed", True) == (status["phase"], "requires a standby" in status["message"])
     assert kubernetes.images["faunadb"] == orders.status()["image"]

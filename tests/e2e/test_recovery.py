@@ -43,10 +43,19 @@ def test_cluster_recovers_from_one_survivor(installed: Database) -> None:
     fill(installed)
     nodes = {pod["metadata"]["name"]: pod["spec"]["nodeName"] for pod in installed.pods()}
     leader = topology.await_stable(3)["leader"]
-    offline, survivor = sorted(nodes.keys() - {leader})
+    selector = "labelSelector=app.kubernetes.io/name=fauna-operator"
+    [operator] = cluster.api.items(f"/api/v1/namespaces/{namespace}/pods?{selector}")
+    # The operator's node must stay on.
+    offline, survivor = sorted(
+        nodes.keys() - {leader}, key=lambda name: nodes[name] == operator["spec"]["nodeName"]
+    )
     old_pod = next(pod for pod in installed.pods() if pod["metadata"]["name"] == offline)
 
-    with contextlib.ExitStack() as active_faults, Writers(installed) as writers:
+    with (
+        contextlib.ExitStack() as taints,  # removed once the node is on again
+        contextlib.ExitStack() as active_faults,
+        Writers(installed) as writers,
+    ):
         writers.run_until(writes=500)
         active_faults.enter_context(Faults.of(cluster).powered_off(nodes[offline]))
         Faults.of(cluster).destroy_volume(namespace, f"data-{leader}")
@@ -61,12 +70,12 @@ def test_cluster_recovers_from_one_survivor(installed: Database) -> None:
         before_recovery = dict(writers.acknowledged)
 
         taint(installed, nodes[offline])
+        taints.callback(taint, installed, nodes[offline], remove=True)
         status = restores.await_phase("again", "Completed", "Failed")
         assert "Completed" == status["phase"], status
         print(f"\n{time.monotonic() - started:.0f} s from the request to three voters; {status}")
         assert (survivor, 2) == (status["survivor"], status["newIncarnation"])
         writers.run_until(writes=50)
-    taint(installed, nodes[offline], remove=True)
 
     topology.await_stable(3)
     assert survivor in topology.voters()

@@ -138,7 +138,8 @@ def run_with_faults(sites: Sites, commands: str, site: Database) -> str:
     def seen_changes() -> tuple[int, int]:
         path = f"/apis/fauna.dev/v1beta1/namespaces/{site.namespace}/faunarolechanges"
         requests = sum("confirm" in each["spec"] for each in cluster.api.items(path))
-        return requests, site.status()["observedGeneration"] if exists(cluster, site.path) else 0
+        status = site.status() if exists(cluster, site.path) else {}
+        return requests, status.get("observedGeneration", 0)
 
     before = seen_changes()
     sites.server.kill()
@@ -154,7 +155,7 @@ def run_with_faults(sites: Sites, commands: str, site: Database) -> str:
         try:
             return output.result()
         except AssertionError as failure:
-            if not re.search("made no progress|has expired|not_after", str(failure)):
+            if not re.search("made no progress|the request expired at", str(failure)):
                 raise
     return sites.run(commands)
 

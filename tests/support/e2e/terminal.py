@@ -6,10 +6,10 @@ import subprocess
 import sys
 from pathlib import Path
 
-from devcluster.deploy import Database
+from devcluster.deploy import READY_SECONDS_MAX, Database
 from devcluster.paths import REPOSITORY
 
-TIMEOUT_S = 200.0
+TIMEOUT_S = READY_SECONDS_MAX  # a command may wait for a new cluster
 PLUGIN = """#!/bin/sh
 exec {python} -m fauna_plugin "$@"
 """
