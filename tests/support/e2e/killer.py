@@ -5,12 +5,14 @@ after the API server has applied a write and before the response arrives. Each r
 from a process that has only imported the operator.
 
 Note: a write that repeats an earlier one is allowed to complete. Otherwise the operator would
-repeat that write forever.
+repeat that write forever. Timestamps are ignored, because a repeated write can carry the current
+time, such as the completion time of a backup.
 """
 
 import json
 import multiprocessing
 import os
+import re
 import sys
 import threading
 from collections import Counter
@@ -27,6 +29,7 @@ from kind_test_helpers.gate import Write
 
 PROGRAM = "fauna_operator.__main__"
 TIMEOUT_S = 400.0  # for one operator process
+TIMESTAMP = re.compile(r"\d{4}-\d\d-\d\dT[\d:.]+Z")
 
 
 def fork_server() -> ForkServerContext:
@@ -63,9 +66,8 @@ class OperatorKiller:
         """Record a write and, unless it is a repeat, kill the operator before the response."""
         with self._lock:
             self.writes.append(write)
-            fingerprint = (
-                f"{write.method} {write.path} {json.dumps(normalized(write.body), sort_keys=True)}"
-            )
+            body = TIMESTAMP.sub("", json.dumps(normalized(write.body), sort_keys=True))
+            fingerprint = f"{write.method} {write.path} {body}"
             if fingerprint in self._seen_writes or self._process is None:
                 return
             self._seen_writes.add(fingerprint)
