@@ -25,6 +25,7 @@ from fauna_operator.manager.leader_election import LeaseTimings
 from kind_test_helpers.faults import Faults
 from support.e2e.markers import local_provider_only
 from support.e2e.members import Members
+from support.e2e.prometheus import dashboard_queries
 from support.e2e.releases import (
     CHART,
     NAME,
@@ -330,19 +331,19 @@ def test_exemption_allows_deleting_namespace_with_protected_cluster(release: Rel
 
 @pytest.mark.extended
 def test_metrics_used_by_alerts_and_dashboard_are_exported(shared: Members) -> None:
+    """This cluster has no archiver. `test_monitoring.py` scrapes one."""
     database = shared.database
     release = Release(database.cluster, database.namespace, Path())
     operator = release.scrape(await_leader(release))
     member = release.scrape(database.pods()[0]["metadata"]["name"], "8444")
     assert member["faunadb_commit_index"] > 0
 
-    queries = (CHART / "files/alerts.yaml").read_text()
-    queries += "".join(path.read_text() for path in (CHART / "dashboards").glob("*.json"))
-    referenced = set(re.findall(r"\b(?:fauna|faunadb|process)_[a-z_]+", queries)) - {
-        "fauna_dev_cluster"
-    }
-    expected = {name.removesuffix("_bucket") for name in referenced}
-    assert set() == expected - set(operator) - set(member)
+    [group] = load_yaml((CHART / "files/alerts.yaml").read_text())["groups"]
+    queries = [rule["expr"] for rule in group["rules"]] + dashboard_queries("shop", "orders")
+    referenced = set(re.findall(r"\b(?:fauna|faunadb|process)_[a-z_]+", " ".join(queries)))
+    expected = {name.removesuffix("_bucket") for name in referenced - {"fauna_dev_cluster"}}
+    of_archiver = {name for name in expected if name.startswith("faunadb_archiver_")}
+    assert set() == expected - of_archiver - set(operator) - set(member)
 
 
 @pytest.mark.extended

@@ -105,6 +105,7 @@ def test_single_member_is_drained_moved_and_hibernated(
         env.archive(enabled=True)
         session.run(HIBERNATE, check=False)
         pods = f"/api/v1/namespaces/{namespace}/pods?labelSelector=fauna.dev/cluster=orders"
+        pods += ",!fauna.dev/backup"  # the finished pod of the base backup is kept
         wait_for("all pods to end", lambda: not kubernetes.api.items(pods), seconds_max=TIMEOUT_S)
 
         # The manifest still has `hibernated` and `replaceMembers`.
