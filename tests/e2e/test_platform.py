@@ -112,6 +112,10 @@ def test_members_and_archiver_run_with_the_template_and_sidecars(env: BackupEnv)
     env.archive(enabled=True)
     path = f"/api/v1/namespaces/{NAMESPACE}/pods?labelSelector=fauna.dev/cluster=orders"
     path += ",!fauna.dev/backup"  # the pod of the base backup
+    # The operator reads the archiver's report without waiting for its readiness probe.
+    Topology(env.database).await_true(
+        "ready pods", lambda: all(map(is_ready, env.cluster.api.items(path)))
+    )
     pods = env.cluster.api.items(path)
 
     components = sorted(pod["metadata"]["labels"]["fauna.dev/component"] for pod in pods)

@@ -43,9 +43,7 @@ def test_granted_permissions_match_used_permissions(env: BackupEnv, tmp_path: Pa
     expire_quarantine(env.database)
     env.archive(enabled=True)
     env.archive(enabled=False)
-    for backup in (None, STORE_REF):  # this deletes the archiver
-        env.cluster.api.merge(env.database.path, {"spec": {"backup": backup}})
-        env.await_condition("Recoverable", "BackupAvailable" if backup else "")
+    remove_and_restore_store(env)
     exercise_backups(env)
     back_up_with_a_sidecar(env)
     declare_and_delete_database(env)
@@ -93,6 +91,16 @@ def expire_quarantine(database: Database) -> None:
     wait_for("them to be deleted", lambda: not found(), seconds_max=TIMEOUT_S)
 
 
+def remove_and_restore_store(env: BackupEnv) -> None:
+    """Remove `spec.backup` until the archiver has been deleted."""
+    path = f"/apis/apps/v1/namespaces/{env.namespace}/deployments/{env.database.name}-archive"
+    env.cluster.api.merge(env.database.path, {"spec": {"backup": None}})
+    env.await_condition("Recoverable", "")
+    wait_for("no archiver", lambda: not deploy.exists(env.cluster, path), seconds_max=TIMEOUT_S)
+    env.cluster.api.merge(env.database.path, {"spec": {"backup": STORE_REF}})
+    env.await_condition("Recoverable", "BackupAvailable")
+
+
 def exercise_backups(env: BackupEnv) -> None:
     """Run a schedule with retention, cancel a running backup, and back up to a PVC."""
     schedule = env.path("faunascheduledbackups", "minutely")
@@ -125,16 +133,24 @@ def delete(env: BackupEnv, backup: str) -> None:
 
 
 def back_up_with_a_sidecar(env: BackupEnv) -> None:
-    """Take a backup whose pod has a container that never ends, and wait until the pod is gone."""
+    """Take a backup whose pod has a container that never ends, and wait until the pod is gone.
+
+    The pod first waits for a ConfigMap, so that the operator lists its events.
+    """
     sidecar = {
         "name": "agent",
         "image": env.cluster.images["faunadb"],
         "command": ["python3", "-c", "import signal; signal.pause()"],
         "securityContext": {"allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}},
+        "volumeMounts": [{"name": "late", "mountPath": "/late"}],
     }
-    template = {"spec": {"containers": [sidecar], "terminationGracePeriodSeconds": 1}}
+    volumes = [{"name": "late", "configMap": {"name": "late"}}]
+    pod = {"containers": [sidecar], "volumes": volumes, "terminationGracePeriodSeconds": 1}
+    template = {"spec": pod}
     env.cluster.api.merge(env.database.path, {"spec": {"podTemplates": {"backup": template}}})
     env.backup("meshed")
+    wait_for("the cause", lambda: "FailedMount" in str(env.status("meshed")), seconds_max=TIMEOUT_S)
+    env.cluster.kubectl("create", "configmap", "late", "-n", env.namespace)
     env.await_phase("meshed", "Completed")
     pods = f"/api/v1/namespaces/{env.namespace}/pods?labelSelector=fauna.dev/backup=meshed"
     wait_for("the sidecar to end", lambda: not env.cluster.api.items(pods), seconds_max=TIMEOUT_S)
@@ -173,7 +189,9 @@ def retry_an_automatic_restore(env: BackupEnv) -> None:
     """Lose the volume of the cluster `copy`, which has no backup, and skip the retry delay."""
     api, where = env.cluster.api, ("-n", env.namespace)
     backup = {**STORE_REF, "autoRestore": {"enabled": True}}
-    api.merge(env.path("faunaclusters", "copy"), {"spec": {"backup": backup}})
+    # Self-healing could copy the data to a new member while the old one shuts down.
+    spec = {"backup": backup, "selfHealing": {"enabled": False}}
+    api.merge(env.path("faunaclusters", "copy"), {"spec": spec})
     env.cluster.kubectl("delete", "pvc,pod", "-l", "fauna.dev/cluster=copy", *where, "--wait=false")
     automatic = f"{env.path('faunarestores')}?labelSelector=fauna.dev/component=auto-restore"
     [first] = wait_for("a restore", lambda: api.items(automatic) or None, seconds_max=TIMEOUT_S)

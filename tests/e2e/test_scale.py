@@ -206,4 +206,4 @@ def test_quarantined_volume_is_deleted_only_after_expiry(topology: Topology) -> 
     assert [second["metadata"]["uid"]] == [
         claim["metadata"]["uid"] for claim in topology.claims(quarantined=True)
     ]
-    assert "VolumeDeleted" in topology.events()
+    topology.await_true("the event", lambda: "VolumeDeleted" in topology.events())
