@@ -321,7 +321,7 @@ MUTATIONS = (
     Mutation(
         name="corrupt value is returned in a block",
         file="disk/lmdb_engine.py",
-        old="if crc32c(_RESTART.join(checked)) != _RESIDUE:",
+        old='if crc32c(b"".join(checked)) != _RESIDUE:',
         new="if False:",
         test=f"{TESTS}/test_lmdb_engine.py::test_corrupt_value_is_never_returned",
         fails_with="Failed",

@@ -37,7 +37,7 @@ MUTATIONS = (
     Mutation(
         name="documents that a block looks up are missing from the read set",
         file="store/row_blocks.py",
-        old="        self._buffer.record_point_reads(map(key_of, pairs))\n",
+        old="        self._buffer.record_point_reads(version_keys)\n",
         new="",
         test=CONFLICTS,
     ),

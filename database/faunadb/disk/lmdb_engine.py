@@ -53,7 +53,7 @@ from faunadb.disk.lmdb_pages import (
 )
 from faunadb.disk.ports import CAPACITY_BYTES_MAX, DATA_NAME, PACE_BYTES, StateImage, Usage
 from faunadb.errors import Corrupt
-from faunadb.store.keyspace.blocks import BLOCK_BYTES_MAX, BlockSource, growing_blocks, value_of
+from faunadb.store.keyspace.blocks import BLOCK_BYTES_MAX, Block, BlockSource, growing_blocks
 from faunadb.store.keyspace.ports import AFTER_ALL_KEYS, Reader
 
 READERS_MAX = 512
@@ -295,7 +295,7 @@ class LmdbReader(BlockSource):
 
     def scan_blocks(
         self, start: bytes, end: bytes | None, count: int, bytes_max: int = BLOCK_BYTES_MAX
-    ) -> Iterator[list[tuple[bytes, bytes]]]:
+    ) -> Iterator[Block]:
         end = AFTER_ALL_KEYS if end is None else end
         blocks = _scan_blocks(self._txn, start, end, count, bytes_max)
         if self._file is None or bytes_max < BLOCK_BYTES_MAX:
@@ -306,11 +306,11 @@ class LmdbReader(BlockSource):
             if (block := next(blocks, None)) is None:
                 return
             yield block
-            read_count, start = read_count + len(block), block[-1][0]
+            read_count, start = read_count + len(block), block.keys[-1]
         ahead = ReadAhead(self._file.fd, self._env.stat()["psize"], start, end)
         ahead.reached(start)
         for block in blocks:
-            ahead.reached(block[-1][0], max(map(len, map(value_of, block))))
+            ahead.reached(block.keys[-1], max(map(len, block.raws)))
             yield block
 
 
@@ -610,9 +610,7 @@ def _scan_forward(txn: Any, start: bytes, end: bytes) -> Iterator[tuple[bytes, b
         raise _as_corrupt(error) from error
 
 
-def _scan_blocks(
-    txn: Any, start: bytes, end: bytes, count: int, bytes_max: int
-) -> Iterator[list[tuple[bytes, bytes]]]:
+def _scan_blocks(txn: Any, start: bytes, end: bytes, count: int, bytes_max: int) -> Iterator[Block]:
     """Yield the pairs of `_scan_forward` in blocks, each of which is verified without a loop."""
     try:
         cursor = txn.cursor()
@@ -622,22 +620,23 @@ def _scan_blocks(
             return
         has_more = cursor.next() if last else cursor.first()
         for block in growing_blocks(cursor.iternext() if has_more else iter(()), count, bytes_max):
-            size = bisect_left(block, end, key=_key_of)
-            del block[size + 1 :]  # Only the first pair beyond the range affects the result.
-            keys, stored = zip(*block, strict=True)
+            keys, stored = block.keys, block.raws
+            size = bisect_left(keys, end)
+            del keys[size + 1 :], stored[size + 1 :]  # Only one pair beyond the range matters.
             values = list(map(_value_of, stored))
-            checked = map(b"".join, zip(keys, values, map(_crc_of, stored), strict=True))
-            if crc32c(_RESTART.join(checked)) != _RESIDUE:
+            checked = [_RESTART] * (4 * len(keys) - 1)  # key, value, CRC, restart, key, ...
+            checked[::4], checked[1::4], checked[2::4] = keys, values, map(_crc_of, stored)
+            if crc32c(b"".join(checked)) != _RESIDUE:
                 raise _checksum_mismatch(_first_damaged_key(block))
-            if not all(in_order := list(map(lt, (last, *keys), keys))):
-                raise _misplaced(keys[in_order.index(False)])
+            if not all(map(lt, before := [last, *keys], keys)):
+                raise _misplaced(keys[list(map(lt, before, keys)).index(False)])
             if size < len(keys):
-                _verify_gap(txn, keys[size - 1] if size else last, keys[size])
-            if size:
-                yield list(zip(keys[:size], values, strict=False))
-            if size < len(keys):
+                _verify_gap(txn, before[size], keys[size])
+                if size:
+                    yield Block(keys[:size], values[:size])
                 return
             last = keys[-1]
+            yield Block(keys, values)
     except _CORRUPTION_ERRORS as error:
         raise _as_corrupt(error) from error
 

@@ -21,14 +21,14 @@ from faunadb.model.values import Value
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.keyspace.blocks import (
     BLOCK_PAIRS_MAX,
+    Block,
     LiveBlock,
     Record,
-    key_of,
+    live_block,
     newest_blocks,
     prefix_of,
     tag_of,
     take_block,
-    value_of,
 )
 from faunadb.store.keyspace.keys import AFTER
 from faunadb.store.keyspace.mvcc import COMPRESSED, LIVE, NO_VALUES, PAYLOAD_OFFSETS, Pair
@@ -67,17 +67,17 @@ class FieldDecoder:
 
     def __call__(self, block: LiveBlock) -> dict[str, Column]:
         names = self._names
-        self._row_count += len(block.pairs)
+        self._row_count += len(block)
         if self._row_count > DECODER_FROM_ROWS and not self._needs_migration(block):
             self._decode = self._decode or block_decoder(names)
             with suppress(Malformed):  # A whole document resolves a placeholder or reports it.
                 return dict(zip(names, self._decode(_payloads(block)), strict=True))
-        documents = [self._document(row).data for row in block.pairs]
+        documents = [self._document(row).data for row in block]
         return {name: [data.get(name) for data in documents] for name in names}
 
     def _needs_migration(self, block: LiveBlock) -> bool:
         before_us = self._migrated_before_us
-        return before_us > 0 and min(map(keys.key_ts, map(key_of, block.pairs))) < before_us
+        return before_us > 0 and min(map(keys.key_ts, block.keys)) < before_us
 
 
 def _payloads(block: LiveBlock) -> list[bytes]:
@@ -87,21 +87,20 @@ def _payloads(block: LiveBlock) -> list[bytes]:
     return [raw[PAYLOAD_OFFSETS.get(raw[0], 0) :] for raw in map(mvcc.uncompressed, block.raws)]
 
 
-def covered_values(pairs: list[Pair]) -> list[list[Value]]:
+def covered_values(block: Block) -> list[list[Value]]:
     """Decode the values that live index entries cover."""
-    found = plain_payloads(pairs, list)
-    return found or [mvcc.decode_values(raw, mvcc.version_ts(key)) for key, raw in pairs]
+    found = plain_payloads(block, list)
+    return found or [mvcc.decode_values(raw, mvcc.version_ts(key)) for key, raw in block]
 
 
-def plain_payloads(pairs: list[Pair], kind: type, meter: Meter = UNMETERED) -> list[Any] | None:
+def plain_payloads(block: Block, kind: type, meter: Meter = UNMETERED) -> list[Any] | None:
     """Decode payloads of type `kind` with one call, or return None if one of them needs more.
 
     That is so for a version that is compressed, imported or invalid, or has a TTL or a placeholder.
     """
-    raws = list(map(value_of, pairs))
-    if set(map(tag_of, raws)) != {LIVE}:
+    if set(map(tag_of, block.raws)) != {LIVE}:
         return None
-    array = joined_array(list(map(_plain_payload, raws)))
+    array = joined_array(list(map(_plain_payload, block.raws)))
     if array.find(mvcc.PLACEHOLDER) >= 0:
         return None
     meter.charge_decoding(array)
@@ -112,9 +111,9 @@ def plain_payloads(pairs: list[Pair], kind: type, meter: Meter = UNMETERED) -> l
     return payloads if set(map(type, payloads)) == {kind} else None
 
 
-def document_ids(pairs: Iterable[Pair]) -> list[int]:
+def document_ids(version_keys: Iterable[bytes]) -> list[int]:
     """Return the ID in the key of each document or index entry."""
-    return list(map(int.from_bytes, map(_id_of, map(key_of, pairs))))
+    return list(map(int.from_bytes, map(_id_of, version_keys)))
 
 
 def newest_documents(reader: Reader, head: bytes, ids: Iterable[int], ts: int) -> Iterator[Pair]:
@@ -150,8 +149,8 @@ class DocumentBlock:
         return len(self._sizes)
 
     def row(self, place: int) -> tuple[int, Pair, Sequence[Value]]:
-        pair = self._block.pairs[place]
-        return unpack_id(pair[0], ID_OFFSET)[0], pair, ()
+        key = self._block.keys[place]
+        return unpack_id(key, ID_OFFSET)[0], (key, self._block.raws[place]), ()
 
     def field(self, name: str, places: Sequence[int]) -> Column | None:
         if not self._columns:
@@ -183,7 +182,7 @@ class DocumentLookup:
         while some := list(islice(rest, count)):
             count = min(2 * count, BLOCK_PAIRS_MAX)
             for block in self.find(some):
-                record = partial(self._record_part, block.pairs)
+                record = partial(self._record_part, block.keys)
                 yield DocumentBlock(block, record, self.counter, self.decoder)
 
     def find(self, ids: list[int]) -> Iterator[LiveBlock]:
@@ -195,7 +194,7 @@ class DocumentLookup:
             found.get(prefix) or first(prefix + newest, prefix + AFTER) for prefix in prefixes
         )
         while block := take_block(pairs, len(prefixes)):
-            yield LiveBlock(block, ts)
+            yield live_block(block, ts)
 
     def _nearby(self, prefixes: list[bytes]) -> dict[bytes, Pair]:
         """Return the documents from the lowest of `prefixes` on, as far as a short scan gets.
@@ -207,20 +206,20 @@ class DocumentLookup:
         if len(prefixes) < NEARBY_IDS_MIN or self._pause > 0:
             return found
         start, end, size_bytes = min(prefixes), keys.after(max(prefixes)), 0
-        for pairs in newest_blocks(self._reader, start, end, self._buffer.ts, len(prefixes)):
-            found.update(zip(map(prefix_of, map(key_of, pairs)), pairs, strict=True))
-            size_bytes += sum(map(len, map(value_of, pairs)))
+        for block in newest_blocks(self._reader, start, end, self._buffer.ts, len(prefixes)):
+            found.update(zip(map(prefix_of, block.keys), block, strict=True))
+            size_bytes += sum(map(len, block.raws))
             if len(found) > ROWS_PER_SEEK * len(prefixes) or size_bytes > DECODED_BLOCK_BYTES_MAX:
                 self._pause = NEARBY_PAUSE_BLOCKS
                 break
         return found
 
-    def record(self, pairs: Iterable[Pair]) -> None:
+    def record(self, version_keys: Iterable[bytes]) -> None:
         """Add documents to the read set. Their index entries have the same TTL."""
-        self._buffer.record_point_reads(map(key_of, pairs))
+        self._buffer.record_point_reads(version_keys)
 
-    def _record_part(self, pairs: list[Pair], first: int, last: int) -> None:
-        self.record(pairs[first:last])
+    def _record_part(self, version_keys: list[bytes], first: int, last: int) -> None:
+        self.record(version_keys[first:last])
 
 
 class EntryBlock:
@@ -230,7 +229,7 @@ class EntryBlock:
         self, block: LiveBlock, record: Record | None, documents: DocumentLookup, key_bytes_max: int
     ) -> None:
         self._block, self._record, self._documents = block, record, documents
-        self._keys = list(map(key_of, block.pairs))
+        self._keys = block.keys
         self.is_in_order = max(map(len, self._keys)) <= key_bytes_max  # No key is truncated.
         self._values: list[list[Value]] = []
         # The documents that have been looked up, their sizes and their fields, each by place.
@@ -243,22 +242,22 @@ class EntryBlock:
         return len(self._keys)
 
     def ids(self, places: Iterable[int]) -> list[int]:
-        return document_ids(map(self._block.pairs.__getitem__, places))
+        return document_ids(map(self._keys.__getitem__, places))
 
     def row(self, place: int) -> tuple[int, Pair | None, Sequence[Value]]:
-        key, raw = self._block.pairs[place]
+        key, raw = self._keys[place], self._block.raws[place]
         values = [] if raw == NO_VALUES else mvcc.decode_values(raw, mvcc.version_ts(key))
         return unpack_id(key, ID_OFFSET)[0], self._rows.get(place), values
 
     def covered(self, number: int, places: Sequence[int]) -> Column:
-        self._values = self._values or covered_values(self._block.pairs)
+        self._values = self._values or covered_values(self._block)
         return _selected(list(map(itemgetter(number), self._values)), places)
 
     def field(self, name: str, places: Sequence[int]) -> Column | None:
         missing = [place for place in places if place not in self._rows]
         for block in self._documents.find(self.ids(missing)):
-            found, missing = missing[: len(block.pairs)], missing[len(block.pairs) :]
-            self._rows.update(zip(found, block.pairs, strict=True))
+            found, missing = missing[: len(block)], missing[len(block) :]
+            self._rows.update(zip(found, block, strict=True))
             self._sizes.update(zip(found, uncompressed_sizes(block), strict=True))
             if sum(self._sizes.values()) > DECODED_BLOCK_BYTES_MAX:
                 return None
@@ -273,7 +272,7 @@ class EntryBlock:
         if self._rows:
             places = list(filter(self._rows.__contains__, range(start, end)))
             size_bytes += sum(map(self._sizes.__getitem__, places))
-            self._documents.record(map(self._rows.__getitem__, places))
+            self._documents.record([self._rows[place][0] for place in places])
         self._documents.counter.bytes_read += size_bytes
         if self._record is not None:
             self._record(start, end)

@@ -22,12 +22,11 @@ from faunadb.store.documents import decode_version, decompress
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.keyspace.blocks import (
     BLOCK_PAIRS_MAX,
+    Block,
     BlockReader,
-    LiveBlock,
     LiveBlocks,
-    key_of,
+    live_block,
     take_block,
-    value_of,
 )
 from faunadb.store.keyspace.mvcc import (
     COMPRESSED,
@@ -121,17 +120,17 @@ class DocumentRows:
             return
         pairs = newest_documents(buffer.reader, start, ids, buffer.ts)
         while found := take_block(pairs, BLOCK_PAIRS_MAX):
-            if (block := LiveBlock(found, buffer.ts)).pairs:
-                buffer.record_point_reads(map(key_of, block.pairs))
+            if block := live_block(found, buffer.ts):
+                buffer.record_point_reads(block.keys)
                 self._counter.bytes_read += sum(uncompressed_sizes(block))
-                yield self._documents(block.pairs)
+                yield self._documents(block)
 
-    def _documents(self, rows: list[Pair]) -> list[Document]:
+    def _documents(self, rows: Block) -> list[Document]:
         coll = self._coll
         if coll is None or coll.migrations or not (data := plain_payloads(rows, dict, self._meter)):
             return list(map(self.document, rows))
-        times = [keys.TS_MAX - unpack_id(key, -keys.SUFFIX_BYTES)[0] for key, _ in rows]
-        return list(map(Document, repeat(coll.id), document_ids(rows), times, data))
+        times = [keys.TS_MAX - unpack_id(key, -keys.SUFFIX_BYTES)[0] for key in rows.keys]
+        return list(map(Document, repeat(coll.id), document_ids(rows.keys), times, data))
 
     def _migrated_before_us(self) -> int:
         migrations = () if self._coll is None else self._coll.migrations
@@ -209,28 +208,27 @@ class IndexRows:
         return map(len, self._batches(sys.maxsize))
 
     def first(self, count: int) -> Iterator[tuple[list[int], list[list[Value]]]]:
-        return ((document_ids(pairs), covered_values(pairs)) for pairs in self._batches(count))
+        return ((document_ids(one.keys), covered_values(one)) for one in self._batches(count))
 
-    def _batches(self, count: int) -> Iterator[list[Pair]]:
-        """Yield the first `count` entries in lists, with the effects of `__iter__`."""
+    def _batches(self, count: int) -> Iterator[Block]:
+        """Yield the first `count` entries in blocks, with the effects of `__iter__`."""
         span, rest, size = self._span, self._pairs, min(count, FIRST_BLOCK_ENTRIES)
         if span and (blocks := span.buffer.live_blocks(span.start, span.end, None, size)):
             start, meter = span.start, meter_of(span.buffer.reader)
             for block, record in blocks:
-                pairs = block.pairs[:count]
-                key_sizes = list(map(len, map(key_of, pairs)))
+                pairs = Block(block.keys[:count], block.raws[:count])
+                key_sizes = list(map(len, pairs.keys))
                 if max(key_sizes) > span.key_bytes_max:
                     rest = span.pairs_from(start)
                     break
                 assert record is not None, "only a historical read records nothing"
-                record(0, len(pairs))
-                meter.charge_decoding(raws := b"".join(map(value_of, pairs)))
-                size_bytes = sum(key_sizes) + len(raws) - keys.SUFFIX_BYTES * len(pairs)
-                span.counter.bytes_read += size_bytes
+                record(0, taken := len(key_sizes))
+                meter.charge_decoding(raws := b"".join(pairs.raws))
+                span.counter.bytes_read += sum(key_sizes) + len(raws) - keys.SUFFIX_BYTES * taken
                 yield pairs
-                if not (count := count - len(pairs)):
+                if not (count := count - taken):
                     return
-                start = keys.after(pairs[-1][0][: -keys.SUFFIX_BYTES])
+                start = keys.after(pairs.keys[-1][: -keys.SUFFIX_BYTES])
             else:
                 return
         while pairs := take_block(rest, min(count, BLOCK_ROWS)):

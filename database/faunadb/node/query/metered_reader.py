@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator, Sequence
 
 from faunadb.fql.runtime.budget import STEPS_ON_LOOP, Budget, OverBudget
 from faunadb.model.values import Value
-from faunadb.store.keyspace.blocks import BlockSource, blocks_of, value_of
+from faunadb.store.keyspace.blocks import Block, BlockSource, blocks_of
 from faunadb.store.keyspace.ports import Reader
 from faunadb.store.meter import EXPANSION_MAX, Meter, decoded_bytes, sorting_bytes
 
@@ -94,10 +94,10 @@ class MeteredReader(Meter, BlockSource):
 
     def scan_blocks(
         self, start: bytes, end: bytes | None, count: int, bytes_max: int = BLOCK_BYTES_ON_LOOP
-    ) -> Iterator[list[tuple[bytes, bytes]]]:
+    ) -> Iterator[Block]:
         bytes_max = min(bytes_max, BLOCK_BYTES_ON_LOOP)
         for block in blocks_of(self._reader, start, end, count, bytes_max):
-            self._keys_left -= len(block) + sum(map(len, map(value_of, block))) // BYTES_PER_KEY - 1
+            self._keys_left -= len(block.keys) + sum(map(len, block.raws)) // BYTES_PER_KEY - 1
             self._charge(b"")
             yield block
         self._charge(b"")

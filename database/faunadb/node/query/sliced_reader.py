@@ -15,7 +15,13 @@ from contextlib import AbstractContextManager
 from itertools import chain
 
 from faunadb.ports import Clock
-from faunadb.store.keyspace.blocks import BLOCK_BYTES_MAX, BlockReader, blocks_of, growing_blocks
+from faunadb.store.keyspace.blocks import (
+    BLOCK_BYTES_MAX,
+    Block,
+    BlockReader,
+    blocks_of,
+    growing_blocks,
+)
 from faunadb.store.keyspace.ports import KeyValue, Reader
 
 SLICE_S = 0.5
@@ -52,13 +58,13 @@ class SlicedReader(BlockReader):
         bytes_max: int = BLOCK_BYTES_MAX,
         *,
         reverse: bool = False,
-    ) -> Iterator[list[tuple[bytes, bytes]]]:
+    ) -> Iterator[Block]:
         """Yield the pairs in blocks that double in size, so that a short scan reads few keys.
 
         A scan takes the lock and reads the clock once for each block.
         """
         reader: Reader | None = None
-        blocks: Iterator[list[tuple[bytes, bytes]]] = iter(())
+        blocks: Iterator[Block] = iter(())
         while True:
             with self._lock:
                 current = self._current_reader()
@@ -75,9 +81,9 @@ class SlicedReader(BlockReader):
             yield block
             count = len(block)
             if reverse:
-                end = block[-1][0]
+                end = block.keys[-1]
             else:
-                start = block[-1][0] + b"\0"
+                start = block.keys[-1] + b"\0"
 
     def release_if_expired(self) -> None:
         """Close the read transaction if it is older than `SLICE_S`. Any thread may call this."""

@@ -5,9 +5,11 @@ loop. A scan reads ahead of its consumer by up to one block. The event loop ther
 only where the consumer is known to need them, as for a count or a page.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from itertools import compress, islice
-from operator import itemgetter, ne
+from operator import eq, itemgetter, ne
+
+import msgspec
 
 from faunadb.store.keyspace.keys import SUFFIX_BYTES, after, suffix
 from faunadb.store.keyspace.mvcc import DELETED, NO_TTL, SKIPS_BEFORE_SEEK, Pair, is_live
@@ -16,8 +18,25 @@ from faunadb.store.keyspace.ports import Reader
 BLOCK_PAIRS_MAX = 512
 BLOCK_BYTES_MAX = 256 * 1024  # The last value of a block may exceed it.
 _PAIR_BYTES = 128  # A block has at most one pair for this many of its bytes.
-key_of, value_of, tag_of = itemgetter(0), itemgetter(1), itemgetter(0)
+key_of, tag_of = itemgetter(0), itemgetter(0)
 prefix_of, _suffix_of = itemgetter(slice(-SUFFIX_BYTES)), itemgetter(slice(-SUFFIX_BYTES, None))
+
+
+class Block(msgspec.Struct, frozen=True, gc=False):
+    """Key-value pairs in two lists, because most passes over a block need only one of them."""
+
+    keys: list[bytes]
+    raws: list[bytes]
+
+    def __len__(self) -> int:
+        return len(self.keys)
+
+    def __iter__(self) -> Iterator[Pair]:
+        return zip(self.keys, self.raws, strict=True)
+
+    def selected(self, keep: Sequence[int]) -> "Block":
+        """Return the pairs at whose positions `keep` is true."""
+        return Block(list(compress(self.keys, keep)), list(compress(self.raws, keep)))
 
 
 class BlockSource:
@@ -27,7 +46,7 @@ class BlockSource:
 
     def scan_blocks(
         self, start: bytes, end: bytes | None, count: int, bytes_max: int = BLOCK_BYTES_MAX
-    ) -> Iterator[list[Pair]]:
+    ) -> Iterator[Block]:
         """Yield the pairs of a forward scan in blocks like those of `growing_blocks`."""
         raise NotImplementedError
 
@@ -38,7 +57,7 @@ class BlockReader(BlockSource):
 
 def blocks_of(
     reader: Reader, start: bytes, end: bytes | None, count: int, bytes_max: int = BLOCK_BYTES_MAX
-) -> Iterator[list[Pair]]:
+) -> Iterator[Block]:
     """Return the result of `BlockSource.scan_blocks` for any reader."""
     if isinstance(reader, BlockSource):
         return reader.scan_blocks(start, end, count, bytes_max)
@@ -47,26 +66,27 @@ def blocks_of(
 
 def growing_blocks(
     pairs: Iterator[Pair], count: int, bytes_max: int = BLOCK_BYTES_MAX
-) -> Iterator[list[Pair]]:
+) -> Iterator[Block]:
     """Yield `pairs` as results of `take_block` that start at `count` and double in size."""
     while block := take_block(pairs, count, bytes_max):
         yield block
         count = min(2 * count, BLOCK_PAIRS_MAX, bytes_max // _PAIR_BYTES)
 
 
-def take_block(pairs: Iterator[Pair], count: int, room_bytes: int = BLOCK_BYTES_MAX) -> list[Pair]:
+def take_block(pairs: Iterator[Pair], count: int, room_bytes: int = BLOCK_BYTES_MAX) -> Block:
     """Return the next `count` pairs, or fewer if their values exceed `room_bytes`."""
-    block = []
-    for pair in islice(pairs, count):
-        block.append(pair)
-        if (room_bytes := room_bytes - len(pair[1])) < 0:
+    keys, raws = [], []
+    for key, raw in islice(pairs, count):
+        keys.append(key)
+        raws.append(raw)
+        if (room_bytes := room_bytes - len(raw)) < 0:
             break
-    return block
+    return Block(keys, raws)
 
 
 def newest_blocks(
     reader: Reader, start: bytes, end: bytes, ts: int, count: int = 1
-) -> Iterator[list[Pair]]:
+) -> Iterator[Block]:
     """Yield the pairs of `mvcc.newest_pairs` in blocks that are not empty.
 
     The first block has up to `count` pairs.
@@ -74,17 +94,18 @@ def newest_blocks(
     first, done = suffix(ts), b""
     while start < end:
         for block in blocks_of(reader, start, end, count):
-            keys = list(map(key_of, block))
-            prefixes = list(map(prefix_of, keys))
+            newest, prefixes = block, list(map(prefix_of, block.keys))
             last = prefixes[-1]
             has_long_history = (
-                len(keys) > SKIPS_BEFORE_SEEK and last == prefixes[-SKIPS_BEFORE_SEEK]
+                len(prefixes) > SKIPS_BEFORE_SEEK and last == prefixes[-SKIPS_BEFORE_SEEK]
             )
-            if min(map(_suffix_of, keys)) < first:
-                is_old_enough = list(map(first.__le__, map(_suffix_of, keys)))
-                block = list(compress(block, is_old_enough))  # noqa: PLW2901
+            if min(map(_suffix_of, block.keys)) < first:
+                is_old_enough = list(map(first.__le__, map(_suffix_of, block.keys)))
+                newest = block.selected(is_old_enough)
                 prefixes = list(compress(prefixes, is_old_enough))
-            if newest := list(compress(block, map(ne, prefixes, [done, *prefixes]))):
+            if any(map(eq, prefixes, previous := [done, *prefixes])):
+                newest = newest.selected(list(map(ne, prefixes, previous)))
+            if newest.keys:
                 done = prefixes[-1]
                 yield newest
             if has_long_history:
@@ -95,20 +116,22 @@ def newest_blocks(
             return
 
 
-class LiveBlock:
-    """The `pairs` of a block that are live at `ts`, their values as `raws`, and their `tags`."""
+class LiveBlock(Block, frozen=True):
+    """Pairs that are live at some time. `tags` includes the tag of each."""
 
-    __slots__ = ("has_ttl", "pairs", "raws", "tags")
+    tags: set[int]
+    has_ttl: bool
 
-    def __init__(self, pairs: list[Pair], ts: int) -> None:
-        raws = list(map(value_of, pairs))
-        tags = bytes(map(tag_of, raws))
-        self.tags = set(tags) - set(DELETED)
-        self.has_ttl = any(not tag & NO_TTL for tag in self.tags)
-        if self.has_ttl or DELETED in tags:
-            keep = [is_live(raw, ts) for raw in raws] if self.has_ttl else tags
-            pairs, raws = list(compress(pairs, keep)), list(compress(raws, keep))
-        self.pairs, self.raws = pairs, raws
+
+def live_block(block: Block, ts: int) -> LiveBlock:
+    """Return the pairs of `block` that are live at `ts`."""
+    found = set(map(tag_of, block.raws))
+    tags = found - set(DELETED)
+    if has_ttl := any(not tag & NO_TTL for tag in tags):
+        block = block.selected([is_live(raw, ts) for raw in block.raws])
+    elif tags != found:
+        block = block.selected(bytes(map(tag_of, block.raws)))
+    return LiveBlock(block.keys, block.raws, tags, has_ttl)
 
 
 Record = Callable[

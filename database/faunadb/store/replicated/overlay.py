@@ -37,6 +37,7 @@ from faunadb.model.codec import (
 )
 from faunadb.store.keyspace.blocks import (
     BLOCK_BYTES_MAX,
+    Block,
     BlockSource,
     blocks_of,
     growing_blocks,
@@ -252,7 +253,7 @@ class TipReader(BlockSource):
 
     def scan_blocks(
         self, start: bytes, end: bytes | None, count: int, bytes_max: int = BLOCK_BYTES_MAX
-    ) -> Iterator[list[tuple[bytes, bytes]]]:
+    ) -> Iterator[Block]:
         if end is None or self._keys.has_between(start, end):
             return growing_blocks(self.scan(start, end), count, bytes_max)
         return blocks_of(self._base, start, end, count, bytes_max)

@@ -21,12 +21,13 @@ from faunadb.store.indexes.entries import Entry
 from faunadb.store.indexes.totals import incremented
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.keyspace.blocks import (
+    Block,
     BlockReader,
     LiveBlock,
     LiveBlocks,
+    live_block,
     newest_blocks,
     prefix_of,
-    value_of,
 )
 from faunadb.store.keyspace.mvcc import BUFFERED, NO_TTL, Pair, Version
 from faunadb.store.keyspace.ports import Reader
@@ -223,8 +224,8 @@ class Buffer:
         """
         if past is not None:
             stored = newest_blocks(self.reader, start, end, past, count)
-            blocks = (LiveBlock(pairs, past) for pairs in stored)
-            return ((block, None) for block in blocks if block.pairs)
+            blocks = (live_block(block, past) for block in stored)
+            return ((block, None) for block in blocks if block.keys)
         if self._known_dead and self._known_dead.gaps(start, end) != [(start, end)]:
             return None
         return None if self.own_between(start, end) else self._live_blocks(start, end, count)
@@ -235,20 +236,20 @@ class Buffer:
         self._spans.append(span)
 
         def record(block: LiveBlock, first: int, last: int) -> None:
-            span.last = block.pairs[last - 1][0]
+            span.last = block.keys[last - 1]
             if block.has_ttl:
                 for raw in block.raws[first:last]:
                     self._check_visible(raw)
 
         run_after, last_dead, dead_count = b"", b"", 0  # As in `live_pairs`, by whole blocks.
-        for pairs in newest_blocks(self.reader, start, end, self.ts, count):
-            block = LiveBlock(pairs, self.ts)
-            if block.pairs:
+        for newest in newest_blocks(self.reader, start, end, self.ts, count):
+            block = live_block(newest, self.ts)
+            if block.keys:
                 self._record_dead_run(span, run_after, last_dead, dead_count)
-                run_after, dead_count = block.pairs[-1][0], 0
+                run_after, dead_count = block.keys[-1], 0
                 yield block, partial(record, block)
             else:
-                last_dead, dead_count = pairs[-1][0], dead_count + len(pairs)
+                last_dead, dead_count = newest.keys[-1], dead_count + len(newest)
         self._record_dead_run(span, run_after, last_dead, dead_count)
         span.last = None
 
@@ -377,10 +378,10 @@ class Buffer:
         return True
 
 
-def _without_long_dead_run(block: list[Pair]) -> list[Pair]:
+def _without_long_dead_run(block: Block) -> Block:
     """Shorten a block of deletions to the pairs that `live_pairs` needs to record a dead run."""
-    if len(block) > DEAD_RUN_KEYS_MIN and all(map(mvcc.DELETED.__eq__, map(value_of, block))):
-        return block[-DEAD_RUN_KEYS_MIN:]
+    if len(block.keys) > DEAD_RUN_KEYS_MIN and all(map(mvcc.DELETED.__eq__, block.raws)):
+        return Block(block.keys[-DEAD_RUN_KEYS_MIN:], block.raws[-DEAD_RUN_KEYS_MIN:])
     return block
 
 

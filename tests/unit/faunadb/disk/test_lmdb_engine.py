@@ -156,7 +156,7 @@ def test_blocks_hold_the_pairs_of_a_scan(engine: LmdbEngine, count: int) -> None
             blocks = list(reader.scan_blocks(start, end, count))
 
             assert list(reader.scan(start, end)) == list(chain(*blocks))
-            assert all(sum(len(x) for _, x in block[:-1]) <= BLOCK_BYTES_MAX for block in blocks)
+            assert all(sum(map(len, block.raws[:-1])) <= BLOCK_BYTES_MAX for block in blocks)
 
 
 @pytest.mark.parametrize(("waits_for_disk", "value_bytes"), [(False, 0), (True, 0), (True, 2500)])
@@ -177,9 +177,9 @@ def test_long_scan_requests_its_pages_ahead_once_it_has_waited_for_the_disk(
 
     with engine.read() as reader:
         late = [
-            block[-1][0]
+            block.keys[-1]
             for block in reader.scan_blocks(keys[0], keys[3000], 1)
-            if block[0][0] > keys[450] and block[-1][1] not in requested
+            if block.keys[0] > keys[450] and block.raws[-1] not in requested
         ]
 
     assert waits_for_disk == (not late)

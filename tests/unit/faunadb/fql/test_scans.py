@@ -193,7 +193,7 @@ def decoded(monkeypatch: pytest.MonkeyPatch) -> list[int]:
 
     def decode_all(*args: Any) -> Any:
         payloads = row_blocks.plain_payloads(*args)
-        ids.extend(row_blocks.document_ids(args[0]) if payloads else [])
+        ids.extend(row_blocks.document_ids(args[0].keys) if payloads else [])
         return payloads
 
     monkeypatch.setattr(rows, "plain_payloads", decode_all)
