@@ -241,8 +241,9 @@ class DistinctValues:
             values = list(filterfalse(self._plain.__contains__, dict.fromkeys(values)))
             self._plain.update(values)
         for value in values:
-            bucket = self._buckets.setdefault(hash_key(rt, value), [])
-            rt.charge(len(bucket))
-            if not any(structurally_equal(rt, value, other) for other in bucket):
-                bucket.append(value)
-                self.values.append(value)
+            if bucket := self._buckets.setdefault(hash_key(rt, value), []):
+                rt.charge(len(bucket))
+                if any(structurally_equal(rt, value, other) for other in bucket):
+                    continue
+            bucket.append(value)
+            self.values.append(value)

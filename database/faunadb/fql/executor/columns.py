@@ -62,10 +62,14 @@ class Unusual(Exception):
 
 
 class Column(NamedTuple):
-    """One value for each argument, and the set of their types."""
+    """One value for each argument, and the set of their types.
+
+    `element_kinds` are the types in those values if they are arrays, or None if that is not known.
+    """
 
     values: list[Any]
     kinds: set[type]
+    element_kinds: set[type] | None = None
 
 
 def _column(values: list[Any]) -> Column:
@@ -202,7 +206,8 @@ class ColumnEvaluator:
         if (stored := self._field(path.names[0], rows)) is None:
             raise Unusual
         column = _column(stored)
-        if column.kinds == {list} and _element_kinds(stored) <= _UNCONVERTED:
+        if column.kinds == {list} and (kinds := _element_kinds(stored)) <= _UNCONVERTED:
+            column = Column(stored, column.kinds, kinds)
             self._rt.charge(len(stored) + _sum_of_parts(stored, 4))  # As `from_stored` does.
         elif not CONVERTED.isdisjoint(column.kinds):
             column = _column([from_stored(value, self._rt, self._at) for value in column.values])
@@ -279,8 +284,9 @@ class ColumnEvaluator:
             if call.name not in METHODS[kind]:
                 raise Unusual
             methods[kind] = METHODS[kind][call.name]
-        called = list(compress(rows, map(operator.is_not, values, repeat(None))))
-        columns = [self._evaluate(term, called) for term in call.arguments]
+        if _NULL in receivers.kinds:
+            rows = list(compress(rows, map(operator.is_not, values, repeat(None))))
+        columns = [self._evaluate(term, rows) for term in call.arguments]
         if len(columns) == 1 and (found := self._search(call.name, receivers, *columns)):
             return Column(found, {bool})
         rt = self._rt
@@ -298,17 +304,18 @@ class ColumnEvaluator:
             return list(map(_STRING_TESTS[name], values, wanted.values))
         if name != "includes" or receivers.kinds != {list} or wanted.kinds not in ({int}, {str}):
             return None
-        if max(map(len, values)) >= COPIED_ELEMENTS_PER_STEP:
+        lengths = list(map(len, values))
+        if max(lengths) >= COPIED_ELEMENTS_PER_STEP:
             return None  # The built-in charges for the length of such an array, and may hash it.
-        elements = list(chain.from_iterable(values))
-        if not wanted.kinds.issuperset(map(type, elements)):
+        if not wanted.kinds >= (receivers.element_kinds or _element_kinds(values)):
             return None
-        if max(map(operator.length_hint, elements), default=0) >= COMPARED_CHARS_PER_STEP:
+        strings = chain.from_iterable(values) if str in wanted.kinds else ()
+        if max(map(len, strings), default=0) >= COMPARED_CHARS_PER_STEP:
             return None
         found = list(map(operator.contains, values, wanted.values))
-        matches = list(compress(values, found))
-        compared = sum(map(list.index, matches, compress(wanted.values, found))) + len(matches)
-        rt.charge(len(values) + compared + len(elements) - sum(map(len, matches)))
+        places = list(map(list.index, compress(values, found), compress(wanted.values, found)))
+        skipped = sum(compress(lengths, found)) - sum(places) - len(places)  # After each match.
+        rt.charge(len(values) + sum(lengths) - skipped)
         return found
 
 

@@ -574,12 +574,18 @@ class DistinctSet(SetValue):
     size: int
 
     def elements(self, rt: Runtime, after: Any) -> Elements:
+        return ArraySet(ordered(rt, self._unsorted(rt), BY_VALUE, None)).elements(rt, after)
+
+    def count(self, rt: Runtime) -> int:
+        return len(self._unsorted(rt))
+
+    def _unsorted(self, rt: Runtime) -> list[Any]:
         found, indexed = DistinctValues(), rt.planner.distinct_values(rt, self.source)
         for values in values_of(rt, self.source, None, None) if indexed is None else [indexed]:
             found.add(rt, values)
             if len(found.values) > ELEMENTS_MAX:
                 raise _too_many_elements()
-        return ArraySet(ordered(rt, found.values, BY_VALUE, None)).elements(rt, after)
+        return found.values
 
     def reverse(self) -> SetValue:
         return self

@@ -14,7 +14,6 @@ from typing import Any
 
 from faunadb.fql.executor.blocks import BlockScan, Stage, fields_of
 from faunadb.fql.executor.columns import Unusual
-from faunadb.fql.executor.scans import INDEX_ROW_STEPS
 from faunadb.fql.executor.sets import LOOKUP_STEPS, AllSet, Elements, IndexSet
 from faunadb.fql.planner import reading
 from faunadb.fql.planner.choice import BY_ID, Plan, Race, begins_with_string
@@ -22,7 +21,7 @@ from faunadb.fql.planner.constraints import Between
 from faunadb.fql.planner.fields import Fields
 from faunadb.fql.planner.reading import ById, Reading, Source
 from faunadb.fql.runtime.authorization import counts_reads
-from faunadb.fql.runtime.budget import ROW_STEPS
+from faunadb.fql.runtime.budget import READ_STEPS, ROW_STEPS
 from faunadb.fql.runtime.documents import from_stored
 from faunadb.fql.runtime.state import Runtime, SetValue
 from faunadb.fql.runtime.view import DocumentLookup, EntryBlock, RowBlock
@@ -218,19 +217,19 @@ def term_values(
     probe = rt.view.probe(index, coll, at=None, charge=partial(rt.charge, ROW_STEPS))
     ids = []
     for doc_id in rt.report("index", scan, index, probe.representatives()):
-        rt.charge(LOOKUP_STEPS + INDEX_ROW_STEPS)
+        rt.charge(LOOKUP_STEPS + READ_STEPS)  # The entry is not decoded.
         ids.append(doc_id)
         if len(ids) > DISTINCT_SEEKS_MAX:
             return None
     rt.reads += len(ids)
     rt.own_reads += len(ids) * rt.run_as(fields.reader, counts_reads, rt)
     found = []
-    for documents in rt.view.rows(coll).fetch(ids):
+    for documents in rt.view.rows(coll).fetch(sorted(ids)):  # A nearby key is faster to find.
         rt.charge_bytes_read()
         found += [document.data.get(str(name)) for document in documents]
     if len(found) < len(ids) or not _EXACT_TERMS.issuperset(map(type, found)):
         return None
-    return [from_stored(value, rt, scan.at) for value in found]
+    return [from_stored(one, rt, scan.at) if type(one) is Ref else one for one in found]
 
 
 def _with_ids(elements: Elements) -> Elements:

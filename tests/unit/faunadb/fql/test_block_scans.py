@@ -407,6 +407,42 @@ def test_distinct_terms_read_one_document_each(large: EngineStore) -> None:
     assert 2 == response["stats"]["read_ops"]
 
 
+def test_many_distinct_terms_are_counted_on_the_event_loop() -> None:
+    store, calls = EngineStore(), []
+    store.data('Collection.create({name: "T", indexes: {byK: {terms: [{field: "k"}]}}})')
+    for start in (0, 100):
+        store.data(f"Set.sequence({start}, {start + 100}).forEach(n => T.create({{k: n}}))")
+        calls.append(count_python_calls(store, "T.all().map(.k).distinct().count()"))
+
+    assert (calls[1] - calls[0]) / 100 <= 22
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_count_of_distinct_values_is_their_number(large: EngineStore, seed: int) -> None:
+    values = ", ".join(random.Random(seed).choices([*ODD_VALUES, *STRINGS], k=40))
+    found = f"let found = [{values}].toSet().distinct()"
+
+    count, length = large.query(f"{found}\n[found.count(), found.toArray().length]")["data"]
+
+    assert length == count
+
+
+@pytest.mark.parametrize("field", ["ints", "words", "mixed", "long"])
+def test_search_in_arrays_has_the_steps_of_the_general_evaluator(field: str) -> None:
+    store = EngineStore()
+    store.data('Collection.create({name: "T"})')
+    store.data(f"""Set.sequence(0, 200).forEach(n => {{
+      let ints = Array.sequence(0, n % 6).map(k => (n + k) % 5)
+      let words = ints.map(k => "w#{{k}}")
+      let mixed = if (n % 50 == 0) ["w3", 3.0, true] else ints
+      let long = if (n % 50 == 0) words.prepend("{"x" * 2000}") else words
+      T.create({{ints: ints, words: words, mixed: mixed, long: long}})
+    }})""")
+    for wanted in ("3", "1", '"w3"', '"none"'):
+        text = f"T.where(.{field}.includes({wanted})).count()"
+        assert 200 == assert_same_as_general(store, text, "server", is_whole=True)
+
+
 @pytest.mark.parametrize("condition", ['.s == "s1"', ".k == 1"])
 def test_planned_block_scan_depends_on_its_documents_and_on_new_entries(
     large: EngineStore, condition: str
