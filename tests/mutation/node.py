@@ -425,8 +425,8 @@ MUTATIONS = (
     Mutation(
         name="resumed scan skips records",
         file="node/query/sliced_reader.py",
-        old='start = block[-1][0] + b"\\0"',
-        new='start = block[-1][0][:-1] + b"\\xff"',
+        old='start = block.keys[-1] + b"\\0"',
+        new='start = block.keys[-1][:-1] + b"\\xff"',
         test=f"{TESTS}/query/test_sliced_reader.py::test_sliced_scan_equals_plain_scan",
     ),
     Mutation(
