@@ -186,6 +186,14 @@ MUTATIONS = (
         "::test_writes_during_a_step_neither_repeat_it_nor_leave_wrong_entries",
     ),
     Mutation(
+        name="later parts of a build step overwrite concurrent writes",
+        file="node/leader/leader.py",
+        old="if query.kind.yields_to_writes:",
+        new="if query.kind.yields_to_writes and query.attempt == 1:",
+        test="tests/unit/faunadb/node/test_background_work.py"
+        "::test_writes_between_the_parts_of_a_step_leave_no_wrong_entries",
+    ),
+    Mutation(
         name="index build that kills its worker is repeated for ever",
         file="node/leader/index_builder.py",
         old="build.failed_attempts += 1",

@@ -16,6 +16,7 @@ from faunadb.model.schema import (
 from faunadb.model.values import Fields, Time, Value
 from faunadb.state_machine import DATA, Outcome, StateHash, StateMachine
 from faunadb.store.catalog.definitions import free_index_id
+from faunadb.store.catalog.index_backfill import StepLimits
 from faunadb.store.catalog.index_builds import BuildScanner
 from faunadb.store.indexes.entries import Compute
 from faunadb.store.keyspace import keys
@@ -195,5 +196,5 @@ def next_build_step(root: QueryView) -> QueryView | None:
     """Run a step of the first pending index build, and return the view that holds its writes."""
     scanner, reader = BuildScanner(), root._buffer.reader
     for _, step in scanner.next(reader, lambda: False):
-        return root.catalog.advance_index_build(step, lambda: False)[0]
+        return root.catalog.advance_index_build(step, StepLimits(lambda: False))[0]
     return None

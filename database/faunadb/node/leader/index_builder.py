@@ -6,6 +6,7 @@ validates and proposes it. Each database has one step in flight, and the tenants
 
 A build fails if a step exceeds a limit, or repeatedly kills its worker or runs out of time. The
 next step then only records the reason. A step that cannot get a worker or disk space is repeated.
+A repeated step is short, so that a build also advances if several parts rarely commit in a row.
 
 Invariants: no I/O. Only the queue of builds is replicated, so a new leader resumes every build.
 """
@@ -14,13 +15,18 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import partial
 
+import msgspec
+
 from faunadb.errors import InvalidRequest, QuotaExceeded
 from faunadb.model.codec import QueryResponse
-from faunadb.node.requests import IndexBuild, NotLeader, Outcome, Query, Write
+from faunadb.node.leader.reservations import Attempt
+from faunadb.node.leader.tip import EMPTY_RESPONSE, LeaderTip
+from faunadb.node.requests import Evaluated, IndexBuild, NotLeader, Outcome, Query, Write
 from faunadb.node.tenants.shares import Shares
 from faunadb.node.tenants.tenant import Tenant
 from faunadb.node.workers.jobs import BUILD_CONTINUES, BUILD_FAILED, JobTooSlow, WorkerDied
 from faunadb.ports import Clock
+from faunadb.store.catalog.build_parts import next_part
 from faunadb.store.catalog.index_builds import BuildStep, PendingBuild
 
 BUILDS_MAX = 8
@@ -42,7 +48,8 @@ class _Build:
     step: BuildStep
     tenant: Tenant
     due_s: float | None = 0.0  # None while the step is in flight
-    failed_attempts: int = 0
+    attempt: int = 1  # of the current step
+    failed_attempts: int = 0  # those for which the step itself is at fault
 
 
 class IndexBuilder:
@@ -79,6 +86,7 @@ class IndexBuilder:
                 query = Query(
                     IndexBuild(build.step),
                     timeout_ms=STEP_TIMEOUT_S * 1000,
+                    attempt=build.attempt,
                     attempts_max=1,
                     tenant=build.tenant,
                 )
@@ -92,7 +100,7 @@ class IndexBuilder:
         self._counts.steps += 1
         self._counts.failures += outcome.data == BUILD_FAILED
         if outcome.data == BUILD_CONTINUES:
-            build.due_s, build.failed_attempts = 0.0, 0
+            build.due_s, build.attempt, build.failed_attempts = 0.0, 1, 0
             self._wake()
         else:
             del self._builds[build.step.database]
@@ -101,12 +109,52 @@ class IndexBuilder:
     def _retry(self, build: _Build, outcome: Outcome | NotLeader) -> None:
         """Repeat a step that was not applied, or replace it with one that records the failure."""
         build.due_s = self._clock.monotonic_s() + RETRY_PAUSE_S
+        build.attempt += 1
         reason = _failure_reason(outcome)
         if not reason or build.step.failure:
             return
         build.failed_attempts += 1
         if isinstance(outcome, InvalidRequest) or build.failed_attempts >= ATTEMPTS_MAX:
             build.step = BuildStep(build.step.database, build.step.index, reason)
+
+
+@dataclass(frozen=True, slots=True)
+class StepParts:
+    """Commits the parts of a step in turn. Those that wait count against `backlog`.
+
+    A part waits until the previous one is stored, so that no query has to wait for several of them.
+    """
+
+    tip: LeaderTip
+    clock: Clock
+    backlog: Shares
+
+    def split(
+        self, write: Write, step: Evaluated, validate: Callable[[Attempt, Evaluated], None]
+    ) -> tuple[Write, Evaluated]:
+        """Return the first part of a step, and a write that then passes the rest to `validate`.
+
+        The leader evaluates that write again if it has to wait for disk space, so it is a retry.
+        """
+        query = msgspec.structs.replace(write.query, attempt=2)
+        response, later_parts = step.response, step.effects.later_parts
+        share = query.tenant.path, sum(map(len, later_parts))
+
+        def validate_rest() -> None:
+            self.backlog.release(*share)
+            now_s = self.clock.monotonic_s()
+            attempt = Attempt(Write(query, now_s + STEP_TIMEOUT_S, write.done), 1, now_s)
+            validate(attempt, Evaluated(response, next_part(later_parts)))
+
+        def done(outcome: Outcome | NotLeader) -> None:
+            if isinstance(outcome, QueryResponse) and outcome.data == EMPTY_RESPONSE.data:
+                self.tip.when_stored(validate_rest)
+            else:  # The part has failed, or this is the outcome of the retry.
+                self.backlog.release(*share)
+                write.done(outcome)
+
+        self.backlog.take(*share)
+        return Write(query, write.deadline_s, done), Evaluated(EMPTY_RESPONSE, step.effects)
 
 
 def _failure_reason(outcome: Outcome | NotLeader) -> str:

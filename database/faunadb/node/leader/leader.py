@@ -58,6 +58,7 @@ from faunadb.node.cluster.write_permit import (
     permit_error,
     withheld_acknowledgement,
 )
+from faunadb.node.leader.index_builder import StepParts
 from faunadb.node.leader.proposals import PROPOSALS_PENDING_MAX, Proposals, Share
 from faunadb.node.leader.read_index import ReadIndexBatcher
 from faunadb.node.leader.reservations import Attempt, Conflict, ReservationCounts, Reservations
@@ -188,6 +189,7 @@ class Leader:
         self._cluster_clock, self._admission = cluster_clock, admission
         self.proposals = Proposals(core, run_queue, admission, memory.backlog)
         self.reservations = Reservations(reservation_counts)
+        self._step_parts = StepParts(tip, clock, memory.backlog)
         self._held: list[Work] = []  # waits for the lease, or for the staged transaction
         self.removal_index = Index(0)  # the entry of the latest removal step
         self.role = tip.role  # before the entry at `final_index`
@@ -504,6 +506,8 @@ class Leader:
         elif self._tip.still_valid(outcome, self.term) and not self._tip.expired(outcome, ts):
             if query.kind.yields_to_writes:
                 outcome = self._tip.without_overwritten(outcome)
+            if outcome.effects.later_parts:
+                write, outcome = self._step_parts.split(write, outcome, self._on_worker_result)
             self._finish_write(write, _with_retry_count(outcome, retries), ts)
         elif attempts_left > 1:
             self._evaluate(write, now_us, attempts_left - 1, conflict)

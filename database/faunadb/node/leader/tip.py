@@ -167,6 +167,10 @@ class LeaderTip:
             )
         )
 
+    def when_stored(self, work: Callable[[], None]) -> None:
+        """Run `work` from the run queue, once every entry applied so far is in the store."""
+        self._state.run_queue.defer(partial(self._state.when_stored, work))
+
     def still_valid(self, evaluated: Evaluated, term: Term) -> bool:
         """Return whether no entry appended since the evaluation conflicts with what it read."""
         effects = evaluated.effects

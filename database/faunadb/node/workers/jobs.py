@@ -20,6 +20,8 @@ from faunadb.node.query.responses import fill_txn_time
 from faunadb.node.requests import Evaluated, IndexBuild, Query
 from faunadb.node.workers.protocol import Job, JobResult
 from faunadb.ports import Clock
+from faunadb.store.catalog.build_parts import first_part
+from faunadb.store.catalog.index_backfill import StepLimits
 from faunadb.store.catalog.index_builds import BuildStep
 from faunadb.store.history.mvcc_gc import QUERY_US_MAX
 from faunadb.store.keyspace.ids import IdSource
@@ -200,8 +202,9 @@ def _evaluate_build_step(
     base: tuple[int, int],
     engine: QueryEngine,
 ) -> JobResult:
+    limits = StepLimits(budget.is_late, is_short=job.query.attempt > 1)
     try:
-        view, status = root.catalog.advance_index_build(step, budget.is_late)
+        view, status = root.catalog.advance_index_build(step, limits)
         effects = view.effects(base, job.term)
     except QueryError as error:  # The step's own record does not fit in the transaction.
         raise InvalidRequest(str(error)) from None
@@ -210,7 +213,8 @@ def _evaluate_build_step(
         return JobResult(INTERNAL_ERROR_RESPONSE, Effects(base, job.term, job.ts, ReadSet()))
     if status is IndexStatus.FAILED:  # The cause may be the quota.
         effects = msgspec.structs.replace(effects, quotas=())
-    return JobResult(QueryResponse(200, status.encode(), "", 0, 0), effects)
+    response = QueryResponse(200, status.encode(), "", 0, 0)
+    return JobResult(response, effects if limits.is_short else first_part(effects))
 
 
 def _evaluate_read(

@@ -1,11 +1,11 @@
-"""Incremental index builds for large collections, in steps that are ordinary transactions.
+"""Incremental index builds for large collections, in steps of ordinary transactions.
 
 A worker runs `backfill_step` until the build has ended (`index_builds.py`). A step reads the next
 documents in ID order and writes their entries. Each step stores the position of the next one in the
 replicated state, so a new leader can resume the build (safety rule 13 in
 `docs/internals/safety.md`). Concurrent writes maintain the index as if it were complete, and the
 last step marks it as complete. A step may therefore repeat an entry. That only adds a version, and
-is cheaper than a lookup.
+is cheaper than a lookup. The entries of a step are committed in parts (`build_parts.py`).
 
 Note: the documents are not in a step's read set, so writes cannot make a build start again. A write
 that changes or removes an entry writes the key of that entry. The leader must therefore drop every
@@ -15,11 +15,13 @@ Totals cannot be repeated or dropped. Writes add their increments from the momen
 aggregates are declared, so the steps add each document as it was at that moment, exactly once.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
+from itertools import repeat
+from typing import NamedTuple
 
-import msgspec
-
-from faunadb.errors import QueryError
+from faunadb.errors import Malformed, QueryError
+from faunadb.model.codec import block_decoder, encode_value
 from faunadb.model.schema import (
     CollectionDefinition,
     IndexDefinition,
@@ -28,6 +30,7 @@ from faunadb.model.schema import (
     SystemCollection,
 )
 from faunadb.model.values import TRANSACTION_TIME, Fields, Value
+from faunadb.store.catalog.build_parts import PART_ENTRIES_MAX
 from faunadb.store.catalog.definitions import bump_schema_version, stored_collection
 from faunadb.store.catalog.index_builds import (
     BuildPosition,
@@ -47,24 +50,37 @@ from faunadb.store.indexes.entries import (
 )
 from faunadb.store.indexes.reuse import backing_indexes, staged_definition
 from faunadb.store.keyspace import keys, mvcc
+from faunadb.store.keyspace.blocks import Block, newest_blocks, prefix_of, tag_of
+from faunadb.store.row_blocks import ID_OFFSET, ByteCounter
 from faunadb.store.rows import DocumentRows
 from faunadb.store.schema import BACKING, STAGED
 from faunadb.store.writes.buffer import Buffer
 from faunadb.store.writes.increments import count_document
 
 REASON_CHARACTERS_MAX = 1000
-STEP_ENTRIES_MAX = 900  # Few enough to be proposed at once. A single document may exceed it.
-STEP_VISITED_MAX = 2000  # Includes deleted and expired documents.
-STEP_BYTES_MAX = 256 * 1024  # Limits reads and writes separately. A single document may exceed it.
+# A single document may exceed each limit of a step.
+STEP_ENTRIES_MAX = 9 * PART_ENTRIES_MAX
+STEP_VISITED_MAX = 16_000  # Includes deleted and expired documents.
+STEP_BYTES_MAX = 512 * 1024  # Written.
+STEP_READ_BYTES_MAX = 4 * 1024 * 1024  # Uncompressed.
+_KNOWN_FIELDS_BYTES_MAX = 256  # Longer fields rarely repeat, and would take too much memory.
+_NO_FIELDS = encode_value({})  # Stands in for the payload of a deletion.
+
+
+class StepLimits(NamedTuple):
+    """A step ends once `is_late` returns True. One that `is_short` fits in one transaction."""
+
+    is_late: Callable[[], bool]
+    is_short: bool = False
 
 
 def backfill_step(
-    buffer: Buffer, schema: Schema, compute: Compute, step: BuildStep, is_late: Callable[[], bool]
+    buffer: Buffer, schema: Schema, compute: Compute, step: BuildStep, limits: StepLimits
 ) -> IndexStatus:
     """Run a step in the buffer's database, and return the status of the index after it.
 
-    The step ends early once `is_late` returns True, but always passes at least one document. The
-    build of an index that has been dropped counts as complete.
+    The step always passes at least one document. The build of an index that has been dropped
+    counts as complete.
     """
     if (found := _building(schema, step.index)) is None:
         end_build(buffer, schema.scope, step.index)
@@ -73,7 +89,7 @@ def backfill_step(
         return _finish(buffer, found[0].id, step.index, step.failure)
     if found[1].has_other_analyzer:
         return retire_text_index(buffer, found[0].id, found[1])
-    return _index_batch(buffer, compute, *found, is_late)
+    return _index_batch(buffer, compute, *found, limits)
 
 
 def retire_text_index(buffer: Buffer, coll: int, index: IndexDefinition) -> IndexStatus:
@@ -99,41 +115,97 @@ def _index_batch(
     compute: Compute,
     coll: CollectionDefinition,
     index: IndexDefinition,
-    is_late: Callable[[], bool],
+    limits: StepLimits,
 ) -> IndexStatus:
     place, documents = build_position(buffer, index.id)
     first = keys.document_prefix(buffer.scope, coll.id, place)
     end = keys.successor(keys.collection_prefix(buffer.scope, coll.id))
-    counter = _BytesRead()
-    rows = DocumentRows(mvcc.newest_pairs(buffer.reader, first, end, buffer.ts), coll, counter)
     context = IndexContext(buffer.scope, coll, compute, buffer.ts)
-    entries_of = _entry_source(context, index, rows)
-    for visited, (doc_id, row) in enumerate(rows):
+    source = _EntrySource(context, index, newest_blocks(buffer.reader, first, end, buffer.ts))
+    is_late, is_short = limits
+    entries_max = PART_ENTRIES_MAX if is_short or index.is_aggregate else STEP_ENTRIES_MAX
+    for visited, (row, fields) in enumerate(source.rows()):
         if visited and (
-            len(buffer.own) >= STEP_ENTRIES_MAX
+            len(buffer.own) >= entries_max
             or visited >= STEP_VISITED_MAX
-            or counter.bytes_read > STEP_BYTES_MAX
+            or source.bytes_read > STEP_READ_BYTES_MAX
             or buffer.bytes_written >= STEP_BYTES_MAX
             or is_late()
         ):
-            save_build_position(buffer, index.id, BuildPosition(doc_id, documents))
+            save_build_position(buffer, index.id, BuildPosition(_id_of(row), documents))
             return IndexStatus.BUILDING
         try:
             if index.is_aggregate:
-                documents += _add_to_totals(buffer, context, index, row, counter)
+                documents += _add_to_totals(buffer, context, index, row, source)
             elif row[1][0] == mvcc.LIVE or mvcc.is_live(row[1], buffer.ts):
                 documents += 1
-                buffer.write(entries_of(doc_id, row).items())
+                buffer.write(source.entries(row, fields))
         except (QueryError, RecursionError) as error:
             # The buffer may be too full to take the status update.
             buffer.discard_writes(tuple(buffer.own))
-            reason = f"The document with id {doc_id} cannot be indexed. {error}"
+            reason = f"The document with id {_id_of(row)} cannot be indexed. {error}"
             return _finish(buffer, coll.id, index.id, reason)
     return _finish(buffer, coll.id, index.id)
 
 
-class _BytesRead(msgspec.Struct):
-    bytes_read: int = 0
+def _id_of(row: mvcc.Pair) -> int:
+    return keys.entry_doc_id(prefix_of(row[0]))
+
+
+class _EntrySource:
+    """The documents in `blocks` and their entries. It decodes as little of them as it can.
+
+    Documents with the same indexed fields and TTL have the same entries, apart from the ID at the
+    end of each prefix. These entries are computed only once.
+    """
+
+    def __init__(
+        self, context: IndexContext, index: IndexDefinition, blocks: Iterator[Block]
+    ) -> None:
+        self._context, self._index, self._blocks = context, index, blocks
+        self.bytes_read = 0
+        self._documents = DocumentRows(iter(()), context.coll, self)
+        names = index.field_names or ()
+        decodable = {name for name in names if name.isidentifier()}
+        needs_document = index.has_marks or index.id in context.coll.computed_index_ids
+        # The fields that determine the entries. It is empty if that takes the whole document.
+        self._names = () if needs_document or len(decodable) < len(names) else names
+        self._decode = self._documents.decoder(self._names)
+        self._known: dict[bytes, list[tuple[bytes, Entry]]] = {}  # without the ID
+
+    def rows(self) -> Iterator[tuple[mvcc.Pair, Sequence[Value] | None]]:
+        """Yield every document, even a dead one, with its indexed fields if they are decoded."""
+        can_decode = self._names and not self._index.is_aggregate
+        decode = block_decoder(self._names) if can_decode else None
+        for block in self._blocks:
+            raws = block.raws
+            is_compressed = max(map(tag_of, raws)) >= mvcc.COMPRESSED
+            self.bytes_read += sum(map(mvcc.uncompressed_bytes if is_compressed else len, raws))
+            fields: Iterable[Sequence[Value] | None] = repeat(None)
+            if decode and not is_compressed and not self._context.coll.migrations:
+                offsets = mvcc.PAYLOAD_OFFSETS
+                payloads = [raw[offsets.get(raw[0], 1) :] or _NO_FIELDS for raw in raws]
+                with suppress(Malformed):  # `entries` resolves a placeholder or reports the error.
+                    fields = zip(*decode(payloads), strict=True)
+            yield from zip(block, fields, strict=False)
+
+    def entries(
+        self, row: mvcc.Pair, fields: Sequence[Value] | None
+    ) -> Iterable[tuple[bytes, Entry]]:
+        """Return the entries by prefix for a result of `rows` that is live."""
+        if not self._names:
+            document = self._documents.document(row)
+            return compute_entries(self._context, self._index, document).items()
+        key, raw = row
+        fields = fields or self._decode(row)
+        ttl = None if raw[0] == mvcc.LIVE else mvcc.decode_ttl(raw)
+        if (known := self._known.get(encoded := encode_value([*fields, ttl]))) is not None:
+            doc_id = key[ID_OFFSET : -keys.SUFFIX_BYTES]
+            return [(head + doc_id, entry) for head, entry in known]
+        found = entries_for(self._context, self._index, [*fields], _id_of(row), ttl).items()
+        if len(encoded) <= _KNOWN_FIELDS_BYTES_MAX:
+            self._known[encoded] = [(prefix[: -keys.ID_BYTES], entry) for prefix, entry in found]
+        return found
 
 
 def _add_to_totals(
@@ -141,7 +213,7 @@ def _add_to_totals(
     context: IndexContext,
     index: IndexDefinition,
     row: mvcc.Pair,
-    counter: _BytesRead,
+    counter: ByteCounter,
 ) -> bool:
     """Add the version of `row` from when the aggregates were declared. False if there is none."""
     found: mvcc.Version | None = mvcc.as_version(row)
@@ -152,21 +224,6 @@ def _add_to_totals(
         return False
     count_document(buffer, context, index, decode_document(found, context.coll))
     return True
-
-
-def _entry_source(
-    context: IndexContext, index: IndexDefinition, rows: DocumentRows
-) -> Callable[[int, mvcc.Pair], dict[bytes, Entry]]:
-    """Return a function that computes the entries of a row, decoding as little of it as it can."""
-    names = index.field_names or ()
-    decodable = {name for name in names if name.isidentifier()}
-    needs_document = index.has_marks or index.id in context.coll.computed_index_ids
-    if not names or len(decodable) < len(names) or needs_document:
-        return lambda _, row: compute_entries(context, index, rows.document(row))
-    decode = rows.decoder(names)
-    return lambda doc_id, row: entries_for(
-        context, index, [*decode(row)], doc_id, mvcc.decode_ttl(row[1])
-    )
 
 
 def _finish(

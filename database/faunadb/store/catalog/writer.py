@@ -9,7 +9,7 @@ The writer has no state of its own. The view therefore need not keep it, which a
 cycle that would keep the buffer alive until the next garbage collection.
 """
 
-from collections.abc import Callable, Container, Iterator, Sequence
+from collections.abc import Container, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Generic, Protocol, Self, TypeVar
 
@@ -29,7 +29,7 @@ from faunadb.model.values import Fields, Time, Value, nested_values
 from faunadb.store.catalog.audit import AUDITED, catalog_changes
 from faunadb.store.catalog.databases import record_ancestors
 from faunadb.store.catalog.definitions import free_definition_id, prepare_collection
-from faunadb.store.catalog.index_backfill import backfill_step
+from faunadb.store.catalog.index_backfill import StepLimits, backfill_step
 from faunadb.store.catalog.index_builds import BuildStep, build_position, end_build
 from faunadb.store.catalog.staging import discard_staged, staged_version
 from faunadb.store.indexes.entries import Compute, Entry
@@ -215,9 +215,7 @@ class CatalogWriter(Generic[ViewT]):
         """Return the number of documents that the running build of an index has read."""
         return build_position(self._buffer, index).documents
 
-    def advance_index_build(
-        self, step: BuildStep, is_late: Callable[[], bool]
-    ) -> tuple[ViewT, IndexStatus]:
+    def advance_index_build(self, step: BuildStep, limits: StepLimits) -> tuple[ViewT, IndexStatus]:
         """Run a step of an index build in any database. See `backfill_step`.
 
         Return the view that holds the writes of the step, and the status of the index after it.
@@ -226,11 +224,11 @@ class CatalogWriter(Generic[ViewT]):
         if view is None:
             end_build(self._buffer, step.database, step.index)
             return self._view, IndexStatus.COMPLETE
-        return view, view.catalog.backfill(step, is_late)
+        return view, view.catalog.backfill(step, limits)
 
-    def backfill(self, step: BuildStep, is_late: Callable[[], bool]) -> IndexStatus:
+    def backfill(self, step: BuildStep, limits: StepLimits) -> IndexStatus:
         """Run a step of an index build in this database."""
-        return backfill_step(self._buffer, self._view.schema, self._compute, step, is_late)
+        return backfill_step(self._buffer, self._view.schema, self._compute, step, limits)
 
 
 def _check_metadata_size(coll: int, metadata: Value) -> None:

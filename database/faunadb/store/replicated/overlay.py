@@ -18,7 +18,7 @@ validated and must be evaluated again (safety rule 3).
 
 from bisect import bisect_left, insort
 from collections import deque
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from heapq import merge
 from itertools import chain, takewhile
 
@@ -51,6 +51,7 @@ from faunadb.store.writes.effects import Effects, ReadSet, Writes, conflicts
 
 WINDOW_BYTES_MAX = 64 * 1024 * 1024
 RECENT_KEYS_MAX = 2048
+_INSERTED_KEYS_MAX = 200  # Sorting the whole list is faster than inserting more keys one by one.
 _PREFIX_OVERHEAD_BYTES = 150  # An upper bound on the object and container overhead.
 
 _Pairs = dict[bytes, bytes]
@@ -184,10 +185,13 @@ class _SortedKeys:
         self._older: SortedList[bytes] = SortedList()
         self._has_older = False
 
-    def add(self, keys: Iterable[bytes]) -> None:
+    def add(self, keys: Collection[bytes]) -> None:
         """Add keys that are not in the set."""
-        for key in keys:
-            insort(self._recent, key)
+        if len(keys) > _INSERTED_KEYS_MAX:
+            self._recent = sorted([*self._recent, *keys])
+        else:
+            for key in keys:
+                insort(self._recent, key)
         if len(self._recent) > RECENT_KEYS_MAX:
             self._older.update(self._recent)
             self._recent, self._has_older = [], True

@@ -57,6 +57,7 @@ class Effects(msgspec.Struct, frozen=True, array_like=True):
     - `replaces` names the versions that `writes` replace, as in `Transaction`.
     - `increments` are the positions of the `writes` that are not versions yet (`increments.py`).
     - `growth_bytes` is the most by which their totals can be larger. `stored_bytes` includes it.
+    - `later_parts` are the encoded effects that follow in an index build (`build_parts.py`).
     """
 
     base: tuple[int, int]
@@ -78,6 +79,7 @@ class Effects(msgspec.Struct, frozen=True, array_like=True):
     audit_charge: AuditCharge | None = None
     increments: tuple[int, ...] = ()
     growth_bytes: int = 0
+    later_parts: tuple[bytes, ...] = ()
 
     @property
     def base_index(self) -> int:

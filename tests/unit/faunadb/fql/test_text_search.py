@@ -486,7 +486,10 @@ def test_invalid_definition_is_refused(members: str, message: str) -> None:
     assert message in f"{caught.value} {getattr(caught.value, 'constraint_failures', '')}"
 
 
-def test_staged_index_is_built_in_the_background_and_follows_writes() -> None:
+def test_staged_index_is_built_in_the_background_and_follows_writes(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(index_backfill, "STEP_ENTRIES_MAX", 900)
     store = RealStore()
     store.schema("update", "collection T {}")
     store.data("Set.sequence(0, 600).forEach(n => T.create({ id: n, title: 'old cats #{n}' }))")
@@ -512,6 +515,7 @@ def test_index_of_a_small_collection_that_exceeds_a_transaction_is_built_in_the_
         "Set.sequence(0, 100).forEach(_ => T.create({ body: Array.sequence(0, 40).join() }))"
     )
     monkeypatch.setattr(buffer, "TRANSACTION_BYTES_MAX", 100_000)
+    monkeypatch.setattr(index_backfill, "STEP_BYTES_MAX", 50_000)
     store.schema("update", SCHEMA, staged=is_staged)
     assert store.build() > 0
     if is_staged:

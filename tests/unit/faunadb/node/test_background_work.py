@@ -1,5 +1,6 @@
 """Tests of the pace, isolation and failure of background work, in virtual time."""
 
+from collections import Counter
 from collections.abc import Callable
 from itertools import product
 from unittest.mock import Mock
@@ -11,7 +12,7 @@ from faunadb.node.leader.index_builder import ATTEMPTS_MAX, BUILDS_MAX
 from faunadb.node.member import TICK_S, TIMEOUT_CHECK_EVERY_TICKS
 from faunadb.node.requests import Caller
 from faunadb.node.workers.jobs import JobTooSlow, WorkerDied
-from faunadb.store.catalog import definitions, index_backfill, index_builds
+from faunadb.store.catalog import build_parts, definitions, index_backfill, index_builds
 from faunadb.store.history import mvcc_gc
 from faunadb.store.keyspace import keys
 from support.node import Cluster, Host
@@ -21,6 +22,7 @@ from support.node.helpers import SECONDS, statuses, value
 DOCUMENTS = 150
 STEP = 10
 ADD_INDEX = 'A.definition.update({indexes: {byN: {terms: [{field: "n"}]}}})\nnull'
+ADD_SORTED_INDEX = 'A.definition.update({indexes: {byN: {values: [{field: "n"}, {field: "m"}]}}})'
 UNPLANNED = "A.all().map(doc => doc)"  # The planner cannot replace this scan with the index.
 STATUS = "A.definition.indexes.byN.status"
 
@@ -193,7 +195,7 @@ def test_writes_during_a_step_neither_repeat_it_nor_leave_wrong_entries() -> Non
     """Every pair of writes changes a document between the evaluation of a step and its commit."""
     leader = start()
     leader.workers.holds_builds = True
-    leader.data('A.definition.update({indexes: {byN: {values: [{field: "n"}, {field: "m"}]}}})')
+    leader.data(ADD_SORTED_INDEX)
     pairs = list(product(WRITES, WRITES))
 
     for first in range(0, DOCUMENTS, STEP):
@@ -205,6 +207,10 @@ def test_writes_during_a_step_neither_repeat_it_nor_leave_wrong_entries() -> Non
         deliver()
         leader.cluster.pump()
 
+    assert_index_equals_a_scan(leader)
+
+
+def assert_index_equals_a_scan(leader: Host) -> None:
     assert "complete" == leader.data(STATUS)
     for first in range(-1, DOCUMENTS, 50):
         indexed = f"A.byN({{from: {first}, to: {first + 49}}})"
@@ -217,6 +223,95 @@ def rows(leader: Host, source: str) -> object:
     leader.cluster.pump()
     finish_builds(leader)
     return value(outcomes[0])
+
+
+@pytest.fixture
+def in_parts(monkeypatch: pytest.MonkeyPatch) -> Host:
+    """Return a leader that has evaluated a whole build as one step, and proposed its first part."""
+    monkeypatch.setattr(index_backfill, "STEP_ENTRIES_MAX", DOCUMENTS)
+    for module in (build_parts, index_backfill):
+        monkeypatch.setattr(module, "PART_ENTRIES_MAX", STEP)
+    leader = start()
+    leader.workers.holds_builds = True
+    leader.data(ADD_SORTED_INDEX)
+    next_job(leader)
+    leader.workers.evaluate()()
+    return leader
+
+
+def test_step_is_committed_in_parts_that_are_ranges_of_the_index(in_parts: Host) -> None:
+    in_parts.cluster.pump()
+
+    assert "complete" == in_parts.data(STATUS)
+    with in_parts.kv.read() as reader:
+        times = [keys.key_ts(key) for key, _ in reader.scan(keys.INDEXES, b"j")]
+    assert sorted(times) == times
+    assert [STEP] * (DOCUMENTS // STEP) == list(Counter(times).values())
+    assert 0 == in_parts.member.memory.backlog.used
+
+
+def test_part_is_not_proposed_before_the_previous_one_has_committed(in_parts: Host) -> None:
+    in_parts.log.stalled = True
+    last = in_parts.member.core.last.index
+
+    in_parts.cluster.pump()
+
+    assert last + 1 == in_parts.member.core.last.index
+
+
+def test_writes_between_the_parts_of_a_step_leave_no_wrong_entries(in_parts: Host) -> None:
+    pairs = list(product(WRITES, WRITES))
+    texts = [
+        f"let id = {DOCUMENTS - 1 - number}\n{write}\nnull"
+        for number, writes in enumerate(pairs)
+        for write in writes
+    ]
+
+    outcomes = [in_parts.submit(query(text)) for text in (*texts, STATUS)]
+    in_parts.cluster.pump()
+
+    assert "building" == value(outcomes[-1][0])
+    assert not in_parts.workers.jobs
+    assert_index_equals_a_scan(in_parts)
+
+
+def test_schema_change_ends_a_step_and_the_next_one_is_short(in_parts: Host) -> None:
+    in_parts.data("Function.create({name: 'f', body: '() => 1'})\nnull")
+    next_job(in_parts)
+    written = stored_keys(in_parts, keys.INDEXES)
+    assert written < DOCUMENTS
+    assert 0 == in_parts.member.memory.backlog.used
+
+    for expected in (written + STEP, written + DOCUMENTS):
+        next_job(in_parts)
+        in_parts.workers.evaluate()()
+        in_parts.cluster.pump()
+        assert expected == stored_keys(in_parts, keys.INDEXES)
+
+    assert_index_equals_a_scan(in_parts)
+
+
+def test_step_that_runs_out_of_disk_space_between_parts_is_repeated(in_parts: Host) -> None:
+    in_parts.snapshots.room_bytes = 3000
+    in_parts.cluster.pump()
+    assert STEP <= stored_keys(in_parts, keys.INDEXES) < DOCUMENTS
+
+    finish_builds(in_parts)
+    in_parts.cluster.tick(3 * SECONDS)
+
+    assert_index_equals_a_scan(in_parts)
+    assert 0 == in_parts.member.memory.backlog.used
+
+
+def test_next_leader_repeats_a_step_that_was_interrupted_between_parts(in_parts: Host) -> None:
+    in_parts.member.leadership.resign()
+    in_parts.cluster.pump()
+    assert 0 == in_parts.member.memory.backlog.used
+
+    assert in_parts.member.leadership.start()
+    finish_builds(in_parts)
+
+    assert_index_equals_a_scan(in_parts)
 
 
 def test_step_is_repeated_after_a_schema_change() -> None:

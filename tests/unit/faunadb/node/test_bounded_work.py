@@ -25,7 +25,7 @@ from faunadb.node.routing.messages import ReadPointRequest
 from faunadb.node.run_queue import SLICE_S
 from faunadb.node.state.flush_queue import BACKLOG_ENTRIES_MAX
 from faunadb.state_machine import STEP_PAIRS_MAX
-from faunadb.store.catalog.index_backfill import STEP_VISITED_MAX
+from faunadb.store.catalog import index_backfill
 from faunadb.store.replicated.overlay import Overlay
 from faunadb.store.transaction import QueryView
 from faunadb.store.writes import dead_ranges
@@ -262,7 +262,10 @@ def test_failed_delete_does_not_create_dead_range() -> None:
     assert 0 == leader.data(CONSUME)
 
 
-def test_index_build_passes_dead_documents_in_bounded_steps(queue: Host) -> None:
+def test_index_build_passes_dead_documents_in_bounded_steps(
+    queue: Host, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(index_backfill, "STEP_VISITED_MAX", KEYS_ON_LOOP)
     run(queue, "Set.sequence(0, 200).forEach(n => Job.create({id: 100000 + n, m: n}))")
     run(queue, 'Job.definition.update({indexes: {byM: {values: [{field: "m"}]}}})')
     queue.state.flush()
@@ -272,8 +275,8 @@ def test_index_build_passes_dead_documents_in_bounded_steps(queue: Host) -> None
         queue.cluster.now_s += TICK_S
         before = store(queue).visited
         queue.member.tick()
-        assert store(queue).visited - before <= STEP_VISITED_MAX + 200
-        assert max(batches(queue)) <= (STEP_VISITED_MAX + 200) * 1e-9
+        assert store(queue).visited - before <= KEYS_ON_LOOP + 200
+        assert max(batches(queue)) <= (KEYS_ON_LOOP + 200) * 1e-9
 
     assert 200 == run(queue, "Job.byM().count()")
 

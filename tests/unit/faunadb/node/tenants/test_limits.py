@@ -14,7 +14,7 @@ from faunadb.errors import (
 )
 from faunadb.model.codec import RequestId
 from faunadb.node.requests import Caller
-from faunadb.store.catalog.index_backfill import STEP_ENTRIES_MAX
+from faunadb.store.catalog.build_parts import PART_ENTRIES_MAX
 from faunadb.store.catalog.usage import used_bytes
 from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.ports import stored_bytes
@@ -156,7 +156,7 @@ def test_usage_equals_the_stored_pairs_and_falls_when_history_expires(one: Host)
 def test_index_build_fails_over_quota(one: Host) -> None:
     admin = create_tenant(one, "t")
     one.data("Collection.create({name: 'A'})", caller=admin)
-    for _ in range(STEP_ENTRIES_MAX // 20 + 5):  # more than one step of the build
+    for _ in range(PART_ENTRIES_MAX // 20 + 5):  # more than one transaction of the build
         one.data("Array.sequence(0, 20).forEach(n => A.create({n: n}))", caller=admin)
     set_limits(one, f"{{storage_bytes: {usage(one) + 3000}}}")
     outcomes = one.submit(

@@ -1,10 +1,12 @@
 """Tests for child databases: isolation, lookup by name and number, and recursive deletion."""
 
+import pytest
+
 from faunadb.model.codec import RemoveVersions
 from faunadb.model.schema import INDEX_MIN, ROOT, SystemCollection
 from faunadb.model.values import Fields
+from faunadb.store.catalog import index_backfill
 from faunadb.store.catalog.databases import all_databases, deleted_at
-from faunadb.store.catalog.index_backfill import STEP_ENTRIES_MAX
 from faunadb.store.history.mvcc_gc import QUERY_US_MAX, RemovalPlanner
 from faunadb.store.horizon import HISTORY_MIN_US
 from faunadb.store.keyspace import keys
@@ -13,6 +15,7 @@ from support.store import LEADER_TERM, StoreHarness, next_build_step
 from support.store.harness import Program
 
 DATABASE = SystemCollection.DATABASE
+STEP_ENTRIES = 900
 BY_NAME: Fields = {"byName": {"terms": [{"field": "name"}]}}
 
 
@@ -153,14 +156,15 @@ def test_large_deleted_database_is_collected_in_steps() -> None:
 
 
 def write_documents(view: QueryView, first: int) -> None:
-    for doc_id in range(first, first + STEP_ENTRIES_MAX + 1):
+    for doc_id in range(first, first + STEP_ENTRIES + 1):
         view.put(view.schema.collections[1024], doc_id, {"name": "n"}, None)
 
 
-def test_index_in_child_database_is_built() -> None:
+def test_index_in_child_database_is_built(monkeypatch: pytest.MonkeyPatch) -> None:
     """The leader finds the build without scanning every database, and drops that of a deleted
     one.
     """
+    monkeypatch.setattr(index_backfill, "STEP_ENTRIES_MAX", STEP_ENTRIES)
     harness, numbers = tree()
     for path in ("a/b", "d"):
         run(harness, path, lambda view: write_documents(view, 2))

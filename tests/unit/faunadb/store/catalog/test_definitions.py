@@ -18,7 +18,6 @@ from faunadb.model.schema import (
 )
 from faunadb.model.values import TRANSACTION_TIME, Fields, Time, Value
 from faunadb.store.catalog import index_backfill
-from faunadb.store.catalog.index_backfill import STEP_BYTES_MAX
 from faunadb.store.horizon import DAY_US
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.schema import SchemaCache, schema_version
@@ -238,8 +237,9 @@ def test_built_index_has_the_entries_of_one_that_writes_maintained(index: Fields
     assert found[0] == found[1]
 
 
-def test_index_build_step_writes_bounded_bytes() -> None:
-    """A step blocks the leader and must fit in one log entry."""
+def test_index_build_step_writes_bounded_bytes(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The leader keeps a step in memory until its last part is proposed."""
+    monkeypatch.setattr(index_backfill, "STEP_BYTES_MAX", step_bytes := 100_000)
     harness = StoreHarness()
     coll = harness.define(1024, {"name": "Thing"})
     tags: list[Value] = [f"tag {number}" for number in range(100)]
@@ -257,7 +257,7 @@ def test_index_build_step_writes_bounded_bytes() -> None:
         harness.commit(view.effects(harness.overlay.last, LEADER_TERM))
 
     assert len(sizes) > 2
-    assert max(sizes) < 2 * STEP_BYTES_MAX
+    assert max(sizes) < 2 * step_bytes
     assert list(range(1, 181)) == lookup(harness, "tag 7", index="by_tag")
 
 
