@@ -1,0 +1,89 @@
+"""Tests of `kubectl fauna status`."""
+
+import pytest
+
+from fauna_plugin.kubectl import NotFound, Refused
+from support.k8s.fake_kubectl import CLUSTER, Plugin, put_cluster
+
+
+def test_status_exits_with_3_and_names_the_pvc_if_a_volume_is_nearly_full(plugin: Plugin) -> None:
+    problem = {"type": "VolumesReady", "status": "False", "message": "PVC data-orders-1 is full"}
+    status = {
+        "members": [{"name": "orders-1", "volumeState": "NearlyFull"}],
+        "conditions": [*CLUSTER["status"]["conditions"], problem],
+    }
+    plugin.put(**{"faunaclusters.fauna.dev/orders": {**CLUSTER, "status": status}})
+
+    result = plugin.run("status", "orders")
+
+    assert (3, True) == (result.exit_code, "data-orders-1" in result.output)
+
+
+@pytest.mark.parametrize(
+    ("leader", "ready_pods", "exit_code"), [("orders-1", 2, 0), ("orders-1", 1, 1), ("", 3, 1)]
+)
+def test_status_fails_without_a_quorum_although_available_is_still_true(
+    plugin: Plugin, leader: str, ready_pods: int, exit_code: int
+) -> None:
+    status = {**CLUSTER["status"], "voters": 3, "leader": leader}
+    pod = {"status": {"conditions": [{"type": "Ready", "status": "True"}]}}
+    plugin.put(**{f"pods/orders-{number}": pod for number in range(ready_pods)})
+    plugin.put(**{"faunaclusters.fauna.dev/orders": {**CLUSTER, "status": status}})
+
+    assert exit_code == plugin.run("status", "orders").exit_code
+
+
+def test_status_exits_with_1_when_cluster_is_unavailable(plugin: Plugin) -> None:
+    good = plugin.run("status", "orders")
+    assert (0, True) == (good.exit_code, "shop/orders: Running" in good.output)
+    unavailable = {**CLUSTER, "status": {"conditions": [{"type": "Available", "status": "False"}]}}
+    plugin.put(**{"faunaclusters.fauna.dev/orders": unavailable})
+
+    bad = plugin.run("status", "orders")
+
+    assert (1, True) == (bad.exit_code, "Available=False" in bad.output)
+
+
+def test_status_reports_forbidden_or_missing_resources(plugin: Plugin) -> None:
+    """The cluster is still shown to a user who may not list backups."""
+    plugin.put(forbidden="faunabackups.fauna.dev", empty=True)
+
+    result = plugin.run("status", "orders")
+
+    assert (0, True) == (result.exit_code, "shop/orders: Running" in result.output)
+    assert "backups are not shown: Error from server (Forbidden)" in result.output
+    assert "No FaunaCluster found" in plugin.run("status").output
+    wrong = plugin.run("logs", "ordres")
+    assert isinstance(wrong.exception, NotFound)
+
+
+@pytest.mark.parametrize("name", ["", "--all-namespaces"])
+def test_status_refuses_an_empty_name_and_one_that_kubectl_reads_as_an_option(
+    plugin: Plugin, name: str
+) -> None:
+    """A health check must not pass because the variable with the cluster's name is unset."""
+    result = plugin.run("status", "--", name)
+
+    assert isinstance(result.exception, Refused)
+    assert "is not a valid name" in str(result.exception)
+
+
+def test_status_without_name_lists_clusters_in_namespace(plugin: Plugin) -> None:
+    assert "NAME PHASE\n" == plugin.run("-n", "shop", "status").output
+    assert [
+        "--namespace",
+        "shop",
+        "get",
+        "faunaclusters.fauna.dev",
+        "-o",
+        "wide",
+    ] == plugin.kubectl_calls()[0]
+
+
+def test_status_of_a_hibernated_cluster_does_not_wait_and_names_resume(plugin: Plugin) -> None:
+    put_cluster(plugin, "Hibernated", hibernated=True)
+
+    result = plugin.run("status", "orders", "--wait")
+
+    assert (1, True) == (result.exit_code, "kubectl fauna cluster resume orders" in result.output)
+    assert "Problems" not in result.output
