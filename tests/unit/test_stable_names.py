@@ -59,7 +59,7 @@ OUTPUT_FUNCTIONS = ("result", "_changes", "_compact_member")
 ERROR_CODE = re.compile(
     r"""(?: \b(?:QueryError|query_error|_error)\(\s* | \b_?\w+(?:Error|_error)\(\s*\d{3},\s*
           | __init__\(\s* | "code":\s*
-          | \b(?:FILE_CHANGED|RUN_ENDED)\ =\  | \bOVERFLOW\ =\ \( )"([a-z_]+)" """,
+          | \b(?:FILE_CHANGED|RUN_ENDED)\ =\  | \bOVERFLOW\ =\ \(\s* )"([a-z_]+)" """,
     re.VERBOSE,
 )
 EXIT_REASON = re.compile(

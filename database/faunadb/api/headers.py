@@ -1,6 +1,6 @@
 """Parsing and validation of the request headers that set query options.
 
-The error messages match those of Fauna v10. Unknown headers, including those that identify a
+The error messages start with Fauna v10's. Unknown headers, including those that identify a
 driver, are ignored. `x-linearized` is validated but has no effect, because queries are
 linearizable unless they set `x-max-staleness-ms`, which is an extension to Fauna.
 """
@@ -198,10 +198,10 @@ def _tags(value: str) -> str:
 def _tags_error(value: str) -> str:
     """Return the reason why the tags are invalid, or "" if they are valid."""
     if len(value) > _TAGS_BYTES_MAX:
-        return "header is too long"
+        return f"header is too long. Shorten it to {_TAGS_BYTES_MAX} bytes."
     pairs = [pair.partition("=") for pair in value.split(",")]
     if len(pairs) > _TAGS_MAX:
-        return "too many tags"
+        return f"too many tags. Send at most {_TAGS_MAX}."
     keys = [key.strip() for key, _, _ in pairs]
     if len(set(keys)) < len(keys):
         return "duplicate key"
@@ -212,8 +212,10 @@ def _tag_error(key: str, text: str) -> str:
     if not _TAG_TOKEN.fullmatch(key) or not _TAG_TOKEN.fullmatch(text):
         return "invalid tags"
     if len(key) > _TAG_KEY_MAX:
-        return "invalid key"
-    return "invalid value" if len(text) > _TAG_VALUE_MAX else ""
+        return f"invalid key. Shorten it to {_TAG_KEY_MAX} characters."
+    if len(text) > _TAG_VALUE_MAX:
+        return f"invalid value. Shorten it to {_TAG_VALUE_MAX} characters."
+    return ""
 
 
 def _request_id(value: str | None) -> RequestId | None:

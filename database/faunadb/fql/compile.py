@@ -11,7 +11,7 @@ from functools import partial
 from faunadb.cache import code_bytes, memoized, text_bytes
 from faunadb.errors import QueryError
 from faunadb.fql.compiler.lower import lambda_code, lower
-from faunadb.fql.compiler.scope import Scope
+from faunadb.fql.compiler.scope import DEEP_NODES_MAX, FREE_NESTING_LEVELS, Scope
 from faunadb.fql.runtime.budget import Budget
 from faunadb.fql.runtime.compile_budget import check_compilable
 from faunadb.fql.runtime.program import Program, Uses, is_read_only, uses_of, walk_nodes
@@ -72,7 +72,9 @@ def _placeholder_spans(tree: Block, count: int) -> tuple[tuple[int, int], ...]:
 def _nesting_error() -> QueryError:
     return QueryError(
         "stack_overflow",
-        "The query is nested too deeply to compile. Move subexpressions into `let` bindings.",
+        f"The query is nested too deeply to compile: code inside more than {FREE_NESTING_LEVELS} "
+        f"levels of functions or `?.` links is limited to {DEEP_NODES_MAX} syntax nodes. Move "
+        "subexpressions into `let` bindings.",
     )
 
 

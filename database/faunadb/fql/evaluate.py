@@ -18,9 +18,10 @@ from faunadb.fql.executor.hints import Hints
 from faunadb.fql.executor.materialize import materialize
 from faunadb.fql.executor.member_access import global_value
 from faunadb.fql.planner.planner import IndexPlanner
-from faunadb.fql.runtime.budget import FRAMES_MAX, Budget, OverBudget
+from faunadb.fql.runtime.budget import Budget, OverBudget
 from faunadb.fql.runtime.compile_budget import within_budget
 from faunadb.fql.runtime.documents import MODULES, SYSTEM_BY_NAME, missing_cause, read
+from faunadb.fql.runtime.errors import stack_overflow
 from faunadb.fql.runtime.program import Program
 from faunadb.fql.runtime.registry import parse_decimal
 from faunadb.fql.runtime.sizes import charge_value
@@ -118,9 +119,7 @@ def run(
     except RecursionError:
         if not budget.deep:
             raise OverBudget("stack") from None
-        raise QueryError(
-            "stack_overflow", f"number of stack frames exceeded limit of {FRAMES_MAX}"
-        ) from None
+        raise stack_overflow() from None
     finally:
         budget.spent = budget.steps_max - rt.steps_left
     stats = reported_stats(rt, budget.spent)

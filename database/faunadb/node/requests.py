@@ -267,8 +267,14 @@ class LiveQuery(RequestKind, frozen=True, tag=8):
 Kind = Fql | FeedRequest | SchemaCall | Export | Import | Bulk | IndexBuild | LiveQuery
 
 
-# The error code and message for a stream that cannot catch up.
-OVERFLOW = ("stream_overflow", "Too many events to process.")
+# The error code and message for a stream whose next events are no longer in the history.
+OVERFLOW = (
+    "stream_overflow",
+    (
+        "Too many events to process. They are older than the retained history (`history_days`), so "
+        "create a new event source and read the set again."
+    ),
+)
 
 
 class ChangeList(msgspec.Struct, frozen=True):

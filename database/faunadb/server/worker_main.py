@@ -59,7 +59,6 @@ _RUN_SLICE_S = 0.015  # run time between two sleeps
 _SLEEP_RATIO = 1 / 3  # sleep time as a fraction of CPU time
 _SLEEP_PER_MEMBER_CPU = 4  # a member that uses a twelfth of a CPU gets the full sleep
 _SLEEP_S_MAX = 0.01
-_OUT_OF_MEMORY = "The query exceeded the memory limit. Process less data per query."
 
 
 def run_worker(
@@ -85,7 +84,7 @@ def run_worker(
         cache_bytes_max=_CACHE_BYTES_MAX,
         typechecked=typechecked,
     )
-    worker = _Worker(data_dir, engine)
+    worker = _Worker(data_dir, engine, bytes_max)
     configure_collector()
     thread = threading.Thread(target=worker.serve)
     thread.start()
@@ -116,8 +115,12 @@ def _supervise(worker: "_Worker", thread: threading.Thread, parent: int) -> None
 
 
 class _Worker:
-    def __init__(self, data_dir: Path, engine: QueryEngine) -> None:
+    def __init__(self, data_dir: Path, engine: QueryEngine, bytes_max: int) -> None:
         self._data_dir, self._engine = data_dir, engine
+        self._out_of_memory = InvalidRequest(
+            f"The query exceeded the memory limit of {bytes_max // MIB} MiB. Process less data per "
+            "query, or ask an administrator to give the members more memory."
+        )
         self._state = ""  # the state directory that `_schemas` was read from
         self._schemas = SchemaCache()
         self._ids: dict[int, IdSource] = {}
@@ -161,7 +164,7 @@ class _Worker:
         try:
             return encode_result(self._evaluate(job))
         except MemoryError:
-            done = _error_result(InvalidRequest(_OUT_OF_MEMORY), is_exhausted=True)
+            done = _error_result(self._out_of_memory, is_exhausted=True)
         except FaunaError as error:
             done = _error_result(error)
         except UnsupportedFormat:

@@ -316,7 +316,10 @@ def test_worker_is_killed_at_deadline(root: Path) -> None:
             # With this timeout, the job counts as too slow however long it has waited to start.
             late = pool.submit("A.all().first()!.n\n" + ENDLESS, seconds=3.0, timeout_ms=1)
             other = await pool.read(LONG)
-            assert isinstance(await late, JobTooSlow)
+            error = await late
+            assert isinstance(error, JobTooSlow)
+            assert "within the 1 ms" in str(error)
+            assert "raise the query timeout" in str(error)
             assert 199_990_000 == other
             await until(lambda: pool.exits)
             assert 1 == pool.exits
@@ -508,7 +511,9 @@ def test_full_job_queue_rejects_immediately(root: Path) -> None:
     async def run() -> None:
         pool = Pool(root)
         waiting = [pool.submit(LONG) for _ in range(JOBS_WAITING_MAX)]
-        assert isinstance(await pool.read(LONG), TooManyPending)
+        error = await pool.read(LONG)
+        assert isinstance(error, TooManyPending)
+        assert "512 places in the queue, so retry later" in str(error)
         assert not any(future.done() for future in waiting)
 
     asyncio.run(run())

@@ -29,7 +29,8 @@ def test_careless_built_in_fails_only_its_own_query() -> None:
 
         for response in hoarding:
             assert 400 == response.status
-            assert "exceeded the memory limit" in response.body["error"]["message"]
+            message = response.body["error"]["message"]
+            assert re.search(r"exceeded the memory limit of \d+ MiB\. Process less data", message)
         assert MESSAGE.characters_max == len(complaint.body["error"]["message"])
         assert peak_bytes(member) - before < 16 * MIB
         assert "abab" == member.query("'ab'.repeat(2)").data

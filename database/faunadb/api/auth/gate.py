@@ -38,7 +38,10 @@ ACCEPTED_MAX = 8192
 PENDING_MAX = 4096  # unknown secrets that wait for the leader or for an issuer's keys
 PROBES_MAX = 64  # their queries that the router holds at once, next to those of valid clients
 PROBE_TIMEOUT_MS = 10_000
-_BUSY = "Too many secrets are waiting to be verified. Nothing was applied. Retry later."
+_BUSY = (
+    f"Too many secrets are waiting to be verified: a member checks {PROBES_MAX} at a time, and "
+    f"at most {PENDING_MAX} can wait. Nothing was applied. Retry later."
+)
 
 
 class Gate:

@@ -42,7 +42,10 @@ _UNREACHABLE = (
     "The public keys of the token's issuer could not be fetched. Check the jwks_uri. "
     "An address that is not public must be allowed with --jwks-allow (spec.server.jwksAllow)."
 )
-_BUSY = "Too many tokens are waiting for the public keys of their issuers. Retry later."
+_BUSY = (
+    "Too many tokens are waiting for the public keys of their issuers. All databases share "
+    f"{WAITING_MAX} places in the queue, so retry later."
+)
 KeyCallback = Callable[[RSAPublicKey | FaunaError], None]
 
 

@@ -23,6 +23,7 @@ from faunadb.api.ports import Database
 from faunadb.api.request import Request
 from faunadb.api.responses import Respond, Response, error_headers
 from faunadb.errors import FaunaError, QueryError, Unauthorized
+from faunadb.fql.fsl.files import TOO_MANY_FILES
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.fql.schema_api.items import KINDS
 from faunadb.model.codec import QueryResponse
@@ -167,7 +168,9 @@ def multipart(content_type: str, body: bytes) -> tuple[tuple[str, str], ...]:
         raise SchemaRequestError(400, "Request is not a valid multipart request")
     delimiter = b"--" + boundary[1].encode()
     pieces = (b"\r\n" + body).split(b"\r\n" + delimiter, PARTS_MAX + 1)
-    if len(pieces) < 2 or len(pieces) > PARTS_MAX or not pieces[-1].startswith(b"--"):
+    if len(pieces) > PARTS_MAX:
+        raise SchemaRequestError(400, f"Invalid request. {TOO_MANY_FILES}")
+    if len(pieces) < 2 or not pieces[-1].startswith(b"--"):
         raise SchemaRequestError(400, "Invalid request")
     found: dict[str, str] = {}
     for piece in pieces[1:-1]:

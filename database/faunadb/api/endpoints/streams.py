@@ -136,7 +136,11 @@ class Streams:
             1 + len(query.kind.token) // TOKEN_CHARS_PER_STREAM,
         )
         if not self._shares.allows(*share):
-            respond(error_response(TooManyPending("Too many streams are open.", retry_after_s=1)))
+            text = (
+                f"Too many streams are open. All clients of a member share "
+                f"{self.limits.streams_max}, so close some or use an event feed."
+            )
+            respond(error_response(TooManyPending(text, retry_after_s=1)))
             return
         self._shares.take(*share)
 
@@ -387,7 +391,11 @@ class Stream:
             self._fail(*_PERMISSION_LOSS)
             return
         if self._unread_transactions > self.changes_max:
-            self._fail(*OVERFLOW)
+            text = (
+                f"Too many events to process. The client read nothing during {self.changes_max} "
+                "transactions, so catch up with an event feed."
+            )
+            self._fail("stream_overflow", text)
             return
         if self._busy or sink.full:
             return
@@ -484,7 +492,10 @@ class Stream:
         if self._replaying:
             self._replayed += len(events) - failed
             if self._replayed > REPLAYED_MAX:
-                text = "Too many events to replay. Recreate the stream and try again."
+                text = (
+                    "Too many events to replay. Recreate the stream and try again. The limit is "
+                    f"{REPLAYED_MAX} events, so catch up with an event feed first."
+                )
                 self._fail("stream_replay_volume_exceeded", text)
                 return
         for event in events:

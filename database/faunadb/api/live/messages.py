@@ -12,14 +12,13 @@ from faunadb.node.requests import Outcome
 
 REQUEST_BYTES_MAX = 1024 * 1024
 SUBSCRIPTIONS_MAX = 100  # in one request
+_SPLIT = "Split the subscriptions among several requests."
 HEARTBEAT = b'{"type":"heartbeat"}\r\n'
 _encode = msgspec.json.Encoder().encode
 
 
 class _Body(msgspec.Struct):
-    subscriptions: Annotated[
-        list[msgspec.Raw], msgspec.Meta(min_length=1, max_length=SUBSCRIPTIONS_MAX)
-    ]
+    subscriptions: Annotated[list[msgspec.Raw], msgspec.Meta(min_length=1)]
 
 
 class _Subscription(msgspec.Struct):
@@ -30,10 +29,15 @@ class _Subscription(msgspec.Struct):
 def parse_subscriptions(body: bytes) -> dict[str, bytes]:
     """Return a body for `/query/1` for each subscription, by its ID. Raises `InvalidRequest`."""
     if len(body) > REQUEST_BYTES_MAX:
-        raise bad_body(f"it has {len(body)} bytes, and the limit is {REQUEST_BYTES_MAX}.")
+        raise bad_body(f"it has {len(body)} bytes, and the limit is {REQUEST_BYTES_MAX}. {_SPLIT}")
     found: dict[str, bytes] = {}
     try:
-        for raw in msgspec.json.decode(body, type=_Body).subscriptions:
+        subscriptions = msgspec.json.decode(body, type=_Body).subscriptions
+        if (count := len(subscriptions)) > SUBSCRIPTIONS_MAX:
+            raise bad_body(
+                f"it has {count} subscriptions, and the limit is {SUBSCRIPTIONS_MAX}. {_SPLIT}"
+            )
+        for raw in subscriptions:
             name = msgspec.json.decode(raw, type=_Subscription).id
             if name in found:
                 raise bad_body(f"two subscriptions have the ID {name!r}.")

@@ -66,7 +66,6 @@ _STATUS_LINE_START = b"HTTP/1.1 "
 _PROBE_DELAYS_S = (0.05, 0.1, 0.25, 0.5, 1.0, 2.0, 4.0, 8.0, 16.0)  # one for each of those bytes
 _SWITCHING = b"HTTP/1.1 101 Switching Protocols\r\nconnection: upgrade\r\nupgrade: h2c\r\n\r\n"
 _BAD_REQUEST = channel_error(400, "bad request")
-_REQUEST_TIMEOUT = channel_error(408, "request timeout: Client timed out.")
 
 
 def _head(status: int, headers: Headers) -> bytes:
@@ -215,13 +214,13 @@ class Http1:
         if before == self._progress():
             self._unfinished_bytes += len(data)  # bounds a partial line buffered in the parser
         if self._limits.header_bytes_max < max(self._unfinished_bytes, self._header_bytes):
-            self._rejection = self._rejection or _BAD_REQUEST
+            self._rejection = self._rejection or self._state.limit_responses.headers_too_large
         return rest
 
     def _begin_upload(self, request: Request, began_s: float) -> Upload:
         upload = self._upload = Upload(self._state, self._intake, request, began_s)
         if upload.declared_bytes > self._limits.request_bytes_max:
-            self._rejection = self._state.too_large
+            self._rejection = self._state.limit_responses.too_large
         elif self._queue or self._responding or not upload.is_trusted:
             self._rejection = upload.reserve_headers()  # the connection limit bounds the others
         return upload
@@ -314,7 +313,7 @@ class Http1:
     def on_headers_complete(self) -> None:
         self._in_headers, self._unfinished_bytes = False, 0
         if self._header_bytes > self._limits.header_bytes_max:
-            self._rejection = _BAD_REQUEST
+            self._rejection = self._state.limit_responses.headers_too_large
         if self._rejection is not None or self._finished:
             return
         method = self._parser.get_method().decode("latin-1")
@@ -483,7 +482,7 @@ class Http1:
         self._idle_since_s = self._state.now_s()
         if not keep:
             # A client may send all of a valid upload before it reads that it should retry.
-            is_retryable = response.status == self._state.too_many.status
+            is_retryable = response.status == self._state.limit_responses.too_many.status
             self._close(self._limits.request_s if is_retryable else self._limits.linger_s)
         elif self._queue or self._reading_paused:
             self._pump()
@@ -569,7 +568,7 @@ class Http1:
         if self._stalled_since_s is not None and now_s - self._stalled_since_s > limits.write_s:
             self._transport.abort()
         elif began is not None and now_s - began > limits.request_s:
-            self._fail(_REQUEST_TIMEOUT)
+            self._fail(self._state.limit_responses.too_slow)
             self._pump()
         elif not self._responding and ((is_idle and began is None) or self._state.draining):
             self._transport.close()

@@ -257,7 +257,7 @@ class Http2:
         stream = self._streams[stream_id] = _Stream(request, upload)
         rejection = None
         if upload.declared_bytes > self._limits.request_bytes_max:
-            rejection = self._state.too_large
+            rejection = self._state.limit_responses.too_large
         elif self._is_upgraded and request.path not in _PATHS_AFTER_UPGRADE:
             rejection = _MISDIRECTED
         elif len(self._streams) > 1 or self._in_flight or not upload.is_trusted:

@@ -10,12 +10,12 @@ from collections.abc import Callable
 from faunadb.api.endpoints.streams import Streams
 from faunadb.api.limits import Limits
 from faunadb.api.request import Request
-from faunadb.api.responses import Respond, Response, StreamingResponse, error_response
+from faunadb.api.responses import Respond, Response, StreamingResponse
 from faunadb.api.routes import Routes
 from faunadb.api.transport.intake import InputBudgets
 from faunadb.api.transport.known_heads import KnownHeads
+from faunadb.api.transport.limit_responses import LimitResponses
 from faunadb.cache import LookupTable
-from faunadb.errors import RequestTooLarge, TooManyPending
 from faunadb.histogram import Histogram
 from faunadb.node.requests import caller_bytes
 from faunadb.node.tenants.budget import MemoryBudget
@@ -51,8 +51,7 @@ class ServerState:
         self.closing = False  # keep serving, but ask each client to use a new connection
         self.unable_since_s: float | None = None  # None while the member can serve queries
         self.draining = False  # finish the requests in flight, then close connections
-        self.too_large = error_response(RequestTooLarge("Request entity is too large"))
-        self.too_many = error_response(TooManyPending("Too many pending requests", retry_after_s=1))
+        self.limit_responses = LimitResponses(limits)
 
     def dispatch(self, request: Request, respond: Respond) -> None:
         """Route a request, or reject it if too many are in flight.
@@ -61,7 +60,7 @@ class ServerState:
         """
         self.requests_total += 1
         if self.requests_in_flight - self.gate.pending >= self.limits.requests_in_flight_max:
-            respond(self.browsers.with_headers(self.too_many, request.headers))
+            respond(self.browsers.with_headers(self.limit_responses.too_many, request.headers))
             return
         self.requests_in_flight += 1
         began_s, source, key, is_done = self.now_s(), request.source, id(request), False

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from functools import partial
 
 from faunadb.api.request import Request
-from faunadb.api.responses import Response
+from faunadb.api.responses import Response, error_response
 from faunadb.api.transport.intake import Intake
 from faunadb.api.transport.server_state import ServerState
 from faunadb.errors import FaunaError
@@ -104,7 +104,7 @@ class Upload:
         """Append to the body. Return the rejection if it does not fit."""
         limits = self._state.limits
         if len(self._body) + len(data) > limits.request_bytes_max:
-            return self._state.too_large
+            return self._state.limit_responses.too_large
         if (rejection := self._reserve(len(data))) is not None:
             return rejection
         if not self._body:
@@ -140,8 +140,7 @@ class Upload:
             return None
         state = self._state
         if not self._fits(size_bytes):
-            state.memory.refusals[Refusal.REQUEST] += 1
-            return state.too_many
+            return error_response(state.memory.refuse(Refusal.REQUEST))
         state.bodies_bytes += size_bytes
         state.memory.clients.take(self._tenant, size_bytes)
         self._reserved_bytes += size_bytes

@@ -178,7 +178,10 @@ def _role_limit_failures(
             for resource in membership_collections(other.data) & collections:
                 counts[resource] += 1
     if max(counts.values()) > ROLES_MAX:
-        text = f"The maximum number of roles per resource ({ROLES_MAX}) have been exceeded."
+        text = (
+            f"The maximum number of roles per resource ({ROLES_MAX}) have been exceeded. Merge or "
+            "delete roles whose membership names this collection."
+        )
         yield (((),), text)
 
 
@@ -242,7 +245,10 @@ def check_database(rt: Runtime, data: Fields, old: Document | None) -> list[Cons
         if value is not None and value < 1
     ]
     if old is None and len(rt.view.ancestors) >= DATABASE_DEPTH_MAX:
-        text = f"Cannot create a database more than {DATABASE_DEPTH_MAX} levels below the root."
+        text = (
+            f"Cannot create a database more than {DATABASE_DEPTH_MAX} levels below the root. "
+            "Create it in a database that is closer to the root."
+        )
         return [*failures, ((), text)]
     return [*failures]
 

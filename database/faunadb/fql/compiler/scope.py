@@ -16,8 +16,8 @@ from faunadb.fql.syntax.simple import placeholder_name
 
 NODES_PER_STEP = 8
 OBJECT_NODES = 2  # Added for an object or a closure, which takes more memory than other results.
-_FREE_NESTING_LEVELS = 8
-_DEEP_NODES_MAX = 10_000
+FREE_NESTING_LEVELS = 8
+DEEP_NODES_MAX = 10_000
 
 
 class Nesting:
@@ -34,9 +34,9 @@ class Nesting:
 
     def examine(self, nodes: int) -> None:
         """Count examining `nodes` at the current depth. Raises `RecursionError` at the limit."""
-        if self.depth >= _FREE_NESTING_LEVELS:
+        if self.depth >= FREE_NESTING_LEVELS:
             self._deep_nodes += nodes
-            if self._deep_nodes > _DEEP_NODES_MAX:
+            if self._deep_nodes > DEEP_NODES_MAX:
                 raise RecursionError
 
 

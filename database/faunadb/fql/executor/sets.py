@@ -584,7 +584,7 @@ class DistinctSet(SetValue):
         for values in values_of(rt, self.source, None, None) if indexed is None else [indexed]:
             found.add(rt, values)
             if len(found.values) > ELEMENTS_MAX:
-                raise _too_many_elements()
+                raise _too_many_elements("Narrow the set with `where()` before `distinct()`.")
         return found.values
 
     def reverse(self) -> SetValue:
@@ -708,13 +708,15 @@ def read_all(rt: Runtime, source: SetValue) -> list[Any]:
     """Return all elements. Raises `value_too_large` if there are more than 16,000."""
     items = [item for item, _ in source.leading(rt, None, ELEMENTS_MAX + 1)]
     if len(items) > ELEMENTS_MAX:
-        raise _too_many_elements()
+        raise _too_many_elements(
+            "Read the set in pages with `paginate()`, or narrow it with `where()` or `take()`."
+        )
     rt.charge(len(items) >> 3)
     return items
 
 
-def _too_many_elements() -> QueryError:
-    return too_large(f"exceeded maximum number of elements (limit={ELEMENTS_MAX})")
+def _too_many_elements(remedy: str) -> QueryError:
+    return too_large(f"exceeded maximum number of elements (limit={ELEMENTS_MAX})", (remedy,))
 
 
 def iterate(rt: Runtime, source: SetValue) -> Iterator[Any]:

@@ -35,6 +35,7 @@ from faunadb.text import MESSAGE
 
 MAIN = "main.fsl"
 FILES_MAX = 1024
+TOO_MANY_FILES = f"Too many files. Merge them into at most {FILES_MAX}, including `main.fsl`."
 GENERATED_HEADER = """// The items in this file were created or changed by FQL queries.
 // You can edit this file and push it. Comments are preserved.
 """  # Two lines long, so that line numbers in errors match Fauna's.
@@ -229,7 +230,8 @@ def check_file_names(files: Mapping[str, Any]) -> None:
     for name in files:
         if len(name) > NAME_CHARACTERS_MAX:
             raise InvalidSchemaFiles(
-                f"A filename has {len(name)} characters, and the limit is {NAME_CHARACTERS_MAX}"
+                f"A filename has {len(name)} characters, and the limit is {NAME_CHARACTERS_MAX}. "
+                "Shorten it."
             )
         if not name.endswith(".fsl") or name.startswith("*"):
             raise InvalidSchemaFiles(f"Invalid filename `{name}`")
@@ -239,4 +241,4 @@ def check_file_names(files: Mapping[str, Any]) -> None:
                 "without `.` or `..` as a folder, backslashes or control characters."
             )
     if len(files) > FILES_MAX - (MAIN not in files):
-        raise InvalidSchemaFiles("Too many files")
+        raise InvalidSchemaFiles(TOO_MANY_FILES)

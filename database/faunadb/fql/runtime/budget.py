@@ -37,6 +37,7 @@ WRITE_STEPS = 20
 ENTRY_STEPS = 20  # Each entry of a document that has many entries in one index.
 TYPE_ERROR_STEPS = 20  # Reporting one field type error in the response and its summary.
 STEPS_IN_WORKER = 100_000_000
+LOG_LINES_MAX = 10_000
 VALUE_BYTES_MAX = 128 * 1024 * 1024  # The limit on the expanded size of a value, also in a worker.
 # A loop over an array leaves the event loop early if, going by this many elements, it needs this
 # multiple of the remaining steps.
@@ -101,7 +102,10 @@ SMALL_BUILT_INS = {
 
 
 class OverBudget(Exception):
-    """The query ran out of "steps", "stack", "keys", "memory" or "time". It has no effects."""
+    """The query ran out of "steps", "stack", "keys", "memory", "log" or "time".
+
+    It has no effects. In a worker, only "steps", "memory" and "log" can run out.
+    """
 
     def __init__(self, resource: str = "steps") -> None:
         super().__init__(f"query exceeded its {resource} budget")

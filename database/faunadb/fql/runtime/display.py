@@ -47,10 +47,18 @@ def utf16_length(text: str) -> int:
     return len(text) + sum(char > "\uffff" for char in text)
 
 
+def string_too_large(length: int) -> QueryError:
+    """Return the error for a string of `length` UTF-16 code units."""
+    return too_large(
+        f"string size {length} exceeds limit {STRING_UNITS_MAX}",
+        ("Keep the text in several shorter strings, or build it in the application.",),
+    )
+
+
 def charge_string(rt: Runtime, length: int) -> None:
     """Charge for a string of `length` characters before it is built, or raise `value_too_large`."""
     if length > STRING_UNITS_MAX:
-        raise too_large(f"string size {length} exceeds limit {STRING_UNITS_MAX}")
+        raise string_too_large(length)
     rt.charge(length // STEP_BYTES)
 
 
@@ -73,7 +81,7 @@ def checked_string(text: str) -> str:
         except UnicodeEncodeError:
             text = text.encode("utf-16-le", "surrogatepass").decode("utf-16-le", "surrogatepass")
     if len(text) > STRING_UNITS_MAX // 2 and utf16_length(text) > STRING_UNITS_MAX:
-        raise too_large(f"string size {utf16_length(text)} exceeds limit {STRING_UNITS_MAX}")
+        raise string_too_large(utf16_length(text))
     return text
 
 

@@ -2,7 +2,8 @@
 
 There is one function for each of Fauna's message templates. The codes are listed under "Error
 codes" in the Fauna v10 documentation. Codes and messages are part of the protocol, so do not reword
-them. Only the message of `not_supported` is specific to this server.
+them. Only the message of `not_supported` is specific to this server. The remedy for an exceeded
+limit is therefore a hint, which appears in the response's summary.
 
 The errors have no source location. The compiled code adds it as they propagate (see
 `stack_traces`).
@@ -14,6 +15,7 @@ reference cycle, which keeps every value of the query in memory.
 from collections.abc import Iterable, Sequence
 
 from faunadb.errors import ConstraintFailure, QueryError
+from faunadb.fql.runtime.budget import FRAMES_MAX
 
 
 def query_error(code: str, message: str) -> QueryError:
@@ -59,8 +61,16 @@ def out_of_bounds(index: int, length: int) -> QueryError:
     return QueryError("index_out_of_bounds", f"index {index} out of bounds for length {length}")
 
 
-def too_large(reason: str) -> QueryError:
-    return QueryError("value_too_large", f"Value too large: {reason}.")
+def too_large(reason: str, hints: tuple[str, ...] = ()) -> QueryError:
+    return QueryError("value_too_large", f"Value too large: {reason}.", hints=hints)
+
+
+def stack_overflow() -> QueryError:
+    return QueryError(
+        "stack_overflow",
+        f"number of stack frames exceeded limit of {FRAMES_MAX}",
+        hints=("Check that the recursion ends, or replace it with `fold()` or `forEach()`.",),
+    )
 
 
 def permission_denied(collection: str | None = None) -> QueryError:

@@ -27,7 +27,7 @@ import msgspec
 
 from faunadb.errors import QueryError
 from faunadb.fql.runtime.budget import CLOCK_STEPS, FRAMES_MAX, STEPS_ON_LOOP, OverBudget
-from faunadb.fql.runtime.errors import invalid_effect
+from faunadb.fql.runtime.errors import invalid_effect, stack_overflow
 from faunadb.fql.runtime.view import Document, View
 from faunadb.fql.syntax.simple import Term
 from faunadb.fql.wire.plans import Access, index_name
@@ -719,9 +719,7 @@ class Runtime:
             self.check_budget()
         self.depth += 1
         if self.depth > FRAMES_MAX:
-            raise QueryError(
-                "stack_overflow", f"number of stack frames exceeded limit of {FRAMES_MAX}"
-            )
+            raise stack_overflow()
         context = self.context
         try:
             if function.author is not context:

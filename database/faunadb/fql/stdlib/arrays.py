@@ -67,7 +67,10 @@ def sequence(rt: Runtime, this: Any, start: int, until: int) -> Items:
     Array.sequence(1, 4) // => [1, 2, 3]
     """
     if until - start > ELEMENTS_MAX:
-        raise too_large(f"range size {until - start} exceeds limit {ELEMENTS_MAX}")
+        raise too_large(
+            f"range size {until - start} exceeds limit {ELEMENTS_MAX}",
+            ("Use `Set.sequence()` for a longer range.",),
+        )
     rt.charge(max(0, until - start) // COPIED_ELEMENTS_PER_STEP)
     return list(range(start, until))
 

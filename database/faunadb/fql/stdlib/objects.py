@@ -10,7 +10,7 @@ from typing import Any
 
 from faunadb.errors import QueryError
 from faunadb.fql.executor.materialize import materialize
-from faunadb.fql.runtime.budget import OverBudget
+from faunadb.fql.runtime.budget import LOG_LINES_MAX, OverBudget
 from faunadb.fql.runtime.display import checked_string, debug, display, joined, type_name
 from faunadb.fql.runtime.documents import (
     SYSTEM_BY_NAME,
@@ -304,16 +304,13 @@ def log(rt: Runtime, this: Any, *args: Any) -> None:
     _append_log(rt, joined(rt, " ", [display(rt, value) for value in args]), long=False)
 
 
-LOG_LINES_MAX = 10_000
-
-
 def _append_log(rt: Runtime, text: str, *, long: bool) -> None:
     """Add an entry to the query log. The compiled call fills in its location afterwards."""
     rt.charge(4)
     if rt.context.function_role and rt.caller.role not in SERVER_ROLES:
         return
     if len(rt.log) >= LOG_LINES_MAX:
-        raise OverBudget
+        raise OverBudget("log")
     rt.log.append(LogLine(text, (0, 0), long))
 
 

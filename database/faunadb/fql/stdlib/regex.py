@@ -10,8 +10,8 @@ import re
 from collections.abc import Iterator
 
 from faunadb.cache import memoized
-from faunadb.fql.runtime.display import joined
-from faunadb.fql.runtime.errors import invalid_argument, not_supported, out_of_bounds, too_large
+from faunadb.fql.runtime.display import joined, string_too_large
+from faunadb.fql.runtime.errors import invalid_argument, not_supported, out_of_bounds
 from faunadb.fql.runtime.registry import method
 from faunadb.fql.runtime.state import STRING_UNITS_MAX, Runtime
 from faunadb.fql.stdlib.java_regex import invalid_regex, translate
@@ -40,7 +40,9 @@ def compile_pattern(pattern: str) -> Pattern:
     """Translate and compile a pattern, or raise `QueryError` if it is invalid or unsupported."""
     if len(pattern) > PATTERN_CHARS_MAX:
         raise invalid_argument(
-            "regex", f"has {len(pattern)} characters, but the limit is {PATTERN_CHARS_MAX}"
+            "regex",
+            f"has {len(pattern)} characters, but the limit is {PATTERN_CHARS_MAX}. "
+            "Use several shorter patterns.",
         )
     translated = translate(pattern)
     try:
@@ -162,11 +164,9 @@ def _replace(rt: Runtime, text: str, regex: str, replacement: str, amount: int |
             if amount is None:
                 if not replacement:
                     raise invalid_argument("pattern", "must not match the empty string")
-                raise too_large(
-                    f"string size {STRING_UNITS_MAX + 1} exceeds limit {STRING_UNITS_MAX}"
-                )
+                raise string_too_large(STRING_UNITS_MAX + 1)
             if size + len(replacement) * amount > STRING_UNITS_MAX:
-                raise too_large(f"string size {size} exceeds limit {STRING_UNITS_MAX}")
+                raise string_too_large(size)
         parts.append(part)
         size += len(part)
         if size > STRING_UNITS_MAX:

@@ -140,6 +140,7 @@ def _checked_page_size(size: int) -> int:
         raise QueryError(
             "invalid_bounds",
             f"expected `size` to be between 1 and {PAGE_SIZE_MAX} (inclusive), received {size}",
+            hints=("Use a size in this range, and read the next page with the `after` cursor.",),
         )
     return size
 

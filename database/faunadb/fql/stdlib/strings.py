@@ -11,8 +11,13 @@ from functools import partial
 from typing import Any
 
 from faunadb.fql.runtime.arithmetic import parse_integer, parse_number
-from faunadb.fql.runtime.display import charge_string, checked_string, utf16_length
-from faunadb.fql.runtime.errors import invalid_argument, out_of_bounds, too_large
+from faunadb.fql.runtime.display import (
+    charge_string,
+    checked_string,
+    string_too_large,
+    utf16_length,
+)
+from faunadb.fql.runtime.errors import invalid_argument, out_of_bounds
 from faunadb.fql.runtime.registry import declare, getter, method
 from faunadb.fql.runtime.state import STRING_UNITS_MAX, Runtime
 from faunadb.fql.unicode import pinned
@@ -162,7 +167,7 @@ def replace_all(rt: Runtime, this: str, pattern: str, replacement: str) -> str:
     if not pattern:
         if not replacement:
             raise invalid_argument("pattern", "must not be empty")
-        raise too_large(f"string size {STRING_UNITS_MAX + 1} exceeds limit {STRING_UNITS_MAX}")
+        raise string_too_large(STRING_UNITS_MAX + 1)
     charge_string(rt, len(replacement) * this.count(pattern))
     return checked_string(this.replace(pattern, replacement))
 

@@ -54,7 +54,7 @@ from faunadb.fql.syntax.nodes import (
     Variable,
     field_path,
 )
-from faunadb.fql.syntax.parser_base import NAMES
+from faunadb.fql.syntax.parser_base import NAMES, too_deep
 from faunadb.fql.syntax.parser_match import MatchParser
 from faunadb.fql.syntax.parser_operators import LINE_CONTINUATIONS, PRECEDENCE, OperatorRun
 
@@ -158,7 +158,7 @@ class Parser(MatchParser):
             current, depth = pending.pop()
             if depth > DEPTH_MAX:
                 span: Span = getattr(current, "span", (0, 1))
-                self.reject(f"Nesting exceeds the limit of {DEPTH_MAX} levels", span)
+                self.reject(too_deep(DEPTH_MAX), span)
             for name in current.__struct_fields__:
                 part = getattr(current, name)
                 if isinstance(part, Node):

@@ -15,6 +15,11 @@ NESTING_MAX = 100  # Nested expressions. Each level uses at most seven Python fr
 NAMES = KEYWORDS | {"identifier"}  # Token kinds allowed after a dot or as a key.
 
 
+def too_deep(levels_max: int) -> str:
+    """Return the message for code that is nested more than `levels_max` levels deep."""
+    return f"Nesting exceeds the limit of {levels_max} levels. Move parts into `let` bindings."
+
+
 class TokenReader:
     """A reader over the tokens of one text.
 
@@ -88,12 +93,12 @@ class TokenReader:
         """Enter a nesting level. The caller decrements `depth` again, unless the parse fails."""
         self.depth += 1
         if self.depth > NESTING_MAX:
-            self.reject(f"Nesting exceeds the limit of {NESTING_MAX} levels", self.current_span())
+            self.reject(too_deep(NESTING_MAX), self.current_span())
 
     def check_height(self, height: int) -> None:
         """Reject a run that would make the tree deeper than `DEPTH_MAX`, before it is built."""
         if height > DEPTH_MAX:
-            self.reject(f"Nesting exceeds the limit of {DEPTH_MAX} levels", self.current_span())
+            self.reject(too_deep(DEPTH_MAX), self.current_span())
 
     def end(self) -> None:
         if self.kinds[self.pos] != "end":

@@ -28,6 +28,7 @@ from faunadb.fql.syntax.lexer import placeholder_text
 from faunadb.fql.syntax.unparse import quote
 from faunadb.fql.wire.tagged import (
     NESTING_LEVELS_MAX,
+    TOO_DEEP,
     Format,
     InvalidValue,
     RequestValue,
@@ -39,7 +40,6 @@ from faunadb.fql.wire.tagged import (
 # waste 20 ms before it fails.
 _RECURSION_LIMIT = 1000
 _NESTING_CHECK_BYTES = 8 * 1024
-_TOO_DEEP = "JSON exceeds nesting limit"
 _PLACEHOLDERS = re.compile("\0[0-9]+\0")
 _decode_json = msgspec.json.Decoder().decode
 _encode_json = msgspec.json.Encoder().encode
@@ -111,7 +111,7 @@ def check_nesting(body: bytes) -> None:
     try:
         msgspec.json.decode(memoryview(body)[:_NESTING_CHECK_BYTES])
     except RecursionError:
-        raise bad_body(_TOO_DEEP) from None
+        raise bad_body(TOO_DEEP) from None
     except (msgspec.MsgspecError, ValueError):
         return  # Expected, because the prefix is truncated JSON.
 
@@ -131,7 +131,7 @@ def _parse(body: bytes) -> Any:
         ):
             document = json.loads(body, object_pairs_hook=_keep_duplicate)
     except RecursionError:
-        raise bad_body(_TOO_DEEP) from None
+        raise bad_body(TOO_DEEP) from None
     except (msgspec.MsgspecError, ValueError):
         raise InvalidRequest("Invalid request body") from None
     finally:
@@ -174,7 +174,7 @@ def _fold(query: Any, values: list[RequestValue], depth: int) -> str | None:
     if not isinstance(query, dict):
         _unexpected(query, "query template")
     if depth > NESTING_LEVELS_MAX:
-        raise bad_body(_TOO_DEEP)
+        raise bad_body(TOO_DEEP)
     if len(query) == 1:
         if "value" in query:
             value = query["value"]

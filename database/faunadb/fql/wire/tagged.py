@@ -58,7 +58,10 @@ TIME_SENTINEL = b"\x00ts\x00"
 _RAW_TIME = msgspec.Raw(b'"' + TIME_SENTINEL + b'"')
 _EPOCH, _MICROSECOND = datetime(1970, 1, 1, tzinfo=UTC), timedelta(microseconds=1)
 _DATETIME_US_MAX = (datetime.max.replace(tzinfo=UTC) - _EPOCH) // _MICROSECOND
-_TOO_DEEP = "JSON exceeds nesting limit"
+TOO_DEEP = (
+    f"JSON exceeds nesting limit. Flatten the value or query to at most {NESTING_LEVELS_MAX} "
+    "levels."
+)
 _DIGITS = re.compile(r"[+-]?\d{1,20}", re.ASCII)
 
 
@@ -93,7 +96,7 @@ class DocumentArgument(msgspec.Struct, frozen=True):
 
 
 class InvalidValue(Exception):
-    """A request value cannot be decoded. The message is that of Fauna v10."""
+    """A request value cannot be decoded. The message starts with that of Fauna v10."""
 
 
 RequestValue = object
@@ -107,7 +110,7 @@ def decode_tagged(json: Any, depth: int = 0) -> RequestValue:
     """Decode parsed JSON in the tagged format, nested `depth` levels. Raises `InvalidValue`."""
     if isinstance(json, dict):
         if depth > NESTING_LEVELS_MAX:
-            raise InvalidValue(_TOO_DEEP)
+            raise InvalidValue(TOO_DEEP)
         if len(json) == 1:
             [(key, content)] = json.items()
             if (scalar := SCALAR_DECODERS.get(key)) is not None:
@@ -121,7 +124,7 @@ def decode_tagged(json: Any, depth: int = 0) -> RequestValue:
         return _decode_fields(json, depth)
     if type(json) is list:
         if depth > NESTING_LEVELS_MAX:
-            raise InvalidValue(_TOO_DEEP)
+            raise InvalidValue(TOO_DEEP)
         return [item if type(item) is str else decode_tagged(item, depth + 1) for item in json]
     if type(json) is str or json is None or type(json) is bool:
         return json
@@ -150,7 +153,7 @@ def _decode_simple(json: object, depth: int) -> RequestValue:
     if not isinstance(json, list | dict):
         return json
     if depth > NESTING_LEVELS_MAX:
-        raise InvalidValue(_TOO_DEEP)
+        raise InvalidValue(TOO_DEEP)
     if isinstance(json, list):
         return [_decode_simple(element, depth + 1) for element in json]
     return {key: _decode_simple(value, depth + 1) for key, value in json.items()}
@@ -286,7 +289,7 @@ def encode_result(result: Result, form: Format, check_text: CheckText = None) ->
             else _json(build_tree(result))
         )
     except RecursionError:
-        message = "Value too large: the result is nested too deeply."
+        message = "Value too large: the result is nested too deeply. Return a flatter value."
         raise QueryError("value_too_large", message) from None
 
 

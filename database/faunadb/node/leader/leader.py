@@ -124,7 +124,10 @@ BACKLOG_FULL = (
     f"The leader has more than {UNCOMMITTED_BYTES_MAX >> 20} MiB of uncommitted writes. "
     "Retry later."
 )
-_CONTENDED = "Transaction was aborted due to detection of concurrent modification."
+_CONTENDED = (
+    "Transaction was aborted due to detection of concurrent modification. The limit of {retries} "
+    "retries (x-max-contention-retries) was reached, so retry later or use a shorter transaction."
+)
 _TOO_MANY_WRITES = f"The leader has {PROPOSALS_PENDING_MAX} writes in flight. Retry later."
 _WRITES_NOT_ENABLED = "The cluster is not open for writes yet. Retry when all voters have joined."
 _WRITE_TOO_SLOW = (
@@ -512,7 +515,7 @@ class Leader:
         elif attempts_left > 1:
             self._evaluate(write, now_us, attempts_left - 1, conflict)
         else:
-            write.done(Contended(_CONTENDED))
+            write.done(Contended(_CONTENDED.format(retries=retries)))
 
     def _finish_write(self, write: Write, evaluated: Evaluated, ts: int) -> None:
         query, done, writes = write.query, write.done, evaluated.writes

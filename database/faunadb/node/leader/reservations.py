@@ -43,7 +43,10 @@ _WAITED_TOO_LONG = (
     "The write was not applied, because a long transaction had reserved data in this database "
     "until the write's timeout. Retry, or raise the timeout."
 )
-_TOO_MANY_WAITING = "Too many writes are waiting for a long transaction. Retry later."
+_TOO_MANY_WAITING = (
+    "Too many writes are waiting for a long transaction. All clients share "
+    f"{WAITING_BYTES_MAX >> 20} MiB for such writes, so retry later."
+)
 
 
 class Attempt(msgspec.Struct, frozen=True):

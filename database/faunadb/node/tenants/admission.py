@@ -8,8 +8,8 @@ from faunadb.node.tenants.tenant import Tenant
 
 REQUESTS_IN_FLIGHT_MAX = 8192  # matches the router's limit
 _OVER_SHARE = (
-    "This database or key has used up its share of the member's requests in flight. "
-    "Nothing was applied. Retry later, and send fewer requests at once."
+    f"This database or key has used up its share of the member's {REQUESTS_IN_FLIGHT_MAX} requests "
+    "in flight. Nothing was applied. Retry later, and send fewer requests at once."
 )
 
 

@@ -98,9 +98,11 @@ class MemoryBudget:
     def refuse(self, refusal: Refusal) -> TooManyPending:
         """Count a request, result or write that does not fit, and return its error."""
         self.refusals[refusal] += 1
+        bytes_max = self.backlog_bytes if refusal is Refusal.WRITE else self.large_bytes
         error = TooManyPending(
             f"The member has no memory for this {refusal} now, or this database or key has used up"
-            " its share. Nothing was applied. Retry later, and send fewer large requests at once.",
+            f" its share of the {bytes_max // MIB} MiB. Nothing was applied. Retry later, and send"
+            " fewer large requests at once.",
             retry_after_s=1,
         )
         error.lacks_memory = True

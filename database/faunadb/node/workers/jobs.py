@@ -11,7 +11,13 @@ from functools import partial
 import msgspec
 
 from faunadb.errors import DeadlineExceeded, FaunaError, InvalidRequest, QueryError, TooManyPending
-from faunadb.fql.runtime.budget import STEPS_IN_WORKER, Budget, OverBudget
+from faunadb.fql.runtime.budget import (
+    LOG_LINES_MAX,
+    STEPS_IN_WORKER,
+    VALUE_BYTES_MAX,
+    Budget,
+    OverBudget,
+)
 from faunadb.model.codec import QueryResponse
 from faunadb.model.schema import IndexStatus
 from faunadb.node.query.engine import QueryEngine
@@ -143,9 +149,27 @@ def evaluate_job(
         evaluate = _evaluate_write if job.term else _evaluate_read
         return evaluate(job, reader, budget, engine=engine, schemas=schemas, ids=ids)
     except OverBudget as over:
-        return InvalidRequest(f"The query exceeded its {over.resource} budget. Split it up.")
+        return InvalidRequest(_over_budget_message(over))
     except FaunaError as error:
         return error.with_traceback(None)  # The frames would keep the query's memory in use.
+
+
+def _over_budget_message(over: OverBudget) -> str:
+    match over.resource:
+        case "log":
+            return (
+                f"The query exceeded the limit of {LOG_LINES_MAX} log lines. Call `log()` and "
+                "`dbg()` less often."
+            )
+        case "memory":
+            return (
+                f"The formatted result exceeded the limit of {VALUE_BYTES_MAX >> 20} MiB. Return "
+                "less data, or nest it less deeply."
+            )
+    return (
+        f"The query exceeded the limit of {STEPS_IN_WORKER} execution steps. Use an index to read "
+        "fewer documents, or split the work into several queries."
+    )
 
 
 def check_snapshot_is_kept(record: StateMetadata, ts: int) -> None:

@@ -60,19 +60,29 @@ from faunadb.node.workers.protocol import (
     encode_frame,
     join_result,
 )
-from faunadb.node.workers.scheduler import WAIT_S, Scheduled, WorkerScheduler
+from faunadb.node.workers.scheduler import JOBS_WAITING_MAX, WAIT_S, Scheduled, WorkerScheduler
 from faunadb.ports import Clock
 
 START_TIMEOUT_S = 120.0  # a start needs about 0.4 s of CPU time
 RESULT_WAIT_S, RESULT_POLL_S = 2.0, 0.01
 READ_BYTES = 256 * 1024  # about as much of a result is buffered before it is admitted
 T = TypeVar("T")
-_DEADLINE_MESSAGE = "The query did not finish before its deadline. Nothing was applied."
-_QUEUE_FULL_MESSAGE = "Too many long queries are waiting for a worker. Retry later."
+_QUEUE_FULL_MESSAGE = (
+    f"Too many long queries are waiting for a worker. All clients share {JOBS_WAITING_MAX} places "
+    "in the queue, so retry later."
+)
 _DAMAGE_MESSAGE = "The query read a damaged state file. Nothing was applied. Retry the query."
 _WORKER_DIED_MESSAGE = (
-    "The worker process exited while evaluating the query. The query may need too much memory."
+    "The worker process exited while evaluating the query. The query may need too much memory. "
+    "Retry, and process less data per query if it fails again."
 )
+
+
+def _deadline_message(query: Query) -> str:
+    return (
+        f"The query did not finish within the {query.timeout_ms} ms that were left of its timeout. "
+        "Nothing was applied. Process less data per query, or raise the query timeout."
+    )
 
 
 def worker_cpus(cpus: set[int]) -> set[int]:
@@ -186,7 +196,7 @@ class WorkerPool(Workers):
         self._scheduler.discard(task)
         running_ms = (self._clock.monotonic_s() - task.since_s) * 1000 if task.timeout else 0
         error = JobTooSlow if running_ms > task.query.timeout_ms / 2 else DeadlineExceeded
-        self._deliver(task, error(_DEADLINE_MESSAGE))
+        self._deliver(task, error(_deadline_message(task.query)))
 
     async def _preempt_periodically(self) -> None:
         while True:
@@ -327,7 +337,7 @@ class WorkerPool(Workers):
                 self.exhaustions_total += done.is_exhausted
                 return outcome
         except TimeoutError:
-            return DeadlineExceeded(_DEADLINE_MESSAGE)
+            return DeadlineExceeded(_deadline_message(task.query))
         except (asyncio.IncompleteReadError, OSError, Malformed):
             return WorkerDied(_WORKER_DIED_MESSAGE)
 

@@ -138,7 +138,7 @@ def free_definition_id(buffer: Buffer, coll: int, taken: Container[int] = ()) ->
             raise QueryError(
                 "invalid_request",
                 f"Cannot create the definition: all IDs up to {USER_COLLECTION_MAX} are used in "
-                "this database.",
+                "this database. Create it in another database.",
             )
         own = keys.document_prefix(buffer.scope, coll, number)
         if number in taken or not buffer.is_never_written(own, keys.after(own)):

@@ -339,12 +339,15 @@ def _check_count(index: IndexDefinition, doc_id: int, count: int, count_max: int
             "invalid_request",
             f"Index entries for doc {doc_id} and index {index.name} are {count}, which "
             f"exceeds the limit of {count_max}",
+            hints=("Index fewer values, or split them among several documents.",),
         )
 
 
 def _too_large(key: bytes) -> QueryError:
     return QueryError(
-        "invalid_request", f"Key bytes ({len(key)}) exceeds threshold ({INDEX_KEY_BYTES_MAX})"
+        "invalid_request",
+        f"Key bytes ({len(key)}) exceeds threshold ({INDEX_KEY_BYTES_MAX})",
+        hints=("An index entry is too large. Shorten the indexed values, or index fewer fields.",),
     )
 
 

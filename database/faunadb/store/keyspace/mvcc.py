@@ -198,7 +198,8 @@ def decode_payload(raw: bytes, ts: int | None, kind: type[_Payload]) -> _Payload
         # The query has used up the stack. The data itself is valid.
         if isinstance(error.__cause__, RecursionError):
             raise QueryError(
-                "stack_overflow", "The call stack is too deep to read a document."
+                "stack_overflow",
+                "The call stack is too deep to read a document. Use fewer nested calls.",
             ) from error
         raise
     # A search for one byte is several times faster, and `find` is faster than `in` for three.

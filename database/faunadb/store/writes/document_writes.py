@@ -96,12 +96,14 @@ def encode_document(data: Fields, ttl: Time | None, original_ts: int | None = No
         too_deep = True
     if too_deep:
         raise QueryError(
-            "invalid_request", f"A document cannot be nested more than {DEPTH_MAX} levels deep."
+            "invalid_request",
+            f"A document cannot be nested more than {DEPTH_MAX} levels deep. Flatten it.",
         )
     if len(raw) > VERSION_BYTES_MAX:
         raise QueryError(
             "invalid_request",
             f"Version bytes ({len(raw)}) exceeds threshold ({VERSION_BYTES_MAX})",
+            hints=("The document is too large. Split it into several documents.",),
         )
     return raw
 

@@ -339,6 +339,7 @@ def test_long_write_fails_with_contention_after_five_attempts(one: Host) -> None
         one.cluster.pump()
 
     assert ["Contended"] == [type(response).__name__ for response in responses]
+    assert "limit of 4 retries" in str(responses[0])
     assert 0 == len(one.workers.jobs)
     assert 54 == one.data("A.byId(1)!.left")
 

@@ -223,7 +223,8 @@ def test_a_body_over_the_limit_is_413(http2: bool) -> None:
         assert {
             "error": {
                 "code": "request_size_exceeded",
-                "message": "Request entity is too large",
+                "message": "Request entity is too large. The limit is 100000 bytes, so split the "
+                "data among several requests.",
             }
         } == response.json()
         assert_still_serving(server)

@@ -164,7 +164,7 @@ cases:
   - {queries: ["Credential.create({ document: P(\"1\"), password: \"a\" })", "Credential.byDocument(P(\"1\"))!.update({ password: \"b\" })", "let c = Credential.byDocument(P(\"1\"))!\n[c.verify(\"a\"), c.verify(\"b\")]"], is: [false, true]}
   - {queries: ["Credential.create({ document: P(\"1\"), password: \"a\" })", "Credential.byDocument(P(\"1\"))!.replace({ document: P(\"1\") }).verify(\"a\")"], is: true}
   - {queries: ["Set.sequence(0, 62).forEach(n => Role.create({ name: \"m\" + n, membership: [{ resource: \"People\" }] }))", "Role.create({ name: \"one\", membership: { resource: \"People\" } }).name"], is: one}
-  - {queries: ["Set.sequence(0, 63).forEach(n => Role.create({ name: \"m\" + n, membership: [{ resource: \"People\" }] }))", "Role.create({ name: \"one\", membership: { resource: \"People\" } })"], fails: constraint_failure, failures: [[[[]], "The maximum number of roles per resource (64) have been exceeded."]]}
+  - {queries: ["Set.sequence(0, 63).forEach(n => Role.create({ name: \"m\" + n, membership: [{ resource: \"People\" }] }))", "Role.create({ name: \"one\", membership: { resource: \"People\" } })"], fails: constraint_failure, failures: [[[[]], "The maximum number of roles per resource (64) have been exceeded. Merge or delete roles whose membership names this collection."]]}
 
   # Creating a document with a given ID requires `create` and either `create_with_id` or `history_write`.
   # A document that the caller cannot read can be neither updated nor deleted.

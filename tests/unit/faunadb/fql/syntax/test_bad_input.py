@@ -13,7 +13,7 @@ from faunadb.fql.syntax.diagnostics import InvalidQuery
 from faunadb.fql.syntax.error_summary import SourceText, summary
 from faunadb.fql.syntax.nodes import DEPTH_MAX, Node
 from faunadb.fql.syntax.parser import parse_query, parse_schema_type
-from faunadb.fql.syntax.parser_base import NESTING_MAX
+from faunadb.fql.syntax.parser_base import NESTING_MAX, too_deep
 from faunadb.fql.syntax.unparse import unparse
 from support.yaml_text import load_yaml
 
@@ -92,7 +92,7 @@ def test_deep_nesting_is_rejected(opening: str) -> None:
     result = parse(opening * 100_000)
 
     assert isinstance(result, InvalidQuery)
-    assert f"Nesting exceeds the limit of {NESTING_MAX} levels" == result.diagnostics[0].message
+    assert too_deep(NESTING_MAX) == result.diagnostics[0].message
 
 
 @pytest.mark.parametrize("text", ["1" + "+1" * DEPTH_MAX, "-" * DEPTH_MAX + "a"])
@@ -101,7 +101,7 @@ def test_long_operator_sequence_is_rejected(text: str) -> None:
     result = parse(text)
 
     assert isinstance(result, InvalidQuery)
-    assert f"Nesting exceeds the limit of {DEPTH_MAX} levels" == result.diagnostics[0].message
+    assert too_deep(DEPTH_MAX) == result.diagnostics[0].message
 
 
 def test_depth_limit_spans_all_node_types() -> None:
@@ -109,7 +109,7 @@ def test_depth_limit_spans_all_node_types() -> None:
     result = parse("(" * 50 + "1" + ("+1" * 20 + ")") * 50)
 
     assert isinstance(result, InvalidQuery)
-    assert f"Nesting exceeds the limit of {DEPTH_MAX} levels" == result.diagnostics[0].message
+    assert too_deep(DEPTH_MAX) == result.diagnostics[0].message
 
 
 @pytest.mark.parametrize("text", ["a" + "||a" * 5000, "a" + ".b" * 5000, "a\n" * 5000])
