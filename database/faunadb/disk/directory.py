@@ -202,13 +202,15 @@ def open_data_directory(
     random_bytes: Callable[[int], bytes],
     begin: BeginIncarnation | None = None,
     verify: bool = False,
+    on_progress: Callable[[str], None] = lambda _: None,
     limits: WalLimits = WalLimits(),  # noqa: B008 - frozen
 ) -> DataDirectory | None:
     """Open and recover a data directory, or return None if it is empty.
 
     `random_bytes` generates salts. `begin` creates the first entries of an incarnation that
     `recover_single` has started. `verify` checks every pair of the checkpoint, which takes time in
-    proportion to the data.
+    proportion to the data. A damaged or copied state is checked too. `on_progress` receives
+    messages for the process log during such a check.
 
     Raises `Corrupt` (exit code 78) if the directory is damaged or belongs to another member.
     """
@@ -229,6 +231,7 @@ def open_data_directory(
         limits=limits,
         begin=begin,
         verify=verify,
+        on_progress=on_progress,
     )
     return DataDirectory(files, identity, result, IncomingState(files, engines, identity, describe))
 

@@ -72,6 +72,7 @@ def recover(
     limits: WalLimits,
     begin: BeginIncarnation | None,
     verify: bool,
+    on_progress: Callable[[str], None],
 ) -> RecoveryResult:
     """Recover and open a member's data directory. Raises `Corrupt` or OSError."""
     files.make_directory(DIRECTORY)
@@ -89,7 +90,7 @@ def recover(
     wal = Wal(files, identity, scan.start, random_bytes, limits) if scan.newest is None else None
     is_recovering = needs_new_incarnation(scan, identity)
     has_peers = not (verify or is_recovering) and _has_other_voters(scan, checkpoint, identity)
-    opener = _StateOpener(files, engines, describe, notes, has_peers=has_peers)
+    opener = _StateOpener(files, engines, describe, notes, on_progress, has_peers=has_peers)
     state, lost = opener.open(checkpoint, scan, verify=verify)
     states.remove(lambda other: other > state.number)  # a partial copy may have filled the disk
     is_resumed = state.number == checkpoint.state
@@ -269,11 +270,13 @@ class _StateOpener:
         engines: Engines,
         describe: Describe,
         notes: list[str],
+        on_progress: Callable[[str], None],
         *,
         has_peers: bool,
     ) -> None:
         self._files, self._engines, self._describe, self._notes = files, engines, describe, notes
         self._states, self._has_peers = StateDirs(files, engines), has_peers
+        self._on_progress = on_progress
 
     def open(
         self, checkpoint: Checkpoint, scan: LogScan, *, verify: bool
@@ -335,9 +338,10 @@ class _StateOpener:
         # A file-by-file copy of a running member can have a data file that is newer than its
         # checkpoint.
         if is_copy and checkpoint.log_end is None:
-            self._notes.append(f"{path} was copied without a clean shutdown: verifying it")
+            self._notes.append(f"{path} was copied without a clean shutdown, so it was verified")
             verify = True
         if verify:
+            self._on_progress("checking the state's keys, which can take minutes for each GiB")
             self._engines.check(path, may_crash=has_crashed(self._files) or checkpoint.is_damaged)
         with ExitStack() as on_error:
             engine = on_error.enter_context(closing(self._states.open(checkpoint.state)))
@@ -346,7 +350,7 @@ class _StateOpener:
             if found != checkpoint.description:
                 raise Corrupt("state", f"the state at {found.applied} differs from its checkpoint")
             if verify:
-                verify_state(engine)
+                verify_state(engine, lambda done: self._on_progress(f"hashing the state: {done} %"))
             on_error.pop_all()
         return LiveState(engine, checkpoint.state)
 

@@ -98,6 +98,7 @@ class DirectoryOpener:
         )
 
     def _open(self, expected: ExpectedIdentity, *, verify: bool = False) -> DataDirectory | None:
+        logger = Logger(self._settings.log_format, self._settings.name, self._settings.log_level)
         directory = open_data_directory(
             self.files,
             LmdbEngines(self._settings.data_dir),
@@ -106,9 +107,9 @@ class DirectoryOpener:
             random_bytes=self._random.bytes,
             begin=self._begin_incarnation,
             verify=verify,
+            on_progress=lambda message: logger.event("state_verification", message=message),
             limits=WalLimits(segment_bytes=segment_bytes(self._capacity_bytes())),
         )
-        logger = Logger(self._settings.log_format, self._settings.name, self._settings.log_level)
         for note in directory.notes if directory is not None else ():
             logger.event("storage_recovery", level="warning", message=note)
         return directory

@@ -27,6 +27,7 @@ from faunadb.disk.scrub.range_hashes import RANGES_MAX, HashRange, RangeHashes, 
 from faunadb.errors import Corrupt
 from faunadb.state_machine import StateHash, add_to_hash
 from faunadb.store.keyspace import keys
+from faunadb.store.keyspace.ports import stored_bytes
 from faunadb.store.replicated.metadata import read_metadata
 
 BATCH_BYTES = 256 * 1024  # a batch holds a read transaction, and competes for the GIL
@@ -187,15 +188,22 @@ class Scrub:
                 done()
 
 
-def verify_state(engine: Engine) -> None:
-    """Read a whole state from the disk, and raise `Corrupt` unless it has its recorded hash."""
-    found = StateHash()
+def verify_state(engine: Engine, on_percent: Callable[[int], None] = lambda _: None) -> None:
+    """Read a whole state from the disk, and raise `Corrupt` unless it has its recorded hash.
+
+    `on_percent` is called with the share that has been read, in steps of ten.
+    """
+    found, read_bytes, percent = StateHash(), 0, 10
     with engine.read_for_scrub() as reader:
         record = read_metadata(reader)
         if not record.applied_index:
             return
         for pair in _data_pairs(reader.scan_disk(b"")):
             found.add([pair])
+            read_bytes += stored_bytes([pair])
+            while percent < 100 and 100 * read_bytes >= percent * record.stored_bytes:
+                on_percent(percent)
+                percent += 10
     if found.digest() != record.state_hash:
         raise Corrupt(
             "state",

@@ -1,6 +1,7 @@
 """Tests of restored, copied and surviving directories on real files (safety rule 16)."""
 
 import dataclasses
+import re
 import shutil
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
@@ -77,14 +78,20 @@ def test_restored_directory_starts_from_its_checkpoint(restored: Path) -> None:
 
 
 @pytest.mark.parametrize("was_stopped", [False, True])
-def test_intact_copy_starts(restored: Path, was_stopped: bool) -> None:
+def test_intact_copy_starts(
+    restored: Path, was_stopped: bool, capfd: pytest.CaptureFixture[str]
+) -> None:
     if was_stopped:
         with started(restored):
             pass
 
     with started(copy_of(restored)) as directory:
         assert state_pairs(STATE) == state_pairs(directory.engine)
-        assert ([] if was_stopped else [True]) == ["verifying" in note for note in directory.notes]
+        assert ([] if was_stopped else [True]) == ["verified" in note for note in directory.notes]
+
+    progress = re.findall(r"state_verification.*?(checking|\d+ %)", "".join(capfd.readouterr()))
+    steps = ["checking", *(f"{percent} %" for percent in range(10, 100, 10))]
+    assert ([] if was_stopped else steps) == progress
 
 
 def test_copy_of_a_running_member_is_verified(restored: Path) -> None:
