@@ -129,10 +129,15 @@ def recover(
         state_applied=description.applied,
         has_state=lost is None,
     )
-    shortcut = None
-    if scan.skipped and checkpoint.log_start is not None:
-        shortcut = Shortcut(checkpoint.log_start, description.applied)
+    shortcut = _shortcut(scan, checkpoint, description.applied)
     return RecoveryResult(recovered, wal, state, checkpoints, states, tuple(notes), shortcut)
+
+
+def _shortcut(scan: LogScan, checkpoint: Checkpoint, applied: EntryId) -> Shortcut | None:
+    """Return the way past the damage that the scan of the log has skipped, if there is any."""
+    if scan.skipped and checkpoint.log_start is not None:
+        return Shortcut(checkpoint.log_start, applied)
+    return None
 
 
 def _scan_needed_log(
