@@ -20,6 +20,8 @@ from contextlib import suppress
 from itertools import repeat
 from typing import NamedTuple
 
+import msgspec
+
 from faunadb.errors import Malformed, QueryError
 from faunadb.model.codec import block_decoder, encode_value
 from faunadb.model.schema import (
@@ -128,7 +130,7 @@ def _index_batch(
         if visited and (
             len(buffer.own) >= entries_max
             or visited >= STEP_VISITED_MAX
-            or source.bytes_read > STEP_READ_BYTES_MAX
+            or source.counter.bytes_read > STEP_READ_BYTES_MAX
             or buffer.bytes_written >= STEP_BYTES_MAX
             or is_late()
         ):
@@ -136,7 +138,7 @@ def _index_batch(
             return IndexStatus.BUILDING
         try:
             if index.is_aggregate:
-                documents += _add_to_totals(buffer, context, index, row, source)
+                documents += _add_to_totals(buffer, context, index, row, source.counter)
             elif row[1][0] == mvcc.LIVE or mvcc.is_live(row[1], buffer.ts):
                 documents += 1
                 buffer.write(source.entries(row, fields))
@@ -152,6 +154,10 @@ def _id_of(row: mvcc.Pair) -> int:
     return keys.entry_doc_id(prefix_of(row[0]))
 
 
+class _BytesRead(msgspec.Struct):
+    bytes_read: int = 0
+
+
 class _EntrySource:
     """The documents in `blocks` and their entries. It decodes as little of them as it can.
 
@@ -163,8 +169,8 @@ class _EntrySource:
         self, context: IndexContext, index: IndexDefinition, blocks: Iterator[Block]
     ) -> None:
         self._context, self._index, self._blocks = context, index, blocks
-        self.bytes_read = 0
-        self._documents = DocumentRows(iter(()), context.coll, self)
+        self.counter = _BytesRead()  # With `self` in its place, a cycle would keep the last block.
+        self._documents = DocumentRows(iter(()), context.coll, self.counter)
         names = index.field_names or ()
         decodable = {name for name in names if name.isidentifier()}
         needs_document = index.has_marks or index.id in context.coll.computed_index_ids
@@ -180,7 +186,8 @@ class _EntrySource:
         for block in self._blocks:
             raws = block.raws
             is_compressed = max(map(tag_of, raws)) >= mvcc.COMPRESSED
-            self.bytes_read += sum(map(mvcc.uncompressed_bytes if is_compressed else len, raws))
+            size_of = mvcc.uncompressed_bytes if is_compressed else len
+            self.counter.bytes_read += sum(map(size_of, raws))
             fields: Iterable[Sequence[Value] | None] = repeat(None)
             if decode and not is_compressed and not self._context.coll.migrations:
                 offsets = mvcc.PAYLOAD_OFFSETS

@@ -1,6 +1,10 @@
 """Tests that a build stores exactly the entries that a write of each document would compute."""
 
+import gc
+import weakref
+from collections.abc import Iterator
 from enum import Enum, auto
+from typing import Any
 from unittest.mock import patch
 
 import msgspec
@@ -16,6 +20,7 @@ from faunadb.store.catalog.build_parts import first_part, next_part
 from faunadb.store.horizon import DAY_US
 from faunadb.store.indexes.entries import IndexContext, compute_entries
 from faunadb.store.keyspace import keys, mvcc
+from faunadb.store.keyspace.blocks import Block, newest_blocks
 from faunadb.store.keyspace.ports import stored_bytes
 from faunadb.store.transaction import QueryView
 from faunadb.store.writes.effects import Effects
@@ -143,6 +148,28 @@ def test_built_entries_equal_those_of_each_whole_document(
     with harness.kv.read() as reader:
         built = mvcc.scan_newest(reader, keys.INDEXES, b"j", view.snapshot_ts)
         assert expected == {entry.prefix: entry.raw for entry in built}
+
+
+@pytest.mark.parametrize("name", ["term", "nested"])
+def test_step_leaves_no_reference_cycle_with_its_documents(name: str) -> None:
+    """A worker rarely collects cycles, so large documents would add up to its memory limit."""
+    harness = StoreHarness()
+    fill(harness, ["a"], [Kind.PLAIN])
+    with patch.object(definitions, "SYNC_BUILD_DOCUMENTS_MAX", -1):
+        harness.define(COLL, {"name": "Thing", **DEFINITIONS[name]})
+    scans = []
+
+    def recorded_scan(*arguments: Any) -> Iterator[Block]:
+        scans.append(weakref.ref(scan := newest_blocks(*arguments)))
+        return scan
+
+    gc.disable()
+    try:
+        with patch.object(index_backfill, "newest_blocks", recorded_scan):
+            next_build_step(harness.view())
+        assert [None] == [scan() for scan in scans]
+    finally:
+        gc.enable()
 
 
 @pytest.mark.parametrize("count", [0, 1, 5, 6, 10, 11])
