@@ -32,10 +32,9 @@ SETUP = (
     'Collection.create({ name: "Unique", constraints: [{ unique: [".key"] }] })',
     *(f'Register.create({{ id: "{n}", number: {n} }})' for n in range(REGISTERS)),
 )
-ITEMS = 130  # too many to index in the transaction that defines the index
 ITEM_SETUP = (
     'Collection.create({ name: "Item", computed_fields: { m: { body: "item => 2 * item.n" } } })',
-    f"Set.sequence(0, {ITEMS}).forEach(n => Item.byId(n) ?? Item.create({{ id: n, n: n }}))",
+    "Set.sequence(0, ITEMS).forEach(n => Item.byId(n) ?? Item.create({ id: n, n: n }))",
 )
 DROP_ITEM_INDEX = "Item.definition.update({ indexes: { byM: null } })"
 ADD_ITEM_INDEX = 'Item.definition.update({ indexes: { byM: { values: [{ field: ".m" }] } } })'

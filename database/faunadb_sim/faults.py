@@ -15,7 +15,7 @@ from functools import partial
 from faunadb.disk.space import last_reserve_bytes
 from faunadb.raft.entries import Configuration, MemberId, Peer
 from faunadb.raft.events import ChangeOp, ChangeRequested, ChangeResult, Role
-from faunadb_sim.clients import ADD_ITEM_INDEX, DROP_ITEM_INDEX, ITEMS, WRITE_ITEM, make_query
+from faunadb_sim.clients import ADD_ITEM_INDEX, DROP_ITEM_INDEX, WRITE_ITEM, make_query
 from faunadb_sim.disk import DISK_BYTES, PowerLoss
 from faunadb_sim.host import Host
 from faunadb_sim.network import Network
@@ -86,7 +86,10 @@ class FaultInjector:
             (options.bit_rot, self._corrupt_file),
             (options.lost_volumes, self._lose_volume),
             (options.schema_changes, self._change_schema),
-            (options.index_builds, lambda: _rebuild_index(self._scheduler, self._pick_host())),
+            (
+                options.index_builds,
+                lambda: _rebuild_index(self._scheduler, self._pick_host(), options.items),
+            ),
             (options.clock_leaps, self._leap_clocks),
         ):
             if rate:
@@ -472,13 +475,13 @@ def _is_replaced(member: MemberId, known: Iterable[Configuration]) -> bool:
     return any(c.highest_member_id >= member and c.peer(member) is None for c in known)
 
 
-def _rebuild_index(scheduler: Scheduler, host: Host) -> None:
+def _rebuild_index(scheduler: Scheduler, host: Host, items: int) -> None:
     """Start an index build, and keep writing to its collection while it probably runs."""
     scheduler.record_fault("index build", f"m{host.id}")
     _submit(host, DROP_ITEM_INDEX)
     scheduler.after(50 * US_PER_MS, "add index", partial(_submit, host, ADD_ITEM_INDEX))
     for after_ms in range(60, 360, 15):
-        item = {"id": scheduler.rng.randrange(ITEMS), "n": scheduler.rng.randrange(1000)}
+        item = {"id": scheduler.rng.randrange(items), "n": scheduler.rng.randrange(1000)}
         write = partial(_submit, host, WRITE_ITEM, **item)
         scheduler.after(after_ms * US_PER_MS, "write item", write)
 

@@ -11,6 +11,8 @@ import msgspec
 from faunadb.model.codec import FEATURE_LEVEL
 
 LINK_MESSAGES_MAX = 5_000  # messages in flight on a healthy link
+ITEMS = 130  # too many to index in the transaction that defines the index
+ITEMS_IN_PARTS = 2000  # a step of the build has three parts
 
 
 class Options(msgspec.Struct, frozen=True):
@@ -57,6 +59,7 @@ class Options(msgspec.Struct, frozen=True):
     clock_leaps: float  # a majority of the wall clocks, or all, jump together for a while
     schema_changes: float
     index_builds: float  # of a large collection, which is written meanwhile
+    items: int  # the documents in that collection
     changes: float  # membership changes
     transfers: float  # leadership transfers
     slow_checkpoints: bool
@@ -139,8 +142,11 @@ def generate_options(seed: int) -> Options:
         slow_sync_ms=maybe(0.2, 300, 2000),
         slow_link_ms=maybe(0.15, 50, 400),
         index_builds=maybe(0.25, 0.3, 1.0),
+        items=ITEMS,
         role_changes_s=maybe(0.1, 60, 120),
     )
+    if 0 < options.index_builds < 0.4:  # a few of these seeds concentrate on large builds
+        options = msgspec.structs.replace(options, index_builds=2.0, items=ITEMS_IN_PARTS)
     if options.burst_ms > 10:  # only the IDs that a member generates share an idempotency record
         return msgspec.structs.replace(options, clients=8, without_request_id=0.7)
     return options

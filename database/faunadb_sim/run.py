@@ -190,7 +190,7 @@ class Simulation:
             host.start()
         self._run_until(self._try_enable_writes, BOOTSTRAP_S, "no leader enabled writes")
         for text in SETUP + (ITEM_SETUP if self.options.index_builds else ()):
-            self._query_until_success(text)
+            self._query_until_success(text.replace("ITEMS", str(self.options.items)))
         leader = self._leader()
         self._last_bootstrap_entry = leader.member.core.last if leader is not None else NO_ENTRY
         self._operator.start()

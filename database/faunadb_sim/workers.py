@@ -56,6 +56,8 @@ class SimWorkers(Workers):
         def evaluate() -> None:
             job = Job(query, ts, term, "", self._worker_number(), share=1, is_pinned=is_pinned)
             outcome = self._evaluate(job)
+            if isinstance(outcome, JobResult) and outcome.effects and outcome.effects.later_parts:
+                self._scheduler.coverage["build step in parts"] += 1
             delay_us = self._scheduler.uniform_us(0, 20 * US_PER_MS)
             self._later(delay_us, "worker done", partial(finish, outcome))
 

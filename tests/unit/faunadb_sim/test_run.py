@@ -5,7 +5,7 @@ import pytest
 
 from faunadb.node.cluster.write_permit import WritePermit
 from faunadb.raft.timing import Timing
-from faunadb_sim.options import LINK_MESSAGES_MAX, Options, generate_options
+from faunadb_sim.options import ITEMS_IN_PARTS, LINK_MESSAGES_MAX, Options, generate_options
 from faunadb_sim.run import Simulation
 from faunadb_sim.transcript import Transcript
 
@@ -77,6 +77,16 @@ def test_bursts_of_requests_form_batches() -> None:
     assert "" == result.violation
     assert result.coverage["batch of transactions"] > 20
     assert result.coverage["shared idempotency record"] > 10
+
+
+def test_index_is_built_in_parts_while_leadership_moves() -> None:
+    options = msgspec.structs.replace(
+        fault_free_options(), index_builds=2.0, items=ITEMS_IN_PARTS, transfers=2.0, clients=1
+    )
+    result = Simulation(1, options=options).run()
+
+    assert "" == result.violation
+    assert result.coverage["build step in parts"]
 
 
 def test_clogged_links_overflow_and_bare_quorum_accepts_write() -> None:
