@@ -194,6 +194,14 @@ MUTATIONS = (
         "::test_writes_between_the_parts_of_a_step_leave_no_wrong_entries",
     ),
     Mutation(
+        name="wait for disk space repeats the parts of a build step",
+        file="node/leader/leader.py",
+        old="elif each.write.part is None:",
+        new="elif True:",
+        test="tests/unit/faunadb/node/test_background_work.py"
+        "::test_step_that_waits_for_disk_space_between_parts_repeats_no_entry",
+    ),
+    Mutation(
         name="index build that kills its worker is repeated for ever",
         file="node/leader/index_builder.py",
         old="build.failed_attempts += 1",

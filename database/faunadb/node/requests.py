@@ -365,6 +365,7 @@ class Write(msgspec.Struct):
     done: Done
     has_waited: bool = False  # for a reservation; see `leader/reservations.py`
     is_recorded: bool = False  # an earlier attempt has recorded that this request wrote nothing
+    part: "Evaluated | None" = None  # of a build step; see `leader/index_builder.py`
 
 
 class Read(msgspec.Struct):

@@ -120,9 +120,10 @@ class IndexBuilder:
 
 @dataclass(frozen=True, slots=True)
 class StepParts:
-    """Commits the parts of a step in turn. Those that wait count against `backlog`.
+    """Commits the parts of a step in turn. They count against `backlog` until then.
 
     A part waits until the previous one is stored, so that no query has to wait for several of them.
+    One that has waited for disk space is validated again. Repeating its step would take more space.
     """
 
     tip: LeaderTip
@@ -134,27 +135,32 @@ class StepParts:
     ) -> tuple[Write, Evaluated]:
         """Return the first part of a step, and a write that then passes the rest to `validate`.
 
-        The leader evaluates that write again if it has to wait for disk space, so it is a retry.
+        The leader evaluates that write again if it has to wait for a reservation, so it is a retry.
         """
         query = msgspec.structs.replace(write.query, attempt=2)
         response, later_parts = step.response, step.effects.later_parts
-        share = query.tenant.path, sum(map(len, later_parts))
+        effects = msgspec.structs.replace(step.effects, later_parts=())
+        part = Evaluated(EMPTY_RESPONSE if later_parts else response, effects)
+        share = query.tenant.path, effects.stored_bytes + sum(map(len, later_parts))
 
         def validate_rest() -> None:
             self.backlog.release(*share)
             now_s = self.clock.monotonic_s()
-            attempt = Attempt(Write(query, now_s + STEP_TIMEOUT_S, write.done), 1, now_s)
-            validate(attempt, Evaluated(response, next_part(later_parts)))
+            rest = Write(query, now_s + STEP_TIMEOUT_S, write.done)
+            rest, following = self.split(
+                rest, Evaluated(response, next_part(later_parts)), validate
+            )
+            validate(Attempt(rest, 1, now_s), following)
 
         def done(outcome: Outcome | NotLeader) -> None:
             if isinstance(outcome, QueryResponse) and outcome.data == EMPTY_RESPONSE.data:
                 self.tip.when_stored(validate_rest)
-            else:  # The part has failed, or this is the outcome of the retry.
+            else:  # The part is the last one or has failed, or this is the outcome of the retry.
                 self.backlog.release(*share)
                 write.done(outcome)
 
         self.backlog.take(*share)
-        return Write(query, write.deadline_s, done), Evaluated(EMPTY_RESPONSE, step.effects)
+        return Write(query, write.deadline_s, done, part=part), part
 
 
 def _failure_reason(outcome: Outcome | NotLeader) -> str:

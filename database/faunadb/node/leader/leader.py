@@ -280,7 +280,7 @@ class Leader:
             self._run_queue.run(resume)
 
     def disk_measured(self) -> None:
-        """Evaluate the writes again that no longer have to wait for disk space."""
+        """Resume the writes that no longer have to wait for disk space."""
         waiting, self._waiting_for_space = self._waiting_for_space, []
         for each in waiting:
             if (
@@ -288,8 +288,11 @@ class Leader:
                 is SpaceVerdict.WAIT
             ):
                 self._wait_for_space(each)
-            else:
+            elif each.write.part is None:
                 self._run_queue.run(partial(self.write, [each.write]))
+            else:
+                attempt = Attempt(each.write, 1, self._clock.monotonic_s())
+                self._run_queue.run(partial(self._on_worker_result, attempt, each.write.part))
 
     def advance_reservations(self, *, expire: bool = False) -> None:
         """Carry out the reservations' decisions. `expire` also checks the deadlines of writes."""

@@ -291,13 +291,73 @@ def test_schema_change_ends_a_step_and_the_next_one_is_short(in_parts: Host) -> 
     assert_index_equals_a_scan(in_parts)
 
 
-def test_step_that_runs_out_of_disk_space_between_parts_is_repeated(in_parts: Host) -> None:
+def test_step_that_waits_for_disk_space_between_parts_repeats_no_entry(in_parts: Host) -> None:
+    """Repeated entries would take the very space that is short."""
     in_parts.snapshots.room_bytes = 3000
     in_parts.cluster.pump()
     assert STEP <= stored_keys(in_parts, keys.INDEXES) < DOCUMENTS
 
     finish_builds(in_parts)
     in_parts.cluster.tick(3 * SECONDS)
+
+    assert DOCUMENTS == stored_keys(in_parts, keys.INDEXES)
+    assert_index_equals_a_scan(in_parts)
+    assert 0 == in_parts.member.memory.backlog.used
+
+
+def change_every_document(leader: Host) -> None:
+    for_each(leader, "A.byId(n)!.update({m: 1})")
+
+
+def drop_and_add_the_index(leader: Host) -> None:
+    leader.data("A.definition.update({indexes: {byN: null}})")
+    change_every_document(leader)
+    leader.data(ADD_SORTED_INDEX)
+
+
+def replace_the_collection(leader: Host) -> None:
+    leader.data("A.definition.delete()")
+    leader.data('Collection.create({name: "A"})')
+    for_each(leader, "A.create({id: n, n: n, m: 1})")
+    leader.data(ADD_SORTED_INDEX)
+
+
+def lose_leadership(leader: Host) -> None:
+    leader.member.leadership.resign()
+    assert leader.member.leadership.start()
+    change_every_document(leader)
+
+
+def outlast_the_deadline_and_the_history(leader: Host) -> None:
+    change_every_document(leader)
+    leader.cluster.now_s += 3600
+    leader.cluster.tick(SECONDS)
+
+
+@pytest.mark.parametrize(
+    "event",
+    [
+        change_every_document,
+        drop_and_add_the_index,
+        replace_the_collection,
+        lose_leadership,
+        outlast_the_deadline_and_the_history,
+    ],
+)
+def test_part_is_validated_again_after_it_has_waited_for_disk_space(
+    in_parts: Host, event: Callable[[Host], None], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    in_parts.snapshots.is_reclaiming = True
+    in_parts.cluster.pump()
+    assert STEP == stored_keys(in_parts, keys.INDEXES)
+    assert in_parts.member.memory.backlog.used
+
+    with monkeypatch.context() as patch:  # Only the waiting part does not notice the free space.
+        patch.setattr(in_parts.member.leadership.leader, "disk_measured", Mock())
+        in_parts.snapshots.is_reclaiming = False
+        event(in_parts)
+    finish_builds(in_parts)
+    in_parts.cluster.tick(SECONDS)
 
     assert_index_equals_a_scan(in_parts)
     assert 0 == in_parts.member.memory.backlog.used
