@@ -205,7 +205,7 @@ MUTATIONS = (
         file="raft/leader.py",
         old="round_ = s.reads.begin()",
         new="round_ = max(1, s.reads.round); s.reads.begin(); s.reads.round = round_",
-        test=f"{TESTS}/test_read_index.py::test_follower_batches_concurrent_reads",
+        test=f"{TESTS}/test_read_index.py::test_each_round_has_a_new_number",
     ),
     Mutation(
         name="follower commits beyond the entries that the append matched",

@@ -70,8 +70,6 @@ from faunadb.raft.messages import (
     Message,
     PreVoteRequest,
     PreVoteResponse,
-    ReadRequest,
-    ReadResponse,
     TimeoutNow,
     VoteRequest,
     VoteResponse,
@@ -89,8 +87,6 @@ _FOLLOWER_HANDLERS: dict[type[Message], Handler] = _COMMON_HANDLERS | {
     AppendEntries: follower.on_append_entries,
     Heartbeat: follower.on_heartbeat,
     InstallSnapshot: follower.on_install_snapshot,
-    ReadRequest: follower.on_read_request,
-    ReadResponse: follower.on_read_response,
     TimeoutNow: follower.on_timeout_now,
 }
 HANDLERS: dict[Role, dict[type[Message], Handler]] = {
@@ -105,7 +101,6 @@ HANDLERS: dict[Role, dict[type[Message], Handler]] = {
         Heartbeat: follower.on_heartbeat,
         AppendResponse: leader.on_append_response,
         HeartbeatResponse: leader.on_heartbeat_response,
-        ReadRequest: leader.on_read_request,
     },
 }
 
@@ -174,8 +169,7 @@ class Core:
             case EvictionAllowed():
                 _on_eviction_allowed(s, event.index)
             case ReadRequested():
-                handlers = leader if s.role is Role.LEADER else follower
-                handlers.request_read(s, event.token)
+                leader.request_read(s, event.token)
             case LogRead():
                 _on_log_read(s, event)
             case _:
@@ -339,6 +333,8 @@ class Core:
             assert s.leader != s.me
             assert not s.peers
             assert s.change_token is None
+            assert not s.reads.running
+            assert not s.reads.waiting
         if s.role in CAMPAIGNING_ROLES:
             assert s.leader == NO_MEMBER
             assert s.may_apply
@@ -494,8 +490,6 @@ def _reject_stale_term(s: State, m: Message) -> None:
             s.send(m.sender, HeartbeatResponse(s.me, s.term, 0, s.timing.stall, s.timing.sync))
         case VoteRequest():
             s.send(m.sender, VoteResponse(s.me, s.term, granted=False))
-        case ReadRequest():
-            s.send(m.sender, ReadResponse(s.me, s.term, m.round, None))
         case _:
             pass  # Other stale messages need no reply.
 

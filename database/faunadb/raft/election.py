@@ -45,7 +45,6 @@ def may_campaign(s: State, *, forced: bool = False) -> bool:
 
 def pre_campaign(s: State) -> None:
     """Start a pre-vote, which tests whether an election could be won without changing any term."""
-    s.drop_reads()
     s.role, s.leader = Role.PRE_CANDIDATE, NO_MEMBER
     s.votes = {s.me: True}
     s.restart_timer()

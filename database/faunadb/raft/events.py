@@ -140,9 +140,8 @@ class LogRead(msgspec.Struct, frozen=True, gc=False):
 class ReadRequested(msgspec.Struct, frozen=True, gc=False):
     """A request for a linearizable read index (ReadIndex, dissertation 6.4).
 
-    The caller chooses `token` and gets exactly one result for it in `Update.reads_ready`. If no
-    leader is known, the result is None immediately, and the caller should wait for the next
-    `RoleChange` before it retries.
+    The caller chooses `token` and gets exactly one result for it in `Update.reads_ready`. If this
+    member is not the leader, the result is None immediately.
     """
 
     token: int

@@ -1,4 +1,4 @@
-"""The follower side of Raft: log replication, the election timer, snapshots and forwarded reads.
+"""The follower side of Raft: log replication, the election timer and snapshots.
 
 See dissertation section 3.5. Followers, learners and candidates share these handlers, because a
 candidate that receives a message from the leader of its term becomes a follower.
@@ -18,17 +18,14 @@ from faunadb.raft.messages import (
     Heartbeat,
     HeartbeatResponse,
     InstallSnapshot,
-    ReadRequest,
-    ReadResponse,
     StateStatus,
     TimeoutNow,
 )
-from faunadb.raft.reads import QueuedRead
 from faunadb.raft.state import CAMPAIGNING_ROLES, NO_MEMBER, PASSIVE_ROLES, State
 
 
 def tick(s: State, random: float) -> None:
-    """Start a pre-vote if the election timeout has passed, and expire or resend read requests."""
+    """Start a pre-vote if the election timeout has passed."""
     if s.now == 1:
         s.reads.randomize_round(random)
     if s.timing.is_electing and not s.durable:
@@ -41,15 +38,11 @@ def tick(s: State, random: float) -> None:
             election.pre_campaign(s)
         else:
             _forget_leader(s)
-    if s.now % s.config.heartbeat_ticks == 0 and (s.reads.running or s.reads.waiting):
-        for read in s.reads.expire(s.now - s.timing.contact_timeout):
-            s.complete_read(read, None)
-        _send_read_request(s)
 
 
 def next_deadline(s: State) -> int:
     """Return the next tick at which `tick` may act."""
-    if not (s.now and s.timeout and s.durable) or s.reads.running or s.reads.waiting:
+    if not (s.now and s.timeout and s.durable):
         return s.now + 1
     return max(s.timer_reset_at + s.timeout, s.timing.deferred_until)
 
@@ -239,37 +232,7 @@ def snapshot_persisted(s: State, meta: SnapshotMeta) -> None:
         s.send_synced(s.leader, AppendResponse(s.me, s.term, meta.id.index))
 
 
-# ---------------------------------------------------------------- reads and transfer
-
-
-def request_read(s: State, token: int) -> None:
-    """Request a read index from the leader, or fail the read immediately if no leader is known."""
-    read = QueuedRead(NO_MEMBER, token, s.now)
-    if s.leader == NO_MEMBER:
-        s.complete_read(read, None)
-        return
-    s.reads.add(read)
-    if not s.reads.running:
-        _send_read_request(s)
-
-
-def _send_read_request(s: State) -> None:
-    if s.now and s.leader != NO_MEMBER and (s.reads.running or s.reads.waiting):
-        s.send(s.leader, ReadRequest(s.me, s.term, s.reads.begin()))
-
-
-def on_read_request(s: State, m: ReadRequest) -> None:
-    """Reject a forwarded read, because this member is not the leader."""
-    s.send(m.sender, ReadResponse(s.me, s.term, m.round, None))
-
-
-def on_read_response(s: State, m: ReadResponse) -> None:
-    if m.sender != s.leader:
-        return
-    for read in s.reads.confirm(m.round):
-        s.complete_read(read, m.index)
-    if s.reads.waiting and not s.reads.running:
-        _send_read_request(s)
+# ---------------------------------------------------------------- leadership transfer
 
 
 def on_timeout_now(s: State, m: TimeoutNow) -> None:

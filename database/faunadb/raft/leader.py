@@ -34,8 +34,6 @@ from faunadb.raft.messages import (
     AppendResponse,
     Heartbeat,
     HeartbeatResponse,
-    ReadRequest,
-    ReadResponse,
     StateStatus,
     TimeoutNow,
 )
@@ -52,7 +50,6 @@ FIRST_LOG_BYTES_MAX = 8 * 1024 * 1024  # a peer with an empty log gets a snapsho
 
 def become_leader(s: State) -> None:
     """Become leader and append a NOOP to commit earlier terms' entries (dissertation 3.6.2)."""
-    s.drop_reads()
     s.role, s.leader, s.votes = Role.LEADER, s.me, {}
     s.timing.is_electing = False
     s.peers = {}
@@ -81,7 +78,7 @@ def tick(s: State) -> None:
     if s.transfer_to != NO_MEMBER:
         _advance_transfer(s)
     for read in s.reads.expire(s.now - s.timing.contact_timeout):
-        s.complete_read(read, None)
+        s.complete_read(read.token, None)
     s.log_needed_after = _log_needed_after(s)
     _grant_discards(s)
     _send_heartbeats(s, s.reads.begin(cover=s.own_term_committed), tuple(s.peers))
@@ -476,16 +473,11 @@ def _configuration_committed(s: State) -> None:
 
 
 def request_read(s: State, token: int) -> None:
-    """Queue a read that originated on the leader."""
-    _queue_read(s, QueuedRead(NO_MEMBER, token, s.now))
-
-
-def on_read_request(s: State, m: ReadRequest) -> None:
-    _queue_read(s, QueuedRead(m.sender, m.round, s.now))
-
-
-def _queue_read(s: State, read: QueuedRead) -> None:
-    s.reads.add(read)
+    """Queue a read for the next round, or fail it if this member is not the leader."""
+    if s.role is not Role.LEADER:
+        s.complete_read(token, None)
+        return
+    s.reads.add(QueuedRead(token, s.now))
     if not s.reads.running and s.own_term_committed:
         _begin_round(s)
 
@@ -513,11 +505,7 @@ def _confirm_reads(s: State) -> None:
     if round_ == s.reads.round and s.reads.running and not s.read_quorum:
         s.read_quorum = tuple([m for m, peer in s.peers.items() if peer.round_acked == round_])
     for read in s.reads.confirm(round_):
-        if read.origin == NO_MEMBER:
-            s.complete_read(read, s.log.commit)
-        else:
-            response = ReadResponse(s.me, s.term, read.token, s.log.commit)
-            s.send(read.origin, response)
+        s.complete_read(read.token, s.log.commit)
     if s.reads.waiting and not s.reads.running:
         _begin_round(s)
 

@@ -182,24 +182,7 @@ class InstallSnapshot(msgspec.Struct, frozen=True, array_like=True, tag=9):
     meta: SnapshotMeta
 
 
-class ReadRequest(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=10):
-    """A follower's request for a read index. The follower never reuses a `round`."""
-
-    sender: _Sender
-    term: _Term
-    round: _Count
-
-
-class ReadResponse(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=11):
-    """A read index that was confirmed after the request `round` arrived.
-
-    `index` is None if the sender is not the leader.
-    """
-
-    sender: _Sender
-    term: _Term
-    round: _Count
-    index: _Index | None
+# The tags 10 and 11 are retired and must not be reused.
 
 
 class TimeoutNow(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=12):
@@ -219,8 +202,6 @@ Message = (
     | Heartbeat
     | HeartbeatResponse
     | InstallSnapshot
-    | ReadRequest
-    | ReadResponse
     | TimeoutNow
 )
 

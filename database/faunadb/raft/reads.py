@@ -1,20 +1,18 @@
 """The queue of linearizable reads that wait for a read index (ReadIndex, dissertation 6.4).
 
-The leader confirms its leadership with a round of heartbeats, and a follower sends a request to the
-leader. Both number these rounds and use this queue. A read is assigned to the first round that is
-sent after the read arrived, and is completed by the response to that round or a later one.
+The leader confirms its leadership with numbered rounds of heartbeats. A read is assigned to the
+first round that is sent after the read arrived, and is completed when a quorum has responded to
+that round or a later one.
 
 Note: if a round were resent under the same number, a delayed response could confirm reads that
 arrived after the response was sent (the failure reported in etcd issue 20418). Each number is
-therefore used for only one broadcast. A process also starts from a random number, so that a
-response to its predecessor in the same term is very unlikely to match.
+therefore used for only one broadcast. A response to an earlier process is ignored because of its
+term. As a second safeguard, each process starts from a random number.
 """
 
 from collections import deque
 
 import msgspec
-
-from faunadb.raft.entries import MemberId
 
 START_ROUND_MAX = 2**52  # Limited by the precision of a random float in [0, 1).
 
@@ -22,12 +20,10 @@ START_ROUND_MAX = 2**52  # Limited by the precision of a random float in [0, 1).
 class QueuedRead(msgspec.Struct, frozen=True, gc=False):
     """A read that waits for a read index.
 
-    - `origin` is the follower that forwarded the read, or 0 for a local read.
-    - `token` identifies the read at its origin.
+    - `token` is the token of its `ReadRequested`.
     - `queued_at` is the tick at which it arrived.
     """
 
-    origin: MemberId
     token: int
     queued_at: int
 

@@ -46,7 +46,7 @@ from faunadb.raft.log import RaftLog
 from faunadb.raft.membership import EMPTY_CONFIGURATION, Membership
 from faunadb.raft.messages import APPEND_BYTES_MAX, Message
 from faunadb.raft.progress import Progress
-from faunadb.raft.reads import QueuedRead, ReadQueue
+from faunadb.raft.reads import ReadQueue
 from faunadb.raft.timing import Timing
 
 NO_MEMBER = MemberId(0)
@@ -147,12 +147,12 @@ class State:
       its own log is newer.
     - `discard_request` identifies its pending request to delete its state, or is 0.
     - `log_needed_after` is the index after which some member may need the log. It is 0 at startup.
-    - `reads` holds the reads that wait for a read index.
 
     On the leader only:
     - `peers` holds the replication progress of every other member.
     - `term_start_index` is the index of the NOOP entry of the current term.
     - `heartbeat_at` is when the periodic heartbeats were last sent.
+    - `reads` holds the reads that wait for a read index.
     - `read_quorum` holds the peers that were the first to confirm a read round in this tick.
     - `uncommitted_bytes` is the size of the entries after the commit index.
     - `transfer_to` and `transfer_until` are the target and deadline of a leadership transfer.
@@ -203,7 +203,6 @@ class State:
         self.installing: SnapshotMeta | None = None
         self.has_state, self.discard_request = restored.has_state, 0
         self.awaits_sync = self.blocks_election = False
-        self.reads = ReadQueue()
 
         # Leader state.
         self.peers: dict[MemberId, Progress] = {}
@@ -211,6 +210,7 @@ class State:
         self.transfer_to = NO_MEMBER
         self.transfer_until = 0
         self.change_token: int | None = None
+        self.reads = ReadQueue()
         self.read_quorum: tuple[MemberId, ...] = ()
         self.blocks: dict[int, tuple[bytes, int]] = {}
 
@@ -307,14 +307,11 @@ class State:
     def become_follower(self, term: Term, leader: MemberId) -> None:
         """Follow `leader`, which may be `NO_MEMBER`, in `term`.
 
-        Pending reads fail if the leader or term changes. A former leader also fails its pending
-        membership change.
+        A former leader fails its pending reads and its pending membership change.
         """
         self.enter_term(term)
         if self.role is Role.LEADER:
             self._stop_leading()
-        if self.leader != leader:
-            self.drop_reads()
         if leader != NO_MEMBER:
             self.timing.is_electing = self.blocks_election = False
         self.leader = leader
@@ -323,26 +320,19 @@ class State:
         self.restart_timer()
 
     def enter_term(self, term: Term) -> None:
-        """Advance to `term`. A higher term clears the vote and fails the pending reads."""
+        """Advance to `term`. A higher term clears the vote."""
         assert term >= self.term, "the term must not decrease"
         if term > self.term:
             self.term, self.vote = term, NO_MEMBER
             self.timing.start_election()
-            self.drop_reads()
 
     def restart_timer(self) -> None:
         """Reset the election timer. The next tick chooses a new random timeout."""
         self.timer_reset_at, self.timeout = self.now, 0
 
-    def complete_read(self, read: QueuedRead, index: Index | None) -> None:
-        """Report the result of a local read. A forwarded read is ignored."""
-        if read.origin == NO_MEMBER:
-            self.reads_ready.append(ReadReady(read.token, index))
-
-    def drop_reads(self) -> None:
-        """Fail all local reads. Followers fail their forwarded reads themselves."""
-        for read in self.reads.drop():
-            self.complete_read(read, None)
+    def complete_read(self, token: int, index: Index | None) -> None:
+        """Report the result of a read. `index` is None if the read failed."""
+        self.reads_ready.append(ReadReady(token, index))
 
     def complete_change(self, token: int, error: str) -> None:
         """Report the result of a membership change. `error` is "" on success."""
@@ -356,7 +346,8 @@ class State:
 
     def _stop_leading(self) -> None:
         self.contact_at = self.reached_at = self.now
-        self.drop_reads()
+        for read in self.reads.drop():
+            self.complete_read(read.token, None)
         self.peers = {}
         self.uncommitted_bytes = 0
         self.transfer_to = NO_MEMBER

@@ -129,7 +129,7 @@ RAFT_MESSAGES: list[messages.Message] = [
     messages.InstallSnapshot(
         MEMBER_ID, TERM, entries.SnapshotMeta(ENTRY_ID, CONFIGURATION, ENTRY_ID)
     ),
-    messages.ReadResponse(MEMBER_ID, TERM, 7, Index(9)),
+    messages.HeartbeatResponse(MEMBER_ID, TERM, 7, 0),
     messages.TimeoutNow(MEMBER_ID, TERM),
 ]
 HELLO = net.encode_body(net.make_hello(IDENTITY, "m1", "0.1", to=2))

@@ -120,7 +120,7 @@ class Chaos:
             self.cluster.step(member.id, Proposed(payloads))
 
     def read(self) -> None:
-        if member := self._random_member():
+        if member := self._leader() or self._random_member():
             self.token += 1
             commit_index = max(m.core.commit for m in self._running_members())
             self.commit_at_request[member.id, self.token] = commit_index

@@ -79,8 +79,6 @@ from faunadb.raft.messages import (
     Message,
     PreVoteRequest,
     PreVoteResponse,
-    ReadRequest,
-    ReadResponse,
     TimeoutNow,
     VoteRequest,
     VoteResponse,
@@ -118,7 +116,7 @@ def format_configuration(configuration: Configuration) -> str:
     return text + "".join(f"+{p.id}" for p in configuration.learners)
 
 
-def format_message(m: Message) -> str:  # noqa: PLR0912 -- one case per message type
+def format_message(m: Message) -> str:
     """Format a message for the transcript."""
     match m:
         case PreVoteRequest():
@@ -145,10 +143,6 @@ def format_message(m: Message) -> str:  # noqa: PLR0912 -- one case per message 
             text += f"; disk stalled for {m.stall_ticks} ticks" if m.stall_ticks else ""
         case InstallSnapshot():
             text = f"InstallSnapshot at {format_id(m.meta.id)}"
-        case ReadRequest():
-            text = f"ReadRequest round {m.round}"
-        case ReadResponse():
-            text = f"ReadResponse round {m.round}; index {m.index}"
         case TimeoutNow():
             text = "TimeoutNow"
     return f"(term {m.term}) {text}"

@@ -35,8 +35,6 @@ from faunadb.raft.messages import (
     Message,
     PreVoteRequest,
     PreVoteResponse,
-    ReadRequest,
-    ReadResponse,
     TimeoutNow,
     VoteRequest,
     VoteResponse,
@@ -74,9 +72,6 @@ MESSAGES: list[Message] = [
     Heartbeat(ONE, FIVE, Index(8), 2**52, 0),
     HeartbeatResponse(ONE, FIVE, 7, 3),
     InstallSnapshot(ONE, FIVE, META),
-    ReadRequest(ONE, FIVE, 7),
-    ReadResponse(ONE, FIVE, 7, None),
-    ReadResponse(ONE, FIVE, 7, Index(9)),
     TimeoutNow(ONE, FIVE),
 ]
 
@@ -92,6 +87,10 @@ def test_message_round_trips(message: Message) -> None:
 def test_every_message_type_has_a_sample() -> None:
     """The fuzz tests need a sample of each message type."""
     assert set(Message.__args__) == {type(message) for message in MESSAGES}
+
+
+def test_retired_tags_are_not_reused() -> None:
+    assert not {10, 11} & {kind.__struct_config__.tag for kind in Message.__args__}
 
 
 def test_random_bytes_decode_or_raise_malformed() -> None:

@@ -1,4 +1,4 @@
-"""Tests for ReadIndex: the leader confirms its leadership, and followers request an index."""
+"""Tests for ReadIndex: the leader confirms its leadership, and other members fail a read."""
 
 import pytest
 
@@ -12,15 +12,15 @@ from faunadb.raft.events import (
     ReadRequested,
     Received,
     Role,
+    Update,
 )
 from faunadb.raft.messages import (
     Heartbeat,
     HeartbeatResponse,
     PreVoteResponse,
-    ReadRequest,
-    ReadResponse,
     VoteResponse,
 )
+from faunadb.raft.reads import START_ROUND_MAX
 from support.raft.cluster import (
     CONFIG,
     Cluster,
@@ -30,7 +30,29 @@ from support.raft.cluster import (
     own_term_committed,
 )
 
-ONE, TWO, THREE = MemberId(1), MemberId(2), MemberId(3)
+TWO = MemberId(2)
+
+
+def start_read(cluster: Cluster, token: int) -> int:
+    """Request a read on member 1, and return the number of the round that it starts."""
+    sent = [outgoing.message for outgoing in cluster.step(1, ReadRequested(token)).messages]
+    rounds = {message.round for message in sent if isinstance(message, Heartbeat)}
+    assert 1 == len(rounds), "the read must start one round"
+    return rounds.pop()
+
+
+def respond(cluster: Cluster, term: int, round_: int) -> None:
+    """Deliver a heartbeat response from member 2 to member 1."""
+    cluster.step(1, Received(HeartbeatResponse(TWO, Term(term), round_, 0), nonce_of(2)))
+
+
+def restart_leader(cluster: Cluster, jitter: float) -> None:
+    """Restart member 1 and elect it again. `jitter` is the random number of its first tick."""
+    cluster.crash(1)
+    cluster.restart(1)
+    cluster.tick(1, jitter)
+    cluster.elect(1)
+    cluster.run_until_idle()
 
 
 def test_late_or_duplicate_response_does_not_confirm_later_read() -> None:
@@ -48,76 +70,60 @@ def test_late_or_duplicate_response_does_not_confirm_later_read() -> None:
     assert [ReadReady(1, Index(2))] == cluster.members[1].reads
 
 
-def test_follower_read_fails_after_election_timeout() -> None:
+def test_each_round_has_a_new_number() -> None:
     cluster = cluster_with_leader()
-    cluster.tick(2)
-    cluster.step(2, ReadRequested(5))
-    heartbeat = Heartbeat(ONE, Term(2), Index(2), 1, 0)
-    for _ in range(CONFIG.election_ticks + 2 * CONFIG.heartbeat_ticks):
-        cluster.step(2, Received(heartbeat, nonce_of(1)))
-        cluster.tick(2)
+    rounds = []
+    for token in (1, 2, 3):
+        rounds.append(start_read(cluster, token))
+        respond(cluster, 2, rounds[-1])
 
-    assert [ReadReady(5, None)] == cluster.members[2].reads
-    attempts = [f.message for f in cluster.network if isinstance(f.message, ReadRequest)]
-    rounds = [attempt.round for attempt in attempts]
-    assert rounds == sorted(set(rounds)), "each attempt has a fresh number"
-    assert len(rounds) > 2
+    assert sorted(set(rounds)) == rounds
+    assert [ReadReady(token, Index(2)) for token in (1, 2, 3)] == cluster.members[1].reads
 
 
 def test_response_to_previous_process_confirms_nothing() -> None:
-    """Each process starts numbering its requests at a random value."""
+    """The response is from an earlier term, even if both processes use the same round number."""
     cluster = cluster_with_leader()
-    heartbeat = Heartbeat(ONE, Term(2), Index(2), 0, 0)
-    rounds = []
-    for jitter in (0.1, 0.2):
-        cluster.crash(2)
-        cluster.restart(2)
-        cluster.tick(2, jitter)
-        cluster.step(2, Received(heartbeat, nonce_of(1)))
-        update = cluster.step(2, ReadRequested(1))
-        request = update.messages[0].message
-        assert isinstance(request, ReadRequest)
-        rounds.append(request.round)
+    previous_round = start_read(cluster, 1)
+    cluster.network.clear()
+    restart_leader(cluster, 0.0)
+    assert previous_round == start_read(cluster, 2)
 
-    late = ReadResponse(ONE, Term(2), rounds[0], Index(1))
-    cluster.step(2, Received(late, nonce_of(1)))
-    assert not cluster.members[2].reads
+    respond(cluster, 2, previous_round)
+    assert not cluster.members[1].reads
 
-    response = ReadResponse(ONE, Term(2), rounds[1], Index(2))
-    cluster.step(2, Received(response, nonce_of(1)))
-    assert [ReadReady(1, Index(2))] == cluster.members[2].reads
+    respond(cluster, 3, previous_round)
+    assert [ReadReady(2, Index(3))] == cluster.members[1].reads
 
 
-def test_follower_batches_concurrent_reads() -> None:
-    cluster = cluster_with_leader()
-    cluster.tick(2)
-    for token in (1, 2, 3):
-        cluster.step(2, ReadRequested(token))
-    assert len(cluster.network) == 1
-
-    cluster.run_until_idle()
-
-    assert [ReadReady(token, Index(2)) for token in (1, 2, 3)] == cluster.members[2].reads
-
-
-@pytest.mark.parametrize("term", [1, 2])
-def test_non_leader_rejects_read_request(term: int) -> None:
-    """A sender from an earlier term gets the rejection too, so it can look for the leader."""
+def test_process_starts_from_a_random_round() -> None:
     cluster = cluster_with_leader()
 
-    update = cluster.step(3, Received(ReadRequest(TWO, Term(term), 7), nonce_of(2)))
+    restart_leader(cluster, 0.5)
 
-    assert ReadResponse(THREE, Term(2), 7, None) == update.messages[0].message
+    assert start_read(cluster, 1) > START_ROUND_MAX // 2
 
 
-def test_read_response_from_non_leader_is_ignored() -> None:
+@pytest.mark.parametrize("member", [2, 4], ids=["follower", "learner"])
+def test_read_fails_immediately_on_a_member_that_is_not_the_leader(member: int) -> None:
+    cluster = cluster_with_leader(learners=(4,))
+    assert 1 == core(cluster, member).leader
+
+    update = cluster.step(member, ReadRequested(5))
+
+    assert Update(reads_ready=(ReadReady(5, None),)) == update
+
+
+def test_deposed_leader_fails_running_waiting_and_later_reads() -> None:
     cluster = cluster_with_leader()
-    cluster.tick(2)
-    cluster.step(2, ReadRequested(1))
+    round_ = start_read(cluster, 1)
+    cluster.step(1, ReadRequested(2))
 
-    cluster.step(2, Received(ReadResponse(THREE, Term(2), 1, Index(1)), nonce_of(3)))
+    cluster.step(1, Received(Heartbeat(TWO, Term(3), Index(2), 0, 0), nonce_of(2)))
+    cluster.step(1, ReadRequested(3))
+    respond(cluster, 2, round_)
 
-    assert not cluster.members[2].reads
+    assert [ReadReady(token, None) for token in (1, 2, 3)] == cluster.members[1].reads
 
 
 def test_leader_expires_reads_it_cannot_serve() -> None:

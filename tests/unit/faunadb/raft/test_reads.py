@@ -3,12 +3,11 @@
 Safety rules are numbered as in docs/internals/safety.md.
 """
 
-from faunadb.raft.entries import MemberId
 from faunadb.raft.reads import START_ROUND_MAX, QueuedRead, ReadQueue
 
 
 def read(token: int, queued_at: int = 0) -> QueuedRead:
-    return QueuedRead(MemberId(0), token, queued_at)
+    return QueuedRead(token, queued_at)
 
 
 def tokens(reads: list[QueuedRead]) -> list[int]:
