@@ -19,32 +19,37 @@ operations:
     counts: {allocated_bytes: 170255, bytecodes: 21717, syncs: 0.2, system_calls: 7.8}
     bytecodes_by_package: {api: 1804, cache: 268, disk: 894, errors: 5, fql: 8678, histogram: 138, model: 168, net: 14, node: 5525, other: 470, ports: 8, raft: 1300, server: 176, state_machine: 16, store: 2256}
   count within an index:
-    reason: Reads of indexes in blocks, declared aggregates and live queries
-    counts: {allocated_bytes: 251583, bytecodes: 23667, syncs: 0.2, system_calls: 7.8}
-    bytecodes_by_package: {api: 1804, cache: 271, disk: 1314, errors: 5, fql: 4496, histogram: 144, model: 104, net: 14, node: 5959, other: 1045, ports: 8, raft: 1300, server: 176, state_machine: 16, store: 7012}
+    reason: A block holds its keys and values in two lists. Filling them takes more bytecodes, but a scan takes less CPU time, because it no longer builds and splits a tuple for each pair. Distinct terms
+      are counted without sorting.
+    counts: {allocated_bytes: 269665, bytecodes: 24403, syncs: 0.2, system_calls: 7.8}
+    bytecodes_by_package: {api: 1804, cache: 252, disk: 1223, errors: 5, fql: 4487, histogram: 136, model: 104, net: 14, node: 5727, other: 1045, ports: 8, raft: 1278, server: 176, state_machine: 16, store: 8131}
   distinct terms:
-    reason: Reads share the check of their caller, values are walked once, and updates reuse the decoded document.
-    counts: {allocated_bytes: 187515, bytecodes: 26847, syncs: 0.2, system_calls: 7.8}
-    bytecodes_by_package: {api: 1804, cache: 252, disk: 4150, errors: 5, fql: 7731, histogram: 138, model: 122, net: 14, node: 6665, other: 460, ports: 8, raft: 1300, server: 176, state_machine: 16, store: 4009}
+    reason: A block holds its keys and values in two lists. Filling them takes more bytecodes, but a scan takes less CPU time, because it no longer builds and splits a tuple for each pair. Distinct terms
+      are counted without sorting.
+    counts: {allocated_bytes: 181712, bytecodes: 26233, syncs: 0.2, system_calls: 7.8}
+    bytecodes_by_package: {api: 1804, cache: 252, disk: 4150, errors: 5, fql: 7110, histogram: 138, model: 122, net: 14, node: 6653, other: 460, ports: 8, raft: 1278, server: 176, state_machine: 16, store: 4050}
   16 concurrent reads:
     reason: Reads share the check of their caller, values are walked once, and updates reuse the decoded document.
     counts: {allocated_bytes: 39231, bytecodes: 7362, syncs: 0.025, system_calls: 2.587}
     bytecodes_by_package: {api: 1800, cache: 221, disk: 188, fql: 2002, histogram: 66, model: 20, net: 1, node: 2151, other: 210, raft: 120, server: 31, state_machine: 10, store: 541}
   scan with a filter:
-    reason: Reads of indexes in blocks, declared aggregates and live queries
-    counts: {allocated_bytes: 4033848, bytecodes: 243197, syncs: 1.0, system_calls: 65.0}
-    bytecodes_by_package: {api: 1824, cache: 616, disk: 12944, errors: 36, fql: 107326, histogram: 414, model: 3249, net: 40, node: 30528, other: 6642, ports: 38, raft: 3682, server: 1255, state_machine: 262,
-      store: 74342}
+    reason: A block holds its keys and values in two lists. Filling them takes more bytecodes, but a scan takes less CPU time, because it no longer builds and splits a tuple for each pair. Distinct terms
+      are counted without sorting.
+    counts: {allocated_bytes: 3784084, bytecodes: 242782, syncs: 1.0, system_calls: 65.0}
+    bytecodes_by_package: {api: 1824, cache: 610, disk: 13028, errors: 36, fql: 107314, histogram: 400, model: 3249, net: 40, node: 30832, other: 6708, ports: 38, raft: 3660, server: 1255, state_machine: 230,
+      store: 73559}
   scan with a sort:
-    reason: Reads of indexes in blocks, declared aggregates and live queries
-    counts: {allocated_bytes: 3629160, bytecodes: 166632, syncs: 1.0, system_calls: 64.0}
-    bytecodes_by_package: {api: 1824, cache: 616, disk: 13628, errors: 36, fql: 52520, histogram: 406, model: 1320, net: 40, node: 25986, other: 5946, ports: 38, raft: 3682, server: 1255, state_machine: 262,
-      store: 59074}
+    reason: A block holds its keys and values in two lists. Filling them takes more bytecodes, but a scan takes less CPU time, because it no longer builds and splits a tuple for each pair. Distinct terms
+      are counted without sorting.
+    counts: {allocated_bytes: 3480604, bytecodes: 172621, syncs: 1.0, system_calls: 64.0}
+    bytecodes_by_package: {api: 1824, cache: 610, disk: 13712, errors: 36, fql: 52211, histogram: 390, model: 1320, net: 40, node: 25764, other: 5956, ports: 38, raft: 3660, server: 1255, state_machine: 230,
+      store: 65575}
   scan of arrays and strings:
-    reason: Reads of indexes in blocks, declared aggregates and live queries
-    counts: {allocated_bytes: 4703036, bytecodes: 283455, syncs: 1.0, system_calls: 64.0}
-    bytecodes_by_package: {api: 1824, cache: 616, disk: 11932, errors: 36, fql: 155422, histogram: 414, model: 2868, net: 40, node: 28476, other: 6577, ports: 38, raft: 3682, server: 1255, state_machine: 262,
-      store: 70014}
+    reason: A block holds its keys and values in two lists. Filling them takes more bytecodes, but a scan takes less CPU time, because it no longer builds and splits a tuple for each pair. Distinct terms
+      are counted without sorting.
+    counts: {allocated_bytes: 4333730, bytecodes: 284034, syncs: 1.0, system_calls: 64.0}
+    bytecodes_by_package: {api: 1824, cache: 610, disk: 12016, errors: 36, fql: 155306, histogram: 400, model: 2868, net: 40, node: 28698, other: 6733, ports: 38, raft: 3660, server: 1255, state_machine: 230,
+      store: 70319}
   update:
     reason: Reads share the check of their caller, values are walked once, and updates reuse the decoded document.
     counts: {allocated_bytes: 90627, bytecodes: 17507, syncs: 1.025, system_calls: 13.05}
@@ -66,10 +71,11 @@ operations:
     counts: {allocated_bytes: 55838, bytecodes: 11456, syncs: 0.05, system_calls: 5.05}
     bytecodes_by_package: {api: 1800, cache: 273, disk: 341, errors: 1, fql: 2823, histogram: 92, model: 107, net: 10, node: 4229, other: 224, ports: 2, raft: 868, server: 74, state_machine: 13, store: 598}
   scan under a role predicate:
-    reason: Reads of indexes in blocks, declared aggregates and live queries
-    counts: {allocated_bytes: 5666425, bytecodes: 443568, syncs: 1.0, system_calls: 64.0}
-    bytecodes_by_package: {api: 1824, cache: 684, disk: 17592, errors: 36, fql: 279903, histogram: 406, model: 2683, net: 40, node: 35773, other: 6320, ports: 38, raft: 3682, server: 1255, state_machine: 262,
-      store: 93070}
+    reason: A block holds its keys and values in two lists. Filling them takes more bytecodes, but a scan takes less CPU time, because it no longer builds and splits a tuple for each pair. Distinct terms
+      are counted without sorting.
+    counts: {allocated_bytes: 5457330, bytecodes: 446820, syncs: 1.0, system_calls: 64.0}
+    bytecodes_by_package: {api: 1824, cache: 684, disk: 17676, errors: 36, fql: 279891, histogram: 394, model: 2683, net: 40, node: 36052, other: 6414, ports: 38, raft: 3660, server: 1255, state_machine: 230,
+      store: 95942}
   idle second:
     reason: The changes to copies, memory accounting and audit budgets together add 3 % to the periodic work of a member.
     counts: {allocated_bytes: 566768, bytecodes: 70896, system_calls: 85.1}
