@@ -7,6 +7,7 @@ import os
 import signal
 import subprocess
 import sys
+import time
 from collections.abc import AsyncIterator, Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager
@@ -14,6 +15,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import uvloop
 from msgspec.structs import replace
 
 from faunadb.disk.lmdb_engine import LmdbEngine
@@ -211,6 +213,42 @@ def test_large_result_waits_in_its_worker_for_memory(
             assert (0, 0, 1) == (pool.exits, memory.clients.used, memory.refusals[Refusal.RESULT])
 
     asyncio.run(run())
+
+
+def test_heartbeat_is_sent_between_the_copies_of_a_large_result(
+    root: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A timer becomes due during each copy. Like a tick, it schedules the flush that sends."""
+    events, read_exactly = list[str](), asyncio.StreamReader.readexactly
+
+    def record(event: str) -> None:
+        events.append(event)
+        loop = asyncio.get_running_loop()
+        loop.call_later(0.001, loop.call_soon, events.append, "heartbeat")
+        time.sleep(0.005)
+
+    async def read(reader: asyncio.StreamReader, length: int) -> bytes:
+        body = await read_exactly(reader, length)
+        if length > RESULT_HEAD.size:
+            record("read")
+        return body
+
+    def decode(body: bytes) -> JobResult:
+        record("decode")
+        return decode_result(body)
+
+    async def run() -> None:
+        async with running(Pool(root)) as pool:
+            large = query('Array.sequence(0, 20).fold("x", (s, _) => s + s)')
+            deadline_s = pool.clock.monotonic_s() + DEADLINE_S
+            pool.pool.read(large, 2**62, deadline_s, lambda _: events.append("deliver"))
+            await until(lambda: "deliver" in events)
+
+    monkeypatch.setattr(asyncio.StreamReader, "readexactly", read)
+    monkeypatch.setattr("faunadb.node.workers.pool.decode_result", decode)
+    uvloop.run(run())
+
+    assert ["read", "heartbeat", "decode", "heartbeat", "deliver"] == events
 
 
 def test_write_with_many_keys_waits_for_their_memory_and_keeps_its_worker_idle(

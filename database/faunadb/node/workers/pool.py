@@ -363,7 +363,11 @@ class WorkerPool(Workers):
         self._memory.clients.take(task.tenant, client_bytes)
         self._memory.backlog.take(task.tenant, backlog_bytes)
         try:
-            split = decode_result(await worker.reader.readexactly(size.length))
+            body = await worker.reader.readexactly(size.length)
+            await _yield_after_copy(size.length)
+            split = decode_result(body)
+            del body
+            await _yield_after_copy(size.length)
             return await _decode_in_steps(split)
         finally:
             self._memory.clients.release(task.tenant, client_bytes)
@@ -409,6 +413,17 @@ def _result_bytes(task: _Task, size: _Size) -> tuple[int, int]:
 async def _discard(reader: asyncio.StreamReader, length: int) -> None:
     for start in range(0, length, READ_BYTES):
         await reader.readexactly(min(READ_BYTES, length - start))
+
+
+async def _yield_after_copy(length: int) -> None:
+    """Let the member send its heartbeats after a large result was copied (safety rule 29).
+
+    Reading, decoding and delivering a result each copy it, and a copy of the largest result takes
+    about 45 ms of CPU time.
+    """
+    if length > READ_BYTES:
+        await asyncio.sleep(0)  # Timers and sockets deliver their events, which schedule a flush.
+        await asyncio.sleep(0)  # The flush sends the messages.
 
 
 async def _decode_in_steps(split: JobResult) -> JobResult:
