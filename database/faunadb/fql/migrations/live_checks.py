@@ -24,8 +24,9 @@ def check_live_schema(
     `explicit_wildcard` is true if the submitted definition declares a wildcard.
     """
     problems: list[Problem] = []
+    new_name = _only_new_name(lineage, live) or "<new_name>"
     for name, declaration in live.members.items():
-        problems += _check_live_field(name, declaration, lineage)
+        problems += _check_live_field(name, declaration, lineage, new_name)
     for name, field in lineage.document.initial_members.items():
         if name not in live.members:
             problems += _check_new_field(name, field, lineage.wildcard)
@@ -33,7 +34,22 @@ def check_live_schema(
     return [problem for problem in problems if problem is not _INCOMPATIBLE] or problems[:1]
 
 
-def _check_live_field(name: str, live: Declaration, lineage: Lineage) -> Iterator[Problem]:
+def _only_new_name(lineage: Lineage, live: Declaration) -> str | None:
+    """Return the new top-level field that no statement moves data into, if there is exactly one."""
+    targets = {
+        path[0]
+        for operation in lineage.operations
+        if operation.statement.kind in ("move", "split", "move_conflicts", "move_wildcard")
+        for path in operation.statement.paths
+    }
+    names = lineage.submitted.members.keys() - live.members.keys() - targets
+    return names.pop() if len(names) == 1 else None
+
+
+def _check_live_field(
+    name: str, live: Declaration, lineage: Lineage, new_name: str
+) -> Iterator[Problem]:
+    """Check a top-level field of the live schema. `new_name` is suggested if it is missing."""
     field = lineage.initial_field((name,))
     path, declaration = format_path((name,)), field.declaration
     creator = field.backfills[-1] if field.backfills else field.overwritten_by
@@ -43,10 +59,15 @@ def _check_live_field(name: str, live: Declaration, lineage: Lineage) -> Iterato
             ("migrations", creator.number),
         )
     elif declaration is None:
-        hint = "Drop the field and its data with a `drop` migration"
+        move = f"move {path} -> {format_path((new_name,))}"
+        keep = f"If you renamed the field, keep its data with `{move}` instead of `drop` and `add`"
+        drop = "Drop the field and its data with a `drop` migration"
         yield Problem(
             f"Field `{path}` is missing from the submitted schema",
-            suggestions=(Suggestion(hint, steps=(f"drop {path}",)),),
+            suggestions=(
+                Suggestion(keep, steps=(move,)),
+                Suggestion(drop, steps=(f"drop {path}",)),
+            ),
         )
     elif not contains(field.initial_type, live.type):
         hint = "Add a migration to split the invalid types into another field"

@@ -2,8 +2,8 @@
 
 There is one function for each of Fauna's message templates. The codes are listed under "Error
 codes" in the Fauna v10 documentation. Codes and messages are part of the protocol, so do not reword
-them. Only the message of `not_supported` is specific to this server. The remedy for an exceeded
-limit is therefore a hint, which appears in the response's summary.
+them. Only the message of `not_supported` is specific to this server. A remedy is therefore a hint,
+which appears in the response's summary.
 
 The errors have no source location. The compiled code adds it as they propagate (see
 `stack_traces`).
@@ -17,6 +17,13 @@ from collections.abc import Iterable, Sequence
 from faunadb.errors import ConstraintFailure, QueryError
 from faunadb.fql.runtime.budget import FRAMES_MAX
 
+FILTER_HINT = "Use `where()` to filter a set. Only arrays have `filter()`."
+_ID_HINT = 'A string is accepted as an ID only if it holds a 64-bit integer, as in "123".'
+_CURSOR_HINT = (
+    "Pass a cursor exactly as it was returned, such as the `after` value of a page. "
+    "If it has expired, run the original query again."
+)
+
 
 def query_error(code: str, message: str) -> QueryError:
     """Return an error that has no template of its own, for the caller to raise."""
@@ -25,7 +32,9 @@ def query_error(code: str, message: str) -> QueryError:
 
 def invalid_cursor() -> QueryError:
     """Return the error for a cursor that was modified or whose data is no longer available."""
-    return query_error("invalid_cursor", "Cursor cursor is invalid or expired.")
+    return QueryError(
+        "invalid_cursor", "Cursor cursor is invalid or expired.", hints=(_CURSOR_HINT,)
+    )
 
 
 def invalid_argument(name: str, reason: str, hints: tuple[str, ...] = ()) -> QueryError:
@@ -34,7 +43,9 @@ def invalid_argument(name: str, reason: str, hints: tuple[str, ...] = ()) -> Que
 
 def expected_argument(name: str, expected: str, actual: str) -> QueryError:
     return QueryError(
-        "invalid_argument", f"expected value for `{name}` of type {expected}, received {actual}"
+        "invalid_argument",
+        f"expected value for `{name}` of type {expected}, received {actual}",
+        hints=(_ID_HINT,) if (expected, actual) == ("ID", "String") else (),
     )
 
 
@@ -44,7 +55,9 @@ def type_mismatch(expected: str, actual: str) -> QueryError:
 
 def unknown_function(name: str, owner: str) -> QueryError:
     return QueryError(
-        "invalid_function_invocation", f"The function `{name}` does not exist on `{owner}`"
+        "invalid_function_invocation",
+        f"The function `{name}` does not exist on `{owner}`",
+        hints=(FILTER_HINT,) if (name, owner) == ("filter", "Set<Any>") else (),
     )
 
 

@@ -194,7 +194,8 @@ class Parser(MatchParser):
                 self.pos += 1
                 separated = True
             if not separated and kinds[self.pos] != close:
-                self.fail("end-of-input" if close == "end" else f"`{close}`")
+                hints = _declaration_hints(self, statements[-1])
+                self.fail("end-of-input" if close == "end" else f"`{close}`", hints=hints)
         last = statements[-1]
         if problems and isinstance(last, Let):
             cause = Hint("Statement does not return a value", last.span, kind=HintKind.CAUSE)
@@ -424,7 +425,7 @@ class Parser(MatchParser):
         if read is None:
             if kind in KEYWORDS:
                 self.reject_keyword(self.pos)
-            self.fail("expression")
+            self.fail("expression", hints=_equality_hints(self))
         return read(self, self.pos)
 
     def variable(self, pos: int) -> Expr:
@@ -639,6 +640,25 @@ class Parser(MatchParser):
             node.append(self.expression(short=short))
         self.expect(close, "`,`")
         return tuple(node), (start, self.ends[self.pos - 1])
+
+
+def _declaration_hints(parser: Parser, statement: Let | Expr) -> tuple[Hint, ...]:
+    """Return a hint if `statement` and the current token start a JavaScript declaration."""
+    is_keyword = isinstance(statement, Variable) and statement.name in ("const", "var")
+    if not is_keyword or parser.kinds[parser.pos] != "identifier":
+        return ()
+    return (Hint("Use `let` to declare a variable.", statement.span, "let"),)
+
+
+def _equality_hints(parser: Parser) -> tuple[Hint, ...]:
+    """Return a hint if the current token is the end of JavaScript's `===` or `!==`."""
+    if parser.pos == 0:
+        return ()
+    start, end = parser.starts[parser.pos - 1], parser.ends[parser.pos]
+    written = parser.text[start:end]
+    if written not in ("===", "!=="):
+        return ()
+    return (Hint(f"Use `{written[:2]}` instead of `{written}`.", (start, end), written[:2]),)
 
 
 _PRIMARIES: dict[str, Callable[[Parser, int], Expr]] = {

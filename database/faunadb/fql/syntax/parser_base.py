@@ -104,7 +104,7 @@ class TokenReader:
         if self.kinds[self.pos] != "end":
             self.fail("end-of-input")
 
-    def fail(self, *alternatives: str) -> NoReturn:
+    def fail(self, *alternatives: str, hints: tuple[Hint, ...] = ()) -> NoReturn:
         """Raise `InvalidQuery` with the errors so far, or else with "Expected <alternatives>"."""
         names = sorted(alternatives)
         last = names.pop()
@@ -112,7 +112,7 @@ class TokenReader:
             message = f"{', '.join(names)}, or {last}"
         else:
             message = f"{names[0]} or {last}" if names else last
-        problem = Diagnostic(f"Expected {message}", self.current_span())
+        problem = Diagnostic(f"Expected {message}", self.current_span(), hints=hints)
         raise InvalidQuery(*(self.problems or [problem]))
 
     def reject(

@@ -13,6 +13,7 @@ Note: expressions that are nested more than `NESTING_MAX` deep are not checked.
 from collections.abc import Callable, Sequence
 from typing import Any
 
+from faunadb.fql.runtime.errors import FILTER_HINT
 from faunadb.fql.syntax import nodes
 from faunadb.fql.syntax.diagnostics import Diagnostic, Hint, HintKind, Span
 from faunadb.fql.typecheck.annotations import GENERIC_TYPES
@@ -466,6 +467,8 @@ def _member(
         )
     elif inference.members.find(receiver, name, called=True) is not None:
         hints = (Hint(f"`{name}` is an extension, which can only be called", span),)
+    elif name == "filter" and inference.members.find(receiver, "where", called=True) is not None:
+        hints = (Hint(FILTER_HINT, span, "where"),)
     else:
         hints = inference.reporter.suggestion(name, span, lambda: inference.members.names(receiver))
     text = f"Type `{error_text(receiver)}` does not have field `{name}`"
