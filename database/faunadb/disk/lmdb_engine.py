@@ -53,7 +53,13 @@ from faunadb.disk.lmdb_pages import (
 )
 from faunadb.disk.ports import CAPACITY_BYTES_MAX, DATA_NAME, PACE_BYTES, StateImage, Usage
 from faunadb.errors import Corrupt
-from faunadb.store.keyspace.blocks import BLOCK_BYTES_MAX, Block, BlockSource, growing_blocks
+from faunadb.store.keyspace.blocks import (
+    BLOCK_BYTES_MAX,
+    Block,
+    BlockSource,
+    growing_blocks,
+    key_of,
+)
 from faunadb.store.keyspace.ports import AFTER_ALL_KEYS, Reader
 
 READERS_MAX = 512
@@ -68,7 +74,7 @@ READ_AHEAD_FROM_PAIRS = 256  # a shorter scan in blocks reads only the pages tha
 LIMITED_FROM_PLACES = 512  # a transaction that changes fewer places modifies few pages
 CRC_BYTES = 4
 _CRC, _VALUE = slice(CRC_BYTES), slice(CRC_BYTES, None)  # the two parts of a stored value
-_key_of, _crc_of, _value_of = itemgetter(0), itemgetter(_CRC), itemgetter(_VALUE)
+_crc_of, _value_of = itemgetter(_CRC), itemgetter(_VALUE)
 _NO_GAP = b"", b""
 _pack_crc = struct.Struct("<I").pack
 # Any data followed by its own CRC has the CRC `_RESIDUE`. Appending `_RESTART` restores the CRC of
@@ -434,7 +440,7 @@ class LmdbWriter(LmdbReader):
         is_last = self.first(pairs[0][0], AFTER_ALL_KEYS) is None
         if not is_last or cursor.putmulti(pairs, append=True) != (len(pairs), len(pairs)):
             raise _misplaced(pairs[0][0])
-        return 1, dict(pairwise([*map(_key_of, pairs), AFTER_ALL_KEYS]))
+        return 1, dict(pairwise([*map(key_of, pairs), AFTER_ALL_KEYS]))
 
     def delete_many(self, keys: Iterable[bytes]) -> None:
         try:

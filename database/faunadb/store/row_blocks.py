@@ -24,6 +24,7 @@ from faunadb.store.keyspace.blocks import (
     Block,
     LiveBlock,
     Record,
+    TaggedBlock,
     live_block,
     newest_blocks,
     prefix_of,
@@ -71,7 +72,7 @@ class FieldDecoder:
         if self._row_count > DECODER_FROM_ROWS and not self._needs_migration(block):
             self._decode = self._decode or block_decoder(names)
             with suppress(Malformed):  # A whole document resolves a placeholder or reports it.
-                return dict(zip(names, self._decode(_payloads(block)), strict=True))
+                return dict(zip(names, self._decode(block_payloads(block)), strict=True))
         documents = [self._document(row).data for row in block]
         return {name: [data.get(name) for data in documents] for name in names}
 
@@ -80,7 +81,8 @@ class FieldDecoder:
         return before_us > 0 and min(map(keys.key_ts, block.keys)) < before_us
 
 
-def _payloads(block: LiveBlock) -> list[bytes]:
+def block_payloads(block: TaggedBlock) -> list[bytes]:
+    """Return the encoded payload of each version, without its header and uncompressed."""
     tag, *others = block.tags
     if tag in PAYLOAD_OFFSETS and not others:
         return list(map(itemgetter(slice(PAYLOAD_OFFSETS[tag], None)), block.raws))
@@ -123,7 +125,7 @@ def newest_documents(reader: Reader, head: bytes, ids: Iterable[int], ts: int) -
     return filter(None, map(reader.first, starts, ends))
 
 
-def uncompressed_sizes(block: LiveBlock) -> list[int]:
+def uncompressed_sizes(block: TaggedBlock) -> list[int]:
     return list(map(len if max(block.tags) < COMPRESSED else mvcc.uncompressed_bytes, block.raws))
 
 

@@ -52,8 +52,8 @@ from faunadb.store.indexes.entries import (
 )
 from faunadb.store.indexes.reuse import backing_indexes, staged_definition
 from faunadb.store.keyspace import keys, mvcc
-from faunadb.store.keyspace.blocks import Block, newest_blocks, prefix_of, tag_of
-from faunadb.store.row_blocks import ID_OFFSET, ByteCounter
+from faunadb.store.keyspace.blocks import Block, TaggedBlock, newest_blocks, prefix_of, tag_of
+from faunadb.store.row_blocks import ID_OFFSET, ByteCounter, block_payloads, uncompressed_sizes
 from faunadb.store.rows import DocumentRows
 from faunadb.store.schema import BACKING, STAGED
 from faunadb.store.writes.buffer import Buffer
@@ -66,7 +66,7 @@ STEP_VISITED_MAX = 16_000  # Includes deleted and expired documents.
 STEP_BYTES_MAX = 512 * 1024  # Written.
 STEP_READ_BYTES_MAX = 4 * 1024 * 1024  # Uncompressed.
 _KNOWN_FIELDS_BYTES_MAX = 256  # Longer fields rarely repeat, and would take too much memory.
-_NO_FIELDS = encode_value({})  # Stands in for the payload of a deletion.
+_EMPTY_DOCUMENT = mvcc.encode_version({}, None)  # Is decoded in place of a deletion.
 
 
 class StepLimits(NamedTuple):
@@ -185,15 +185,14 @@ class _EntrySource:
         decode = block_decoder(self._names) if can_decode else None
         for block in self._blocks:
             raws = block.raws
-            is_compressed = max(map(tag_of, raws)) >= mvcc.COMPRESSED
-            size_of = mvcc.uncompressed_bytes if is_compressed else len
-            self.counter.bytes_read += sum(map(size_of, raws))
+            if mvcc.DELETED in raws:
+                raws = [_EMPTY_DOCUMENT if raw == mvcc.DELETED else raw for raw in raws]
+            tagged = TaggedBlock(block.keys, raws, set(map(tag_of, raws)))
+            self.counter.bytes_read += sum(uncompressed_sizes(tagged))
             fields: Iterable[Sequence[Value] | None] = repeat(None)
-            if decode and not is_compressed and not self._context.coll.migrations:
-                offsets = mvcc.PAYLOAD_OFFSETS
-                payloads = [raw[offsets.get(raw[0], 1) :] or _NO_FIELDS for raw in raws]
+            if decode and max(tagged.tags) < mvcc.COMPRESSED and not self._context.coll.migrations:
                 with suppress(Malformed):  # `entries` resolves a placeholder or reports the error.
-                    fields = zip(*decode(payloads), strict=True)
+                    fields = zip(*decode(block_payloads(tagged)), strict=True)
             yield from zip(block, fields, strict=False)
 
     def entries(

@@ -116,10 +116,15 @@ def newest_blocks(
             return
 
 
-class LiveBlock(Block, frozen=True):
-    """Pairs that are live at some time. `tags` includes the tag of each."""
+class TaggedBlock(Block, frozen=True):
+    """Versions that are not deletions. `tags` includes the tag of each."""
 
     tags: set[int]
+
+
+class LiveBlock(TaggedBlock, frozen=True):
+    """Pairs that are live at some time."""
+
     has_ttl: bool
 
 
