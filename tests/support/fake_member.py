@@ -7,6 +7,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
+from functools import partial
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 
@@ -99,79 +100,87 @@ class FakeMember:
         return scripted() if callable(scripted) else scripted
 
     def _listen(self, port: int) -> ThreadingHTTPServer:
-        member = self
-
-        class Handler(BaseHTTPRequestHandler):
-            protocol_version = "HTTP/1.1"
-            wbufsize = -1  # send each response in one packet
-
-            def setup(self) -> None:
-                super().setup()
-                member.sockets.add(self.connection)
-                member.peak_connections = max(member.peak_connections, len(member.sockets))
-
-            def finish(self) -> None:
-                member.sockets.discard(self.connection)
-                with contextlib.suppress(OSError):
-                    super().finish()
-
-            def do_GET(self) -> None:
-                member.discovery_requests += 1
-                self._reply((200, member.cluster()) if self._is_allowed() else unauthorized())
-
-            def do_POST(self) -> None:
-                body = json.loads(self.rfile.read(int(self.headers["content-length"])))
-                headers = {name.lower(): value for name, value in self.headers.items()}
-                reply = member.handle_query(headers, body) if self._is_allowed() else unauthorized()
-                self._reply(reply)
-
-            def _is_allowed(self) -> bool:
-                return self.headers["authorization"] == "Bearer secret"
-
-            def _reply(self, reply: Response) -> None:
-                if member.hang.is_set():
-                    member.released.wait(30)
-                    reply = None
-                if reply is None:
-                    self.close_connection = True
-                    return
-                if isinstance(reply, Lines):
-                    self._stream(reply)
-                    return
-                content = json.dumps(reply[1]).encode()
-                self.send_response(reply[0])
-                self.send_header("content-length", str(len(content)))
-                self.end_headers()
-                with contextlib.suppress(OSError):
-                    self.wfile.write(content)
-
-            def _stream(self, lines: Lines) -> None:
-                self.close_connection = True
-                self.send_response(200)
-                self.send_header("transfer-encoding", "chunked")
-                self.end_headers()
-                with contextlib.suppress(OSError):
-                    for message in lines.messages:
-                        line = json.dumps(message).encode() + b"\r\n"
-                        self.wfile.write(b"%x\r\n%s\r\n" % (len(line), line))
-                    self.wfile.flush()
-                    if lines.stays_open:
-                        self.rfile.read()
-                member.ended_responses += 1
-
-            def log_message(self, *_: Any) -> None:
-                """Suppress the access log."""
-
-        class Server(ThreadingHTTPServer):
-            daemon_threads = True
-            request_queue_size = 64
-
-            def handle_error(self, *_: Any) -> None:
-                """Ignore connection errors, which the tests cause on purpose."""
-
-        server = Server(("127.0.0.1", port), Handler)
+        server = _Server(("127.0.0.1", port), partial(_Handler, self))
         threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
         return server
+
+
+class _Handler(BaseHTTPRequestHandler):
+    """One connection to a `FakeMember`."""
+
+    protocol_version = "HTTP/1.1"
+    wbufsize = -1  # send each response in one packet
+
+    def __init__(self, member: FakeMember, *arguments: Any) -> None:
+        self._member = member  # first, because the base class handles the requests at once
+        super().__init__(*arguments)
+
+    def setup(self) -> None:
+        super().setup()
+        self._member.sockets.add(self.connection)
+        self._member.peak_connections = max(
+            self._member.peak_connections, len(self._member.sockets)
+        )
+
+    def finish(self) -> None:
+        self._member.sockets.discard(self.connection)
+        with contextlib.suppress(OSError):
+            super().finish()
+
+    def do_GET(self) -> None:
+        self._member.discovery_requests += 1
+        self._reply((200, self._member.cluster()) if self._is_allowed() else unauthorized())
+
+    def do_POST(self) -> None:
+        body = json.loads(self.rfile.read(int(self.headers["content-length"])))
+        headers = {name.lower(): value for name, value in self.headers.items()}
+        reply = self._member.handle_query(headers, body) if self._is_allowed() else unauthorized()
+        self._reply(reply)
+
+    def _is_allowed(self) -> bool:
+        return self.headers["authorization"] == "Bearer secret"
+
+    def _reply(self, reply: Response) -> None:
+        if self._member.hang.is_set():
+            self._member.released.wait(30)
+            reply = None
+        if reply is None:
+            self.close_connection = True
+            return
+        if isinstance(reply, Lines):
+            self._stream(reply)
+            return
+        content = json.dumps(reply[1]).encode()
+        self.send_response(reply[0])
+        self.send_header("content-length", str(len(content)))
+        self.end_headers()
+        with contextlib.suppress(OSError):
+            self.wfile.write(content)
+
+    def _stream(self, lines: Lines) -> None:
+        self.close_connection = True
+        self.send_response(200)
+        self.send_header("transfer-encoding", "chunked")
+        self.end_headers()
+        with contextlib.suppress(OSError):
+            for message in lines.messages:
+                line = json.dumps(message).encode() + b"\r\n"
+                self.wfile.write(b"%x\r\n%s\r\n" % (len(line), line))
+            self.wfile.flush()
+            if lines.stays_open:
+                self.rfile.read()
+        self._member.ended_responses += 1
+
+    def log_message(self, *_: Any) -> None:
+        """Suppress the access log."""
+
+
+class _Server(ThreadingHTTPServer):
+    daemon_threads = True
+    request_queue_size = 64
+
+    def handle_error(self, *_: Any) -> None:
+        """Ignore connection errors, which the tests cause on purpose."""
 
 
 def ok(data: Any, txn_ts: int = 1_700_000_000_000_000, write_ops: int = 0) -> tuple[int, Json]:
