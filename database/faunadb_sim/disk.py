@@ -637,8 +637,14 @@ class SimEngines:
     def read_copy(self, path: str) -> SimReader:
         return SimEngine(self._disk, path, SimState(self._pairs(path))).read()
 
-    def check(self, path: str, *, may_crash: bool = False, is_ordered: bool = False) -> int:
-        del may_crash, is_ordered
+    def check(
+        self,
+        path: str,
+        *,
+        may_crash: bool = False,
+        on_percent: Callable[[int], None] = lambda _: None,
+    ) -> int:
+        del may_crash, on_percent
         if path in self._disk.states and self._disk.states[path].is_damaged:
             raise Corrupt("state", f"a pair in {path} does not match its checksum")
         return len(self._pairs(path).keys)

@@ -296,7 +296,7 @@ class Restorer:
 
     def _verify_state(self) -> bytes:
         """Check the tree of the state, and return the hash of its pairs. Raises `Corrupt`."""
-        self._engines.check(_STATE, is_ordered=True)
+        self._engines.check(_STATE)
         state_hash = StateHash()
         for pairs in iter_copy_pairs(self._engines, _STATE):
             state_hash.add(pairs)

@@ -30,7 +30,7 @@ import struct
 import subprocess
 import sys
 from bisect import bisect_left
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing, contextmanager
 from itertools import chain, pairwise
 from operator import itemgetter, lt
@@ -44,6 +44,7 @@ from crc32c import crc32c
 from faunadb.disk.files import DirectoryFile
 from faunadb.disk.lmdb_pages import (
     LMDB_MAJOR_VERSION,
+    READ_AHEAD_PAGES_MIN,
     DirectPageScan,
     PageScan,
     ReadAhead,
@@ -70,6 +71,7 @@ LOCK_BYTES = 4096 + 64 * READERS_MAX  # a header, and a cache line for each read
 WRITE_OUT_STEPS_MAX = 32  # so that the cost of a sync does not grow with the file
 CHECK_IN_PROCESS_BYTES_MAX = 16 << 20  # larger copies are checked in a subprocess
 CHECK_SLICE_BYTES = 4 << 20  # reading a slice may map up to 16 times as much
+CHECK_STEP_BYTES = 16 << 10  # the check advances its read-ahead after so many bytes
 READ_AHEAD_FROM_PAIRS = 256  # a shorter scan in blocks reads only the pages that it needs
 LIMITED_FROM_PLACES = 512  # a transaction that changes fewer places modifies few pages
 CRC_BYTES = 4
@@ -490,10 +492,16 @@ class LmdbEngines:
             except lmdb.Error as error:
                 raise Corrupt("snapshot", f"{path}: {error}") from error
 
-    def check(self, path: str, *, may_crash: bool = False, is_ordered: bool = False) -> int:
+    def check(
+        self,
+        path: str,
+        *,
+        may_crash: bool = False,
+        on_percent: Callable[[int], None] = lambda _: None,
+    ) -> int:
         is_large = (self._root / path / DATA_NAME).stat().st_size > CHECK_IN_PROCESS_BYTES_MAX
         check = check_in_subprocess if may_crash or is_large else check_integrity
-        return check(self._root / path, is_ordered=is_ordered)
+        return check(self._root / path, on_percent)
 
 
 def _create_lock_file(folder: Path) -> None:
@@ -512,75 +520,91 @@ def _create_lock_file(folder: Path) -> None:
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC), LOCK_NAME)
 
 
-def check_integrity(path: Path, *, is_ordered: bool = False) -> int:
+def check_integrity(path: Path, on_percent: Callable[[int], None] = lambda _: None) -> int:
     """Verify every key of the LMDB copy at `path` and return their number. Raises `Corrupt`.
 
     The copy is reopened for each slice, because mapped pages stay resident until they are unmapped.
+    The slice is then evicted from the page cache, which counts toward the memory limit.
     """
-    count, after = 0, b""
+    count, after, reported = 0, b"", 0
     while True:
-        env = _open_copy(path, is_ordered=is_ordered)
+        env = _open_copy(path, is_ordered=False)
+        file = DirectoryFile(os.open(path / DATA_NAME, os.O_RDONLY | os.O_CLOEXEC))
         try:
             with env.begin() as txn:
                 entries = int(txn.stat()["entries"])
-                read, last = _check_slice(txn, after)
+                read, last = _check_slice(txn, file.fd, after)
         except lmdb.Error as error:
             raise Corrupt("snapshot", f"{path.name}: {error}") from error
         finally:
             env.close()
-            _drop_page_cache(path / DATA_NAME)
+            file.drop_cache(0, 0)  # length 0 means the entire file
+            file.close()
         count += read
         if last == after:
             break
         after = last
+        if count < entries and (percent := 10 * count // entries * 10) > reported:
+            on_percent(reported := percent)
     if count != entries:
         raise Corrupt("snapshot", f"{path.name} has {count} readable keys, expected {entries}")
     return count
 
 
-def _drop_page_cache(path: Path) -> None:
-    """Evict a checked file from the page cache, which counts toward the memory limit."""
-    file = DirectoryFile(os.open(path, os.O_RDONLY | os.O_CLOEXEC))
-    file.drop_cache(0, 0)  # length 0 means the entire file
-    file.close()
-
-
-def _check_slice(txn: Any, after: bytes) -> tuple[int, bytes]:
-    """Verify one slice of keys after `after`. Return their number and the last key.
+def _check_slice(txn: Any, fd: int, after: bytes) -> tuple[int, bytes]:
+    """Verify one slice of keys after `after` in the file `fd`. Return their number and the last.
 
     Each key is also looked up from the root, because a corrupt branch page can hide an intact leaf.
+    The read-ahead window stays small, because the pages beyond the slice are evicted unused.
     """
-    count, size, last = 0, 0, after
+    os.posix_fadvise(fd, 0, 0, os.POSIX_FADV_RANDOM)
+    ahead = ReadAhead(fd, txn.stat()["psize"], after, AFTER_ALL_KEYS, READ_AHEAD_PAGES_MIN)
+    count, size, last, step_end = 0, 0, after, 0
     for key, value in _scan_forward(txn, after, AFTER_ALL_KEYS):
         if key == after:
             continue
         if txn.get(key) is None:
             raise Corrupt("snapshot", f"key {key.hex()} is not reachable from the tree root")
-        count, size, last = count + 1, size + len(value), key
+        count, size, last = count + 1, size + len(key) + len(value), key
         if size >= CHECK_SLICE_BYTES:
             break
+        if size >= step_end:
+            ahead.reached(key, len(value))
+            step_end = size + CHECK_STEP_BYTES
     return count, last
 
 
-def check_in_subprocess(path: Path, *, is_ordered: bool = False) -> int:
+def check_in_subprocess(path: Path, on_percent: Callable[[int], None] = lambda _: None) -> int:
     """Run `check_integrity` in a subprocess and return the number of keys. Raises `Corrupt`.
 
     A corrupt page can crash the reader, and a subprocess holds none of this process's locks.
     """
-    arguments = [str(path), str(os.getpid()), str(int(is_ordered))]
-    process = subprocess.run(  # noqa: S603 - our own interpreter and module
-        [sys.executable, "-P", "-m", "faunadb.disk.lmdb_check", *arguments],
+    last = ""
+    with subprocess.Popen(  # noqa: S603 - our own interpreter and module
+        [sys.executable, "-P", "-m", "faunadb.disk.lmdb_check", str(path), str(os.getpid())],
         env={"PYTHONPATH": os.pathsep.join(sys.path)},
         stdin=subprocess.DEVNULL,
-        capture_output=True,
-        check=False,
-    )
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+        errors="replace",
+    ) as process:
+        assert process.stdout is not None
+        assert process.stderr is not None
+        try:
+            for line in filter(None, map(str.strip, process.stderr)):
+                if line.isdecimal():
+                    on_percent(int(line))
+                else:
+                    last = line
+            count = process.stdout.read()
+        except BaseException:
+            process.kill()
+            raise
     if process.returncode != 0:
-        last = process.stderr.decode(errors="replace").strip().rpartition("\n")[2]
         raise Corrupt(
             "snapshot", f"integrity check of {path.name} exited with {process.returncode}: {last}"
         )
-    return int(process.stdout)
+    return int(count)
 
 
 def _open_copy(path: Path, *, is_ordered: bool) -> Any:

@@ -220,8 +220,16 @@ class ReadAhead:
     Note: this only gives advice, so it uses the newest version of the tree and verifies nothing.
     """
 
-    def __init__(self, fd: int, page_bytes: int, start: bytes, end: bytes) -> None:
+    def __init__(
+        self,
+        fd: int,
+        page_bytes: int,
+        start: bytes,
+        end: bytes,
+        window_pages_max: int = READ_AHEAD_PAGES_MAX,
+    ) -> None:
         self._fd, self._page_bytes, self._end = fd, page_bytes, end
+        self._window_pages_max = window_pages_max
         self._window_pages, self._has_large_values = READ_AHEAD_PAGES_MIN, False
         self._requests = self._request_from(start)
         # The requests that the scan has not passed: the key after each, and its number of pages.
@@ -244,7 +252,7 @@ class ReadAhead:
             while self._ahead_pages < self._window_pages:
                 self._ahead.append(next(self._requests))
                 self._ahead_pages += self._ahead[-1][1]
-        self._window_pages = min(2 * self._window_pages, READ_AHEAD_PAGES_MAX)
+        self._window_pages = min(2 * self._window_pages, self._window_pages_max)
 
     def _request_from(self, start: bytes) -> Iterator[tuple[bytes, int]]:
         """Request a branch's leaves or a large value at a time, and yield an item of `_ahead`."""

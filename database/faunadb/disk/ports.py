@@ -154,10 +154,12 @@ class Engines(Protocol):
         """
         ...
 
-    def check(self, path: str, *, may_crash: bool = False, is_ordered: bool = False) -> int:
+    def check(
+        self, path: str, *, may_crash: bool = False, on_percent: Callable[[int], None] = ...
+    ) -> int:
         """Verify every key of a state that is not open, and return their number.
 
         Raises `Corrupt`. With `may_crash`, it does so even if the damage kills the reader.
-        `is_ordered` makes it faster for a state that was written mostly in key order.
+        `on_percent` is called with the share of the keys that is verified, at most once per tenth.
         """
         ...

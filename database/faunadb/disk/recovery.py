@@ -346,8 +346,12 @@ class _StateOpener:
             self._notes.append(f"{path} was copied without a clean shutdown, so it was verified")
             verify = True
         if verify:
-            self._on_progress("checking the state's keys, which can take minutes for each GiB")
-            self._engines.check(path, may_crash=has_crashed(self._files) or checkpoint.is_damaged)
+            self._on_progress("checking the state's keys")
+            self._engines.check(
+                path,
+                may_crash=has_crashed(self._files) or checkpoint.is_damaged,
+                on_percent=lambda done: self._on_progress(f"checking the state's keys: {done} %"),
+            )
         with ExitStack() as on_error:
             engine = on_error.enter_context(closing(self._states.open(checkpoint.state)))
             with engine.read() as reader:

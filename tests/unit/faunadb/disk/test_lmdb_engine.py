@@ -5,6 +5,7 @@ docs/internals/safety.md.
 """
 
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -23,6 +24,7 @@ from faunadb.disk.lmdb_engine import (
     LmdbEngine,
     LmdbEngines,
     check_in_subprocess,
+    check_integrity,
 )
 from faunadb.errors import Corrupt
 from faunadb.store.keyspace import blocks as pair_blocks
@@ -326,6 +328,59 @@ def test_copy_passes_the_integrity_check(engine: LmdbEngine, tmp_path: Path) -> 
     assert 5000 == engines.check("copy") == check_in_subprocess(tmp_path / "copy")
     assert (tmp_path / "copy" / "data.mdb").stat().st_size == engine.data_bytes()
     assert (5000, 0) == (engine.usage().pairs, engine.reader_check())
+
+
+@pytest.mark.parametrize(("count", "value_bytes"), [(20_000, 400), (1000, 9000)])
+def test_integrity_check_reads_ahead_in_a_scattered_file(
+    engine: LmdbEngine,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    count: int,
+    value_bytes: int,
+) -> None:
+    """It requests nearly every page before it needs it, and few pages twice."""
+    pairs = [(b"key%040d" % n, (b"<%d>" % n).ljust(value_bytes)) for n in range(count)]
+    for first in range(8):
+        _put(engine, pairs[first::8])
+    used_bytes = engine.usage().used_bytes
+    engine.close()
+    sizes: list[int] = []
+    requested: set[bytes] = set()
+    late: list[bytes] = []
+    scan = lmdb_engine._scan_forward
+
+    def advise(fd: int, offset: int, size: int, advice: int) -> None:
+        if advice == os.POSIX_FADV_WILLNEED:
+            sizes.append(size)
+            requested.update(re.findall(rb"<\d+>", os.pread(fd, size, offset)))
+        elif advice == os.POSIX_FADV_DONTNEED:
+            requested.clear()
+
+    def watched_scan(txn: object, start: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
+        for key, value in scan(txn, start, end):
+            if value.rstrip() not in requested:
+                late.append(key)
+            yield key, value
+
+    monkeypatch.setattr(os, "posix_fadvise", advise)
+    monkeypatch.setattr(lmdb_engine, "_scan_forward", watched_scan)
+
+    assert count == check_integrity(tmp_path / "state-1")
+    assert len(late) < count // 100
+    assert sum(sizes) < 2 * used_bytes
+
+
+@pytest.mark.parametrize("may_crash", [False, True], ids=["in process", "in a subprocess"])
+def test_integrity_check_reports_its_progress(
+    engine: LmdbEngine, tmp_path: Path, may_crash: bool
+) -> None:
+    _put(engine, [(b"%d" % n, bytes(lmdb_engine.CHECK_SLICE_BYTES // 4)) for n in range(10)])
+    engine.close()
+    reported: list[int] = []
+
+    count = LmdbEngines(tmp_path).check("state-1", may_crash=may_crash, on_percent=reported.append)
+
+    assert (10, [40, 80]) == (count, reported)
 
 
 def test_write_beyond_the_map_is_reported_as_damage(tmp_path: Path) -> None:
