@@ -163,6 +163,8 @@ class ReadView:
                 self._meter.charge_sorting(bound.values)
         bounds = index_range(head, index, resolved_bound(lower, now), resolved_bound(upper, now))
         past = self._historical_ts(at, coll)
+        if past is None and self.snapshot_ts < index.since_us:
+            past = self.snapshot_ts  # The view of an event has a later schema than its snapshot.
         entries = self._live(bounds.start, bounds.end, reverse=reverse, past=past)
         if past is not None and past < index.since_us:
             context = self._index_context(self.schema.collections[coll], past)

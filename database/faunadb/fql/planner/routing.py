@@ -40,7 +40,7 @@ from faunadb.fql.syntax.simple import (
     Operation,
     Term,
 )
-from faunadb.model.schema import Path, TermPattern
+from faunadb.model.schema import IndexDefinition, Path, TermPattern
 
 _EQUALITIES = frozenset({"equals", "is in", "includes"})
 _INFALLIBLE_OPERATORS = frozenset({"==", "!=", "<", "<=", ">", ">="})
@@ -71,7 +71,12 @@ class TrackedView:
     def __init__(self, view: View) -> None:
         self.schema = view.schema
         self.get, self.rows = _current(view.get), _current(view.rows)
-        self.index_rows, self._view = _current(view.index_rows), view
+        self._index_rows, self._view = _current(view.index_rows), view
+
+    def index_rows(self, index: IndexDefinition, *args: Any, **options: Any) -> Any:
+        if self._view.snapshot_ts < index.since_us:  # The entries are computed from the history.
+            raise _Untracked("index_rows")
+        return self._index_rows(index, *args, **options)
 
     @property
     def bytes_read(self) -> int:

@@ -1,9 +1,9 @@
 """Historical reads of an index at a time before it was built.
 
-`at` expressions and cursors read the past, but an index is complete only from the transaction that
-finished its build, and a migration can replace it. For earlier times, the entries are computed from
-the documents as they were then. This is possible only for small collections. For larger ones the
-read fails, so it never returns a partial result.
+`at` expressions, cursors and events read the past, but an index is complete only from the
+transaction that finished its build, and a migration can replace it. For earlier times, the entries
+are computed from the documents as they were then. This is possible only for small collections. For
+larger ones the read fails, so it never returns a partial result.
 """
 
 from collections.abc import Iterator

@@ -15,8 +15,11 @@ from faunadb.fql.wire.tagged import TIME_SENTINEL
 from faunadb.model.codec import QueryResponse
 from faunadb.node.requests import Caller, ChangeList, FeedRequest, OpenedStream, Outcome, Query
 from faunadb.store import horizon
+from faunadb.store.catalog import definitions
 from faunadb.store.history.changes import PACKED_CHANGE, Change, KeyRange
+from faunadb.store.indexes import history
 from support.node.cluster import Cluster, Host
+from support.node.helpers import SECONDS
 
 ROOT = Caller()
 INDEXES = (
@@ -546,3 +549,36 @@ def test_event_mapper_can_generate_ids(host: Host) -> None:
 
     assert isinstance(response, QueryResponse)
     assert 1 == len(json.loads(response.data)["events"])
+
+
+def rebuild_by_kind(host: Host) -> None:
+    host.data("C.definition.update({indexes: {byKind: {values: [{field: 'm'}]}}}).name")
+    host.cluster.tick(SECONDS)
+
+
+@pytest.mark.parametrize("sync_documents_max", [0, 128])
+@pytest.mark.parametrize("call", ["count()", "reverse().first()!.n"])
+def test_event_finds_the_documents_of_an_index_that_was_built_later(
+    host: Host, monkeypatch: pytest.MonkeyPatch, sync_documents_max: int, call: str
+) -> None:
+    monkeypatch.setattr(definitions, "SYNC_BUILD_DOCUMENTS_MAX", sync_documents_max)
+    source_token = token(host, f"C.all().map(d => C.byKind('a').{call}).eventSource()")
+    host.data("C.create({id: '2', kind: 'a', n: 2})")
+    host.data("C.create({id: '3', kind: 'a', n: 3})")
+    rebuild_by_kind(host)
+    host.data("C.create({id: '4', kind: 'a', n: 4})")
+
+    assert [("add", 2), ("add", 3), ("add", 4)] == events(host, source_token)
+
+
+def test_event_is_an_error_if_a_large_index_that_it_calls_was_built_later(
+    host: Host, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(history, "VERSIONS_MAX", 1)
+    source_token = token(host, "C.where(d => C.byKind('a').nonEmpty()).eventSource()")
+    host.data("C.create({id: '2', kind: 'a', n: 2})")
+    rebuild_by_kind(host)
+
+    (event,) = page(host, source_token)["events"]
+
+    assert "The index `byKind` of `C` has no entries before" in event["error"]["message"]

@@ -241,6 +241,20 @@ def test_planned_feed_has_the_events_of_a_scan(seed: int, monkeypatch: pytest.Mo
             assert all_events(store, token, who, 100) == planned, source
 
 
+def test_feed_keeps_its_events_when_the_index_of_a_role_is_rebuilt() -> None:
+    store = EngineStore(typechecked=False)
+    setup(store.data, MEMBER)
+    token = store.data("Todo.all().map(.org).eventSource()")
+    create = "[1, 2, 3].forEach(org => Todo.create({org: org}))"
+    for text in (create, "Member.create({user: User('1'), org: 2})", create):
+        store.data(text)
+    store.data("Member.definition.update({indexes: {byUser: {values: [{field: 'org'}]}}}).name")
+
+    events = all_events(store, token, "@doc/User/1", 16)
+
+    assert ["1", "1", "2"] == [event["data"]["@int"] for event in events]
+
+
 CONFINED = [(OWNER, "Todo.all()"), (MEMBER, "Todo.all()"), ("t => true", f"Todo.where({OWNER})")]
 
 
