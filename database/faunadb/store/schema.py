@@ -285,7 +285,7 @@ def _staged(doc_id: int, data: Fields, active: Mapping[bytes, Any]) -> Collectio
     own = tuple(index for index in found.indexes if index.id not in numbers)
     aggregates = tuple(one for one in found.aggregates if one.id not in numbers)
     return msgspec.structs.replace(
-        found, indexes=own, aggregates=aggregates, declared_indexes=found.indexes
+        found, indexes=own, aggregates=aggregates, declared_indexes=found.backing_indexes
     )
 
 

@@ -385,7 +385,12 @@ def definition_fields(rt: Runtime, document: Document) -> dict[str, Any]:
         redefined = rt.redefined.get((document.coll, document.id))
         definition = redefined or rt.schema.collections.get(document.id)
         if definition is not None and definition.staged and isinstance(rt.view, StagedView):
-            definition = replace(definition, indexes=definition.staged.declared_indexes)
+            declared = definition.staged.declared_indexes
+            definition = replace(
+                definition,
+                indexes=tuple([one for one in declared if not one.is_aggregate]),
+                aggregates=tuple([one for one in declared if one.is_aggregate]),
+            )
         _add_collection_status(definition, fields)
     return fields
 
@@ -395,15 +400,18 @@ def _add_collection_status(definition: CollectionDefinition | None, fields: dict
 
     Indexes and unique constraints get their status, and index values get their default order.
     Unique constraints are listed before check constraints. `history_days` is omitted if history is
-    retained forever.
+    retained forever. An index whose entries are complete has the status of its aggregates.
     """
     if fields.setdefault("history_days", 0) is None:
         del fields["history_days"]
     indexes = {}
     for name, index in fields.get("indexes", {}).items():
         built = None if definition is None else definition.index(name)
+        is_complete = built is None or built.status is IndexStatus.COMPLETE
+        if is_complete and definition is not None:
+            built = definition.aggregates_of(name) or built
         status = "complete" if built is None else built.status.value
-        queryable = index.get("queryable", status == "complete")
+        queryable = index.get("queryable", is_complete)
         indexes[name] = {**index, "queryable": queryable, "status": status, **_reason(built)}
         if "values" in index:
             values = [{"field": "", "order": "asc", **value} for value in index["values"]]

@@ -5,15 +5,17 @@ import sys
 from collections.abc import Callable
 from types import FrameType
 from typing import Any
+from unittest.mock import Mock
 
 import msgspec
 import pytest
 
+from faunadb.errors import QueryError
 from faunadb.fql.fsl.printer import print_definition
 from faunadb.fql.planner import planner
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.model.schema import SystemCollection
-from faunadb.store.catalog import definitions
+from faunadb.store.catalog import definitions, index_backfill
 from faunadb.store.catalog.usage import exceeded_quota
 from faunadb.store.history.mvcc_gc import RemovalPlanner
 from faunadb.store.keyspace import keys
@@ -219,6 +221,59 @@ def test_index_stays_usable_while_its_aggregates_are_built(monkeypatch: pytest.M
     while store.build_step():
         pass
     assert (4, {"aggregates"}) == explained(store, "T.byCity('c0').count()")
+
+
+def index_state(store: EngineStore) -> Any:
+    return store.data("let i = T.definition.indexes.byCity; [i.status, i.queryable, i.reason]")
+
+
+@pytest.mark.parametrize("schema", ["active", "staged"])
+@pytest.mark.parametrize("before", ["", "; aggregates [count]"])
+def test_index_is_not_complete_before_its_aggregates(
+    monkeypatch: pytest.MonkeyPatch, schema: str, before: str
+) -> None:
+    store = store_with(f"index byCity {{ terms [.city]{before} }}")
+    monkeypatch.setattr(definitions, "SYNC_BUILD_DOCUMENTS_MAX", 0)
+
+    push(store, BY_CITY, staged=schema == "staged")
+
+    assert ["building", True, None] == index_state(store)
+    store.data("T.definition.update({ indexes: T.definition.indexes }).name")  # can be written back
+    while store.build_step():
+        pass
+    assert ["complete", True, None] == index_state(store)
+
+
+def test_index_reports_the_failure_of_its_aggregates(monkeypatch: pytest.MonkeyPatch) -> None:
+    store = store_with("index byCity { terms [.city] }")
+    monkeypatch.setattr(definitions, "SYNC_BUILD_DOCUMENTS_MAX", 0)
+    push(store, BY_CITY)
+    failure = QueryError("invalid_request", "It is too large.")
+    monkeypatch.setattr(index_backfill, "count_document", Mock(side_effect=failure))
+
+    while store.build_step():
+        pass
+
+    reason = "The document with id 1 cannot be indexed. It is too large."
+    assert ["failed", True, reason] == index_state(store)
+    assert (4, {"index"}) == explained(store, "T.byCity('c0').count()")
+
+
+def test_dropping_unbuilt_aggregates_frees_their_history(monkeypatch: pytest.MonkeyPatch) -> None:
+    """This is the remedy for a full disk, on which the build cannot end."""
+    store = store_with("index byCity { terms [.city] }")
+    monkeypatch.setattr(definitions, "SYNC_BUILD_DOCUMENTS_MAX", 0)
+    push(store, BY_CITY)
+    store.data("T.all().forEach(.delete())")
+    remove_history(store)
+    assert 24 == stored_count(store, keys.collection_prefix(0, 1024))
+    drop = "T.definition.update({ indexes: { byCity: { aggregates: null } } }).name"
+
+    assert scan_data.evaluate(store, drop)[1].only_deletes
+    store.data(drop)
+
+    remove_history(store)
+    assert 0 == stored_count(store, keys.collection_prefix(0, 1024))
 
 
 def test_renamed_field_keeps_its_totals() -> None:
