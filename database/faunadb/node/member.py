@@ -229,6 +229,9 @@ class Member:
         if self._is_starting_to_lead and self.leadership.start():
             self.router.leader_changed()
         stall_ticks = int(self._log.oldest_sync_age_s() / TICK_S)
+        if self.core.role is Role.LEADER:
+            # A pause of this process also stops the WAL thread, but is no reason to step down.
+            stall_ticks = min(stall_ticks, self._stall_ticks + count)
         if stall_ticks != self._stall_ticks:
             self._stall_ticks = stall_ticks
             self._effects.step(DiskState(stall_ticks=stall_ticks))

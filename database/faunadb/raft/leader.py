@@ -44,6 +44,9 @@ from faunadb.raft.state import NO_MEMBER, State
 
 PROBE_BYTES_MAX = 16 * 1024  # of entries; see `_needs_empty_probe`
 FIRST_LOG_BYTES_MAX = 8 * 1024 * 1024  # a peer with an empty log gets a snapshot instead of more
+# While this much is uncommitted, a follower counts as needing at least this many minimum timeouts
+# for a sync. See `disk_stalled`.
+LARGE_WRITE_BYTES, LARGE_WRITE_TIMEOUTS = 1024 * 1024, 2
 
 # ---------------------------------------------------------------- leadership
 
@@ -666,9 +669,14 @@ def disk_stalled(s: State) -> None:
 
     One fast voter is not enough. If every quorum includes a slow disk, each commit waits for it
     under any leader, and an election would only add an outage.
+
+    The leader syncs a large entry while the followers are still receiving it, so their reports
+    describe smaller writes. The entry commits as soon as a quorum of them has really been faster.
     """
+    is_large = s.uncommitted_bytes >= LARGE_WRITE_BYTES
+    ticks_min = LARGE_WRITE_TIMEOUTS * s.timing.minimum if is_large else 0
     syncs = {
-        member: peer.expected_sync_ticks(s.now)
+        member: max(ticks_min, peer.expected_sync_ticks(s.now))
         for member, peer in s.peers.items()
         if peer.round_acked and peer.is_in_contact(s.now, s.timing)
     }

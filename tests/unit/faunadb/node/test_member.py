@@ -53,6 +53,17 @@ def test_member_campaigns_as_soon_as_disk_recovers() -> None:
     assert [host] == cluster.leaders()
 
 
+def test_pause_of_the_leader_does_not_count_as_a_stalled_disk(three: Cluster) -> None:
+    """The sync is old when the process resumes, but only the ticks from then on count."""
+    (leader,) = three.leaders()
+    leader.log.sync_age_s = 10.0
+
+    three.tick(CoreConfig().election_ticks - 1)
+    assert [leader] == three.leaders()
+    three.tick()
+    assert leader not in three.leaders()
+
+
 # ---------------------------------------------------------------- one member
 
 

@@ -21,6 +21,7 @@ from faunadb.raft.events import (
     Role,
     Token,
 )
+from faunadb.raft.leader import LARGE_WRITE_BYTES
 from faunadb.raft.messages import (
     VoteRequest,
     VoteResponse,
@@ -153,6 +154,25 @@ def test_leader_steps_down_for_its_disk_only_if_a_quorum_is_faster(voters: int) 
 
         has_faster_quorum = 2 * states.count("fast") > voters
         assert has_faster_quorum == (core(cluster, 1).role is Role.FOLLOWER), states
+
+
+@pytest.mark.parametrize(("slow", "timeouts"), [({1}, 1), ({1, 2}, 4), ({1, 2, 3}, 4)])
+def test_leader_gets_longer_for_a_large_entry_until_a_quorum_has_synced_it(
+    slow: set[int], timeouts: int
+) -> None:
+    """The followers report no stall, as when they are still receiving the entry."""
+    cluster = cluster_with_leader()
+    cluster.manual_sync.update(slow)
+    cluster.step(1, Proposed([bytes(LARGE_WRITE_BYTES)]))
+
+    for tick in range(timeouts * CONFIG.election_ticks):
+        cluster.step(1, DiskState(tick))
+        cluster.tick_all()
+        cluster.run_until_idle()
+    assert core(cluster, 1).role is Role.LEADER
+    cluster.step(1, DiskState(timeouts * CONFIG.election_ticks))
+
+    assert core(cluster, 1).role is Role.FOLLOWER
 
 
 def test_candidate_does_not_time_out_while_it_syncs_its_vote() -> None:
