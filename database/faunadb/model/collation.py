@@ -21,7 +21,6 @@ import unicodedata
 from codecs import charmap_decode, utf_16_be_encode
 from functools import cache
 from itertools import groupby
-from typing import Any, Protocol
 
 from pyuca.collator import Collator_10_0_0
 
@@ -34,6 +33,8 @@ _COMMON_SECONDARY, _COMMON_TERTIARY = b"\x02\x20", b"\x02"
 _IGNORED = [chr(code) for code in (*range(9), *range(14, 32), 127)]
 _HANGUL = range(0xAC00, 0xD7A4)  # The table lists only the letters of these syllables.
 _SUPPLEMENTARY = re.compile("[\U00010000-\U0010ffff]")
+_IMPLICIT_WEIGHTS = re.compile("@implicitweights ([^#]*)")  # a range of code points and its base
+_HEXADECIMAL = re.compile("[0-9A-F]+")
 
 
 class StringKey(bytes):
@@ -42,21 +43,41 @@ class StringKey(bytes):
     __slots__ = ()
 
 
-class _Collator(Protocol):
-    table: Any
+class _Collator(Collator_10_0_0):  # type: ignore[misc]
+    """A collator that parses the table's rules for a character when it first meets it.
 
-    def collation_elements(self, normalized_string: str) -> list[list[int]]: ...
+    Parsing the whole table would block the event loop for 0.3 s. `rules` holds the unparsed lines
+    by their first code point.
+    """
 
-    def implicit_weight(self, cp: int) -> list[list[int]]: ...
+    def load(self, filename: str) -> None:
+        self.rules: dict[int, str] = {}
+        with open(filename, encoding="utf-8") as lines:  # noqa: PTH123 - a core imports no pathlib
+            for line in lines:
+                if line[0] not in "#@\n":
+                    code = int(line[:5], 16)
+                    self.rules[code] = self.rules.get(code, "") + line[: line.index("#") + 1]
+                elif match := _IMPLICIT_WEIGHTS.match(line):
+                    self.implicit_weights.append(_numbers(match[1]))
 
-    def sort_key_from_collation_elements(self, elements: list[list[int]]) -> tuple[int, ...]: ...
+    def collation_elements(self, normalized_string: str) -> list[list[int]]:
+        for code in map(ord, normalized_string):
+            if rules := self.rules.get(code):
+                for rule in rules.split("#")[:-1]:
+                    codes, *elements = map(_numbers, rule.split("["))
+                    self.table.add(codes, elements)
+                self.rules[code] = ""
+        found: list[list[int]] = super().collation_elements(normalized_string)
+        return found
+
+
+def _numbers(text: str) -> list[int]:
+    return [int(digits, 16) for digits in _HEXADECIMAL.findall(text)]
 
 
 @cache
 def _collator() -> _Collator:
-    """Load the collation table on first use, which takes 0.1 s and 10 MB."""
-    collator: _Collator = Collator_10_0_0()
-    return collator
+    return _Collator()
 
 
 @cache
@@ -111,14 +132,14 @@ def _weights(text: str) -> tuple[int, ...]:
     decomposition or combining class, so the result does not depend on Python's Unicode data.
     """
     collator, elements = _collator(), []
-    listed = collator.table.root.children
+    listed = collator.rules
     for is_known, codes in groupby(map(ord, text), lambda code: code in listed or code in _HANGUL):
         if is_known:
             part = unicodedata.normalize("NFD", "".join(map(chr, codes)))
             elements += collator.collation_elements(part)
         else:
             elements += [element for code in codes for element in collator.implicit_weight(code)]
-    return collator.sort_key_from_collation_elements(elements)
+    return tuple(collator.sort_key_from_collation_elements(elements))
 
 
 def code_unit_key(text: str) -> StringKey:
