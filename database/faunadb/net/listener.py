@@ -20,7 +20,7 @@ from typing import Any
 
 BACKLOG = 1024
 HANDSHAKE_S = 10.0
-ACCEPT_BATCH = 32  # connections per iteration of the event loop
+ACCEPT_BATCH = 8  # per iteration of the event loop; a TLS handshake takes up to 4 ms of it
 ACCEPT_RETRY_S = 0.1  # pause after a failed accept, such as for too many open files
 CLOSING_MAX = 8  # evicted sockets that may exceed the limit until the event loop closes them
 INTERNAL_CONNECTIONS_MAX = 128  # the default limit of the admin port and of the peer port

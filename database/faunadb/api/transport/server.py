@@ -159,7 +159,7 @@ class _Connection(asyncio.Protocol):
         # uvloop transports implement the interface of asyncio.Transport without subclassing it.
         transport = cast("asyncio.Transport", transport)
         transport.set_write_buffer_limits(high=_WRITE_BUFFER_BYTES)
-        self._paced = PacedTransport(transport)
+        self._paced = PacedTransport(transport, self._on_room)
         self._transport = transport = cast("asyncio.Transport", self._paced)
         self._intake = Intake(self._state.input, transport, self._on_authenticated)
         self._intake.source = (transport.get_extra_info("peername") or ("",))[0]
@@ -210,18 +210,19 @@ class _Connection(asyncio.Protocol):
         self._protocol = None  # free its buffers without waiting for the garbage collector
 
     def pause_writing(self) -> None:
-        if self._paced.pause() and self._protocol is not None:
-            self._protocol.pause()
+        self._paced.pause()
 
     def resume_writing(self) -> None:
         self._closing_since_s = None
-        has_room = self._paced.resume()
+        self._paced.resume()
+
+    def _on_room(self, has_room: bool) -> None:  # noqa: FBT001 - a callback
         if self._protocol is None:
             return
         if has_room:
             self._protocol.resume()
         else:
-            self._protocol.pause()  # restarts the write timeout, because the client is reading
+            self._protocol.pause()  # restarts the write timeout if the client is reading
 
     def expire(self, now_s: float) -> None:
         # Closing waits for the unsent output, even if that is too little to pause the connection.

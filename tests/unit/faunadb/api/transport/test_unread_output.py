@@ -7,6 +7,7 @@ import h2.settings
 import pytest
 
 from faunadb.api.limits import MIB
+from faunadb.api.transport.paced_transport import STEP_BYTES
 from faunadb.api.transport.server import HttpServer
 from faunadb.model.codec import QueryResponse
 from faunadb.node.tenants.budget import MemoryBudget
@@ -125,5 +126,40 @@ def test_http2_response_is_counted_once_with_any_window(window_mib: int) -> None
 
             assert 6 * MIB <= memory.client_bytes <= 8 * MIB
             assert not connection.is_closed
+
+    asyncio.run(main())
+
+
+def test_fast_client_gets_large_responses_in_steps_and_in_order() -> None:
+    async def main() -> None:
+        database, data = FakeDatabase(), bytes(range(251)) * 20_000
+        database.outcome = QueryResponse(200, data, "", 1, 1)
+        async with memory_server(database) as server:
+            connection = MemoryConnection(server)
+            connection._protocol.data_received(http1_query() * 2)
+            steps = []
+            for _ in range(20):
+                steps.append(connection.take())
+                await asyncio.sleep(0)
+
+            assert 2 == b"".join(steps).count(data)
+            assert max(map(len, steps)) < 3 * STEP_BYTES  # One response ends and the next begins.
+            assert 0 == server.state.unsent_bytes
+
+    asyncio.run(main())
+
+
+def test_partly_read_response_counts_in_full() -> None:
+    async def main() -> None:
+        database = FakeDatabase()
+        database.outcome = QueryResponse(200, b"1" * 4 * MIB, "", 1, 1)
+        async with memory_server(database) as server:
+            connection = SlowConnection(server)
+            await connection.send(http1_query())
+            for _ in range(8):
+                connection.read()
+            pass_time(server, 1)
+
+            assert server.state.unsent_bytes > 4 * MIB
 
     asyncio.run(main())
