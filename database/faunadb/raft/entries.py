@@ -87,14 +87,16 @@ def join_entries(entries: Iterable[Entry]) -> bytes:
 
 
 def split_entries(block: bytes | memoryview) -> tuple[Entry, ...]:
-    """Decode a block. Raises `Malformed` if it is invalid or its indexes are not consecutive."""
-    view = memoryview(block)
+    """Decode a block. Raises `Malformed` if it is invalid or its indexes are not consecutive.
+
+    A `bytes` block that consists of one entry is not copied.
+    """
     entries: list[Entry] = []
-    offset, size, header_bytes, previous_index = 0, len(view), ENTRY_HEADER.size, None
+    offset, size, header_bytes, previous_index = 0, len(block), ENTRY_HEADER.size, None
     while offset < size:
         if offset + header_bytes > size:
             raise Malformed("entry header is truncated")
-        length, kind, term, index = ENTRY_HEADER.unpack_from(view, offset)
+        length, kind, term, index = ENTRY_HEADER.unpack_from(block, offset)
         end = offset + header_bytes + length
         if length > ENTRY_BYTES_MAX or end > size:
             raise Malformed(f"entry {index} is truncated or too long")
@@ -103,7 +105,7 @@ def split_entries(block: bytes | memoryview) -> tuple[Entry, ...]:
             raise Malformed(f"entry {index} is of unknown kind {kind}")
         if previous_index is not None and index != previous_index + 1:
             raise Malformed(f"entry {index} cannot follow entry {previous_index}")
-        entries.append(Entry(term, index, entry_kind, bytes(view[offset:end])))
+        entries.append(Entry(term, index, entry_kind, bytes(block[offset:end])))
         offset, previous_index = end, index
     return tuple(entries)
 

@@ -4,7 +4,7 @@ A tenant decides only how a request is scheduled and limited, never what it may 
 cached until a database or a key changes.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection
 from contextlib import AbstractContextManager
 from operator import itemgetter
 from zlib import crc32
@@ -24,6 +24,7 @@ from faunadb.store.keyspace.blocks import key_of
 from faunadb.store.keyspace.ports import Reader
 
 CACHED_BYTES_MAX = 4 * 1024 * 1024
+SEARCHED_WRITES_MAX = 50_000  # about 10 ms of the event loop
 _owner_of = itemgetter(keys.OWNER)
 _WATCHED = frozenset(
     int(coll).to_bytes(4, "big") for coll in (SystemCollection.DATABASE, SystemCollection.KEY)
@@ -53,9 +54,12 @@ class TenantDirectory:
             self._tenants.put(caller, tenant, caller_bytes(caller))
         return tenant
 
-    def applied(self, writes: Iterable[tuple[bytes, bytes]]) -> None:
-        """Forget all tenants if transactions wrote a database or a key."""
-        if self._tenants and not _WATCHED.isdisjoint(map(_owner_of, map(key_of, writes))):
+    def applied(self, writes: Collection[tuple[bytes, bytes]]) -> None:
+        """Forget all tenants if transactions wrote a database, a key, or too much to search."""
+        if self._tenants and (
+            len(writes) > SEARCHED_WRITES_MAX
+            or not _WATCHED.isdisjoint(map(_owner_of, map(key_of, writes)))
+        ):
             self._tenants.clear()
 
     def _resolve(self, caller: Caller, ts: int) -> Tenant:

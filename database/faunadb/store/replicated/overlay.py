@@ -149,16 +149,29 @@ class Overlay:
 
     def prune(self, through: int) -> None:
         """Drop the entries up to index `through`, which every open reader must already contain."""
-        pairs, entries, removed = self._pairs, self._entries, []
+        pairs, entries, dropped = self._pairs, self._entries, []
         while entries and entries[0][0] <= through:
             _, transaction = entries.popleft()
-            for key in dict(transaction.writes):  # A replayed transaction may repeat a key.
-                del pairs[key]
-                removed.append(key)
+            dropped.append(transaction.writes)
             if transaction.request is not None:
                 self._requests.pop(transaction.request, None)  # A stale leader may repeat it.
-        if removed:
+        count = sum(map(len, dropped))
+        if count > RECENT_KEYS_MAX and len(pairs) - count < count // 4 and not self._staged_count:
+            self._rebuild()
+        elif count:
+            # A replayed transaction may repeat a key.
+            removed = [key for writes in dropped for key in dict(writes)]
+            for key in removed:
+                del pairs[key]
             self._keys.remove(removed, pairs)
+
+    def _rebuild(self) -> None:
+        """Keep only the writes of `_entries`, without visiting the keys of a large dropped one."""
+        self._pairs.clear()
+        self._keys.clear()
+        for _, transaction in self._entries:
+            self._pairs.update(transaction.writes)
+        self._keys.add(self._pairs)
 
     def over(self, reader: Reader) -> "TipReader":
         """Return a reader of the tip. Its scans are valid until the next `append` or `prune`."""
@@ -207,6 +220,9 @@ class _SortedKeys:
             for key in removed:
                 self._older.discard(key)
         self._has_older = bool(self._older)
+
+    def clear(self) -> None:
+        self._recent, self._older, self._has_older = [], SortedList(), False
 
     def has_between(self, start: bytes, end: bytes) -> bool:
         """Return whether there is a key in [start, end)."""

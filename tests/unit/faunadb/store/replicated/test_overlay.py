@@ -61,6 +61,29 @@ def test_tip_is_independent_of_apply_progress(
     assert 0 == len(harness.overlay)
 
 
+@pytest.mark.parametrize("is_staged", [False, True])
+@pytest.mark.parametrize("later_count", [0, 3, RECENT_KEYS_MAX + 1, 9 * RECENT_KEYS_MAX])
+def test_pruning_a_large_transaction_keeps_the_later_writes(
+    later_count: int, *, is_staged: bool
+) -> None:
+    harness = StoreHarness()
+    overlay = Overlay(harness.machine.record)
+    first, ts = overlay.last_index + 1, overlay.last_ts + 1
+    large = tuple((b"x%05d-first..." % n, b"1") for n in range(5 * RECENT_KEYS_MAX))
+    later = tuple((b"x%05d-second.." % n, b"2") for n in range(later_count))
+    overlay.append((9, first), Transaction(ts, ts, large))
+    if is_staged:
+        overlay.stage(later)
+        overlay.prune(first)
+    overlay.append((9, first + 1), Transaction(ts + 1, ts + 1, later))
+
+    with harness.kv.read() as reader:
+        tip = overlay.over(reader)
+        overlay.prune(first)
+        assert later == tuple(tip.scan(b"x", b"y"))
+        assert tip.get(large[0][0]) is None
+
+
 def test_disable_writes_takes_effect_at_tip() -> None:
     """A recovered incarnation accepts no client writes until they are enabled again."""
     harness = StoreHarness()
