@@ -1,6 +1,9 @@
 """The memory budget of three members, each in a cgroup with the smallest supported limit.
 
-Clients use TLS, as they do by default on Kubernetes.
+Clients use TLS, as they do by default on Kubernetes. There, a member's CPU request gives it a
+cgroup weight, and the clients run on other machines. Here too, each member has a weight. This
+process has a smaller one, so that its hundreds of client threads do not take the members' CPU time.
+A weight is not a limit: the clients get all the time that the members leave.
 
 To add an attack, write a function that returns its requests, and add it to `BURSTS` or
 `EXPANSIONS`. Each attack runs alone, and all of them also run at once. Meanwhile, another tenant
@@ -32,13 +35,14 @@ from faunadb.server.process.memory import LIMIT_BYTES_MIN
 from support.fql import shapes
 from support.process.cluster import CONNECTION_ERRORS, SECRET, Cluster, MemberProcess, cluster
 from support.process.markers import needs_root
-from support.process.memory_limit import Limit, memory_limit
+from support.process.memory_limit import Limit, memory_limit, own_cpu_weight
 from support.texts import incompressible_text
 
 pytestmark = [pytest.mark.process, pytest.mark.extended, needs_root]
 MIB = 1024 * 1024
 TIMEOUT_S = 120
 UNREAD_S = 5.0
+MEMBER_CPU_WEIGHT, CLIENTS_CPU_WEIGHT = 2.0, 0.5  # as multiples of the default
 SMALL_QUERIES = ("Row.byId(1)!.id", "Row.create({}).id")
 TEXT = 'let s = Array.sequence(0, 16).fold("x", (s, _) => s + s)\n'  # 64 KiB
 
@@ -257,7 +261,9 @@ def target() -> Iterator[Target]:
     arguments = ["--election-timeout-ms", timeout_ms] if timeout_ms else []
     with contextlib.ExitStack() as stack:
         limits = [stack.enter_context(memory_limit(LIMIT_BYTES_MIN)) for _ in range(3)]
-        programs = {n: limit.program for n, limit in enumerate(limits, 1)}
+        programs = {
+            n: limit.program_with_cpu_weight(MEMBER_CPU_WEIGHT) for n, limit in enumerate(limits, 1)
+        }
         members = stack.enter_context(
             cluster(3, programs=programs, https=True, arguments=arguments)
         )
@@ -267,7 +273,8 @@ def target() -> Iterator[Target]:
         rows = ["Collection.create({name: 'Row'})", "Row.create({id: 1})"]
         victim = create_tenant(leader, "other", rows)
         members.wait_for_catch_up()
-        yield Target(members, limits, secrets, victim)
+        with own_cpu_weight(CLIENTS_CPU_WEIGHT):
+            yield Target(members, limits, secrets, victim)
 
 
 @contextlib.contextmanager

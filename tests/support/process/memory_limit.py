@@ -22,7 +22,12 @@ class Limit:
     @property
     def program(self) -> tuple[str, ...]:
         """The command that runs `faunadb` inside the cgroup."""
-        return ("sh", "-c", 'echo $$ > "$0" && exec "$@"', f"{self.path}/cgroup.procs", *PROGRAM)
+        return (*_joining(self.path), *PROGRAM)
+
+    def program_with_cpu_weight(self, factor: float) -> tuple[str, ...]:
+        """Like `program`, but its threads and workers share `factor` times the default weight."""
+        cgroups.weigh(self.path.name, factor)
+        return (*_joining(_cpu_hierarchy() / self.path.name), *self.program)
 
     def counter(self, name: str) -> int:
         """Return a counter such as `oom_kill` or `pgmajfault`."""
@@ -43,6 +48,32 @@ def memory_limit(limit_bytes: int) -> contextlib.AbstractContextManager[Limit]:
 
 def cpu_limit(cpus_count: int) -> contextlib.AbstractContextManager[Limit]:
     return _limit(cpus_count * CPU_PERIOD_US, "cpu.max", "cpu.cfs_quota_us")
+
+
+@contextlib.contextmanager
+def own_cpu_weight(factor: float) -> Iterator[None]:
+    """Make all threads of this process share `factor` times the default CPU weight."""
+    lines = [line.split(":", 2) for line in Path("/proc/self/cgroup").read_text().splitlines()]
+    homes = {name: path.lstrip("/") for _, names, path in lines for name in names.split(",")}
+    home = _cpu_hierarchy() / homes["cpu" if "cpu" in homes else ""]
+    with cpu_limit(os.cpu_count() or 1) as unlimited:
+        cgroups.weigh(unlimited.path.name, factor)
+        (unlimited.path / "cgroup.procs").write_text(str(os.getpid()))
+        try:
+            yield
+        finally:
+            home = home if home.is_dir() else _cpu_hierarchy()  # in a container
+            (home / "cgroup.procs").write_text(str(os.getpid()))
+
+
+def _cpu_hierarchy() -> Path:
+    trees = cgroups.hierarchies()
+    return next((tree for tree in trees.all if (tree / "cpu.shares").exists()), trees.main)
+
+
+def _joining(cgroup: Path) -> tuple[str, ...]:
+    """Return the prefix of a command that runs inside `cgroup`."""
+    return "sh", "-c", 'echo $$ > "$0" && exec "$@"', f"{cgroup}/cgroup.procs"
 
 
 @contextlib.contextmanager

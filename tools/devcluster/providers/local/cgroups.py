@@ -140,13 +140,13 @@ def limit(name: str, cpus: float) -> None:
             (tree / name / "cpu.cfs_quota_us").write_text(str(quota_us or -1))
 
 
-def weigh(name: str, factor: int) -> None:
+def weigh(name: str, factor: float) -> None:
     """Give a cgroup `factor` times the default share of the CPUs while they are busy."""
     trees = hierarchies()
     file, default = ("cpu.weight", 100) if trees.version == 2 else ("cpu.shares", 1024)
     for tree in trees.all:
         if (tree / name / file).exists():
-            (tree / name / file).write_text(str(default * factor))
+            (tree / name / file).write_text(str(round(default * factor)))
 
 
 def kill_all(name: str) -> None:
