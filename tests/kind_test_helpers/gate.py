@@ -109,19 +109,14 @@ class _Handler(BaseHTTPRequestHandler):
             return
         body = self.rfile.read(int(self.headers.get("Content-Length") or 0))
         api = self.gate.api
-        upstream = http.client.HTTPSConnection(
-            api.host, api.port, context=api.context, timeout=WATCH_SECONDS_MAX
-        )
-        with contextlib.closing(upstream), contextlib.suppress(OSError, http.client.HTTPException):
-            kept = {name: self.headers[name] for name in FORWARDED_HEADERS if name in self.headers}
-            upstream.request(self.command, self.path, body or None, {**kept, **api.authorization})
-            response = upstream.getresponse()
+        kept = {name: self.headers[name] for name in FORWARDED_HEADERS if name in self.headers}
+        with contextlib.suppress(OSError, http.client.HTTPException):
             if "watch=" in self.path:
-                self._stream(response)
+                with contextlib.closing(api.connect(WATCH_SECONDS_MAX)) as upstream:
+                    upstream.request("GET", self.path, None, {**kept, **api.authorization})
+                    self._stream(upstream.getresponse())
             else:
-                self._respond(
-                    response.status, response.headers["Content-Type"], response.read(), body
-                )
+                self._respond(*api.request(self.command, self.path, body or None, kept), body)
             return
         self.close_connection = True  # as if the API server had cut it
 

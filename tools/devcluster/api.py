@@ -5,6 +5,7 @@ JSON kubeconfig. A response with status 400 or higher raises `Refused` with the 
 """
 
 import base64
+import contextlib
 import http.client
 import json
 import ssl
@@ -12,7 +13,7 @@ import tempfile
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
 from devcluster.failures import Unavailable
@@ -29,6 +30,22 @@ class Refused(Exception):
         self.status = status
 
 
+class Response(NamedTuple):
+    """A complete HTTP response."""
+
+    status: int
+    content_type: str
+    content: bytes
+
+
+class _IdleConnections(list[http.client.HTTPSConnection]):
+    """Connections that are kept for later requests. Threads can share the list."""
+
+    def __del__(self) -> None:
+        for connection in self:
+            connection.close()
+
+
 @dataclass(frozen=True, slots=True)
 class Api:
     """The address of an API server and the credentials for it."""
@@ -37,6 +54,7 @@ class Api:
     port: int
     context: ssl.SSLContext
     authorization: Mapping[str, str] = field(default_factory=dict)  # the header, for a token
+    _idle: _IdleConnections = field(default_factory=_IdleConnections, init=False, compare=False)
 
     @classmethod
     def of(cls, kubeconfig: Mapping[str, Any]) -> "Api":
@@ -85,11 +103,11 @@ class Api:
 
     def await_change(self, path: str, version: str, seconds_max: int) -> None:
         """Wait until a list changes after the resource version `version`, or for `seconds_max`."""
-        self._send(
-            "GET",
-            f"{path}?watch=1&resourceVersion={version}&timeoutSeconds={seconds_max}",
-            first_line=True,
-        )
+        url = f"{path}?watch=1&resourceVersion={version}&timeoutSeconds={seconds_max}"
+        with contextlib.closing(self.connect()) as connection:
+            connection.request("GET", url, None, dict(self.authorization))
+            response = connection.getresponse()
+            _check_status(response.status, response.readline())
 
     def create(self, path: str, body: Json) -> Json:
         return self._json("POST", path, body)
@@ -105,6 +123,39 @@ class Api:
 
     def delete(self, path: str, body: Json | None = None) -> Json:
         return self._json("DELETE", path, body)
+
+    def connect(self, timeout_s: float = REQUEST_TIMEOUT_S) -> http.client.HTTPSConnection:
+        """Return a new connection, which the caller closes."""
+        return http.client.HTTPSConnection(
+            self.host, self.port, context=self.context, timeout=timeout_s
+        )
+
+    def request(
+        self, method: str, path: str, payload: bytes | None, headers: Mapping[str, str]
+    ) -> Response:
+        """Send a request with the credentials, and return the response, whatever its status.
+
+        Reads reuse a connection, because tests poll, and a TLS handshake takes more CPU time than a
+        read. Writes do not, because they cannot be repeated if the server has closed it.
+        """
+        headers = {**headers, **self.authorization}
+        if method != "GET":
+            with contextlib.closing(self.connect()) as connection:
+                return _exchange(connection, method, path, payload, headers)
+        try:
+            connection = self._idle.pop()
+        except IndexError:
+            connection = self.connect()
+        is_reused = connection.sock is not None
+        try:
+            try:
+                return _exchange(connection, method, path, payload, headers)
+            except (ConnectionError, ssl.SSLError):
+                if not is_reused:
+                    raise
+            return _exchange(connection, method, path, payload, headers)
+        finally:
+            self._idle.append(connection)
 
     def _json(
         self,
@@ -122,23 +173,34 @@ class Api:
         path: str,
         body: Json | None = None,
         content_type: str = "application/json",
-        *,
-        first_line: bool = False,
     ) -> bytes:
-        connection = http.client.HTTPSConnection(
-            self.host, self.port, context=self.context, timeout=REQUEST_TIMEOUT_S
-        )
-        try:
-            payload = None if body is None else json.dumps(body)
-            headers = {"Content-Type": content_type} if payload else {}
-            connection.request(method, path, payload, {**headers, **self.authorization})
-            response = connection.getresponse()
-            content = response.readline() if first_line else response.read()
-        finally:
-            connection.close()
-        if response.status >= http.client.BAD_REQUEST:
-            raise Refused(response.status, _message(content))
-        return content
+        payload = None if body is None else json.dumps(body).encode()
+        headers = {"Content-Type": content_type} if payload else {}
+        response = self.request(method, path, payload, headers)
+        _check_status(response.status, response.content)
+        return response.content
+
+
+def _exchange(
+    connection: http.client.HTTPSConnection,
+    method: str,
+    path: str,
+    payload: bytes | None,
+    headers: Mapping[str, str],
+) -> Response:
+    """Send one request. After a failure, the connection is closed, and its next use reopens it."""
+    try:
+        connection.request(method, path, payload, dict(headers))
+        response = connection.getresponse()
+        return Response(response.status, response.headers.get("Content-Type", ""), response.read())
+    except BaseException:
+        connection.close()
+        raise
+
+
+def _check_status(status: int, content: bytes) -> None:
+    if status >= http.client.BAD_REQUEST:
+        raise Refused(status, _message(content))
 
 
 def _message(content: bytes) -> str:
