@@ -99,7 +99,7 @@ def crashing(
 
 def test_scaling_survives_operator_kills(crashing: CrashingOperator) -> None:
     """Exactly two members are created and two are removed, and no write is lost."""
-    with under_load(crashing.database, "killed-scale"):
+    with under_load(crashing.database, "killed-scale", is_paced=True):
         first_new_id = crashing.topology.status()["internal"]["nextMemberID"]
         crashing.topology.scale(5)
         created = crashing.await_stable(5)
@@ -118,7 +118,7 @@ def test_replacement_survives_operator_kills(crashing: CrashingOperator) -> None
     topology = crashing.topology
     before = topology.voters()
     victim = min(before.keys() - {topology.status()["leader"]})
-    with under_load(crashing.database, "killed-replace"):
+    with under_load(crashing.database, "killed-replace", is_paced=True):
         where = ("-n", NAMESPACE, f"pvc/data-{victim}")
         crashing.database.cluster.kubectl("delete", *where, "--wait=false")
         created = crashing.until(

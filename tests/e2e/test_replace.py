@@ -65,7 +65,7 @@ VOLUME_FAULTS: dict[str, Callable[[Topology, str], None]] = {
 
 def test_member_is_replaced_after_each_kind_of_volume_loss(topology: Topology) -> None:
     """Each loss, including the leader's, results in exactly one new member."""
-    with under_load(topology.database, "replace") as workload:
+    with under_load(topology.database, "replace", is_paced=True) as workload:
         for fault_name, inject in VOLUME_FAULTS.items():
             assert_replaced(topology, workload, follower(topology), fault_name, inject)
         assert_replaced(
@@ -98,7 +98,7 @@ def test_member_on_deleted_or_unreachable_node_is_replaced(topology: Topology) -
     """Replacement on an unreachable node requires `selfHealing.unreachableAfter`."""
     faults = Faults.of(topology.database.cluster)
     with (
-        under_load(topology.database, "nodes") as workload,
+        under_load(topology.database, "nodes", is_paced=True) as workload,
         contextlib.ExitStack() as active_faults,
     ):
         victim = follower_without_operator(topology)

@@ -67,7 +67,7 @@ def test_scale_to_eleven_members_and_back(installed: Database) -> None:
     )
     installed.await_ready()
     topology = Topology(installed)
-    with under_load(installed, "eleven"):
+    with under_load(installed, "eleven", is_paced=True):
         for count in (11, 3):
             topology.scale(count)
             status = topology.await_stable(count)
@@ -102,7 +102,7 @@ def test_members_stay_spread_across_zones(zones: dict[str, str], installed: Data
     )
     installed.await_ready()
     topology = Topology(installed)
-    with under_load(installed, "zones"):
+    with under_load(installed, "zones", is_paced=True):
         for count, expected in ((3, [1, 1, 1]), (5, [1, 2, 2]), (3, [1, 1, 1])):
             topology.scale(count)
             status = topology.await_stable(count)
@@ -144,7 +144,7 @@ def volume_quarantined(topology: Topology) -> bool:
 
 
 def test_scaling_can_be_reverted_at_every_step(topology: Topology) -> None:
-    with under_load(topology.database, "change-of-mind") as workload:
+    with under_load(topology.database, "change-of-mind", is_paced=True) as workload:
         for step in (learner, bound, promoted, promoted_twice):
             revert_scaling_at(topology, 3, 5, step)
             workload.run_until(writes=20)
@@ -176,7 +176,7 @@ def revert_scaling_at(
 
 
 def test_rapidly_changing_spec_converges_to_last_edit(topology: Topology) -> None:
-    with under_load(topology.database, "restless") as workload:
+    with under_load(topology.database, "restless", is_paced=True) as workload:
         for second in range(60):
             cpu = f"{80 + second % 3}m"
             requests = {"cpu": cpu, "memory": "256Mi"}
