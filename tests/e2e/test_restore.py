@@ -1,5 +1,6 @@
 """Restores with a large data set: dry run, in place, point in time, and to a new cluster."""
 
+import json
 import threading
 import time
 from collections.abc import Iterator
@@ -107,13 +108,16 @@ def test_point_in_time_restore_reproduces_state_at_target(env: BackupEnv) -> Non
     before = database.status()["incarnation"]
     env.archive(enabled=True)
     base = take_retained_backup(env, "base")
-    with sample_archive_lag(env) as lags_s, Writers(database) as writers:
+    with sample_archive_lag(env) as lags_s, Writers(database, is_paced=True) as writers:
         fill(database, MEGABYTES + EXTRA_MEGABYTES)
         writers.run_until(writes=200)
     query(database, 'Collection.byName("Mark")?.delete()')
     query(database, 'Collection.create({name: "Mark"})')
-    target_ts = commit(database, 'Mark.create({id: "1"}).id')
+    mark_ts = commit(database, 'Mark.create({id: "1"}).id')
     at_target, name = take_retained_backup(env, "same"), env.unique_name("then")
+    # The leader commits transactions of its own, which remove the expired responses to writes.
+    target_ts = json.loads((env.folder(at_target) / "manifest.json").read_text())["last_ts"]
+    assert mark_ts <= target_ts
     delete_ts = commit(database, 'Mark.byId("1")!.delete()')
     wait_for(
         "the delete to be archived",
@@ -175,7 +179,7 @@ def test_in_place_restore_keeps_cluster_id_and_volumes(env: BackupEnv) -> None:
     """Clients write throughout. Only writes between the backup and the restore are lost."""
     database, restores = env.database, Restores(env.database)
     before, volumes = database.status(), claims(env)
-    with Writers(database) as writers:
+    with Writers(database, is_paced=True) as writers:
         writers.run_until(writes=200)
         backup_name = take_retained_backup(env, "loaded")
         writers.run_until(writes=200)

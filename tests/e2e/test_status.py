@@ -23,6 +23,7 @@ pytestmark = [pytest.mark.e2e, pytest.mark.extended]
 TIMEOUT_S = 90.0
 BALLAST = "/var/lib/faunadb/ballast"
 # Runs in a member's container. It allocates until the given share of the volume is available.
+# The reported bytes are those of a volume, of which data may fill 70 %.
 FILL = f"""
 import json, os, ssl, sys, time, urllib.request
 context = ssl._create_unverified_context()
@@ -34,7 +35,7 @@ while True:
     excess = disk["available_bytes"] - int(float(sys.argv[1]) * disk["total_bytes"])
     if excess <= 0:
         break
-    os.posix_fallocate(file, os.fstat(file).st_size, excess + 2**21)
+    os.posix_fallocate(file, os.fstat(file).st_size, excess * 7 // 10 + 2**21)
     time.sleep(3)
 """
 
