@@ -3,8 +3,10 @@
 A part is the extended tests of one end-to-end module, of one folder of process tests, or of all
 unit tests. The parts are found in the source, so a new test needs no entry in a list.
 
-The record is the folder `.run/extended/REVISION/`. In it, `PART.tests` lists the tests that have
-passed, and `PART.passed` holds the duration in seconds of the run that completed the part.
+A revision identifies the shipped code, so a correction of one test does not discard the results of
+the others. The record is the folder `.run/extended/REVISION/`. In it, `PART.tests` lists the tests
+that have passed, and `PART.passed` holds the duration in seconds of the run that completed the
+part. Both also hold a digest of the test modules, and a result counts only while that is unchanged.
 
 This module uses only the standard library, because it runs before the virtual environment exists.
 """
@@ -12,12 +14,16 @@ This module uses only the standard library, because it runs before the virtual e
 import hashlib
 from collections.abc import Iterable
 from dataclasses import dataclass
+from fnmatch import fnmatchcase
+from functools import cached_property
 from pathlib import Path
 
 from git_checkout import changed_files, git
 from stage_runner import CLEANUP_S_MAX, ROOT
 
 PART_S_MAX = 45 * 60 - CLEANUP_S_MAX  # A part has ended after 45 minutes, including its cleanup.
+# Every file counts as shipped unless it is listed here. The benchmarks' results are only figures.
+NOT_SHIPPED = ("tests/*", "docs/*", "*.md", "bench/results/*", "releases.toml")
 
 
 def find_parts(root: Path = ROOT) -> dict[str, str]:
@@ -37,19 +43,29 @@ def find_parts(root: Path = ROOT) -> dict[str, str]:
 
 
 def revision(root: Path = ROOT) -> str:
-    """Return the current commit, with a digest of the uncommitted changes if there are any.
+    """Return the last commit that changed shipped code, with a digest of uncommitted changes to it.
 
     The result is "" if `root` is not a Git checkout.
     """
-    commit = git("rev-parse", "--short=12", "HEAD", root=root).strip()
-    changed = changed_files("HEAD", root)
+    excluded = [f":!{pattern}" for pattern in NOT_SHIPPED]
+    commit = git("rev-list", "-1", "HEAD", "--", ".", *excluded, root=root)[:12]
+    changed = [
+        name
+        for name in changed_files("HEAD", root)
+        if not any(fnmatchcase(name, pattern) for pattern in NOT_SHIPPED)
+    ]
     if not commit or not changed:
         return commit
+    return f"{commit}+{digest_of(root, changed)}"
+
+
+def digest_of(root: Path, names: Iterable[str]) -> str:
+    """Return a short digest of the names and contents of files, which may be missing."""
     digest = hashlib.sha256()
-    for name in changed:
+    for name in names:
         content = (root / name).read_bytes() if (root / name).is_file() else None
         digest.update(repr((name, content)).encode())
-    return f"{commit}+{digest.hexdigest()[:8]}"
+    return digest.hexdigest()[:8]
 
 
 @dataclass(frozen=True)
@@ -70,7 +86,8 @@ class Record:
 
     def has_passed(self, part: str) -> bool:
         """Return whether every test of a part has passed on this revision."""
-        return self._result(part).exists()
+        digest, result = self._digests.get(part), self._result(part)
+        return result.exists() and result.read_text().split()[1:] == [digest]
 
     def finish(self, part: str, is_success: bool, seconds: float) -> None:
         """Record the end of a run of a part, or forget its tests if the checkout has changed."""
@@ -79,7 +96,7 @@ class Record:
             print(f"The checkout changed while {part} ran, so its result is not recorded.")
         elif is_success:
             self._result(part).parent.mkdir(parents=True, exist_ok=True)
-            self._result(part).write_text(f"{seconds:.0f}")
+            self._result(part).write_text(f"{seconds:.0f} {self._digests[part]}")
 
     def report(self, parts: Iterable[str]) -> str:
         """Return a table of the parts, with the last revision on which each has passed."""
@@ -88,9 +105,19 @@ class Record:
         count = sum(map(self.has_passed, names))
         return "\n".join([*lines, f"{count} of {len(names)} parts have passed on {self.revision}."])
 
+    @cached_property
+    def _digests(self) -> dict[str, str]:
+        """The digest of each part's test modules, as they were before any part ran."""
+        found = {}
+        for part, name in {"coverage": "tests/unit", **find_parts(self.root)}.items():
+            modules = [self.root / name, *sorted((self.root / name).rglob("test_*.py"))]
+            names = [str(each.relative_to(self.root)) for each in modules]
+            found[part] = digest_of(self.root, names)
+        return found
+
     def _describe(self, part: str) -> str:
         if self.has_passed(part):
-            return f"passed in {self._result(part).read_text()} s"
+            return f"passed in {self._result(part).read_text().split()[0]} s"
         text = "to do"
         if self.passed_tests(part).exists():
             text += (

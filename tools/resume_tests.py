@@ -1,27 +1,34 @@
 """A pytest plugin that lets an interrupted run continue with the tests that have not passed yet.
 
 `pytest -p resume_tests --passed-tests=FILE` deselects the tests that are listed in FILE, and adds
-each test that passes. A test counts only if its setup and its teardown have succeeded too.
+each test that passes. A test counts only if its setup and its teardown have succeeded too,
+and only until its module changes.
 """
 
 from pathlib import Path
 
 import pytest
 
+from extended_suite import digest_of
+
 
 class PassedTests:
-    """The hooks that read and extend the list in `path`, which has one test ID on each line."""
+    """The hooks that read and extend the list in `path`, which has one line for each test."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
         self._not_passed: set[str] = set()
+        self._lines: dict[str, str] = {}  # by test ID: the digest of its module, and the ID
         self._is_resumed = False
 
     @pytest.hookimpl(trylast=True)  # after the selection by marker
     def pytest_collection_modifyitems(
         self, config: pytest.Config, items: list[pytest.Item]
     ) -> None:
-        passed = set(self._path.read_text().splitlines()) if self._path.exists() else set()
+        digests = {path: digest_of(path.parent, [path.name]) for path in {i.path for i in items}}
+        self._lines = {item.nodeid: f"{digests[item.path]} {item.nodeid}" for item in items}
+        listed = set(self._path.read_text().splitlines()) if self._path.exists() else set()
+        passed = {test for test, line in self._lines.items() if line in listed}
         if done := [item for item in items if item.nodeid in passed]:
             config.hook.pytest_deselected(items=done)
             items[:] = [item for item in items if item.nodeid not in passed]
@@ -33,7 +40,7 @@ class PassedTests:
         elif report.when == "teardown" and report.nodeid not in self._not_passed:
             self._path.parent.mkdir(parents=True, exist_ok=True)
             with self._path.open("a") as file:
-                print(report.nodeid, file=file)
+                print(self._lines[report.nodeid], file=file)
 
     def pytest_sessionfinish(self, session: pytest.Session, exitstatus: int) -> None:
         if self._is_resumed and exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED:

@@ -8,7 +8,7 @@ SETTINGS = ("user.name=Test", "user.email=test@example.com", "commit.gpgsign=fal
 
 
 def commit_everything(folder: Path) -> None:
-    """Turn a folder into a repository whose only commit has every file that is not ignored."""
+    """Commit every file in a folder that is not ignored, and create the repository if needed."""
     git = ("git", *(word for setting in SETTINGS for word in ("-c", setting)))
     run(*git, "init", "--quiet", folder=folder)
     run(*git, "add", "--all", folder=folder)

@@ -52,6 +52,8 @@ def test_resumed_run_repeats_every_test_that_has_not_passed(tmp_path: Path) -> N
     (tmp_path / "repaired").touch()
     assert (0, ["fails", "teardown", "skips", "interrupted", "later"]) == run()
     assert (0, []) == run()
+    (tmp_path / "test_sample.py").write_text(f"{TESTS}# changed")
+    assert (0, ["passes", "fails", "teardown", "skips", "interrupted", "later"]) == run()
 
 
 def test_parts_are_found_in_the_source(tmp_path: Path) -> None:
@@ -121,6 +123,30 @@ def test_every_uncommitted_change_is_another_revision(checkout: Path) -> None:
     new.unlink()
     tracked.write_text("1")
     assert clean == revision(checkout) != ""
+
+
+@pytest.mark.parametrize(
+    ("name", "is_same_revision", "has_passed"),
+    [
+        ("README.md", True, True),
+        ("tests/e2e/test_other.py", True, True),
+        ("tests/unit/folder/test_new.py", True, False),
+        ("database/server.py", False, False),
+        ("unknown/file", False, False),
+    ],
+)
+def test_result_lasts_until_shipped_code_or_the_tests_of_the_part_change(
+    checkout: Path, name: str, *, is_same_revision: bool, has_passed: bool
+) -> None:
+    before = revision(checkout)
+    Record(checkout, before).finish("unit", is_success=True, seconds=12)
+    (checkout / name).parent.mkdir(parents=True, exist_ok=True)
+    (checkout / name).write_text("new")
+
+    for step in (lambda: None, lambda: commit_everything(checkout)):
+        step()
+        assert is_same_revision == (before == revision(checkout))
+        assert has_passed == Record(checkout, revision(checkout)).has_passed("unit")
 
 
 def test_nightly_workflow_runs_each_part_once() -> None:
