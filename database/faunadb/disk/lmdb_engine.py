@@ -27,8 +27,6 @@ processes.
 import errno
 import os
 import struct
-import subprocess
-import sys
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing, contextmanager
@@ -41,6 +39,7 @@ from typing import Any, Self
 import lmdb
 from crc32c import crc32c
 
+from faunadb.disk.check_process import check_in_subprocess
 from faunadb.disk.files import DirectoryFile
 from faunadb.disk.lmdb_pages import (
     LMDB_MAJOR_VERSION,
@@ -572,39 +571,6 @@ def _check_slice(txn: Any, fd: int, after: bytes) -> tuple[int, bytes]:
             ahead.reached(key, len(value))
             step_end = size + CHECK_STEP_BYTES
     return count, last
-
-
-def check_in_subprocess(path: Path, on_percent: Callable[[int], None] = lambda _: None) -> int:
-    """Run `check_integrity` in a subprocess and return the number of keys. Raises `Corrupt`.
-
-    A corrupt page can crash the reader, and a subprocess holds none of this process's locks.
-    """
-    last = ""
-    with subprocess.Popen(  # noqa: S603 - our own interpreter and module
-        [sys.executable, "-P", "-m", "faunadb.disk.lmdb_check", str(path), str(os.getpid())],
-        env={"PYTHONPATH": os.pathsep.join(sys.path)},
-        stdin=subprocess.DEVNULL,
-        stdout=subprocess.PIPE,
-        stderr=subprocess.PIPE,
-        errors="replace",
-    ) as process:
-        assert process.stdout is not None
-        assert process.stderr is not None
-        try:
-            for line in filter(None, map(str.strip, process.stderr)):
-                if line.isdecimal():
-                    on_percent(int(line))
-                else:
-                    last = line
-            count = process.stdout.read()
-        except BaseException:
-            process.kill()
-            raise
-    if process.returncode != 0:
-        raise Corrupt(
-            "snapshot", f"integrity check of {path.name} exited with {process.returncode}: {last}"
-        )
-    return int(count)
 
 
 def _open_copy(path: Path, *, is_ordered: bool) -> Any:

@@ -20,10 +20,10 @@ import pytest
 from sortedcontainers import SortedDict
 
 from faunadb.disk import lmdb_engine
+from faunadb.disk.check_process import check_in_subprocess
 from faunadb.disk.lmdb_engine import (
     LmdbEngine,
     LmdbEngines,
-    check_in_subprocess,
     check_integrity,
 )
 from faunadb.errors import Corrupt
