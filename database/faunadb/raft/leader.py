@@ -44,8 +44,8 @@ from faunadb.raft.state import NO_MEMBER, State
 
 PROBE_BYTES_MAX = 16 * 1024  # of entries; see `_needs_empty_probe`
 FIRST_LOG_BYTES_MAX = 8 * 1024 * 1024  # a peer with an empty log gets a snapshot instead of more
-# While this much is uncommitted, a follower counts as needing at least this many minimum timeouts
-# for a sync. See `disk_stalled`.
+# A follower may need this many minimum timeouts to sync a write of this size, or to apply it.
+# See `disk_stalled` and `_has_lost_quorum`.
 LARGE_WRITE_BYTES, LARGE_WRITE_TIMEOUTS = 1024 * 1024, 2
 
 # ---------------------------------------------------------------- leadership
@@ -75,7 +75,7 @@ def tick(s: State) -> None:
     _update_timing(s)
     applied = {member: peer.applied for member, peer in s.peers.items()} | {s.me: s.applied}
     s.majority_applied = Index(joint_value(s.membership.voters, s.membership.outgoing, applied))
-    if s.now - _last_quorum_contact(s) > s.timing.quorum_timeout:
+    if _has_lost_quorum(s):
         s.become_follower(s.term, NO_MEMBER)  # CheckQuorum (dissertation 6.2)
         return
     if s.transfer_to != NO_MEMBER:
@@ -85,6 +85,14 @@ def tick(s: State) -> None:
     s.log_needed_after = _log_needed_after(s)
     _grant_discards(s)
     _send_heartbeats(s, s.reads.begin(cover=s.own_term_committed), tuple(s.peers))
+
+
+def _has_lost_quorum(s: State) -> bool:
+    """Return whether a quorum has been silent for too long.
+
+    All followers decode a large write when it commits, so they can fall silent at the same time.
+    """
+    return s.now - _last_quorum_contact(s) > s.timing.quorum_timeout and s.now > s.busy_until
 
 
 def next_deadline(s: State) -> int:
@@ -439,7 +447,10 @@ def maybe_commit(s: State) -> None:
     before = s.log.commit
     if index <= before or s.log.term_at(index) != s.term:
         return
-    s.uncommitted_bytes -= sum(len(entry.raw) for entry in s.log.between(before, index))
+    committed_bytes = sum(len(entry.raw) for entry in s.log.between(before, index))
+    s.uncommitted_bytes -= committed_bytes
+    if committed_bytes >= LARGE_WRITE_BYTES:
+        s.busy_until = s.now + LARGE_WRITE_TIMEOUTS * s.timing.minimum + s.timing.contact_timeout
     pending = s.membership.pending
     s.commit_to(Index(index))
     for peer in s.peers.values():

@@ -286,7 +286,8 @@ def unharmed(target: Target) -> Iterator[None]:
     def query() -> None:
         while not stopped.wait(0.05):
             turn = statuses.total()
-            statuses[post(members[turn % 3], target.victim, SMALL_QUERIES[turn % 2])] += 1
+            status, body = send(members[turn % 3], target.victim, SMALL_QUERIES[turn % 2], 0)
+            statuses[status if status == 200 else f"{status} {body!r}"] += 1
 
     def measure() -> None:
         while not stopped.wait(0.02):

@@ -175,6 +175,22 @@ def test_leader_gets_longer_for_a_large_entry_until_a_quorum_has_synced_it(
     assert core(cluster, 1).role is Role.FOLLOWER
 
 
+@pytest.mark.parametrize(("size", "timeouts"), [(1, 1), (LARGE_WRITE_BYTES, 3)])
+def test_leader_waits_longer_for_followers_that_apply_a_large_entry(
+    size: int, timeouts: int
+) -> None:
+    cluster = cluster_with_leader()
+    cluster.step(1, Proposed([bytes(size)]))
+    cluster.run_until_idle()
+    cluster.isolate(1)
+
+    cluster.tick_all(timeouts * CONFIG.election_ticks - CONFIG.heartbeat_ticks)
+    assert core(cluster, 1).role is Role.LEADER
+    cluster.tick_all(3 * CONFIG.heartbeat_ticks)
+
+    assert core(cluster, 1).role is not Role.LEADER
+
+
 def test_candidate_does_not_time_out_while_it_syncs_its_vote() -> None:
     cluster = Cluster.with_voters(3)
     cluster.manual_sync.add(1)
