@@ -221,5 +221,7 @@ def test_guide_updates_and_deletes_a_million_documents(tmp_path: Path) -> None:
             "Updated 1,000,000 of 1,000,000 documents in Order.",
             "Deleted 999,990 of 1,000,000 documents in Order.",
             str(["archived"] * 10),
+            "null",  # The guide deletes the last ten documents, and then creates them again.
+            "10",
         ] == completed.stdout.splitlines(), completed.stderr[-2000:]
         assert 0 == limit.counter("oom_kill")
