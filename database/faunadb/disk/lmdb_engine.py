@@ -27,6 +27,7 @@ processes.
 import errno
 import os
 import struct
+import sys
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing, contextmanager
@@ -39,8 +40,8 @@ from typing import Any, Self
 import lmdb
 from crc32c import crc32c
 
-from faunadb.disk.check_process import check_in_subprocess
 from faunadb.disk.files import DirectoryFile
+from faunadb.disk.lmdb_check import check_in_subprocess, run_check
 from faunadb.disk.lmdb_pages import (
     LMDB_MAJOR_VERSION,
     READ_AHEAD_PAGES_MIN,
@@ -776,3 +777,7 @@ def is_failed_state_write(error: BaseException) -> bool:
     impossible offset, which would fail again after every restart.
     """
     return isinstance(error, OSError) and (error.errno, error.filename) == (errno.EIO, DATA_NAME)
+
+
+if __name__ == "__main__":
+    sys.exit(run_check(check_integrity, sys.argv[1:]))

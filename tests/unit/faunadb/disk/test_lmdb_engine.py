@@ -20,7 +20,7 @@ import pytest
 from sortedcontainers import SortedDict
 
 from faunadb.disk import lmdb_engine
-from faunadb.disk.check_process import check_in_subprocess
+from faunadb.disk.lmdb_check import check_in_subprocess
 from faunadb.disk.lmdb_engine import (
     LmdbEngine,
     LmdbEngines,
