@@ -238,7 +238,7 @@ MUTATIONS = (
     Mutation(
         name="leader without quorum contact does not step down",
         file="raft/leader.py",
-        old="if _has_lost_quorum(s):",
+        old="if s.now - _last_quorum_contact(s) > s.timing.quorum_timeout:",
         new="if False:",
         test=f"{TESTS}/test_elections.py::test_leader_without_quorum_contact_steps_down",
     ),

@@ -44,9 +44,6 @@ from faunadb.raft.state import NO_MEMBER, State
 
 PROBE_BYTES_MAX = 16 * 1024  # of entries; see `_needs_empty_probe`
 FIRST_LOG_BYTES_MAX = 8 * 1024 * 1024  # a peer with an empty log gets a snapshot instead of more
-# A follower may need this many minimum timeouts to sync a write of this size, or to apply it.
-# See `disk_stalled` and `_has_lost_quorum`.
-LARGE_WRITE_BYTES, LARGE_WRITE_TIMEOUTS = 1024 * 1024, 2
 
 # ---------------------------------------------------------------- leadership
 
@@ -54,7 +51,7 @@ LARGE_WRITE_BYTES, LARGE_WRITE_TIMEOUTS = 1024 * 1024, 2
 def become_leader(s: State) -> None:
     """Become leader and append a NOOP to commit earlier terms' entries (dissertation 3.6.2)."""
     s.role, s.leader, s.votes = Role.LEADER, s.me, {}
-    s.timing.is_electing = False
+    s.timing.is_electing, s.timing.peers_busy_until = False, 0
     s.peers = {}
     s.transfer_to, s.discard_request = NO_MEMBER, 0
     s.uncommitted_bytes = sum(len(e.raw) for e in s.log.iter_from(s.log.commit + 1))
@@ -75,7 +72,7 @@ def tick(s: State) -> None:
     _update_timing(s)
     applied = {member: peer.applied for member, peer in s.peers.items()} | {s.me: s.applied}
     s.majority_applied = Index(joint_value(s.membership.voters, s.membership.outgoing, applied))
-    if _has_lost_quorum(s):
+    if s.now - _last_quorum_contact(s) > s.timing.quorum_timeout:
         s.become_follower(s.term, NO_MEMBER)  # CheckQuorum (dissertation 6.2)
         return
     if s.transfer_to != NO_MEMBER:
@@ -85,14 +82,6 @@ def tick(s: State) -> None:
     s.log_needed_after = _log_needed_after(s)
     _grant_discards(s)
     _send_heartbeats(s, s.reads.begin(cover=s.own_term_committed), tuple(s.peers))
-
-
-def _has_lost_quorum(s: State) -> bool:
-    """Return whether a quorum has been silent for too long.
-
-    All followers decode a large write when it commits, so they can fall silent at the same time.
-    """
-    return s.now - _last_quorum_contact(s) > s.timing.quorum_timeout and s.now > s.busy_until
 
 
 def next_deadline(s: State) -> int:
@@ -116,10 +105,11 @@ def _time_for_quorum(s: State, ticks: dict[MemberId, int]) -> int:
 
 
 def _last_quorum_contact(s: State) -> int:
-    """Return the latest tick since which a quorum has been in contact."""
+    """Return the latest tick until which a quorum has been in contact, or counts as busy."""
     contact_at = {member: peer.last_contact_at for member, peer in s.peers.items()}
     contact_at[s.me] = s.now
-    return joint_value(s.membership.voters, s.membership.outgoing, contact_at)
+    contact = joint_value(s.membership.voters, s.membership.outgoing, contact_at)
+    return max(contact, s.timing.peers_busy_until)
 
 
 def _send_heartbeats(s: State, round_: int, to: Sequence[MemberId]) -> None:
@@ -449,8 +439,8 @@ def maybe_commit(s: State) -> None:
         return
     committed_bytes = sum(len(entry.raw) for entry in s.log.between(before, index))
     s.uncommitted_bytes -= committed_bytes
-    if committed_bytes >= LARGE_WRITE_BYTES:
-        s.busy_until = s.now + LARGE_WRITE_TIMEOUTS * s.timing.minimum + s.timing.contact_timeout
+    if allowance := s.timing.write_allowance(committed_bytes):
+        s.timing.peers_busy_until = s.now + allowance  # All followers decode it at the same time.
     pending = s.membership.pending
     s.commit_to(Index(index))
     for peer in s.peers.values():
@@ -684,10 +674,9 @@ def disk_stalled(s: State) -> None:
     The leader syncs a large entry while the followers are still receiving it, so their reports
     describe smaller writes. The entry commits as soon as a quorum of them has really been faster.
     """
-    is_large = s.uncommitted_bytes >= LARGE_WRITE_BYTES
-    ticks_min = LARGE_WRITE_TIMEOUTS * s.timing.minimum if is_large else 0
+    allowance = s.timing.write_allowance(s.uncommitted_bytes)
     syncs = {
-        member: max(ticks_min, peer.expected_sync_ticks(s.now))
+        member: max(allowance, peer.expected_sync_ticks(s.now))
         for member, peer in s.peers.items()
         if peer.round_acked and peer.is_in_contact(s.now, s.timing)
     }

@@ -155,7 +155,6 @@ class State:
     - `reads` holds the reads that wait for a read index.
     - `read_quorum` holds the peers that were the first to confirm a read round in this tick.
     - `uncommitted_bytes` is the size of the entries after the commit index.
-    - `busy_until` is the tick until which the followers may be busy with a large committed write.
     - `transfer_to` and `transfer_until` are the target and deadline of a leadership transfer.
     - `change_token` identifies the membership change in progress, if any.
     - `blocks` caches encoded entries for one step, as (bytes, last index) by first index.
@@ -165,7 +164,7 @@ class State:
     __slots__ = (  # noqa: RUF023 - in the order of `__init__`
         "config", "me", "nonce", "term", "vote", "leader", "log", "applied", "membership", "joined",
         "role", "now", "contact_at", "timer_reset_at", "timeout", "votes", "yielded_in_term",
-        "timing", "installing", "busy_until",
+        "timing", "installing",
         "reads", "peers", "term_start_index", "heartbeat_at", "uncommitted_bytes", "transfer_to",
         "transfer_until", "change_token", "read_quorum", "blocks", "_sequence", "_written",
         "_tokens", "_hard_sequence", "_persisted_sequence", "messages", "messages_synced",
@@ -209,7 +208,7 @@ class State:
         self.peers: dict[MemberId, Progress] = {}
         self.term_start_index = self.heartbeat_at = self.uncommitted_bytes = 0
         self.transfer_to = NO_MEMBER
-        self.transfer_until = self.busy_until = 0
+        self.transfer_until = 0
         self.change_token: int | None = None
         self.reads = ReadQueue()
         self.read_quorum: tuple[MemberId, ...] = ()

@@ -21,6 +21,8 @@ SYNCS_PER_TIMEOUT = 3  # A write waits for the running sync and for its own. The
 SLOWER_FACTOR = 2  # A disk counts as slower than another only if it takes this many times as long.
 SYNC_SAMPLES_MAX = 8
 SYNC_SAMPLE_LIFETIME_TIMEOUTS = 20
+LARGE_WRITE_BYTES = 1024 * 1024
+LARGE_WRITE_TIMEOUTS = 2
 
 
 class Timing:
@@ -35,13 +37,14 @@ class Timing:
     - `is_electing` is True from the start of a term until its leader is known or its election has
       timed out.
     - `deferred_until` is the tick before which this member starts no pre-vote.
+    - `peers_busy_until` is the tick until which a leader's followers may be decoding a large write.
     """
 
     def __init__(self, minimum: int) -> None:
         self.minimum = minimum
         self.stall = self.sync = self.peer_sync = self.round_trip = self.elections = 0
         self.is_electing = False
-        self.deferred_until = 0
+        self.deferred_until = self.peers_busy_until = 0
         self._deferred_in_term: int | None = None
         self._sync_started_at = 0
         self._syncs: deque[tuple[int, int]] = deque(maxlen=SYNC_SAMPLES_MAX)  # (end, duration)
@@ -112,6 +115,10 @@ class Timing:
     def allowance_for(self, sync: int) -> int:
         """Return the additional time for a step that waits for a disk with the sync time `sync`."""
         return self._capped(SYNCS_PER_TIMEOUT * sync)
+
+    def write_allowance(self, size_bytes: int) -> int:
+        """Return the time that a follower may need to sync or decode a write. It is 0 if small."""
+        return LARGE_WRITE_TIMEOUTS * self.minimum if size_bytes >= LARGE_WRITE_BYTES else 0
 
     def random_timeout(self, random: float) -> int:
         """Return the time until the next pre-vote. `random` is in [0, 1)."""

@@ -21,11 +21,11 @@ from faunadb.raft.events import (
     Role,
     Token,
 )
-from faunadb.raft.leader import LARGE_WRITE_BYTES
 from faunadb.raft.messages import (
     VoteRequest,
     VoteResponse,
 )
+from faunadb.raft.timing import LARGE_WRITE_BYTES
 from support.raft.cluster import CONFIG, Cluster, cluster_with_leader, core, nonce_of
 
 ONE, TWO, THREE = MemberId(1), MemberId(2), MemberId(3)
