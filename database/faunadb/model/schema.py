@@ -201,7 +201,7 @@ class CollectionDefinition(msgspec.Struct, frozen=True, dict=True):
     migrations: tuple[StoredMigration, ...] = ()  # Applied to older versions on read, oldest first.
     staged: "CollectionDefinition | None" = None
     document_ttls: bool = True  # If false, the type checker rejects writes to `ttl`.
-    declared_indexes: tuple[IndexDefinition, ...] = ()  # All `backing_indexes`, if it is staged.
+    declared: "CollectionDefinition | None" = None  # A staged one with all of its indexes.
     aggregates: tuple[IndexDefinition, ...] = ()  # One for each index that declares any.
 
     @cached_property

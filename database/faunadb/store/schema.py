@@ -284,9 +284,7 @@ def _staged(doc_id: int, data: Fields, active: Mapping[bytes, Any]) -> Collectio
     found = collection_definition(doc_id, data)
     own = tuple(index for index in found.indexes if index.id not in numbers)
     aggregates = tuple(one for one in found.aggregates if one.id not in numbers)
-    return msgspec.structs.replace(
-        found, indexes=own, aggregates=aggregates, declared_indexes=found.backing_indexes
-    )
+    return msgspec.structs.replace(found, indexes=own, aggregates=aggregates, declared=found)
 
 
 def _migration_ts(value: Value) -> int:

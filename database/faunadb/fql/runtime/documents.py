@@ -11,8 +11,6 @@ privileges and the effect limit.
 
 from typing import Any
 
-from msgspec.structs import replace
-
 from faunadb.errors import QueryError
 from faunadb.fql.runtime.authorization import (
     ADMIN_ONLY_COLLECTIONS,
@@ -385,12 +383,7 @@ def definition_fields(rt: Runtime, document: Document) -> dict[str, Any]:
         redefined = rt.redefined.get((document.coll, document.id))
         definition = redefined or rt.schema.collections.get(document.id)
         if definition is not None and definition.staged and isinstance(rt.view, StagedView):
-            declared = definition.staged.declared_indexes
-            definition = replace(
-                definition,
-                indexes=tuple([one for one in declared if not one.is_aggregate]),
-                aggregates=tuple([one for one in declared if one.is_aggregate]),
-            )
+            definition = definition.staged.declared
         _add_collection_status(definition, fields)
     return fields
 
