@@ -1,6 +1,5 @@
 """Restores with a large data set: dry run, in place, point in time, and to a new cluster."""
 
-import json
 import threading
 import time
 from collections.abc import Iterator
@@ -15,6 +14,7 @@ from devcluster.cluster import Cluster
 from devcluster.commands import wait_for
 from devcluster.deploy import Database, exists
 from fauna_client import fql
+from faunadb.backup.manifest import decode_manifest
 from support.e2e.backups import STORE_REF, BackupEnv, backup_env, take_retained_backup
 from support.e2e.documents import assert_documents_intact, fill
 from support.e2e.lost_writes import Writers, presence_runs
@@ -116,7 +116,8 @@ def test_point_in_time_restore_reproduces_state_at_target(env: BackupEnv) -> Non
     mark_ts = commit(database, 'Mark.create({id: "1"}).id')
     at_target, name = take_retained_backup(env, "same"), env.unique_name("then")
     # The leader commits transactions of its own, which remove the expired responses to writes.
-    target_ts = json.loads((env.folder(at_target) / "manifest.json").read_text())["last_ts"]
+    manifest = env.folder(at_target) / "manifest.json"
+    target_ts = decode_manifest(manifest.read_bytes(), str(manifest)).last_ts
     assert mark_ts <= target_ts
     delete_ts = commit(database, 'Mark.byId("1")!.delete()')
     wait_for(
