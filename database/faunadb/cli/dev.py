@@ -116,7 +116,7 @@ def dev(
 @click.argument("settings")
 def dev_member(parent: int, settings: str) -> None:
     """Run one member for `faunadb dev --members`. Do not run this command by hand."""
-    from faunadb.server.process.system import die_with_parent  # noqa: PLC0415 - keeps --help fast
+    from faunadb.orphans import die_with_parent  # noqa: PLC0415 - keeps --help fast
 
     die_with_parent(parent)
     from faunadb.cli.dev_cluster import decode_settings  # noqa: PLC0415 - keeps --help fast

@@ -9,17 +9,15 @@ Note: the process must not outlive its parent, so it sets a parent-death signal.
 low but not the lowest, because a starting member waits for it on a busy node.
 """
 
-import ctypes
 import os
-import signal
 import subprocess
 import sys
 from collections.abc import Callable
 from pathlib import Path
 
 from faunadb.errors import Corrupt
+from faunadb.orphans import die_with_parent
 
-_PR_SET_PDEATHSIG = 1
 _NICENESS = 5
 
 
@@ -63,10 +61,8 @@ def _report(percent: int) -> None:
 def run_check(check: Callable[[Path, Callable[[int], None]], int], arguments: list[str]) -> int:
     """In the subprocess, run `check`, print its result and return the exit code."""
     path, parent = Path(arguments[0]), int(arguments[1])
-    ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
+    die_with_parent(parent)
     os.nice(_NICENESS)
-    if os.getppid() != parent:
-        return 1
     try:
         sys.stdout.write(f"{check(path, _report)}\n")
     except (Corrupt, OSError) as error:

@@ -42,6 +42,7 @@ from faunadb.node.workers.protocol import (
     encode_result,
     split_result,
 )
+from faunadb.orphans import die_with_parent
 from faunadb.server.process.log import InternalErrorLog, Logger
 from faunadb.server.process.memory import (
     MIB,
@@ -50,7 +51,7 @@ from faunadb.server.process.memory import (
     current_plan,
     trim_heap,
 )
-from faunadb.server.process.system import SystemClock, SystemRandom, cpu_time_s, die_with_parent
+from faunadb.server.process.system import SystemClock, SystemRandom, cpu_time_s
 from faunadb.store.keyspace.ids import IdSource
 from faunadb.store.schema import SchemaCache
 

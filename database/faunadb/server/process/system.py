@@ -1,20 +1,8 @@
-"""The operating system's clock and randomness, which implement `ports`, and process lifetime."""
+"""The operating system's clock and randomness, which implement `ports`, and CPU time."""
 
-import ctypes
 import os
 import random
-import signal
-import sys
 import time
-
-_PR_SET_PDEATHSIG = 1
-
-
-def die_with_parent(parent: int) -> None:
-    """Have the kernel kill this process when process `parent` exits. Exit if it already has."""
-    ctypes.CDLL(None, use_errno=True).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
-    if os.getppid() != parent:
-        sys.exit()
 
 
 def cpu_time_s(pid: int) -> float:
