@@ -25,7 +25,7 @@ from faunadb.model.schema import (
 )
 from faunadb.model.values import Fields, Value, nested_values
 from faunadb.store.catalog.databases import allocate_database_number
-from faunadb.store.catalog.index_builds import BuildPosition, save_build_position
+from faunadb.store.catalog.index_builds import BuildPosition, is_queued, save_build_position
 from faunadb.store.documents import decode_document
 from faunadb.store.horizon import history_floor
 from faunadb.store.indexes.entries import Compute, Entry, IndexContext, compute_entries
@@ -152,14 +152,17 @@ def free_definition_id(buffer: Buffer, coll: int, taken: Container[int] = ()) ->
 
 
 def free_index_id(buffer: Buffer, taken: Collection[int]) -> int:
-    """Return the lowest index ID that is unused, not in `taken` and has no stored entries."""
+    """Return the lowest index ID that is unused, not in `taken` and has no stored entries.
+
+    The ID must also have no queued build, because the leader may be about to record its failure.
+    """
     used = {
         item["id"]
         for _, data in stored_collections(buffer)
         for item in (*backing_indexes(data), *backing_indexes(staged_definition(data)))
     }
     for number in count(INDEX_MIN):
-        if number in used or number in taken:
+        if number in used or number in taken or is_queued(buffer, number):
             continue
         entries = keys.index_prefix(buffer.scope, number)
         if buffer.is_never_written(entries, keys.successor(entries)):

@@ -79,6 +79,11 @@ def build_position(buffer: Buffer, index: int) -> BuildPosition:
     return BuildPosition(**msgspec.convert(known, dict[str, int]))
 
 
+def is_queued(buffer: Buffer, index: int) -> bool:
+    """Return whether the queue has a build of `index`, which may have been dropped since."""
+    return buffer.visible(_build_prefix(buffer.scope, index)) is not None
+
+
 def save_build_position(buffer: Buffer, index: int, position: BuildPosition) -> None:
     """Queue the build of `index`, or update it, to continue at `position`."""
     raw = mvcc.encode_version(position._asdict(), None)

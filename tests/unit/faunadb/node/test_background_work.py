@@ -409,6 +409,17 @@ def test_step_beyond_the_bounds_fails_the_build_with_a_reason(
     leader.data("A.definition.update({indexes: A.definition.indexes})")  # can be written back
 
 
+def test_new_index_does_not_inherit_the_failure_of_a_removed_one() -> None:
+    leader = held_build()
+    fail_step(leader, InvalidRequest("memory"))
+
+    leader.data("A.definition.update({indexes: {byN: null}})\nnull")
+    leader.data(ADD_INDEX)
+    finish_builds(leader)
+
+    assert "complete" == leader.data(STATUS)
+
+
 @pytest.mark.parametrize(
     "errors",
     [
