@@ -357,6 +357,12 @@ class Schema(msgspec.Struct, frozen=True, dict=True):
         return found
 
     @cached_property
+    def has_building_index(self) -> bool:
+        """Whether an index of the active schema is being built."""
+        indexes = (index for coll in self.collections.values() for index in coll.indexes)
+        return any(index.status is IndexStatus.BUILDING for index in indexes)
+
+    @cached_property
     def bindings(self) -> dict[Any, Any]:
         """The objects that the `fql` package has resolved for the names in this schema.
 

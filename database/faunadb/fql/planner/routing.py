@@ -74,7 +74,7 @@ class TrackedView:
         self._index_rows, self._view = _current(view.index_rows), view
 
     def index_rows(self, index: IndexDefinition, *args: Any, **options: Any) -> Any:
-        if self._view.snapshot_ts < index.since_us:  # The entries are computed from the history.
+        if not index.is_complete_at(self._view.snapshot_ts):  # No stored entries would be read.
             raise _Untracked("index_rows")
         return self._index_rows(index, *args, **options)
 

@@ -17,7 +17,8 @@ Note: a page can contain no events and still advance the cursor, because changes
 filters out also take time to process.
 """
 
-from collections.abc import Callable
+import re
+from collections.abc import Callable, Iterator
 
 import msgspec
 
@@ -29,8 +30,8 @@ from faunadb.fql.executor.cursors import decode_event_source
 from faunadb.fql.executor.set_events import SetEvent, SourceParts, compute_event, decompose_source
 from faunadb.fql.executor.sets import AllSet, IndexSet, SingleSet
 from faunadb.fql.planner.planner import IndexPlanner
-from faunadb.fql.runtime.authorization import may_list, may_list_history
-from faunadb.fql.runtime.budget import Budget, OverBudget
+from faunadb.fql.runtime.authorization import may_list, may_list_history, read_grant
+from faunadb.fql.runtime.budget import STEP_BYTES, Budget, OverBudget
 from faunadb.fql.runtime.compile_budget import within_budget
 from faunadb.fql.runtime.documents import collection_name
 from faunadb.fql.runtime.errors import permission_denied
@@ -41,6 +42,7 @@ from faunadb.model.schema import (
     CollectionDefinition,
     Document,
     IndexDefinition,
+    IndexStatus,
     Schema,
     are_all_null,
 )
@@ -62,8 +64,9 @@ from faunadb.store.history.changes import (
     packed,
     terms_key_range,
 )
-from faunadb.store.horizon import collection_horizon
+from faunadb.store.horizon import HISTORY_MIN_US, collection_horizon
 from faunadb.store.indexes.entries import IndexContext, compute_entries
+from faunadb.store.indexes.history import VERSIONS_MAX, has_too_many_versions
 from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.ports import Reader
 from faunadb.store.meter import meter_of
@@ -79,6 +82,7 @@ INDEXED_KEYS_MAX = 100_000
 INDEXED_KEYS_PER_CHANGE = 16
 FEW_CHANGES = 2  # are cheaper to evaluate than to plan for
 
+_WORD = re.compile(r"\w+")
 _encode = msgspec.json.Encoder().encode
 Changes = tuple[list[Change], bool]  # the changes, and whether the list is complete
 CachedChanges = Callable[[KeyRange, EventPosition, int, Callable[[int], None]], Changes | None]
@@ -177,6 +181,11 @@ def _open(request: FeedRequest, feed: FeedContext) -> _ResolvedSource:
     past_roles = PastRoles(feed.view, feed.caller, token.privileges, is_live=is_live)
     if is_opening and not may_list_history(rt, parts.coll):
         _check_roles_are_known(rt, past_roles, position.ts, noun)
+    # A stream's requests for a status or for a route have no events to lose.
+    if feed.context.roles and request.changes != () and not request.plans_route:
+        ts = Change(*request.changes[0]).ts - 1 if request.changes else position.ts
+        if ts < feed.schema.version or feed.schema.has_building_index:
+            _check_role_indexes(rt, feed.reader, parts.coll, ts, noun)
     feed.budget.spent = feed.budget.steps_max - rt.steps_left
     return _ResolvedSource(parts, position, issued_us, past_roles, *_base_keys(rt, parts))
 
@@ -200,6 +209,50 @@ def _check_roles_are_known(rt: Runtime, past_roles: PastRoles, ts: int, noun: st
             f"secret at {_format_micros(ts)} are no longer known. Start at a later time, create "
             "the event source with this secret, or grant the `history_read` privilege."
         )
+
+
+def _check_role_indexes(rt: Runtime, reader: Reader, source: int, ts: int, noun: str) -> None:
+    """Raise `InvalidRequest` if a predicate on `source` may call an index that is unusable at `ts`.
+
+    Its error would be a denial, which omits the event. This is decided before any change is read.
+    An error for one change would reveal that a hidden document matches the source (safety rule 31).
+    """
+    read, history_read = read_grant(rt, source, None), read_grant(rt, source, ts)
+    texts = [code.text() for code in (*read.predicates, *history_read.predicates)]
+    # The roles of the time `ts` read the former index, which is kept only for this long.
+    is_too_old = not history_read.always and ts < rt.view.snapshot_ts - HISTORY_MIN_US
+    for coll, index in _named_indexes(rt, texts):
+        subject = (
+            f"Error evaluating provided {noun}, a role of this secret uses the index "
+            f"`{index.name}` of `{coll.name}`"
+        )
+        if index.status is IndexStatus.BUILDING:
+            raise InvalidRequest(f"{subject}, which is being built. Retry when it is complete.")
+        if index.status is IndexStatus.COMPLETE and ts < index.since_us:
+            rt.charge(VERSIONS_MAX)
+            if is_too_old or index.text or has_too_many_versions(reader, rt.schema.scope, coll.id):
+                raise InvalidRequest(
+                    f"{subject}, which has no entries before {_format_micros(index.since_us)}. "
+                    f"Resume with `start_ts` {index.since_us}. To get any earlier events, create "
+                    "the event source with a server key."
+                )
+
+
+def _named_indexes(
+    rt: Runtime, texts: list[str]
+) -> Iterator[tuple[CollectionDefinition, IndexDefinition]]:
+    """Yield the indexes that `texts` name, also through functions and computed fields."""
+    colls, words = rt.schema.collections.values(), set[str | None]()
+    bodies = [({one.name, one.alias}, one.body) for one in rt.schema.functions.values()]
+    bodies += [({one.name}, one.body) for coll in colls for one in coll.computed_fields]
+    while texts:
+        rt.charge(len(bodies) + sum(map(len, texts)) // STEP_BYTES)
+        new = {word for text in texts for word in _WORD.findall(text)} - words
+        words |= new
+        texts = [body for names, body in bodies if names & new]
+    for coll in colls:
+        if coll.name in words or coll.alias in words:
+            yield from ((coll, index) for index in coll.indexes if index.name in words)
 
 
 def _permission_message(rt: Runtime, parts: SourceParts) -> str:

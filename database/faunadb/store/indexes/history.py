@@ -27,12 +27,18 @@ def historical_entries(
 
     Raises `invalid_request` if the collection has more than `VERSIONS_MAX` versions.
     """
-    first = keys.collection_prefix(context.scope, context.coll.id)
-    last = keys.successor(first)
-    if sum(1 for _ in islice(reader.scan(first, last), VERSIONS_MAX + 1)) > VERSIONS_MAX:
+    if has_too_many_versions(reader, context.scope, context.coll.id):
         raise history_unavailable(context.coll, index)
-    versions = mvcc.scan_newest(reader, first, last, context.now_us)
+    first = keys.collection_prefix(context.scope, context.coll.id)
+    versions = mvcc.scan_newest(reader, first, keys.successor(first), context.now_us)
     return sorted(one for one in _entries(context, index, versions) if start <= one[0] < end)
+
+
+def has_too_many_versions(reader: Reader, scope: int, coll: int) -> bool:
+    """Return whether a collection is too large for `historical_entries`."""
+    first = keys.collection_prefix(scope, coll)
+    versions = islice(reader.scan(first, keys.successor(first)), VERSIONS_MAX + 1)
+    return sum(1 for _ in versions) > VERSIONS_MAX
 
 
 def _entries(
