@@ -20,6 +20,7 @@ from faunadb.fql.planner.constraints import (
     any_of,
     members_of,
 )
+from faunadb.fql.planner.fields import follows_reference
 from faunadb.fql.runtime.state import LambdaCode
 from faunadb.model.schema import (
     CollectionDefinition,
@@ -78,6 +79,11 @@ def exposure_warning(coll: CollectionDefinition, predicate: LambdaCode) -> str |
         remedy = "Compare a stored, indexed field with a value such as `Query.identity()`."
         if not formula.is_open:
             remedy = f"Add an index that begins with {field_list(formula, ' and one with ')}."
+        if formula.is_open or any(one.path.parts[1:] for one in formula.walk()):
+            remedy += (
+                " An index does not follow references, so store a copy of a referenced document's "
+                "field in this document."
+            )
     else:
         exposed = (one for one in coll.indexes if one.text and not names_a_term(formula, one))
         if (index := next(exposed, None)) is None:
@@ -103,7 +109,7 @@ def _outline(coll: CollectionDefinition, condition: Condition) -> Formula:
         found = all_of(parts) if isinstance(condition, AllOf) else any_of(parts)
         return EVERYTHING if found is NOTHING or not parts else found
     path = condition.path if condition.path.parts else ID
-    if path.parts[0] in coll.computed_field_names:
+    if path.parts[0] in coll.computed_field_names or follows_reference(coll, path):
         return UNKNOWN
     if condition.relation in ("above", "below", "starts with"):
         return Formula((Between(path, 0, 1),))

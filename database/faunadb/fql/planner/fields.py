@@ -69,6 +69,8 @@ class Fields:
 
     def suits_new_index(self, path: Path, *, is_term: bool) -> bool:
         """Return whether the first documents would have no mark in an index on `path`."""
+        if follows_reference(self.coll, path):
+            return False
         if not path.can_be_irregular or not self.is_free:  # A sample would read hidden documents.
             return True
         for document in islice(self._rt.view.scan(self.coll.id, at=self.at), SAMPLE_SIZE):
@@ -84,6 +86,13 @@ class Fields:
         rt, coll, at = self._rt, self.coll.id, self.at
         rows = rt.view.index_rows(index, coll, None, at=at)
         return next(authorized_entries(rt, rows, coll, None, self.reader, at), None) is None
+
+
+def follows_reference(coll: CollectionDefinition, path: Path) -> bool:
+    """Return whether `path` leads into the document of a top-level field of type `Ref`."""
+    return path.parts[1:] not in ((), ("id",)) and any(
+        one.name == path.parts[0] and one.signature.startswith("Ref<") for one in coll.fields
+    )
 
 
 def _covers(index: IndexDefinition, path: Path) -> bool:

@@ -295,6 +295,9 @@ def test_search_without_its_terms_covers_every_tenant_and_gets_a_hint(store: Eng
         ("index a { terms [.a] }", "d => d.a != d.b", "Compare a stored, indexed field"),
         ("index a { terms [.a] }; index s { text [.t] }", "d => d.a", "Its searches in `s`"),
         ("index a { terms [.a] }; index s { terms [.a]; text [.t] }", "d => d.a", None),
+        ("t: Ref<C>; a: Int", "d => d.t.a == 1", "`Query.identity()`. An index does not follow"),
+        ("t: Ref<C>", "d => d.t.id == 1", "Add an index that begins with `.t`. See"),
+        ("", "d => d.t.a == 1", "`.t.a`. An index does not follow references"),
         ("index whole { terms [] }", "d => d == Query.identity()", None),
         ("", "_ => Query.identity() != null", None),
     ],
@@ -312,6 +315,18 @@ def test_schema_commands_warn_about_a_predicate_that_cannot_narrow_a_read(
     assert [True] * bool(advice) == [advice in one and one in diff for one in warnings]
     if advice is not None and "searches" not in advice:
         assert "No index serves the caller's" in store.query("C.all()", "@role/R")["summary"]
+
+
+def test_no_index_is_suggested_for_a_path_through_a_reference() -> None:
+    text = """collection C { t: Ref<C>?; a: Int; n: Int }
+      role R { privileges C { read { predicate (d => d.t?.a == 1) } } }"""
+    store = EngineStore(typechecked=False)
+
+    (warning,) = store.schema(SchemaRequest("update", (("main.fsl", text),)))["data"]["warnings"]
+
+    assert "Add an index" not in warning
+    for who in ("admin", "@role/R"):
+        assert ".t.a]" not in store.query("C.where(.t?.a == 1 && .n == 1)", who)["summary"]
 
 
 @pytest.mark.parametrize("role", tenants.ROLES)
