@@ -371,6 +371,12 @@ class Schema(msgspec.Struct, frozen=True, dict=True):
         return {}
 
     @cached_property
+    def last_migration_us(self) -> int:
+        """The time of the latest migration of any collection, or 0 if there is none."""
+        migrated = (coll for coll in self.collections.values() if coll.migrations)
+        return max((coll.migrations[-1].before_us for coll in migrated), default=0)
+
+    @cached_property
     def _privileges(self) -> dict[str, dict[str, list[Fields]]]:
         return {}
 

@@ -8,7 +8,8 @@ body that AES-SIV (RFC 5297) encrypts and authenticates:
 
 The set is stored as its tree (see `sets.py`). Its functions are stored as source text with their
 captured values, which the client may not be allowed to see. `cursor_authors` decides with which
-privileges they run. A token that fails verification raises `invalid_cursor`.
+privileges they run. A token that fails verification raises `invalid_cursor`. So does a
+token whose index was replaced, or that names a field which a later migration has taken away.
 
 Invariants: the body is never decoded before it has been authenticated.
 
@@ -24,7 +25,8 @@ from typing import Any, NamedTuple
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESSIV
 
-from faunadb.errors import Malformed
+from faunadb.cache import code_bytes, memoized
+from faunadb.errors import Malformed, QueryError
 from faunadb.fql.executor.cursor_authors import CursorAuthors, encode_author, encode_issuer
 from faunadb.fql.executor.index_lookup import index_method
 from faunadb.fql.executor.member_access import SCHEMA_MODULE, find_method
@@ -45,8 +47,9 @@ from faunadb.fql.executor.sets import (
 )
 from faunadb.fql.runtime.authorization import snapshot_privileges
 from faunadb.fql.runtime.budget import READ_STEPS
-from faunadb.fql.runtime.documents import DELETED_COLLECTION, MODULES
+from faunadb.fql.runtime.documents import DELETED_COLLECTION, MODULES, SPECIAL_FIELDS
 from faunadb.fql.runtime.errors import invalid_cursor
+from faunadb.fql.runtime.program import walk_nodes
 from faunadb.fql.runtime.registry import GLOBALS
 from faunadb.fql.runtime.sizes import charge_value
 from faunadb.fql.runtime.state import (
@@ -68,8 +71,11 @@ from faunadb.fql.runtime.state import (
     SetValue,
     UserFunction,
 )
+from faunadb.fql.syntax import nodes
+from faunadb.fql.syntax.parser import parse_expression
 from faunadb.model.codec import decode_value, encode_value
-from faunadb.model.schema import Bound
+from faunadb.model.migration_steps import Drop, Move, MoveWildcard, Split, Step
+from faunadb.model.schema import Bound, CollectionDefinition
 from faunadb.model.times import parse_time
 from faunadb.model.values import (
     Date,
@@ -78,6 +84,7 @@ from faunadb.model.values import (
     Time,
     TransactionTime,
     Uuid,
+    nested_values,
     replace_surrogates,
     resolved,
 )
@@ -90,6 +97,15 @@ _PLAIN = frozenset(
     {type(None), bool, int, float, str, bytes, Time, Date, Uuid, Ref, TransactionTime}
 )
 _NESTED_MODULES = {module.name: module for module in (DELETED_COLLECTION, SCHEMA_MODULE)}
+
+
+class OutdatedCursor(QueryError):
+    """A schema change has invalidated a token. `change` is a sentence that describes it."""
+
+    def __init__(self, change: str) -> None:
+        message = f"The cursor is no longer valid. {change} Request the first page again."
+        super().__init__("invalid_cursor", message)
+        self.change = change
 
 
 class DecodedCursor(NamedTuple):
@@ -122,6 +138,7 @@ def encode_cursor(
     may refer to one of those writes.
 
     The cursors of a live query contain no current time, so that they change only with the data.
+    Their time of issue is that of the last migration.
     """
     if rt.context.live is not None:
         return Cursor(_encrypt_token(rt, "page", rt.base_at, size, position, source))
@@ -154,7 +171,7 @@ def _encrypt_token(
     rt: Runtime, kind: str, snapshot: int | None, size: int, position: Any, source: SetValue
 ) -> str:
     context = rt.context
-    issued_us = rt.view.snapshot_ts if context.live is None else 0  # Only event sources use it.
+    issued_us = rt.view.snapshot_ts if context.live is None else rt.schema.last_migration_us
     charge_value(rt, [position, source], with_code=True)
     body = encode_value(
         [VERSION, kind, rt.schema.scope, context.incarnation, encode_issuer(rt),
@@ -215,6 +232,9 @@ def decode_cursor(rt: Runtime, text: str, kind: str = "page") -> DecodedCursor:
     assert isinstance(size, int)
     assert size <= PAGE_SIZE_MAX
     assert snapshot is None or isinstance(snapshot, int)
+    if issued_us < rt.schema.last_migration_us:
+        watched = decoder.decode(position) if kind == "events" else []
+        _check_migrations(rt, issued_us, decoder, [tuple(path) for path in watched])
     return DecodedCursor(
         source, decoder.decode(position), size, snapshot, issued_us, authors.context, privileges
     )
@@ -231,6 +251,86 @@ def _is_same_caller(rt: Runtime, held: Privileges | None, ts: int | None) -> boo
         return True
     rt.charge(READ_STEPS)
     return rt.view.at(ts).get(caller.identity.coll, caller.identity.id) is not None
+
+
+# ---------------------------------------------------------------- migrations
+
+_Path = tuple[str | int, ...]
+
+
+def _check_migrations(
+    rt: Runtime, issued_us: int, decoder: "_Decoder", watched: list[_Path]
+) -> None:
+    """Raise `OutdatedCursor` if a later migration took away a field that a token names.
+
+    Even past versions are read in the new shape, so the token would find null there. Code can
+    follow references, so its names are compared with the migrations of every collection.
+    """
+    named: set[_Path] = set()
+    for text, captured in decoder.functions:
+        rt.charge(len(text) // _CODE_CHARS_PER_STEP)
+        paths, has_computed_name = _named_paths(text)
+        named |= paths
+        if has_computed_name:
+            named |= {(one,) for one in nested_values(captured) if type(one) is str}
+    names = {name for path in named for name in path}
+    rt.charge(len(rt.schema.collections) >> 3)
+    for coll in rt.schema.collections.values():
+        steps = [step for one in coll.migrations if one.before_us > issued_us for step in one.steps]
+        is_own = coll.id in decoder.collections
+        own_watched = watched if is_own else []
+        roots = {path[0] for path in (*named, *watched)} if is_own else set()
+        for step in steps:
+            rt.charge(1 + len(own_watched) + (len(roots) >> 3))
+            for verb, path in _taken_fields(coll, step, roots):
+                if path[-1] in names or any(path[: len(w)] == w[: len(path)] for w in own_watched):
+                    field = "".join(f".{name}" for name in path)
+                    raise OutdatedCursor(
+                        f"It uses the field `{field}` of `{coll.name}`, "
+                        f"which a later migration {verb}."
+                    )
+
+
+def _taken_fields(
+    coll: CollectionDefinition, step: Step, roots: set[str | int]
+) -> list[tuple[str, _Path]]:
+    """Return the fields that lose values in `step`, each with a verb for the error message.
+
+    The fields of a wildcard are unknown, so they are chosen from the top-level names `roots`.
+    """
+    match step:
+        case Move(source=path):
+            return [("moved", path)]
+        case Drop(path=path):
+            return [("dropped", path)]
+        case Split(path=path):
+            return [("split", path)]
+        case MoveWildcard(keep=keep):
+            moved = roots.difference(keep, SPECIAL_FIELDS, coll.computed_field_names)
+            return [("moved", (name,)) for name in sorted(moved, key=str)]
+    return []
+
+
+@memoized(code_bytes)
+def _named_paths(text: str) -> tuple[frozenset[_Path], bool]:
+    """Return the paths that a function reads, and whether it computes a name, as in `a[b]`."""
+    found = list(walk_nodes(parse_expression(text, short=True)))
+    paths: set[_Path] = set()
+    has_computed_name = False
+    for chain in found:
+        path: list[str] = []
+        for link in chain.links if isinstance(chain, nodes.Chain) else ():
+            match link:
+                case nodes.Field(name) | nodes.Index((nodes.Literal(str(name)),)):
+                    path.append(name)
+                case nodes.Index((argument,)):
+                    has_computed_name |= not isinstance(argument, nodes.Literal)
+        if path:
+            paths.add(tuple(path))
+    if has_computed_name:
+        literals = (one.value for one in found if isinstance(one, nodes.Literal))
+        paths |= {(value,) for value in literals if type(value) is str}
+    return frozenset(paths), has_computed_name
 
 
 # ---------------------------------------------------------------- values
@@ -311,6 +411,8 @@ class _Decoder:
 
     def __init__(self, rt: Runtime, authors: CursorAuthors) -> None:
         self._rt, self._author = rt, authors.decode
+        self.functions: list[tuple[str, list[Any]]] = []  # with their encoded captured values
+        self.collections: set[int] = set()  # of the sets and documents
 
     def decode(self, value: Any) -> Any:
         if type(value) is not list:
@@ -340,6 +442,7 @@ class _Decoder:
             case ["t", micros, author]:
                 return ReadTime(micros, self._author(author))
             case ["d", coll, doc_id, name, at, cause, author, *stored_id]:
+                self.collections.add(coll)
                 context = None if author is None else self._author(author)
                 doc = Doc(coll, doc_id, self.decode(at), name=name, cause=cause, author=context)
                 doc.stored_as = Ref(coll, stored_id[0]) if stored_id else None
@@ -349,12 +452,15 @@ class _Decoder:
             case ["b", this, name, author]:
                 return self._method(self.decode(this), name, author)
             case ["f", text, captures, captured, author]:
+                self.functions.append((text, captured))
                 code = self._rt.compiler.closure(text, tuple(captures), "*decoded_set*")
                 return Lambda(code, [self.decode(item) for item in captured], self._author(author))
             case ["s", tag, *fields, index, author]:
                 source = self._set(tag, fields, author)
-                if _index_id(self._rt, source) != index:
-                    raise invalid_cursor()
+                if isinstance(source, IndexSet | SearchSet) and (
+                    index is None or _index_id(self._rt, source) != index
+                ):
+                    raise OutdatedCursor(f"The index `{source.index}` was removed or replaced.")
                 return source
         raise invalid_cursor()
 
@@ -382,12 +488,11 @@ class _Decoder:
         if tag == "groupBy":
             decoded[2] = tuple(map(tuple, decoded[2]))
         if set_type in (AllSet, IndexSet, SearchSet):
+            self.collections.add(decoded[0])
             decoded.append(self._author(author))
         source = set_type(*decoded)
         if isinstance(source, IndexSet):
             source = replace(source, terms=tuple(source.terms))
-            if source.definition(self._rt) is None:
-                raise invalid_cursor()
         return source
 
 

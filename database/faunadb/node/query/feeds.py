@@ -26,7 +26,7 @@ from faunadb.errors import InvalidRequest, QueryError
 from faunadb.fql.compile import compiler_of
 from faunadb.fql.evaluate import STEPS_PER_COMPUTE_OP
 from faunadb.fql.executor.computed_index import index_field_evaluator
-from faunadb.fql.executor.cursors import decode_event_source
+from faunadb.fql.executor.cursors import OutdatedCursor, decode_event_source
 from faunadb.fql.executor.set_events import SetEvent, SourceParts, compute_event, decompose_source
 from faunadb.fql.executor.sets import AllSet, IndexSet, SingleSet
 from faunadb.fql.planner.planner import IndexPlanner
@@ -151,6 +151,12 @@ def _open(request: FeedRequest, feed: FeedContext) -> _ResolvedSource:
     )
     try:
         source, token = decode_event_source(rt, request.token)
+    except OutdatedCursor as error:
+        raise InvalidRequest(
+            f"Invalid request body: invalid event source provided. {error.change} Create a new "
+            "event source, and read its feed from your last cursor. A role needs the "
+            "`history_read` privilege for that."
+        ) from None
     except QueryError:
         dot = "" if request.stream else "."
         raise InvalidRequest(f"Invalid request body: invalid event source provided{dot}") from None
@@ -312,6 +318,7 @@ class _Page:
         if self._request.changes and Change(*self._request.changes[0]).ts <= horizon:
             self._add_error(QueryError(*OVERFLOW), horizon)  # Its versions may have been removed.
             return
+        self._check_index_has_history()
         complete = False
         while not complete:
             changes, complete = self._changes()
@@ -356,6 +363,27 @@ class _Page:
             if self._exact_stats
             else _stats(0, self._own_reads, 0),
         )
+
+    def _check_index_has_history(self) -> None:
+        """Raise `InvalidRequest` rather than omit the events from before the source's index."""
+        feed, index, (ts, ordinal) = self._feed, self._source.index, self._position
+        if index is None or ts >= index.since_us or self._request.changes is not None:
+            return
+        coll, last_us = self._collection(), index.since_us - 1
+        if self._sees_all_changes:
+            after = self._position if ordinal == ORDINAL_MAX else EventPosition(ts, -1)
+            key_range = collection_key_range(feed.schema.scope, coll.id)
+            may_omit = bool(changes_since(feed.reader, key_range, after, last_us, self._spend)[0])
+        else:  # The outcome must not depend on writes to hidden documents (safety rule 31).
+            self._spend(feed.schema.size_bytes >> 8)
+            may_omit = coll.id in feed.view.with_schema_at(last_us).schema.collections
+        if may_omit:
+            raise InvalidRequest(
+                f"Error evaluating provided event source, the index `{index.name}` has no events "
+                f"before its build ended at {_format_micros(index.since_us)}. Read them from a "
+                f"source on `{coll.name}.where(...)` with `start_ts` {max(0, ts - 1)}. This "
+                f"source can start at `start_ts` {index.since_us}."
+            )
 
     def _is_full(self) -> bool:
         return self._has_enough_events() or self._feed.budget.is_late() or self._should_yield()

@@ -1,0 +1,190 @@
+"""After a schema change, an event source or a cursor gives the right result or names the change."""
+
+import json
+import re
+from typing import Any
+
+import msgspec
+import pytest
+
+from faunadb.fql.schema_api.endpoints import SchemaRequest
+from faunadb.fql.wire.event_cursors import decode_position
+from faunadb.node.requests import FeedRequest, Fql, LiveQuery, LiveResult, Query
+from faunadb.store.catalog import definitions
+from support.fql.engine_store import EngineStore
+
+KEPT = "status: String; rest: { *: Any }?"
+INDEX = "index byStatus { terms [.status] }"
+TITLE, SUBJECT = "title: String | Int | Null", "subject: String | Int | Null"
+# The fields before and after, the step, and its verb in the error.
+MIGRATIONS = [
+    (TITLE, SUBJECT, "move .title -> .subject", "moved"),
+    (TITLE, "", "drop .title", "dropped"),
+    (TITLE, "title: Int?; text: String?", "split .title -> .title, .text", "split"),
+    (TITLE, "n: Int?; text: String?", "split .title -> .n, .text", "moved"),
+    ("*: Any", "", "move_wildcard .rest", "moved"),
+]
+SETS_WITH_TITLE = [
+    "Ticket.where(.title != null)",
+    "Ticket.all().map(t => t?.title)",
+    "Ticket.all().map(t => t['title'])",
+    "let name = 'title'; Ticket.all().map(t => t[name])",
+    "let get = t => t.title; Ticket.all().map(t => get(t))",
+    "Ticket.byStatus('open').map(t => t { id, title })",
+]
+SETS_WITHOUT_TITLE = [
+    "Ticket.all()",
+    "Ticket.byStatus('open')",
+    "Ticket.where(.status != 'title' && .status.length > 0)",
+    "Ticket.all().map(t => { title: t.status, id: t.id })",
+]
+CREATE = "[1, 2, 3].forEach(_ => Ticket.create({ status: 'open' }))"
+
+
+def push(store: EngineStore, ticket: str) -> None:
+    text = f"""collection Ticket {{ {ticket} }}
+      collection Note {{}}
+      role Reader {{ privileges Ticket {{ read; history_read }} }}"""
+    response = store.schema(SchemaRequest("update", (("main.fsl", text),)))
+    assert 200 == response["status"], response
+
+
+def tickets(fields: str) -> EngineStore:
+    store = EngineStore(typechecked=False)
+    push(store, f"{KEPT}; {INDEX}; {fields}")
+    store.data(CREATE)
+    return store
+
+
+def migrate(store: EngineStore, fields: str, step: str) -> None:
+    push(store, f"{KEPT}; {INDEX}; migrations {{ {step} }}; {fields}")
+
+
+def feed(store: EngineStore, token: str, start: Any = None, who: str = "admin") -> dict[str, Any]:
+    return store.feed(FeedRequest(token, 16, start), who)
+
+
+@pytest.mark.parametrize(("before", "after", "step", "verb"), MIGRATIONS)
+def test_migration_invalidates_only_the_event_sources_that_name_its_field(
+    before: str, after: str, step: str, verb: str
+) -> None:
+    store = tickets(before)
+    named = [f"{one}.eventSource()" for one in SETS_WITH_TITLE] + ["Ticket.all().eventsOn(.title)"]
+    others = [f"{one}.eventSource()" for one in SETS_WITHOUT_TITLE]
+    others.append("Ticket.all().eventsOn(.status)")
+    tokens = {text: store.data(text) for text in named + others}
+    unrelated = store.data("Note.all().eventsOn(.title)")
+    store.data(CREATE)
+    migrate(store, after, step)
+    store.data(CREATE)
+
+    for text in named:
+        message = feed(store, tokens[text]).get("invalid", "")
+        assert message.startswith("Invalid request body: invalid event source provided. "), text
+        assert f"`.title` of `Ticket`, which a later migration {verb}." in message
+    for text in others:
+        assert 6 == len(feed(store, tokens[text])["events"]), text
+    assert [] == feed(store, unrelated)["events"]
+
+
+@pytest.mark.parametrize(("before", "after", "step", "verb"), MIGRATIONS)
+def test_migration_invalidates_only_the_cursors_that_name_its_field(
+    before: str, after: str, step: str, verb: str
+) -> None:
+    store = tickets(before)
+    store.data("Ticket.all().forEach(.update({ title: 'a' }))")
+    named = [*SETS_WITH_TITLE, "(Ticket.all() { id, title })", "Ticket.all().order(desc(.title))"]
+    cursors = {one: store.data(f"{one}.paginate(1).after") for one in named + SETS_WITHOUT_TITLE}
+    migrate(store, after, step)
+
+    for text in named:
+        error = store.query("Set.paginate(after)", after=cursors[text])["data"]
+        assert "invalid_cursor" == error.get("code"), text
+        assert f"`.title` of `Ticket`, which a later migration {verb}." in error["message"]
+    for text in SETS_WITHOUT_TITLE:
+        assert 1 == len(store.data("Set.paginate(after).data", after=cursors[text])), text
+
+
+def test_migration_invalidates_a_source_that_follows_a_reference_to_its_field() -> None:
+    store = tickets(TITLE)
+    token = store.data("Note.where(.ticket.title == 'a').eventSource()")
+    migrate(store, SUBJECT, "move .title -> .subject")
+
+    assert "`.title` of `Ticket`" in feed(store, token)["invalid"]
+
+
+def test_migration_invalidates_a_source_that_watches_the_object_around_its_field() -> None:
+    store = tickets("to: { city: String?, zip: Int? } = {}")
+    around, beside = (store.data(f"Ticket.all().eventsOn({path})") for path in (".to", ".to.zip"))
+    migrate(store, "to: { zip: Int? } = {}; city: String?", "move .to.city -> .city")
+
+    assert "`.to.city` of `Ticket`" in feed(store, around)["invalid"]
+    assert [] == feed(store, beside)["events"]
+
+
+def test_new_source_continues_from_a_cursor_from_before_a_migration() -> None:
+    store = tickets(TITLE)
+    start = decode_position(feed(store, store.data("Ticket.all().eventsOn(.title)"))["cursor"])
+    store.data("Ticket.all().forEach(.update({ title: 'a' }))")
+    migrate(store, "title: Int?; text: String?", "split .title -> .title, .text")
+    store.data("Ticket.all().forEach(.update({ title: 1 }))")
+
+    assert 6 == len(
+        feed(store, store.data("Ticket.all().eventsOn(.title, .text)"), start)["events"]
+    )
+
+
+def test_cursor_of_a_live_query_is_invalidated_only_by_a_later_migration() -> None:
+    store = tickets(TITLE)
+    migrate(store, SUBJECT, "move .title -> .subject")
+    body = json.dumps({"query": "Ticket.all().map(.subject).paginate(1).after"}).encode()
+    response = store.respond(Query(LiveQuery(Fql(body, "simple"), 0)), commit=False)
+    after = json.loads(msgspec.msgpack.decode(response.data, type=LiveResult).data)
+
+    assert [None] == store.data("Set.paginate(after).data", after=after)
+    migrate(store, "", "move .title -> .subject; drop .subject")
+    assert "invalid_cursor" == store.error("Set.paginate(after)", after=after)
+
+
+@pytest.mark.parametrize("who", ["admin", "@role/Reader"])
+@pytest.mark.parametrize("sync_documents_max", [0, 128])
+def test_errors_for_a_replaced_index_lead_to_all_of_its_events(
+    monkeypatch: pytest.MonkeyPatch, sync_documents_max: int, who: str
+) -> None:
+    monkeypatch.setattr(definitions, "SYNC_BUILD_DOCUMENTS_MAX", sync_documents_max)
+    store, source = tickets(TITLE), "Ticket.byStatus('open').eventSource()"
+    old = store.data(source, who)
+    start = decode_position(feed(store, old, who=who)["cursor"])
+    store.data(CREATE)
+    store.data("Ticket.definition.update({indexes: {byStatus: {values: [{field: 'title'}]}}}).name")
+    while store.build_step():
+        pass
+    new = store.data(source, who)
+
+    assert "The index `byStatus` was removed or replaced" in feed(store, old, start, who)["invalid"]
+    message = feed(store, new, start, who)["invalid"]
+    assert "the index `byStatus` has no events before" in message
+    earlier, later = ((int(ts), 0) for ts in re.findall(r"`start_ts` (\d+)", message))
+    filtered = store.data("Ticket.where(.status == 'open').eventSource()", who)
+    assert 3 == len(feed(store, filtered, earlier, who)["events"])
+    store.data(CREATE)
+    assert 3 == len(feed(store, new, later, who)["events"])
+
+
+@pytest.mark.parametrize("who", ["admin", "@role/Reader"])
+def test_feed_can_start_before_an_index_that_is_as_old_as_its_collection(who: str) -> None:
+    store = tickets(TITLE)
+    token = store.data("Ticket.byStatus('open').eventSource()", who)
+
+    assert 3 == len(feed(store, token, (store.now_us - 60_000_000, 0), who)["events"])
+
+
+def test_role_gets_the_error_for_a_new_index_whether_or_not_there_were_writes() -> None:
+    """Otherwise the error would reveal the times of writes to hidden documents."""
+    store = tickets(TITLE)
+    start = store.now_us + 1, 0
+    push(store, f"{KEPT}; {TITLE}; index byTitle {{ terms [.title] }}")
+    token = store.data("Ticket.byTitle('a').eventSource()")
+
+    assert [] == feed(store, token, start)["events"]
+    assert "has no events before" in feed(store, token, start, "@role/Reader")["invalid"]
