@@ -93,6 +93,11 @@ def format_time(time: Time) -> str:
     return format_nanos(time.nanos)
 
 
+def format_micros(ts: int) -> str:
+    """Format a transaction time, in microseconds since the epoch, as `format_time` does."""
+    return format_time(Time.from_micros(ts))
+
+
 def format_nanos(nanos: int) -> str:
     """Format a time that is given in nanoseconds since 1970, as `format_time` does."""
     seconds, nanos = divmod(nanos, _NANOS)

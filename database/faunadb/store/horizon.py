@@ -9,8 +9,7 @@ tokens and credentials keep only the 15 minutes.
 
 from faunadb.errors import QueryError
 from faunadb.model.schema import CollectionDefinition, SystemCollection
-from faunadb.model.times import format_time
-from faunadb.model.values import Time
+from faunadb.model.times import format_micros
 
 HISTORY_MIN_US = 15 * 60 * 1_000_000
 DAY_US = 86_400 * 1_000_000
@@ -46,7 +45,7 @@ def system_horizon(coll: int, ts: int) -> int:
 def check_readable(at: int, horizon: int) -> None:
     """Raise `invalid_request` if `at` is before the horizon."""
     if at < horizon:
-        requested, earliest = (format_time(Time.from_micros(ts)) for ts in (at, horizon))
+        requested, earliest = (format_micros(ts) for ts in (at, horizon))
         raise QueryError(
             "invalid_request",
             f"Requested timestamp {requested} less than minimum allowed timestamp {earliest}.",

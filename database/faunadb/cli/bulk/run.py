@@ -16,8 +16,7 @@ from faunadb.cli.output import ProgressLine, show_result
 from faunadb.errors import InvalidRequest
 from faunadb.fql.runtime.names import is_identifier
 from faunadb.fql.wire.bulk import PATH, RUN_ENDED, BulkChange, BulkProgress, BulkRequest, Step
-from faunadb.model.times import format_time
-from faunadb.model.values import Time
+from faunadb.model.times import format_micros
 
 _FORMS = "Write --where like '.total > 10', and --set like '{ total: doc.total + 1 }'."
 
@@ -44,7 +43,7 @@ def run_bulk(connection: Connection, options: Options) -> None:
             run.end(None)
         progress = run.begin()
         if progress.examined:
-            started = format_time(Time.from_micros(progress.started_us))
+            started = format_micros(progress.started_us)
             click.echo(f"Resuming the run of {started}: {run.summary(progress)}", err=True)
         try:
             while progress.next_id is not None:

@@ -23,8 +23,7 @@ import msgspec
 from faunadb.errors import Malformed
 from faunadb.model.codec import Replay, SetRole, Standby, decode_payload
 from faunadb.model.role import Tenure, newest
-from faunadb.model.times import format_time
-from faunadb.model.values import Time
+from faunadb.model.times import format_micros
 from faunadb.node.admin.fencing import demotion_tenure, fencing_step, has_claimed, promotion_step
 from faunadb.node.admin.models import (
     AdminError,
@@ -220,7 +219,7 @@ async def _while_requested(
         elif is_claimed is None:
             continue
         elif has_expired:
-            message = f"the request expired at {_format(request.not_after)} and had no effect"
+            message = f"the request expired at {format_micros(request.not_after)} and had no effect"
             raise AdminError("request_expired", f"{message}; make a new one")
         else:
             raise AdminError("outcome_unknown", "the request is overdue; repeat it for its outcome")
@@ -340,8 +339,9 @@ def _token_refusal(request: PromoteRequest, record: StateMetadata) -> str:
         )
     if request.token != record.demotion_token and demoted_us < record.replayed_us:
         return (
-            f"the token is outdated: the standby's data ends at {_format(record.replayed_us)}, "
-            "after that demotion; demote the source again, or take its current token"
+            "the token is outdated: the standby's data ends at "
+            f"{format_micros(record.replayed_us)}, after that demotion; demote the source again, "
+            "or take its current token"
         )
     return ""
 
@@ -354,8 +354,8 @@ def _failover_refusal(request: PromoteRequest, record: StateMetadata) -> str:
         )
     if 0 < request.target_ts < record.last_ts:
         return (
-            f"this cluster already has a transaction at {_format(record.last_ts)}, after the "
-            f"target time {_format(request.target_ts)}; restore a backup to that time instead"
+            f"this cluster already has a transaction at {format_micros(record.last_ts)}, after the "
+            f"target time {format_micros(request.target_ts)}; restore a backup to that time instead"
         )
     return ""
 
@@ -377,7 +377,7 @@ def promotion_obstacle(
         found = f"the token {record.demotion_token}" if record.demotion_token else "no demotion"
         return (
             f"The standby has not reached the demotion with this token. Its data ends at "
-            f"{_format(record.standby.read_ts)}, with {found}.{problem}"
+            f"{format_micros(record.standby.read_ts)}, with {found}.{problem}"
         )
     if request.undo_demotion and request.force:
         return ""
@@ -389,7 +389,9 @@ def promotion_obstacle(
         is_unused = request.undo_demotion and report.state == "waiting_for_source"
         is_allowed = request.force or (has_passed and (replayer.is_complete or is_unused))
         return "" if is_allowed else f"The replay is incomplete.{problem} {_USE_FORCE}"
-    return f"The standby is applying the archive, and is at {_format(record.standby.read_ts)}."
+    return (
+        f"The standby is applying the archive, and is at {format_micros(record.standby.read_ts)}."
+    )
 
 
 def _decode_replay(payload: bytes, after: Standby) -> Replay:
@@ -433,7 +435,3 @@ async def _polls(member: Member, timeout_s: float) -> AsyncIterator[None]:
         if not member.core.transferring_to:  # Raft would drop a proposal.
             yield
         await asyncio.sleep(POLL_S)
-
-
-def _format(ts: int) -> str:
-    return format_time(Time.from_micros(ts))

@@ -18,8 +18,7 @@ from collections.abc import Iterable
 import msgspec
 
 from faunadb.errors import InvalidRequest
-from faunadb.model.times import format_time
-from faunadb.model.values import Time
+from faunadb.model.times import format_micros
 from faunadb.node.cluster.steady_time import STEP_MAX_US, SteadyTime, from_wall_clocks
 from faunadb.ports import Clock
 from faunadb.raft.core import Core
@@ -288,5 +287,5 @@ def check_client_timestamp(last_txn_ts: int, now_us: int) -> None:
     this cluster issued is already honoured, and any other must not move the time (safety rule 10).
     """
     if last_txn_ts > now_us + LAST_TXN_TS_AHEAD_MAX_US:
-        formatted = format_time(Time.from_micros(last_txn_ts))
+        formatted = format_micros(last_txn_ts)
         raise InvalidRequest(f"Cannot read at {formatted}, it is too far in the future.")

@@ -26,8 +26,7 @@ from faunadb.model.codec import (
     transactions_in,
 )
 from faunadb.model.role import Branch, Operation, RoleChange, Tenure
-from faunadb.model.times import format_time
-from faunadb.model.values import Time
+from faunadb.model.times import format_micros
 from faunadb.node.cluster.write_permit import FENCED
 from faunadb.node.leader.leader import Leader, response_error
 from faunadb.node.leader.reservations import Conflict
@@ -140,7 +139,7 @@ def _client_ahead_error(last_txn_ts: int, read_ts: int) -> TooManyPending | None
     """Return the error for a client that would get older data than it has seen, or None."""
     if last_txn_ts <= read_ts:
         return None
-    replayed, seen = (format_time(Time.from_micros(ts)) for ts in (read_ts, last_txn_ts))
+    replayed, seen = (format_micros(ts) for ts in (read_ts, last_txn_ts))
     return TooManyPending(
         f"This cluster is a standby that has the data up to {replayed}, but the client has seen "
         f"{seen} (x-last-txn-ts). Retry later, or use a separate client for the standby.",

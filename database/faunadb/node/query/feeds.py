@@ -17,8 +17,7 @@ Note: a page can contain no events and still advance the cursor, because changes
 filters out also take time to process.
 """
 
-import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 
 import msgspec
 
@@ -26,29 +25,37 @@ from faunadb.errors import InvalidRequest, QueryError
 from faunadb.fql.compile import compiler_of
 from faunadb.fql.evaluate import STEPS_PER_COMPUTE_OP
 from faunadb.fql.executor.computed_index import index_field_evaluator
-from faunadb.fql.executor.cursors import OutdatedCursor, decode_event_source
+from faunadb.fql.executor.cursors import DecodedCursor, OutdatedCursor, decode_event_source
 from faunadb.fql.executor.set_events import SetEvent, SourceParts, compute_event, decompose_source
 from faunadb.fql.executor.sets import AllSet, IndexSet, SingleSet
 from faunadb.fql.planner.planner import IndexPlanner
-from faunadb.fql.runtime.authorization import may_list, may_list_history, read_grant
-from faunadb.fql.runtime.budget import STEP_BYTES, Budget, OverBudget
+from faunadb.fql.runtime.authorization import may_list, may_list_history
+from faunadb.fql.runtime.budget import Budget, OverBudget
 from faunadb.fql.runtime.compile_budget import within_budget
 from faunadb.fql.runtime.documents import collection_name
 from faunadb.fql.runtime.errors import permission_denied
-from faunadb.fql.runtime.state import READ, SERVER_ROLES, Context, Doc, ReadTime, Runtime
+from faunadb.fql.runtime.state import (
+    READ,
+    SERVER_ROLES,
+    Context,
+    Doc,
+    EventSource,
+    ReadTime,
+    Runtime,
+)
 from faunadb.fql.wire.event_cursors import encode_position
 from faunadb.fql.wire.tagged import Format, encode_error, encode_result, fill_transaction_time
 from faunadb.model.schema import (
     CollectionDefinition,
     Document,
     IndexDefinition,
-    IndexStatus,
     Schema,
     are_all_null,
 )
-from faunadb.model.times import format_time
+from faunadb.model.times import format_micros
 from faunadb.model.values import Time, resolved
 from faunadb.node.query.past_roles import PastRoles
+from faunadb.node.query.role_indexes import check_role_indexes
 from faunadb.node.query.source_plans import SourcePlanner
 from faunadb.node.requests import OVERFLOW, Caller, ChangeList, FeedRequest, OpenedStream
 from faunadb.store.history.changes import (
@@ -64,9 +71,8 @@ from faunadb.store.history.changes import (
     packed,
     terms_key_range,
 )
-from faunadb.store.horizon import HISTORY_MIN_US, collection_horizon
+from faunadb.store.horizon import collection_horizon
 from faunadb.store.indexes.entries import IndexContext, compute_entries
-from faunadb.store.indexes.history import VERSIONS_MAX, has_too_many_versions
 from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.ports import Reader
 from faunadb.store.meter import meter_of
@@ -82,7 +88,6 @@ INDEXED_KEYS_MAX = 100_000
 INDEXED_KEYS_PER_CHANGE = 16
 FEW_CHANGES = 2  # are cheaper to evaluate than to plan for
 
-_WORD = re.compile(r"\w+")
 _encode = msgspec.json.Encoder().encode
 Changes = tuple[list[Change], bool]  # the changes, and whether the list is complete
 CachedChanges = Callable[[KeyRange, EventPosition, int, Callable[[int], None]], Changes | None]
@@ -149,17 +154,7 @@ def _open(request: FeedRequest, feed: FeedContext) -> _ResolvedSource:
         within_budget(compiler_of(feed.schema), feed.budget),
         steps_left=feed.budget.steps_max,
     )
-    try:
-        source, token = decode_event_source(rt, request.token)
-    except OutdatedCursor as error:
-        raise InvalidRequest(
-            f"Invalid request body: invalid event source provided. {error.change} Create a new "
-            "event source, and read its feed from your last cursor. A role needs the "
-            "`history_read` privilege for that."
-        ) from None
-    except QueryError:
-        dot = "" if request.stream else "."
-        raise InvalidRequest(f"Invalid request body: invalid event source provided{dot}") from None
+    source, token = _decode(rt, request)
     start, issued_us = token.snapshot, token.issued_us
     created = EventPosition(feed.ts if start is None else start, ORDINAL_MAX)
     position = created if request.start is None else EventPosition(*request.start)
@@ -179,7 +174,7 @@ def _open(request: FeedRequest, feed: FeedContext) -> _ResolvedSource:
     if is_opening and position.ts < issued_us and not may_list_history(rt, parts.coll):
         raise InvalidRequest(
             f"Error evaluating provided {noun}, starting before its creation at "
-            f"{_format_micros(issued_us)} requires the `history_read` privilege on collection "
+            f"{format_micros(issued_us)} requires the `history_read` privilege on collection "
             f"{collection_name(rt, parts.coll)}. Resume with the original event source, or grant "
             "the privilege."
         )
@@ -191,9 +186,23 @@ def _open(request: FeedRequest, feed: FeedContext) -> _ResolvedSource:
     if feed.context.roles and request.changes != () and not request.plans_route:
         ts = Change(*request.changes[0]).ts - 1 if request.changes else position.ts
         if ts < feed.schema.version or feed.schema.has_building_index:
-            _check_role_indexes(rt, feed.reader, parts.coll, ts, noun)
+            check_role_indexes(rt, feed.reader, parts.coll, ts, noun)
     feed.budget.spent = feed.budget.steps_max - rt.steps_left
     return _ResolvedSource(parts, position, issued_us, past_roles, *_base_keys(rt, parts))
+
+
+def _decode(rt: Runtime, request: FeedRequest) -> tuple[EventSource, DecodedCursor]:
+    try:
+        return decode_event_source(rt, request.token)
+    except OutdatedCursor as error:
+        raise InvalidRequest(
+            f"Invalid request body: invalid event source provided. {error.change} Create a new "
+            "event source, and read its feed from your last cursor. A role needs the "
+            "`history_read` privilege for that."
+        ) from None
+    except QueryError:
+        dot = "" if request.stream else "."
+        raise InvalidRequest(f"Invalid request body: invalid event source provided{dot}") from None
 
 
 def _has_conditions(source: _ResolvedSource, feed: FeedContext) -> bool:
@@ -212,53 +221,9 @@ def _check_roles_are_known(rt: Runtime, past_roles: PastRoles, ts: int, noun: st
     if past and not is_reliable and not set(rt.caller.roles) <= set(past.privileges.roles):
         raise InvalidRequest(
             f"Error evaluating provided {noun}, another secret created it, and the roles of this "
-            f"secret at {_format_micros(ts)} are no longer known. Start at a later time, create "
+            f"secret at {format_micros(ts)} are no longer known. Start at a later time, create "
             "the event source with this secret, or grant the `history_read` privilege."
         )
-
-
-def _check_role_indexes(rt: Runtime, reader: Reader, source: int, ts: int, noun: str) -> None:
-    """Raise `InvalidRequest` if a predicate on `source` may call an index that is unusable at `ts`.
-
-    Its error would be a denial, which omits the event. This is decided before any change is read.
-    An error for one change would reveal that a hidden document matches the source (safety rule 31).
-    """
-    read, history_read = read_grant(rt, source, None), read_grant(rt, source, ts)
-    texts = [code.text() for code in (*read.predicates, *history_read.predicates)]
-    # The roles of the time `ts` read the former index, which is kept only for this long.
-    is_too_old = not history_read.always and ts < rt.view.snapshot_ts - HISTORY_MIN_US
-    for coll, index in _named_indexes(rt, texts):
-        subject = (
-            f"Error evaluating provided {noun}, a role of this secret uses the index "
-            f"`{index.name}` of `{coll.name}`"
-        )
-        if index.status is IndexStatus.BUILDING:
-            raise InvalidRequest(f"{subject}, which is being built. Retry when it is complete.")
-        if index.status is IndexStatus.COMPLETE and ts < index.since_us:
-            rt.charge(VERSIONS_MAX)
-            if is_too_old or index.text or has_too_many_versions(reader, rt.schema.scope, coll.id):
-                raise InvalidRequest(
-                    f"{subject}, which has no entries before {_format_micros(index.since_us)}. "
-                    f"Resume with `start_ts` {index.since_us}. To get any earlier events, create "
-                    "the event source with a server key."
-                )
-
-
-def _named_indexes(
-    rt: Runtime, texts: list[str]
-) -> Iterator[tuple[CollectionDefinition, IndexDefinition]]:
-    """Yield the indexes that `texts` name, also through functions and computed fields."""
-    colls, words = rt.schema.collections.values(), set[str | None]()
-    bodies = [({one.name, one.alias}, one.body) for one in rt.schema.functions.values()]
-    bodies += [({one.name}, one.body) for coll in colls for one in coll.computed_fields]
-    while texts:
-        rt.charge(len(bodies) + sum(map(len, texts)) // STEP_BYTES)
-        new = {word for text in texts for word in _WORD.findall(text)} - words
-        words |= new
-        texts = [body for names, body in bodies if names & new]
-    for coll in colls:
-        if coll.name in words or coll.alias in words:
-            yield from ((coll, index) for index in coll.indexes if index.name in words)
 
 
 def _permission_message(rt: Runtime, parts: SourceParts) -> str:
@@ -310,7 +275,7 @@ class _Page:
         horizon = collection_horizon(self._collection(), self._feed.ts)
         if self._request.changes is None and self._position.ts < horizon:
             text = (
-                f"Stream start time {_format_micros(self._position.ts)} is too far in the past. "
+                f"Stream start time {format_micros(self._position.ts)} is too far in the past. "
                 "Recreate the stream and try again."
             )
             self._add_error(QueryError("invalid_stream_start_time", text), horizon)
@@ -380,7 +345,7 @@ class _Page:
         if may_omit:
             raise InvalidRequest(
                 f"Error evaluating provided event source, the index `{index.name}` has no events "
-                f"before its build ended at {_format_micros(index.since_us)}. Read them from a "
+                f"before its build ended at {format_micros(index.since_us)}. Read them from a "
                 f"source on `{coll.name}.where(...)` with `start_ts` {max(0, ts - 1)}. This "
                 f"source can start at `start_ts` {index.since_us}."
             )
@@ -550,7 +515,3 @@ def _stats(steps: int, reads: int, bytes_read: int) -> bytes:
         b'{"read_ops":%d,"storage_bytes_read":%d,"compute_ops":%d,"processing_time_ms":0,'
         b'"rate_limits_hit":[]}' % (reads, bytes_read, 1 + steps // STEPS_PER_COMPUTE_OP)
     )
-
-
-def _format_micros(ts: int) -> str:
-    return format_time(Time.from_micros(ts))

@@ -16,8 +16,7 @@ from faunadb.fql.importing.conversions import id_of_key
 from faunadb.fql.importing.messages import CREDENTIALS, InvalidRecord
 from faunadb.fql.importing.notations import TimeReader
 from faunadb.fql.importing.values import ValueDecoder
-from faunadb.model.times import format_time
-from faunadb.model.values import Time
+from faunadb.model.times import format_micros, format_time
 
 _METADATA = ("id", "coll", "ts", "ttl", "data")
 _V4_SCHEMA = {"collections": "Collection", "classes": "Collection", "functions": "Function"}
@@ -102,7 +101,7 @@ def _mongodb_scalar(tag: str, content: Any) -> Any:  # noqa: C901, PLR0911 - a c
             time = _TIMES.read_time(content)
             return {"@time": content if time is None else format_time(time)}
         case "$date", {"$numberLong": str(millis)} | (int() | float() as millis):
-            return {"@time": format_time(Time.from_micros(int(millis) * 1000))}
+            return {"@time": format_micros(int(millis) * 1000)}
         case "$binary", {"base64": str(data), "subType": str(subtype)}:
             return _binary(data, subtype)
         case "$uuid", str():
@@ -144,7 +143,7 @@ def from_v4(json: dict[str, Any], collection: str) -> dict[str, Any]:
     else:
         document = _document(collection, doc_id, fields)
     ts = json.get("ts")
-    document["ts"] = format_time(Time.from_micros(ts)) if type(ts) is int else ts
+    document["ts"] = format_micros(ts) if type(ts) is int else ts
     document["ttl"] = _v4_value(json.get("ttl"), names)
     return document
 

@@ -1,0 +1,60 @@
+"""The check that the indexes which a caller's roles use have entries for the time of its events."""
+
+import re
+from collections.abc import Iterator
+
+from faunadb.errors import InvalidRequest
+from faunadb.fql.runtime.authorization import read_grant
+from faunadb.fql.runtime.budget import STEP_BYTES
+from faunadb.fql.runtime.state import Runtime
+from faunadb.model.schema import CollectionDefinition, IndexDefinition, IndexStatus
+from faunadb.model.times import format_micros
+from faunadb.store.horizon import HISTORY_MIN_US
+from faunadb.store.indexes.history import VERSIONS_MAX, has_too_many_versions
+from faunadb.store.keyspace.ports import Reader
+
+_WORD = re.compile(r"\w+")
+
+
+def check_role_indexes(rt: Runtime, reader: Reader, source: int, ts: int, noun: str) -> None:
+    """Raise `InvalidRequest` if a predicate on `source` may call an index that is unusable at `ts`.
+
+    Its error would be a denial, which omits the event. This is decided before any change is read.
+    An error for one change would reveal that a hidden document matches the source (safety rule 31).
+    """
+    read, history_read = read_grant(rt, source, None), read_grant(rt, source, ts)
+    texts = [code.text() for code in (*read.predicates, *history_read.predicates)]
+    # The roles of the time `ts` read the former index, which is kept only for this long.
+    is_too_old = not history_read.always and ts < rt.view.snapshot_ts - HISTORY_MIN_US
+    for coll, index in _named_indexes(rt, texts):
+        subject = (
+            f"Error evaluating provided {noun}, a role of this secret uses the index "
+            f"`{index.name}` of `{coll.name}`"
+        )
+        if index.status is IndexStatus.BUILDING:
+            raise InvalidRequest(f"{subject}, which is being built. Retry when it is complete.")
+        if index.status is IndexStatus.COMPLETE and ts < index.since_us:
+            rt.charge(VERSIONS_MAX)
+            if is_too_old or index.text or has_too_many_versions(reader, rt.schema.scope, coll.id):
+                raise InvalidRequest(
+                    f"{subject}, which has no entries before {format_micros(index.since_us)}. "
+                    f"Resume with `start_ts` {index.since_us}. To get any earlier events, create "
+                    "the event source with a server key."
+                )
+
+
+def _named_indexes(
+    rt: Runtime, texts: list[str]
+) -> Iterator[tuple[CollectionDefinition, IndexDefinition]]:
+    """Yield the indexes that `texts` name, also through functions and computed fields."""
+    colls, words = rt.schema.collections.values(), set[str | None]()
+    bodies = [({one.name, one.alias}, one.body) for one in rt.schema.functions.values()]
+    bodies += [({one.name}, one.body) for coll in colls for one in coll.computed_fields]
+    while texts:
+        rt.charge(len(bodies) + sum(map(len, texts)) // STEP_BYTES)
+        new = {word for text in texts for word in _WORD.findall(text)} - words
+        words |= new
+        texts = [body for names, body in bodies if names & new]
+    for coll in colls:
+        if coll.name in words or coll.alias in words:
+            yield from ((coll, index) for index in coll.indexes if index.name in words)
