@@ -52,7 +52,6 @@ def lose_volume(topology: Topology, member: str) -> None:
 def lose_log(topology: Topology, member: str) -> None:
     namespace, faults = topology.database.namespace, Faults.of(topology.database.cluster)
     faults.destroy_volume(namespace, f"data-{member}", "wal")
-    faults.kill(namespace, member)
 
 
 VOLUME_FAULTS: dict[str, Callable[[Topology, str], None]] = {

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from faunadb.server.process.exit_codes import IO_ERROR
+from faunadb.server.process.exit_codes import IDENTITY_OR_CORRUPTION, IO_ERROR
 from kind_test_helpers.bad_disk import BadDisk, compile_shim, failing, slow
 from support.process.cluster import (
     CONNECTION_ERRORS,
@@ -87,6 +87,19 @@ def test_member_exits_when_wal_fsync_fails(
     wait_until(victim.status, "the member has restarted")
     members.wait_for_catch_up()
     assert "1" == victim.query('Thing.byId("1")!.id').data
+
+
+def test_running_member_exits_when_its_log_is_deleted() -> None:
+    """Its open files would otherwise accept writes that no restart can find."""
+    with cluster(1) as running:
+        member = running.leader()
+        assert try_write(member, 'Collection.create({ name: "Thing" })')
+
+        for segment in (member.data_dir / "wal").glob("0*.wal"):
+            segment.unlink()
+
+        assert IDENTITY_OR_CORRUPTION == member.exit_code()
+        assert "log" == member.last_line()["reason"]
 
 
 def test_member_logs_disk_and_event_loop_stalls(

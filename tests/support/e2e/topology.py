@@ -176,10 +176,9 @@ def follower(topology: Topology) -> str:
 
 
 def empty_directory(topology: Topology, member: str) -> None:
-    """Erase the contents of a member's volume and kill its process."""
-    namespace, faults = topology.database.namespace, Faults.of(topology.database.cluster)
-    faults.destroy_volume(namespace, f"data-{member}")
-    faults.kill(namespace, member)
+    """Erase the contents of a running member's volume."""
+    database = topology.database
+    Faults.of(database.cluster).destroy_volume(database.namespace, f"data-{member}")
 
 
 def assert_replaced(

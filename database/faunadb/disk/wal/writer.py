@@ -41,6 +41,7 @@ from faunadb.disk.wal.format import (
     encode_mirror,
     frame_bytes,
 )
+from faunadb.errors import Corrupt
 from faunadb.ports import File, Files, Identity, LogRestart
 from faunadb.raft.entries import HardState, Index
 from faunadb.raft.events import Write
@@ -390,6 +391,12 @@ class Wal:
         )
 
     # ------------------------------------------------------------ maintenance (any thread)
+
+    def check_not_deleted(self) -> None:
+        """Raise `Corrupt` if the newest segment was deleted, because writes to it still succeed."""
+        seq = self._synced_seq  # It is read first, because the log may roll during the listing.
+        if max(list_segments(self._files), default=0) < seq:
+            raise Corrupt("log", f"{segment_path(seq)} was deleted while the member was running")
 
     def needs_preallocation(self) -> bool:
         """Return whether there is no preallocated segment."""

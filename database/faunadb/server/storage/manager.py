@@ -13,6 +13,7 @@ import asyncio
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from functools import partial
 from typing import Protocol, TypeVar
 
@@ -37,6 +38,7 @@ from faunadb.store.keyspace.ports import KeyValue, Reader
 COMPACTION_PAUSE_S = 0.005  # after each block, because the copy shares the GIL with the event loop
 ABANDONED_S = 120.0  # a partly received state is deleted after one to two of these without a block
 OLD_STATE_GRACE_S = 0.5  # for queries that were started on the old state file to open it
+LOG_CHECK_S = 2.0  # the interval of the check that the log has not been deleted
 _Result = TypeVar("_Result")
 
 
@@ -192,6 +194,7 @@ class StorageManager:
                     self._send_loop(),
                     self._replace_loop(loop),
                     self._expire_loop(),
+                    self._check_log_loop(),
                     self.scrubber.run(),
                 ):
                     group.create_task(self._report_fatal_errors(work))
@@ -243,6 +246,14 @@ class StorageManager:
         while True:
             await asyncio.sleep(ABANDONED_S)
             await self.run_blocking(self._directory.incoming.discard_if_unused)
+
+    async def _check_log_loop(self) -> None:
+        while True:
+            await asyncio.sleep(LOG_CHECK_S)
+            with suppress(
+                OSError
+            ):  # It may lack a descriptor. A failed disk also fails the writes.
+                await self.run_blocking(self._directory.wal.check_not_deleted)
 
     async def _remove_old_state(self, loop: asyncio.AbstractEventLoop) -> None:
         is_durable = asyncio.Event()
