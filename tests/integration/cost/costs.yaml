@@ -77,9 +77,9 @@ operations:
     bytecodes_by_package: {api: 1824, cache: 684, disk: 17676, errors: 36, fql: 279891, histogram: 394, model: 2683, net: 40, node: 36052, other: 6414, ports: 38, raft: 3660, server: 1255, state_machine: 230,
       store: 95942}
   idle second:
-    reason: The changes to copies, memory accounting and audit budgets together add 3 % to the periodic work of a member.
-    counts: {allocated_bytes: 566768, bytecodes: 70896, system_calls: 85.1}
-    bytecodes_by_package: {api: 335, cache: 12, disk: 9382, errors: 132, histogram: 1302, net: 256, node: 36306, other: 4473, ports: 190, raft: 10630, server: 4176, state_machine: 75, store: 3626}
+    reason: a member checks every 2 s that its log has not been deleted
+    counts: {allocated_bytes: 578970, bytecodes: 72466, system_calls: 88.3}
+    bytecodes_by_package: {api: 347, cache: 12, disk: 9677, errors: 133, histogram: 1213, net: 256, node: 36468, other: 5233, ports: 190, raft: 10751, server: 4218, state_machine: 77, store: 3890}
   'three members: read on a follower':
     reason: Members store entries twice a second, check the size of the state file in each transaction and the versions that a write replaces, and poll for fencing and hash reports. A reconcile lists FaunaRoleChanges.
     counts: {allocated_bytes: 1370502, bytecodes: 20568, syncs: 0.15, system_calls: 23.55}
