@@ -20,7 +20,7 @@ from fauna_operator.clients.diagnosis import diagnose_pod
 from fauna_operator.clients.kube import KubernetesReader
 from fauna_operator.controllers.cluster.observe import parse
 from fauna_operator.controllers.cluster.observe.recovery import with_recovery_objects
-from fauna_operator.controllers.job.observe import read_job
+from fauna_operator.controllers.job.observe import parse_job, read_job
 from fauna_operator.errors import OperatorError, Refused, Stale
 from fauna_operator.model import (
     Desired,
@@ -70,6 +70,7 @@ async def observe(
     role_changes = await read_role_changes(kube, desired)
     jobs = await _read_restore_jobs(kube, desired, status, requests)
     jobs += await _read_inspection_jobs(kube, desired, inventory)
+    jobs += await _read_jobs_of_deleted_pvcs(kube, desired, inventory, jobs)
     # The members are queried last, because destructive actions require a recent leader status.
     responses, query_errors, queried_at_s = await _query_members(members, desired, inventory)
     owned = (
@@ -183,6 +184,23 @@ async def _read_inspection_jobs(
     job_names = [names.inspection_job(desired, pvc.uid) for pvc in in_use]
     jobs = [await read_job(kube, desired.namespace, name, desired.name) for name in job_names]
     return tuple(job for job in jobs if job is not None and job.pvc_uid)
+
+
+async def _read_jobs_of_deleted_pvcs(
+    kube: KubernetesReader, desired: Desired, inventory: Inventory, known: tuple[Job, ...]
+) -> tuple[Job, ...]:
+    """Return the Jobs that have used a terminating PVC and are not in `known`, without results."""
+    deleted = {pvc.uid for pvc in inventory.pvcs if pvc.deleting}
+    if not deleted:
+        return ()
+    items = await kube.find("Job", desired.namespace, names.labels(desired, component="restore"))
+    jobs = (parse_job(item, ()) for item in items if "deletionTimestamp" not in item["metadata"])
+    known_uids = {job.uid for job in known}
+    return tuple(
+        msgspec.structs.replace(job, output="")  # it would replace a later `status.restored`
+        for job in jobs
+        if job.pvc_uid in deleted and job.uid not in known_uids
+    )
 
 
 async def _with_unlabelled_pvcs(

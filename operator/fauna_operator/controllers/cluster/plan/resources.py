@@ -404,6 +404,7 @@ def retire_members(view: View) -> Outcome:
             actions.append(_quarantine(view, pvc))
         elif pvc.delete_after and view.now >= pvc.delete_after:
             actions.append(_delete_pvc(pvc))
+    actions += _release_deleted_pvcs(view, current)
     terminating = [
         p.name for p in inventory.pods if p.member_id not in current and view.node_is_ready(p)
     ]
@@ -413,6 +414,17 @@ def retire_members(view: View) -> Outcome:
             f"waiting for the pods of removed members to terminate: {', '.join(terminating)}",
         )
     return Outcome(tuple(actions))
+
+
+def _release_deleted_pvcs(view: View, current: set[int]) -> list[Action]:
+    """Delete the Jobs of removed members' terminating PVCs, which even a finished pod keeps."""
+    pvcs = view.observed.inventory.pvcs
+    deleted = {pvc.uid for pvc in pvcs if pvc.deleting and pvc.member_id not in current}
+    return [
+        Delete("Job", job.name, job.uid, job.resource_version, "its PVC is being deleted")
+        for job in view.observed.jobs
+        if job.pvc_uid in deleted
+    ]
 
 
 def _quarantine(view: View, pvc: Pvc) -> Annotate:

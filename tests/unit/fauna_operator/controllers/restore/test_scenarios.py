@@ -318,6 +318,24 @@ def test_failed_restore_job_leaves_cluster_unchanged() -> None:
     assert ("True", "AllMembersReady") == conditions(env)["Ready"]
 
 
+def test_restore_job_is_deleted_when_its_pod_would_keep_a_deleted_pvc() -> None:
+    env = ready_cluster()
+    env.request_restore(EXTERNAL, "back", safetyBackup=False)
+    run(env)
+    env.request_restore(EXTERNAL, "again", safetyBackup=False)
+    run(env)
+    assert ("Job", "back-restore") in env.objects
+    pvc = env.objects["PersistentVolumeClaim", f"data-{NAME}-4"]
+    pvc["metadata"]["deletionTimestamp"] = LONG_AGO
+    env._bump_version(pvc)
+
+    run(env)
+
+    assert ("Job", "back-restore") not in env.objects
+    assert ("Job", "again-restore") in env.objects
+    assert {"back": "Completed", "again": "Completed"} == env.restores()
+
+
 def test_deleting_restore_before_new_incarnation_cancels_it() -> None:
     env = ready_cluster()
     env.request_restore(EXTERNAL, "back", safetyBackup=False)
