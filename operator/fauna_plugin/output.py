@@ -51,6 +51,14 @@ def cluster_lines(cluster: Object, backups: Sequence[Object], now: float) -> Ite
     yield from _block("Snapshots", copy_lines(cluster, "snapshot"))
     yield from _block("Backup in progress", copy_lines(cluster, "backup"))
     yield from _block("Problems", _problems(status.get("conditions", ())))
+    refusing = [
+        f"{each['name']} cannot use its data directory. For the cause, run: "
+        f"kubectl -n {metadata['namespace']} logs {each['name']} --previous"
+        for each in status.get("members", ())
+        if each.get("state") == "Quarantined"
+    ]
+    remedy = 'For the remedy, see "A member keeps crashing" in docs/how-to/troubleshoot.md.'
+    yield from _block("Quarantined members", [*refusing, remedy] if refusing else [])
     if operation := status.get("operation"):
         parts = (
             operation.get("type"),

@@ -96,7 +96,27 @@ def delete_volumes(kubectl: Kubectl, name: str, member: str, *, accept_data_loss
         return
     delete_pvcs(kubectl, names)
     kubectl.text("delete", "pods", "-l", selector, "--wait=false", "--ignore-not-found")
-    show_result({"dry_run": False, "pvcs": names}, f"deleted {', '.join(names)}")
+    held = _pods_by_pvc(kubectl.find("pods"), names)
+    deleted = [each for each in names if each not in held]
+    lines = [f"deleted {', '.join(deleted)}"] if deleted else []
+    lines += [
+        f"{pvc} stays Terminating while a pod refers to it, even a finished one; "
+        f"to release it, run: {kubectl.command_line('delete', 'pod', *pods)}"
+        for pvc, pods in held.items()
+    ]
+    show_result({"dry_run": False, "pvcs": names, "held_by": held}, *lines)
+
+
+def _pods_by_pvc(pods: Sequence[Object], pvcs: Sequence[str]) -> dict[str, list[str]]:
+    """Return the names of the pods, other than members, that refer to each of `pvcs`, if any."""
+    found: dict[str, list[str]] = {}
+    for pod in pods:
+        if pod["metadata"].get("labels", {}).get("fauna.dev/component") == "member":
+            continue
+        for volume in pod.get("spec", {}).get("volumes", ()):
+            if (claim := volume.get("persistentVolumeClaim", {}).get("claimName")) in pvcs:
+                found.setdefault(claim, []).append(_name(pod))
+    return found
 
 
 def _require_quorum_without(cluster: Object, pods: Sequence[Object], member: str) -> None:

@@ -211,3 +211,12 @@ def test_status_distinguishes_an_empty_an_unchecked_and_an_earlier_store() -> No
     assert empty[-1].startswith("The spec has changed")
     assert recoverable_times()[0].startswith("Unknown:")
     assert RANGES_MAX == output.RANGES_MAX
+
+
+def test_status_shows_how_to_find_the_cause_for_a_quarantined_member() -> None:
+    members = [{"name": "orders-1", "role": "Unknown", "state": "Quarantined", "ready": False}]
+
+    text = "\n".join(output.cluster_lines(cluster(members=members), [], 0))
+
+    assert "kubectl -n shop logs orders-1 --previous" in text
+    assert "A member keeps crashing" in text
