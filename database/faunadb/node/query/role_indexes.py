@@ -34,7 +34,9 @@ def check_role_indexes(rt: Runtime, reader: Reader, source: int, ts: int, noun: 
         if index.status is IndexStatus.BUILDING:
             raise InvalidRequest(f"{subject}, which is being built. Retry when it is complete.")
         if index.status is IndexStatus.COMPLETE and ts < index.since_us:
-            rt.charge(VERSIONS_MAX)
+            rt.charge(VERSIONS_MAX + (rt.schema.size_bytes >> 8))
+            if source not in rt.view.with_schema_at(index.since_us - 1).schema.collections:
+                continue  # The source has no earlier events.
             if is_too_old or index.text or has_too_many_versions(reader, rt.schema.scope, coll.id):
                 raise InvalidRequest(
                     f"{subject}, which has no entries before {format_micros(index.since_us)}. "

@@ -113,6 +113,20 @@ def test_feed_fails_if_the_former_index_of_its_role_may_have_been_removed(
     assert "the index `byKind` of `M`" in events(store, token, READER)
 
 
+def test_feed_can_start_before_an_index_that_is_older_than_its_collection(
+    store: EngineStore,
+) -> None:
+    predicate = "t => M.byKind('a').nonEmpty()"
+    store.data("Collection.create({name: 'New', history_days: 1}).name")
+    actions = {"read": predicate, "history_read": predicate}
+    store.data("Role.create({name: 'Late', privileges: {resource: 'New', actions: a}})", a=actions)
+    store.data("New.create({s: 'first'})")
+    token = store.data("New.all().map(.s).eventSource()", "@role/Late")
+
+    start = store.now_us - 2 * HISTORY_MIN_US, 0
+    assert ["first"] == events(store, token, "@role/Late", start=start)
+
+
 def test_feed_fails_while_the_index_of_its_role_is_being_built(
     store: EngineStore, monkeypatch: pytest.MonkeyPatch
 ) -> None:
