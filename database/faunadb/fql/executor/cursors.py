@@ -84,7 +84,6 @@ from faunadb.model.values import (
     Time,
     TransactionTime,
     Uuid,
-    nested_values,
     replace_surrogates,
     resolved,
 )
@@ -266,20 +265,20 @@ def _check_migrations(
     Even past versions are read in the new shape, so the token would find null there. Code can
     follow references, so its names are compared with the migrations of every collection.
     """
-    named: set[_Path] = set()
+    names: set[str] = set()
+    fields = {path[0] for path in watched}
     for text, captured in decoder.functions:
         rt.charge(len(text) // _CODE_CHARS_PER_STEP)
-        paths, has_computed_name = _named_paths(text)
-        named |= paths
-        if has_computed_name:
-            named |= {(one,) for one in nested_values(captured) if type(one) is str}
-    names = {name for path in named for name in path}
+        used = _names_in(text)
+        names |= used.names
+        fields |= used.argument_fields
+        if used.computes_name:  # These strings can be secret, so `fields` must not get them.
+            names.update(one for one in captured if type(one) is str)
     rt.charge(len(rt.schema.collections) >> 3)
     for coll in rt.schema.collections.values():
         steps = [step for one in coll.migrations if one.before_us > issued_us for step in one.steps]
         is_own = coll.id in decoder.collections
-        own_watched = watched if is_own else []
-        roots = {path[0] for path in (*named, *watched)} if is_own else set()
+        own_watched, roots = (watched, fields) if is_own else ([], set())
         for step in steps:
             rt.charge(1 + len(own_watched) + (len(roots) >> 3))
             for verb, path in _taken_fields(coll, step, roots):
@@ -311,26 +310,46 @@ def _taken_fields(
     return []
 
 
+class _Names(NamedTuple):
+    """The field names in a function. `argument_fields` certainly belong to its argument."""
+
+    names: frozenset[str]
+    argument_fields: frozenset[str]
+    computes_name: bool  # as in `a[b]`
+
+
 @memoized(code_bytes)
-def _named_paths(text: str) -> tuple[frozenset[_Path], bool]:
-    """Return the paths that a function reads, and whether it computes a name, as in `a[b]`."""
-    found = list(walk_nodes(parse_expression(text, short=True)))
-    paths: set[_Path] = set()
-    has_computed_name = False
-    for chain in found:
+def _names_in(text: str) -> _Names:
+    function = parse_expression(text, short=True)
+    if isinstance(function, nodes.Tuple):  # A short lambda is stored in parentheses.
+        function = function.elements[0]
+    found = list(walk_nodes(function))
+    own = {one.name for one in function.parameters} if isinstance(function, nodes.Lambda) else ()
+
+    def is_argument(base: nodes.Expr) -> bool:
+        return isinstance(base, nodes.This) or (type(base) is nodes.Variable and base.name in own)
+
+    has_other_this = any(
+        (isinstance(one, nodes.ShortLambda) and one is not function)
+        or (isinstance(one, nodes.Project) and not is_argument(one.base))
+        for one in found
+    )
+    names, fields, computes_name = set[str](), set[str](), False
+    for chain in (one for one in found if isinstance(one, nodes.Chain)):
         path: list[str] = []
-        for link in chain.links if isinstance(chain, nodes.Chain) else ():
+        for link in chain.links:
             match link:
                 case nodes.Field(name) | nodes.Index((nodes.Literal(str(name)),)):
                     path.append(name)
-                case nodes.Index((argument,)):
-                    has_computed_name |= not isinstance(argument, nodes.Literal)
-        if path:
-            paths.add(tuple(path))
-    if has_computed_name:
+                case nodes.Index((argument,)) if not isinstance(argument, nodes.Literal):
+                    computes_name = True
+        names.update(path)
+        if is_argument(chain.base) and not (has_other_this and type(chain.base) is nodes.This):
+            fields.update(path[:1])
+    if computes_name:
         literals = (one.value for one in found if isinstance(one, nodes.Literal))
-        paths |= {(value,) for value in literals if type(value) is str}
-    return frozenset(paths), has_computed_name
+        names.update(value for value in literals if type(value) is str)
+    return _Names(frozenset(names), frozenset(fields), computes_name)
 
 
 # ---------------------------------------------------------------- values

@@ -28,7 +28,6 @@ SETS_WITH_TITLE = [
     "Ticket.where(.title != null)",
     "Ticket.all().map(t => t?.title)",
     "Ticket.all().map(t => t['title'])",
-    "let name = 'title'; Ticket.all().map(t => t[name])",
     "let get = t => t.title; Ticket.all().map(t => get(t))",
     "Ticket.byStatus('open').map(t => t { id, title })",
 ]
@@ -37,6 +36,10 @@ SETS_WITHOUT_TITLE = [
     "Ticket.byStatus('open')",
     "Ticket.where(.status != 'title' && .status.length > 0)",
     "Ticket.all().map(t => { title: t.status, id: t.id })",
+    "Ticket.all().map(t => [{ label: t.status }].map(x => x.label))",
+    "Ticket.all().map(t => [{ label: t.status }].map(.label))",
+    "let o = { want: 'open' }; Ticket.where(.status == o.want)",
+    "Ticket.all().map(t => [t.status, Date.today().year])",
 ]
 CREATE = "[1, 2, 3].forEach(_ => Ticket.create({ status: 'open' }))"
 
@@ -103,6 +106,25 @@ def test_migration_invalidates_only_the_cursors_that_name_its_field(
         assert f"`.title` of `Ticket`, which a later migration {verb}." in error["message"]
     for text in SETS_WITHOUT_TITLE:
         assert 1 == len(store.data("Set.paginate(after).data", after=cursors[text])), text
+
+
+def test_migration_invalidates_a_source_that_captures_the_name_of_its_field() -> None:
+    store = tickets(TITLE)
+    token = store.data("let name = 'title'; Ticket.all().map(t => t[name]).eventSource()")
+    migrate(store, SUBJECT, "move .title -> .subject")
+
+    assert "`.title` of `Ticket`" in feed(store, token)["invalid"]
+
+
+@pytest.mark.parametrize(("before", "after", "step"), [one[:3] for one in MIGRATIONS])
+def test_captured_string_does_not_appear_in_an_error(before: str, after: str, step: str) -> None:
+    """A function with more privileges than its caller may have captured it."""
+    store = tickets(before)
+    text = "let name = 'status'; let secret = 'hidden'; Ticket.where(t => t[name] != secret)"
+    token = store.data(f"{text}.eventSource()")
+    migrate(store, after, step)
+
+    assert [] == feed(store, token).get("events")
 
 
 def test_migration_invalidates_a_source_that_follows_a_reference_to_its_field() -> None:
