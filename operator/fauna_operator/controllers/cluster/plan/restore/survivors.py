@@ -25,7 +25,7 @@ from fauna_operator.controllers.cluster.plan.fencing import (
 )
 from fauna_operator.controllers.cluster.plan.member_loss import EXIT_IDENTITY
 from fauna_operator.controllers.cluster.plan.view import Outcome, View
-from fauna_operator.model import Action, Create, MemberResponse, Pod
+from fauna_operator.model import Action, Create, MemberResponse, Pod, Pvc
 from fauna_operator.model.api.consent import Loss
 from fauna_operator.model.api.restore import DataLoss
 from fauna_operator.model.api.units import epoch
@@ -235,7 +235,7 @@ def _best_survivor(view: View, request: RestoreRequest) -> Choice | Wait | Refus
         pvc.member_id
         for pvc in view.observed.inventory.pvcs
         if not (pvc.quarantined or pvc.deleting or pvc.copied) and pvc.phase != "Lost"
-        if pvc.member_id not in view.observed.responses and not _cannot_respond(view, pvc.member_id)
+        if pvc.member_id not in view.observed.responses and not _cannot_respond(view, pvc)
     ]
     if source.auto and missing and not _has_selection(request):
         return Wait(f"members {missing} do not respond, but their volumes may hold newer data")
@@ -255,15 +255,29 @@ def _best_survivor(view: View, request: RestoreRequest) -> Choice | Wait | Refus
     return Choice(named)
 
 
-def _cannot_respond(view: View, member_id: int) -> bool:
-    """Return whether a member is unable to respond for a lasting reason."""
-    pod = view.observed.pod(member_id)
+def _cannot_respond(view: View, pvc: Pvc) -> bool:
+    """Return whether the member of a PVC is unable to respond for a lasting reason."""
+    if _is_on_fenced_node(view, pvc):
+        return True
+    pod = view.observed.pod(pvc.member_id)
     if pod is None:
         return False  # the pod will be recreated and can then be queried
     broken = pod.exit_code == EXIT_IDENTITY
     # A recovering node rejects pods for a few seconds, so only an overdue pod counts.
     unschedulable = bool(pod.unschedulable) and view.overdue(pod)
     return broken or unschedulable or view.node_is_gone(pod)
+
+
+def _is_on_fenced_node(view: View, pvc: Pvc) -> bool:
+    """Return whether a volume is pinned to nodes that are all deleted or out of service.
+
+    Kubernetes deletes the pods of such a node, and their successors are never scheduled.
+    """
+    nodes = view.observed.inventory.nodes
+    if not nodes or not pvc.nodes:
+        return False
+    in_service = (node for node in nodes if not node.out_of_service)
+    return not any({node.name, node.hostname}.intersection(pvc.nodes) for node in in_service)
 
 
 def candidates(view: View) -> list[MemberResponse]:

@@ -6,6 +6,7 @@ import msgspec
 import pytest
 
 from fauna_operator.controllers.cluster.plan.restore.recovery import complete_restore, recover
+from fauna_operator.controllers.cluster.plan.restore.survivors import Choice, Wait, select_survivor
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.controllers.cluster.status.events import event_for_restore
 from fauna_operator.model import (
@@ -231,6 +232,38 @@ def test_waiting_recovery_does_not_block_other_rules() -> None:
 
     assert ["Waiting"] == [blocked.reason for blocked in outcome.blocked]
     assert not outcome.blocked[0].final
+
+
+@pytest.mark.parametrize("pods", [(), (pod(2, node="", unschedulable="volume node affinity"),)])
+@pytest.mark.parametrize(
+    ("pinned_to", "other_nodes", "waits"),
+    [
+        (("h2",), (Node("n2", ready=False, hostname="h2", out_of_service=True),), False),
+        (("h2",), (), False),
+        (("h2",), (Node("n2", ready=False, hostname="h2"),), True),
+        (("n2",), (Node("n2", ready=True, cordoned=True),), True),
+        (("n1", "n2"), (Node("n2", ready=False, out_of_service=True),), True),
+        (None, (Node("n2", ready=False, out_of_service=True),), True),
+        (("h2",), None, True),
+    ],
+)
+def test_recovery_waits_for_a_volume_unless_all_its_nodes_are_fenced(
+    pods: tuple[Pod, ...],
+    pinned_to: tuple[str, ...] | None,
+    other_nodes: tuple[Node, ...] | None,
+    waits: bool,
+) -> None:
+    """`other_nodes` is None if the operator may not read nodes."""
+    restore = request(AUTO)
+    found = view(
+        response(1, 9),
+        restore=restore,
+        pods=(pod(1), *pods),
+        pvcs=(pvc(1), pvc(2, nodes=pinned_to)),
+        nodes=None if other_nodes is None else (Node("n1", ready=True), *other_nodes),
+    )
+
+    assert isinstance(select_survivor(found, restore), Wait if waits else Choice)
 
 
 @pytest.mark.parametrize(
