@@ -189,18 +189,14 @@ async def _read_inspection_jobs(
 async def _read_jobs_of_deleted_pvcs(
     kube: KubernetesReader, desired: Desired, inventory: Inventory, known: tuple[Job, ...]
 ) -> tuple[Job, ...]:
-    """Return the Jobs that have used a terminating PVC and are not in `known`, without results."""
+    """Return the Jobs that have used a terminating PVC and are not in `known`."""
     deleted = {pvc.uid for pvc in inventory.pvcs if pvc.deleting}
     if not deleted:
         return ()
     items = await kube.find("Job", desired.namespace, names.labels(desired, component="restore"))
     jobs = (parse_job(item, ()) for item in items if "deletionTimestamp" not in item["metadata"])
     known_uids = {job.uid for job in known}
-    return tuple(
-        msgspec.structs.replace(job, output="")  # it would replace a later `status.restored`
-        for job in jobs
-        if job.pvc_uid in deleted and job.uid not in known_uids
-    )
+    return tuple(job for job in jobs if job.pvc_uid in deleted and job.uid not in known_uids)
 
 
 async def _with_unlabelled_pvcs(

@@ -170,7 +170,7 @@ def _restart(view: View, victim: Pod, target_hash: str) -> Outcome:
     waiting = _members_to_wait_for(view, victim, target_hash)
     if victim.deleting or waiting:
         first = waiting[0] if waiting else victim.member_id
-        return Outcome.stop(Reason.WAITING_FOR_MEMBER, f"member {first} is not ready yet")
+        return Outcome.stop(Reason.WAITING_FOR_MEMBER, f"member {first} is not stable yet")
     if victim.member_id == leader.member_id and len(voters) > 1:
         return Outcome(
             (

@@ -148,7 +148,9 @@ def _restore_fields(desired: Desired, observed: Observed) -> ClusterStatus:
     if observed.restore_requests:
         active = observed.restore_requests[0]
         fields["recovery"] = {"restore": active.name, "phase": active.status.phase}
-    pvc_uids = {pvc.uid for pvc in observed.inventory.pvcs if pvc.cluster_uid == desired.uid}
+    # The Job of a terminating PVC may belong to an earlier restore.
+    pvcs = (pvc for pvc in observed.inventory.pvcs if not pvc.deleting)
+    pvc_uids = {pvc.uid for pvc in pvcs if pvc.cluster_uid == desired.uid}
     results = (job.result(RestoreResult) for job in observed.jobs if job.pvc_uid in pvc_uids)
     try:
         result = next((each for each in results if each.index), None)
