@@ -55,7 +55,7 @@ from faunadb.model.codec import (
     payload_of,
     transactions_in,
 )
-from faunadb.model.times import TIME_US_MAX
+from faunadb.model.times import TIME_US_MAX, format_micros
 from faunadb.raft.entries import Entry, EntryKind
 from faunadb.state_machine import StateMachine, check_feature_level
 from faunadb.store.keyspace.ports import KeyValue
@@ -237,11 +237,6 @@ def parse_time(text: str) -> int:
     return us
 
 
-def format_time(us: int) -> str:
-    """Format microseconds since the Unix epoch as RFC 3339."""
-    return (dt.datetime(1970, 1, 1) + dt.timedelta(microseconds=us)).isoformat() + "Z"  # noqa: DTZ001
-
-
 # ---------------------------------------------------------------- target validation
 
 
@@ -256,8 +251,8 @@ def _check_not_before(manifest: Manifest, target: Target) -> None:
     if target.ts_us is not None and target.ts_us < manifest.last_ts:
         raise TargetUnreachable(
             "before_backup",
-            f"{format_time(target.ts_us)} is before {backup}, whose last transaction is at"
-            f" {format_time(manifest.last_ts)}: use an earlier backup",
+            f"{format_micros(target.ts_us)} is before {backup}, whose last transaction is at"
+            f" {format_micros(manifest.last_ts)}: use an earlier backup",
         )
 
 
@@ -288,8 +283,8 @@ def _check_reaches(
     covered_to = path[-1].last if path else manifest.index
     raise gap_error_after(listing, covered_to) or TargetUnreachable(
         "beyond_archive",
-        f"{format_time(ts_us)} is after the last archived transaction, which is at"
-        f" {format_time(last_ts)} (the archive ends at entry {covered_to})"
+        f"{format_micros(ts_us)} is after the last archived transaction, which is at"
+        f" {format_micros(last_ts)} (the archive ends at entry {covered_to})"
         + _later_incarnation_hint(objects, manifest),
     )
 
@@ -323,7 +318,7 @@ def _entries(plan: Plan, objects: ObjectStore, progress: Progress) -> Iterator[S
         except Corrupt as error:
             error.detail += (
                 f"; the last time that backup {plan.manifest.backup_id} can restore is"
-                f" {format_time(last_ts)}: pass it as --target-time (targetTime in a manifest)"
+                f" {format_micros(last_ts)}: pass it as --target-time (targetTime in a manifest)"
             )
             raise
         progress.advance(sum(len(entry.raw) for entry in block))

@@ -15,7 +15,8 @@ from typing import NamedTuple
 from faunadb.backup.archive_format import TargetUnreachable, describe_refused
 from faunadb.backup.catalog import Backup, Catalog, Timeline, began_us
 from faunadb.backup.manifest import LOG, Manifest
-from faunadb.backup.replay import Target, format_time
+from faunadb.backup.replay import Target
+from faunadb.model.times import format_micros
 
 # Transaction times run ahead of the clock for a while after a restore. A timeline counts as
 # concurrent with its successor only if its transactions continue for longer than this.
@@ -91,7 +92,7 @@ def is_named(cluster: str, name: str) -> bool:
 
 def describe_window(window: tuple[int, int]) -> str:
     """Format a recoverable time range, which may be a single point."""
-    return " to ".join(map(format_time, dict.fromkeys(window)))
+    return " to ".join(map(format_micros, dict.fromkeys(window)))
 
 
 def _matching_timelines(catalog: Catalog, query: RestoreQuery) -> list[Timeline]:
@@ -193,7 +194,7 @@ def _check_consent(catalog: Catalog, newest: Timeline, backup: Backup, query: Re
     """Raise `TargetUnreachable` if the latest point may leave out writes without consent."""
     causes = [backup.limit] if backup.limit else []
     if newest.last_ts > backup.last_ts:
-        causes.append(f"the store has writes until {format_time(newest.last_ts)}")
+        causes.append(f"the store has writes until {format_micros(newest.last_ts)}")
     causes += [
         f"backup {each.backup_id} may hold later writes, but is unusable ({each.problem})"
         for each in catalog.unusable
@@ -205,9 +206,9 @@ def _check_consent(catalog: Catalog, newest: Timeline, backup: Backup, query: Re
     if causes and not query.accept_data_loss:
         raise TargetUnreachable(
             "data_loss",
-            f"the last time that can be restored is {format_time(backup.last_ts)}, and later writes"
-            f" would be lost: {_listed(causes)}; to restore to that time, add --accept-data-loss"
-            " (acceptDataLoss in a manifest)",
+            f"the last time that can be restored is {format_micros(backup.last_ts)}, and later"
+            f" writes would be lost: {_listed(causes)}; to restore to that time, add"
+            " --accept-data-loss (acceptDataLoss in a manifest)",
         )
 
 
@@ -222,7 +223,7 @@ def _at_time(
     ]
     if not reaching:
         refusals = [each.refusal for one in timelines for each in one.backups if each.refusal]
-        facts = [f"{format_time(ts_us)} cannot be restored", _recoverable(timelines)]
+        facts = [f"{format_micros(ts_us)} cannot be restored", _recoverable(timelines)]
         raise TargetUnreachable("not_recoverable", "; ".join(facts + refusals[-1:]))
     # A cluster that was restored from another starts with that one's last transaction.
     owners = [each for each in timelines if any(each is timeline for timeline, _ in reaching)]
@@ -259,7 +260,7 @@ def _latest_warnings(catalog: Catalog, timelines: Sequence[Timeline], backup: Ba
         )
     earlier = {each.folder: each.last_ts for each in timelines if each.folder != folder}
     if earlier:
-        ends = [f"{key} until {format_time(last_ts)}" for key, last_ts in earlier.items()]
+        ends = [f"{key} until {format_micros(last_ts)}" for key, last_ts in earlier.items()]
         warnings.append(f"earlier clusters had the same name: {_listed(ends)}")
     if skipped := [each.backup_id for each in catalog.unusable if each.folder == folder]:
         warnings.append(f"incomplete or damaged backups were skipped: {_listed(skipped)}")

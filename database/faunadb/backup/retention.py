@@ -18,10 +18,11 @@ from contextlib import suppress
 
 from faunadb.backup.catalog import catalog_of
 from faunadb.backup.manifest import EXPIRED, KEEP, MANIFEST, Manifest, Retention, backup_folder
-from faunadb.backup.replay import format_time, parse_time
+from faunadb.backup.replay import parse_time
 from faunadb.backup.stores.object_store import REFUSED, ObjectMissing, ObjectStore
 from faunadb.backup.verify import discard
 from faunadb.errors import Corrupt
+from faunadb.model.times import format_micros
 
 GRACE_S = 12 * 3600  # the default timeout of a restore
 MARKER_BYTES_MAX = 64
@@ -70,7 +71,7 @@ def expire(
             deleted.append(backup_id)
         else:
             if since_s is None:
-                objects.put(marker, format_time(int(now_s * 1e6)).encode())
+                objects.put(marker, format_micros(int(now_s * 1e6)).encode())
             marked.append(backup_id)
     return marked, deleted
 

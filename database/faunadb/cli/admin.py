@@ -21,6 +21,7 @@ from faunadb.cli.groups import Group, examples
 from faunadb.cli.options import Duration
 from faunadb.cli.output import json_only_option
 from faunadb.model.role import LEASE_S_MAX, LEASE_S_MIN
+from faunadb.model.times import format_micros
 from faunadb.net.tls import client_context, with_port
 from faunadb.server.process.exit_codes import IO_ERROR, fail
 
@@ -240,11 +241,9 @@ def undo_demotion(**options: Any) -> None:
 
 
 def _promote(options: dict[str, Any]) -> None:
-    from faunadb.backup.replay import format_time  # noqa: PLC0415 - keeps --help fast
-
     response = _repeat_while_pending(_role_request("/cluster/promote", options))
     if promotion := response["promotion"]:
-        promotion["last_transaction_time"] = format_time(promotion["last_ts"])
+        promotion["last_transaction_time"] = format_micros(promotion["last_ts"])
     print_json(response)
 
 

@@ -18,7 +18,7 @@ from faunadb.fql.runtime.program import Program, Uses, is_read_only, uses_of, wa
 from faunadb.fql.runtime.state import Compiler, LambdaCode
 from faunadb.fql.stdlib import STANDARD_LIBRARY
 from faunadb.fql.syntax.nodes import Block, Lambda, Parameter, Placeholder, ShortLambda
-from faunadb.fql.syntax.parser import parse_expression, parse_lambda, parse_query
+from faunadb.fql.syntax.parser import parse_closure, parse_expression, parse_lambda, parse_query
 from faunadb.fql.syntax.simple import THIS, placeholder_name
 from faunadb.model.schema import Schema
 
@@ -108,9 +108,7 @@ def _stored_expression(database: int, text: str, source: str) -> LambdaCode:
 
 @memoized(lambda _, text, captures, source: code_bytes(text) + text_bytes(source, *captures))
 def _stored_closure(database: int, text: str, captures: tuple[str, ...], source: str) -> LambdaCode:
-    node = parse_expression(text, short=True)
-    while not isinstance(node, Lambda | ShortLambda):
-        (node,) = node.elements  # type: ignore[union-attr]
+    node = parse_closure(text)
     return _function(node, captures, text, source)
 
 

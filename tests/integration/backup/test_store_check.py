@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from faunadb.backup.replay import format_time
+from faunadb.model.times import format_micros
 from support.process.archive import create_backup, run_restore, running_archiver, write_mark
 from support.process.cluster import cluster, free_addresses, wait_until
 
@@ -29,7 +29,7 @@ def test_report_follows_the_store_from_an_outage_at_startup(tmp_path: Path) -> N
         wait_until(
             lambda: archive.status()["recovery"]["windows"][-1][1] >= idle_us, "a read point"
         )
-        target = ("--target-time", format_time(idle_us))
+        target = ("--target-time", format_micros(idle_us))
         address = free_addresses(1)[0]
         code, result = run_restore(store, members, tmp_path / "data", *target, address=address)
         assert 0 == code, result

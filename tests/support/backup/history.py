@@ -14,11 +14,11 @@ from faunadb.backup.archive_format import (
     encode_segment,
 )
 from faunadb.backup.manifest import MANIFEST, Retention, backup_folder, encode_manifest
-from faunadb.backup.replay import format_time
 from faunadb.backup.role_records import record_role
 from faunadb.backup.stores.object_store import ObjectStore
 from faunadb.model.codec import Demote, EnableWrites, Promote, Transaction, encode_payload
 from faunadb.model.role import Role
+from faunadb.model.times import format_micros
 from faunadb.raft.entries import Entry, EntryKind, Index, Term
 from faunadb.state_machine import DATA
 from faunadb.store.keyspace import keys
@@ -94,7 +94,7 @@ class History:
             incarnation=self.incarnation,
             incarnation_salt=self.salt,
             backup_id=backup_id,
-            created=format_time(minute(at)),
+            created=format_micros(minute(at)),
             verified=verified,
             retention=retention or msgspec.UNSET,
             open_for_clients=is_open,

@@ -23,7 +23,6 @@ from faunadb.backup.archive.archiver import LogEvent
 from faunadb.backup.archive.log_source import MemberFailed
 from faunadb.backup.archive_format import ArchiveListing, segments_covering
 from faunadb.backup.catalog import Catalog, Timeline, read_catalog
-from faunadb.backup.replay import format_time
 from faunadb.backup.role_records import UNREADABLE, recorded_role
 from faunadb.backup.standby.archive_reader import ArchiveReader
 from faunadb.backup.standby.batch import Batch, check_source_level
@@ -47,7 +46,7 @@ from faunadb.model.codec import (
     encode_payload,
 )
 from faunadb.model.role import Fencing
-from faunadb.model.times import TIME_US_MAX
+from faunadb.model.times import TIME_US_MAX, format_micros
 from faunadb.node.admin.models import (
     AdminError,
     PromoteRequest,
@@ -237,7 +236,7 @@ class Replayer:
         raise ReplayStopped(
             "diverged",
             f"The archive {reader.source} does not continue this cluster's data, which ends at "
-            f"{format_time(self._leader.last_ts)}. {SEED_AGAIN}{own}",
+            f"{format_micros(self._leader.last_ts)}. {SEED_AGAIN}{own}",
         )
 
     async def _read_source_role(self) -> str:
@@ -304,7 +303,7 @@ class Replayer:
         if (read_ts := min(point.ts, until_us)) > self._standby.read_ts:
             await self._send(Replay(replace(self._standby, read_ts=read_ts), read_ts, ()))
         if self._standby.read_ts < target_us:
-            return f"The archive ends at {format_time(self._standby.read_ts)}, before the target."
+            return f"The archive ends at {format_micros(self._standby.read_ts)}, before the target."
         return ""
 
     async def _replay_segments(

@@ -4,8 +4,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from faunadb.backup.catalog import Backup, Catalog, Timeline
-from faunadb.backup.replay import format_time
 from faunadb.backup.restore_point import has_name
+from faunadb.model.times import format_micros
 
 Row = Sequence[str]
 
@@ -109,7 +109,7 @@ def _timeline_json(timeline: Timeline, *, is_latest: bool) -> dict[str, Any]:
         "latest": is_latest,
         "archive_bytes": timeline.archive_bytes,
         "recoverable": [
-            {"from": format_time(first), "to": format_time(last)}
+            {"from": format_micros(first), "to": format_micros(last)}
             for first, last in timeline.windows()
         ],
         "backups": [_backup_json(each) for each in timeline.backups],
@@ -120,9 +120,9 @@ def _backup_json(backup: Backup) -> dict[str, Any]:
     manifest = backup.manifest
     return {
         "backup_id": manifest.backup_id,
-        "created": format_time(backup.created_us),
+        "created": format_micros(backup.created_us),
         "index": manifest.index,
-        "last_transaction": format_time(manifest.last_ts),
+        "last_transaction": format_micros(manifest.last_ts),
         "size_bytes": manifest.size_bytes(),
         "stored_bytes": manifest.stored_bytes(),
         "documents": sum(manifest.documents.values()),

@@ -10,9 +10,9 @@ import time
 
 from faunadb.backup.archive_format import TargetUnreachable
 from faunadb.backup.catalog import Catalog, Timeline, read_catalog
-from faunadb.backup.replay import format_time
 from faunadb.backup.restore_point import describe_window
 from faunadb.backup.stores.object_store import ObjectStore
+from faunadb.model.times import format_micros
 
 LISTED_MAX = 3  # the result must fit in a container's termination message
 
@@ -54,7 +54,7 @@ def describe_namesakes(namesakes: Catalog) -> str:
     if windows := newest.windows():
         facts = f"recoverable: {describe_window(windows[-1])}"
     else:
-        facts = f"no usable backup; last known transaction: {format_time(newest.last_ts)}"
+        facts = f"no usable backup; last known transaction: {format_micros(newest.last_ts)}"
     others = len({each.folder for each in namesakes.timelines}) - 1
     text = f"found the earlier cluster {newest.cluster} with ID {newest.folder} ({facts})"
     return text + (f" and {others} older with that name" if others else "")

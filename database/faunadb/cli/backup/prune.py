@@ -14,9 +14,9 @@ from collections.abc import Iterable
 
 from faunadb.backup.catalog import Timeline, catalog_of
 from faunadb.backup.manifest import MANIFEST, backup_folder
-from faunadb.backup.replay import format_time
 from faunadb.backup.stores.object_store import ObjectStore, StoredObject, Subfolder
 from faunadb.cli.results import PruneResult
+from faunadb.model.times import format_micros
 
 CLUSTER_FOLDER = re.compile(r"(?:(copy-[0-9a-f]{8})/)?([0-9a-f]{32})")
 
@@ -53,7 +53,7 @@ def prune(store: ObjectStore, folder: str, *, active_after_us: int, dry_run: boo
     if active_us > active_after_us:
         raise PruneRefused(
             "cluster_active",
-            f"cluster {folder} archived or backed up data at {format_time(active_us)}, so it may "
+            f"cluster {folder} archived or backed up data at {format_micros(active_us)}, so it may "
             "still be running; if it is gone, try again later or lower --min-idle",
         )
     created_us = {
@@ -78,7 +78,7 @@ def prune(store: ObjectStore, folder: str, *, active_after_us: int, dry_run: boo
         backups=len(created_us),
         objects=len(sizes),
         stored_bytes=sum(sizes.values()),
-        last_active=format_time(active_us) if active_us else "",
+        last_active=format_micros(active_us) if active_us else "",
     )
 
 

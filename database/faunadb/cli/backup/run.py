@@ -81,6 +81,7 @@ from faunadb.disk.lmdb_engine import LmdbEngines
 from faunadb.disk.stream.outrun import CopyOutrun
 from faunadb.errors import Corrupt
 from faunadb.model.role import Role, newest
+from faunadb.model.times import format_micros
 from faunadb.server.process.exit_codes import IDENTITY_OR_CORRUPTION, IO_ERROR, USAGE, fail, finish
 from faunadb.server.process.log import Logger
 from faunadb.server.process.system import SystemRandom
@@ -258,7 +259,7 @@ def _as_source(context: BackupContext, point: RestorePoint) -> FoundSource:
         cluster_id=found.cluster_id,
         backup_id=found.backup_id,
         index=end.index,
-        time=replay.format_time(end.last_ts),
+        time=format_micros(end.last_ts),
         subfolder=point.subfolder,
     )
 

@@ -22,6 +22,7 @@ from faunadb.cli.results import ArchiveVerdict
 from faunadb.disk.lmdb_engine import LmdbEngines
 from faunadb.disk.ports import Engine
 from faunadb.errors import Corrupt
+from faunadb.model.times import format_micros
 from faunadb.state_machine import describe
 
 PROBLEMS_LISTED_MAX = 4  # the result must fit in a container's termination message
@@ -51,7 +52,7 @@ def verify_archive(context: BackupContext, start: Manifest, scratch: Path | None
             continue
         problems = [
             f"backup {each.manifest.backup_id} can restore up to"
-            f" {replay.format_time(each.last_ts)}: {each.limit}"
+            f" {format_micros(each.last_ts)}: {each.limit}"
             for each in backups
             if each.limit
         ]

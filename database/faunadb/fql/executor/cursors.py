@@ -72,7 +72,7 @@ from faunadb.fql.runtime.state import (
     UserFunction,
 )
 from faunadb.fql.syntax import nodes
-from faunadb.fql.syntax.parser import parse_expression
+from faunadb.fql.syntax.parser import parse_closure
 from faunadb.model.codec import decode_value, encode_value
 from faunadb.model.migration_steps import Drop, Move, MoveWildcard, Split, Step
 from faunadb.model.schema import Bound, CollectionDefinition
@@ -231,12 +231,11 @@ def decode_cursor(rt: Runtime, text: str, kind: str = "page") -> DecodedCursor:
     assert isinstance(size, int)
     assert size <= PAGE_SIZE_MAX
     assert snapshot is None or isinstance(snapshot, int)
+    position = decoder.decode(position)
     if issued_us < rt.schema.last_migration_us:
-        watched = decoder.decode(position) if kind == "events" else []
-        _check_migrations(rt, issued_us, decoder, [tuple(path) for path in watched])
-    return DecodedCursor(
-        source, decoder.decode(position), size, snapshot, issued_us, authors.context, privileges
-    )
+        watched = [tuple(path) for path in position] if kind == "events" else []
+        _check_migrations(rt, issued_us, decoder, watched)
+    return DecodedCursor(source, position, size, snapshot, issued_us, authors.context, privileges)
 
 
 def _is_same_caller(rt: Runtime, held: Privileges | None, ts: int | None) -> bool:
@@ -320,9 +319,7 @@ class _Names(NamedTuple):
 
 @memoized(code_bytes)
 def _names_in(text: str) -> _Names:
-    function = parse_expression(text, short=True)
-    if isinstance(function, nodes.Tuple):  # A short lambda is stored in parentheses.
-        function = function.elements[0]
+    function = parse_closure(text)
     found = list(walk_nodes(function))
     own = {one.name for one in function.parameters} if isinstance(function, nodes.Lambda) else ()
 

@@ -89,7 +89,10 @@ class Fields:
 
 
 def follows_reference(coll: CollectionDefinition, path: Path) -> bool:
-    """Return whether `path` leads into the document of a top-level field of type `Ref`."""
+    """Return whether `path` leads into the document of a top-level field of type `Ref`.
+
+    Only hints depend on the result, so the signature, which can be large, is not parsed.
+    """
     return path.parts[1:] not in ((), ("id",)) and any(
         one.name == path.parts[0] and one.signature.startswith("Ref<") for one in coll.fields
     )

@@ -114,6 +114,15 @@ def parse_lambda(text: str, *, strict: bool = False) -> Lambda | ShortLambda:
     return node
 
 
+def parse_closure(text: str) -> Lambda | ShortLambda:
+    """Parse the text that a cursor stores for a lambda, which may be in parentheses."""
+    node = parse_expression(text, short=True)
+    while isinstance(node, Tuple):
+        (node,) = node.elements
+    assert isinstance(node, Lambda | ShortLambda), "cursors are authenticated"
+    return node
+
+
 def parse_type(text: str) -> Type:
     """Parse a type without defaults. Raises `InvalidQuery`."""
     parser = Parser(text)

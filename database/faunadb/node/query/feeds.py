@@ -55,7 +55,7 @@ from faunadb.model.schema import (
 from faunadb.model.times import format_micros
 from faunadb.model.values import Time, resolved
 from faunadb.node.query.past_roles import PastRoles
-from faunadb.node.query.role_indexes import check_role_indexes
+from faunadb.node.query.role_indexes import check_role_indexes, is_older_than_index
 from faunadb.node.query.source_plans import SourcePlanner
 from faunadb.node.requests import OVERFLOW, Caller, ChangeList, FeedRequest, OpenedStream
 from faunadb.store.history.changes import (
@@ -341,7 +341,7 @@ class _Page:
             may_omit = bool(changes_since(feed.reader, key_range, after, last_us, self._spend)[0])
         else:  # The outcome must not depend on writes to hidden documents (safety rule 31).
             self._spend(feed.schema.size_bytes >> 8)
-            may_omit = coll.id in feed.view.with_schema_at(last_us).schema.collections
+            may_omit = is_older_than_index(feed.view, coll.id, index)
         if may_omit:
             raise InvalidRequest(
                 f"Error evaluating provided event source, the index `{index.name}` has no events "

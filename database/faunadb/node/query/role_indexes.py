@@ -7,6 +7,7 @@ from faunadb.errors import InvalidRequest
 from faunadb.fql.runtime.authorization import read_grant
 from faunadb.fql.runtime.budget import STEP_BYTES
 from faunadb.fql.runtime.state import Runtime
+from faunadb.fql.runtime.view import View
 from faunadb.model.schema import CollectionDefinition, IndexDefinition, IndexStatus
 from faunadb.model.times import format_micros
 from faunadb.store.horizon import HISTORY_MIN_US
@@ -35,7 +36,7 @@ def check_role_indexes(rt: Runtime, reader: Reader, source: int, ts: int, noun: 
             raise InvalidRequest(f"{subject}, which is being built. Retry when it is complete.")
         if index.status is IndexStatus.COMPLETE and ts < index.since_us:
             rt.charge(VERSIONS_MAX + (rt.schema.size_bytes >> 8))
-            if source not in rt.view.with_schema_at(index.since_us - 1).schema.collections:
+            if not is_older_than_index(rt.view, source, index):
                 continue  # The source has no earlier events.
             if is_too_old or index.text or has_too_many_versions(reader, rt.schema.scope, coll.id):
                 raise InvalidRequest(
@@ -43,6 +44,11 @@ def check_role_indexes(rt: Runtime, reader: Reader, source: int, ts: int, noun: 
                     f"Resume with `start_ts` {index.since_us}. To get any earlier events, create "
                     "the event source with a server key."
                 )
+
+
+def is_older_than_index(view: View, coll: int, index: IndexDefinition) -> bool:
+    """Return whether the collection `coll` existed before the build of `index` ended."""
+    return coll in view.with_schema_at(index.since_us - 1).schema.collections
 
 
 def _named_indexes(

@@ -250,9 +250,8 @@ class StorageManager:
     async def _check_log_loop(self) -> None:
         while True:
             await asyncio.sleep(LOG_CHECK_S)
-            with suppress(
-                OSError
-            ):  # It may lack a descriptor. A failed disk also fails the writes.
+            # The check may lack a file descriptor. A failed disk is detected by the writes.
+            with suppress(OSError):
                 await self.run_blocking(self._directory.wal.check_not_deleted)
 
     async def _remove_old_state(self, loop: asyncio.AbstractEventLoop) -> None:

@@ -8,9 +8,10 @@ import pytest
 from faunadb.backup.archive_format import TargetUnreachable
 from faunadb.backup.catalog import read_catalog
 from faunadb.backup.progress import Progress
-from faunadb.backup.replay import Target, format_time, make_plan, predict_end
+from faunadb.backup.replay import Target, make_plan, predict_end
 from faunadb.backup.restore_point import RestoreQuery, select
 from faunadb.backup.stores.object_store import FolderObjectStore, ObjectStore, Subfolder
+from faunadb.model.times import format_micros
 from support.backup import CLUSTER_ID
 from support.backup.history import History, minute
 
@@ -81,7 +82,7 @@ def test_named_backup_is_replayed_only_on_request(objects: ObjectStore) -> None:
 def test_time_outside_every_window_is_refused_with_the_windows(
     objects: ObjectStore, at: float
 ) -> None:
-    assert f"{format_time(minute(2))} to {format_time(minute(6))}" in refusal(objects, at)
+    assert f"{format_micros(minute(2))} to {format_micros(minute(6))}" in refusal(objects, at)
 
 
 def test_gap_ends_a_window_until_the_next_backup(objects: ObjectStore, orders: History) -> None:
@@ -164,7 +165,7 @@ def test_reused_name_selects_the_newest_cluster_and_mentions_the_others(
     History(objects, cluster_id=OTHER_ID).write(30).backup("again", 31)
 
     assert ("again", 30) == restore(objects, cluster="orders")
-    assert f"{CLUSTER_ID} until {format_time(minute(6))}" in warnings(objects)
+    assert f"{CLUSTER_ID} until {format_micros(minute(6))}" in warnings(objects)
     assert ("b4", 6) == restore(objects, 6) == restore(objects, cluster_id=CLUSTER_ID)
 
 

@@ -25,11 +25,11 @@ from faunadb.backup.catalog import read_catalog
 from faunadb.backup.encrypted_store import EncryptedStore
 from faunadb.backup.manifest import EXPIRED, KEEP, MANIFEST, Retention
 from faunadb.backup.monitor.checker import StoreChecker
-from faunadb.backup.replay import format_time
 from faunadb.backup.restore_point import RestoreQuery, select
 from faunadb.backup.role_records import recorded_role
 from faunadb.backup.stores.encryption import Refused
 from faunadb.backup.stores.object_store import DAMAGED, REFUSED, FolderObjectStore
+from faunadb.model.times import format_micros
 from support.backup import CLUSTER_ID
 from support.backup.forgeries import FORGERIES, key_folder
 from support.backup.history import History, minute
@@ -79,7 +79,7 @@ class Store:
             "marker of a later version": f"{CLUSTER_ID}/log/marker",
             "name of a refused object": self.segment + REFUSED,
         }
-        return {k: (key, other.data.get(key, format_time(0).encode())) for k, key in keys.items()}
+        return {k: (key, other.data.get(key, format_micros(0).encode())) for k, key in keys.items()}
 
 
 @pytest.fixture
@@ -131,8 +131,8 @@ def test_refused_markers_never_hasten_a_deletion(store: Store, forgery: str) -> 
     assert ([], []) == retention.expire(store.open(), CLUSTER_ID, (), LATER_S)
 
     retention.set_kept(store.open(), CLUSTER_ID, "b1", kept=False)
-    store.forge(f"{CLUSTER_ID}/b1/{EXPIRED}", format_time(0).encode(), forgery)
-    store.forge(f"{CLUSTER_ID}/in-progress/{EXPIRED}", format_time(0).encode(), forgery)
+    store.forge(f"{CLUSTER_ID}/b1/{EXPIRED}", format_micros(0).encode(), forgery)
+    store.forge(f"{CLUSTER_ID}/in-progress/{EXPIRED}", format_micros(0).encode(), forgery)
 
     assert (["b1"], []) == retention.expire(store.open(), CLUSTER_ID, (), LATER_S)
 

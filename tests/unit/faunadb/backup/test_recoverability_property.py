@@ -26,9 +26,10 @@ from fauna_operator.model.objects import Manifest
 from faunadb.backup.archive.archiver import READY_LAG_S
 from faunadb.backup.manifest import MANIFEST
 from faunadb.backup.monitor.checker import INTERVAL_S, REPEATED_READS_MAX
-from faunadb.backup.replay import format_time, parse_time
+from faunadb.backup.replay import parse_time
 from faunadb.backup.stores.object_store import DAMAGED
 from faunadb.cli.backup import commands
+from faunadb.model.times import format_micros
 from support.k8s.fake_jobs import backup
 from support.k8s.stores import store_spec
 from support.recoverability.fakes import MemoryObjectStore, State, VirtualLoop
@@ -151,7 +152,7 @@ class Events:
         self._world.restart_operator()
 
     def restore(self) -> str:
-        times = [format_time(each) for each in listed_times(self._world, self._random)]
+        times = [format_micros(each) for each in listed_times(self._world, self._random)]
         target = self._random.choice([*times, "latest"])
         self._world.restore_in_place(f"--target-time={target}", "--accept-data-loss")
         return target
@@ -222,7 +223,7 @@ def check_listed_times(world: World, random: Random) -> None:
     """Restore some listed times. Most restores are dry runs, which read the same objects."""
     times = list(listed_times(world, random))
     for time_us in random.sample(times, min(3, len(times))):
-        target, is_dry = f"--target-time={format_time(time_us)}", random.random() < 0.85
+        target, is_dry = f"--target-time={format_micros(time_us)}", random.random() < 0.85
         restored = trial_restore(world, target, *["--dry-run"] * is_dry)
         expected = expected_state(world, time_us, restored["from_incarnation"])
         assert expected.last_ts == restored["txn_ts"], (target, restored, world.status)
@@ -276,7 +277,7 @@ def test_what_the_status_lists_can_be_restored(
     try:
         for name in random.choices(list(WEIGHTS), list(WEIGHTS.values()), k=STEPS):
             condition = world.condition("Recoverable").get("reason")
-            print(format_time(loop.now_us()), condition, name, end=" ")
+            print(format_micros(loop.now_us()), condition, name, end=" ")
             print(getattr(events, name)() or "")
             advance(random.choice([1.0, 4.0, POLL_S, POLL_S]))
 

@@ -13,18 +13,11 @@ from faunadb.backup.archive_format import (
     encode_segment,
 )
 from faunadb.backup.progress import Progress
-from faunadb.backup.replay import (
-    ReplayEnd,
-    Target,
-    apply,
-    format_time,
-    make_plan,
-    parse_time,
-    predict_end,
-)
+from faunadb.backup.replay import ReplayEnd, Target, apply, make_plan, parse_time, predict_end
 from faunadb.backup.stores.object_store import FolderObjectStore, ObjectStore
 from faunadb.errors import Corrupt
 from faunadb.model.codec import decode_payload, encode_payload, payload_of, transactions_in
+from faunadb.model.times import format_micros
 from faunadb.raft.entries import Entry, EntryKind, Index, Term
 from faunadb.state_machine import describe
 from faunadb.store.replicated.metadata import StateMetadata, metadata_pair
@@ -220,7 +213,7 @@ def test_unreachable_target_is_rejected(objects: ObjectStore, tmp_path: Path) ->
         objects, Target(index=999)
     )
     assert "beyond_archive" in unreachable_error(objects, Target(ts_us=last_us + 1))
-    assert format_time(last_us) in unreachable_error(objects, Target(ts_us=last_us + 1))
+    assert format_micros(last_us) in unreachable_error(objects, Target(ts_us=last_us + 1))
     with_hole = FolderObjectStore(tmp_path / "holed")
     put_segments(with_hole, (6, 12), (14, len(LOG)))
     assert "archive_gap: entries 13 to 13" in unreachable_error(with_hole, Target(index=15))
@@ -263,7 +256,7 @@ def test_unknown_payload_fails_the_replay(tmp_path: Path) -> None:
     ],
 )
 def test_times_are_parsed_to_the_microsecond(text: str, us: int) -> None:
-    assert us == parse_time(text) == parse_time(format_time(us))
+    assert us == parse_time(text) == parse_time(format_micros(us))
 
 
 @pytest.mark.parametrize("text", ["", "yesterday", "2026-11-22T10:00:00", "2026-11-22"])

@@ -18,7 +18,6 @@ from faunadb.backup.archive.archive_retention import trim
 from faunadb.backup.archive_format import decode_segment, encode_segment
 from faunadb.backup.encrypted_store import EncryptedStore
 from faunadb.backup.manifest import Retention
-from faunadb.backup.replay import format_time
 from faunadb.backup.stores.encryption import (
     MAGIC,
     Refused,
@@ -29,6 +28,7 @@ from faunadb.backup.stores.encryption import (
 )
 from faunadb.backup.stores.object_store import FolderObjectStore, StoreFailed, Subfolder
 from faunadb.cli.main import commands
+from faunadb.model.times import format_micros
 from faunadb.raft.entries import Entry, EntryKind, Index, Term
 from support.backup import CLUSTER_ID
 from support.backup.history import History, minute
@@ -234,7 +234,7 @@ ATTACKS: dict[str, Callable[[Env, str], bytes]] = {
 def test_tampered_object_is_refused_by_name(env: Env, kind: str, attack: str) -> None:
     key = env.fill()[kind]
     (env.store / key).write_bytes(ATTACKS[attack](env, key))
-    at_end = f"--target-time={format_time(minute(4))}"
+    at_end = f"--target-time={format_micros(minute(4))}"
 
     for arguments in ((), (at_end,), (*BY_ID, at_end), (*BY_ID, "--target-index=5")):
         output = error(env.restore(*arguments, "--dry-run"))

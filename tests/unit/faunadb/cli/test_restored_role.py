@@ -8,13 +8,13 @@ import pytest
 from click.testing import CliRunner
 
 from faunadb.backup.encrypted_store import EncryptedStore
-from faunadb.backup.replay import format_time
 from faunadb.backup.role_records import UNREADABLE, record_role
 from faunadb.backup.stores.object_store import FolderObjectStore
 from faunadb.cli.main import commands
 from faunadb.disk.lmdb_engine import LmdbEngines
 from faunadb.disk.state_dirs import state_path
 from faunadb.model.role import Role
+from faunadb.model.times import format_micros
 from faunadb.store.replicated.metadata import StateMetadata, read_metadata
 from support.backup import CLUSTER_ID
 from support.backup.history import History, minute
@@ -27,7 +27,7 @@ NEW = (f"--cluster-id={NEW_ID}", "--incarnation=1")
 OWN_BACKUP = (f"--from-cluster-id={CLUSTER_ID}", "--backup-id=b2")
 POINTS = {
     "backup": OWN_BACKUP,
-    "earlier time": (*OWN_BACKUP, f"--target-time={format_time(minute(2.5))}"),
+    "earlier time": (*OWN_BACKUP, f"--target-time={format_micros(minute(2.5))}"),
     "latest": (*OWN_BACKUP, "--target-time=latest"),
 }
 # The arguments of each path, and whether it continues the cluster.
