@@ -3,12 +3,15 @@
 Rule numbers refer to `docs/internals/safety.md`.
 """
 
+import base64
+import random
 import signal
 from pathlib import Path
 
 import pytest
 
 from faunadb.backup.archive_format import ArchiveListing
+from faunadb.backup.manifest import MIB
 from support.process.archive import (
     ArchiveProcess,
     applied_state,
@@ -75,6 +78,21 @@ def test_point_in_time_restore_after_archiver_and_leader_crashes(tmp_path: Path)
         check_restore_to_index(members, store, tmp_path, index, state_hash)
         check_restore_to_time(members, store, tmp_path, first, newest["txn_ts"])
         check_invalid_targets(members, store, tmp_path, found)
+
+
+@pytest.mark.extended
+def test_archiver_releases_the_memory_of_large_segments(tmp_path: Path) -> None:
+    text = base64.b64encode(random.Random(0).randbytes(MIB // 2)).decode()
+    store, options = tmp_path / "store", ("--flush-interval", "10")
+    with cluster(1) as members, running_archiver(members, store, members.members, *options) as one:
+        wait_until(one.is_ready, "the archive is ready")
+        idle_bytes, leader = one.anonymous_bytes(), members.leader()
+        assert 200 == leader.query('Collection.create({name: "Large"})').status
+        for _ in range(80):
+            assert 200 == leader.query(f'Large.create({{text: "{text}"}}).id').status
+        one.wait_for(leader.status()["commit"])
+
+        wait_until(lambda: one.anonymous_bytes() < idle_bytes + 16 * MIB, "memory is released")
 
 
 def sample_lag(archive: ArchiveProcess, lags: list[float]) -> None:

@@ -69,6 +69,12 @@ class ArchiveProcess:
             os.kill(self._process.pid, number)
         return self._process.wait(60)
 
+    def anonymous_bytes(self) -> int:
+        """Return the resident memory of the process without mapped files."""
+        assert self._process is not None
+        _, resident, shared, *_ = Path(f"/proc/{self._process.pid}/statm").read_text().split()
+        return (int(resident) - int(shared)) * os.sysconf("SC_PAGESIZE")
+
     def status(self) -> dict[str, Any]:
         try:
             with urllib.request.urlopen(f"http://{self.listen}/status", timeout=10) as response:

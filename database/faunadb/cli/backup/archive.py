@@ -14,7 +14,7 @@ import asyncio
 import os
 import signal
 import sys
-from collections.abc import Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
 from pathlib import Path
 from typing import Any
 
@@ -40,6 +40,7 @@ from faunadb.backup.stores.object_store import (
 from faunadb.net.http_listener import HttpLimits, HttpListener
 from faunadb.server.process.exit_codes import IO_ERROR, USAGE, fail, primary_exception
 from faunadb.server.process.log import Logger
+from faunadb.server.process.memory import configure_malloc, trim_heap_periodically
 from faunadb.server.settings import Address
 
 FINAL_FLUSH_TIMEOUT_S = 5.0  # shorter than the pod's termination grace period
@@ -79,12 +80,22 @@ def _run(
         fail(USAGE, "usage", "--members must list at least one admin API address")
     failure: BaseException | None = None
     try:
-        asyncio.run(work(options, members, objects))
+        asyncio.run(_with_heap_trimming(work(options, members, objects)))
     except* OSError as group:
         # exiting here would wrap SystemExit in an exception group
         failure = primary_exception(group)
     if failure is not None:
         fail(IO_ERROR, "io", str(failure))
+
+
+async def _with_heap_trimming(work: Awaitable[None]) -> None:
+    """Run `work`, and return the buffers of large segments to the system when they are freed."""
+    configure_malloc()
+    trimming = asyncio.create_task(trim_heap_periodically())
+    try:
+        await work
+    finally:
+        trimming.cancel()
 
 
 def _on_stop_signal(handler: Callable[[], object]) -> None:
