@@ -27,6 +27,7 @@ SPEC = {
     # Removed members' volumes and the log must reach their limits during the warm-up.
     "storage": {"size": "2Gi", "quarantinePeriod": "1m"},
     "server": {"logRetentionSize": "32Mi"},
+    "selfHealing": {"maxReplacementsPerHour": 10},  # a volume is lost in every round
     # With a zone for each node, scaling down removes the newest members, and never member 1.
     "scheduling": {"zoneKey": "kubernetes.io/hostname"},
 }
