@@ -12,6 +12,7 @@ from typing import Any
 
 import httpx
 
+from fauna_operator.model.names import member_secret
 from fauna_operator.model.objects import Object, secret_data
 from fauna_plugin.kubectl import Kubectl, NotFound, Refused
 
@@ -67,7 +68,7 @@ def _post_admin(
 ) -> Any:
     """Send a request to the admin API of the pod `leader`, with the certificate of `member_id`."""
     context = _admin_context(
-        kubectl.get("secret", f"{cluster['metadata']['name']}-member-tls-{member_id}")
+        kubectl.get("secret", member_secret(cluster["metadata"]["name"], member_id))
     )
     with (
         kubectl.forward(f"pod/{leader}", ADMIN_PORT) as port,

@@ -44,6 +44,9 @@ def test_kubectl_scale_adds_and_removes_members(topology: Topology) -> None:
             )
     quarantined_pvcs = {claim["metadata"]["name"] for claim in topology.claims(quarantined=True)}
     assert {f"data-{name}" for name in seen - set(members)} == quarantined_pvcs
+    database = topology.database
+    secrets = database.cluster.kubectl("get", "secrets", "-n", database.namespace, "-o", "name")
+    assert {name.rpartition("-")[2] for name in members} == set(re.findall(r"tls-(\d+)", secrets))
     reasons = topology.events()
     assert {"MemberAdded", "MemberPromoted", "MemberRemoved", "VolumeQuarantined"} <= set(reasons)
     assert (

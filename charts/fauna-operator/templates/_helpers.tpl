@@ -90,7 +90,7 @@ true
 - apiGroups: [""]
   resources: [services]
   verbs: [get, list, create, patch]
-- apiGroups: [""]   # delete removes the Secret of a key that a FaunaDatabase no longer declares
+- apiGroups: [""]   # delete removes the Secrets of removed members and of removed FaunaDatabase keys
   resources: [secrets]
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [""]

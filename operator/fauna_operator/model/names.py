@@ -92,6 +92,11 @@ def digest(manifest: object) -> str:
     return hashlib.sha256(msgspec.json.encode(manifest, order="deterministic")).hexdigest()[:12]
 
 
+def member_secret(cluster: str, member_id: int) -> str:
+    """Return the name of the Secret with a member's certificate and private key."""
+    return f"{cluster}-member-tls-{member_id}"
+
+
 def client_secret(cluster: str, role: str) -> str:
     """Return the name of the Secret with a cluster's client certificate for one role."""
     return f"{cluster}-{role}-tls"

@@ -425,7 +425,8 @@ class Inventory(msgspec.Struct, frozen=True):
     pods: tuple[Pod, ...] = ()
     pvcs: tuple[Pvc, ...] = ()
     predecessor_pods: tuple[Pod, ...] = ()  # of a deleted FaunaCluster with the same name
-    # Services, ConfigMaps, NetworkPolicies and PodDisruptionBudgets by "Kind/name".
+    # Services, ConfigMaps, NetworkPolicies and PodDisruptionBudgets by "Kind/name", and the
+    # metadata of the Secrets that the cluster owns.
     objects: Mapping[str, Object] = {}
     certificates: Mapping[int, Certificate] = {}  # by member ID
     client_certificates: Mapping[str, Certificate] = {}  # by role

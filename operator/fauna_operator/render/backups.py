@@ -309,6 +309,7 @@ def _deployment(desired: Desired, name: str, component: str, pod: Manifest) -> M
     selected = {key: labels[key] for key in (names.CLUSTER, names.COMPONENT)}
     spec = {
         "replicas": 1,
+        "revisionHistoryLimit": 0,  # every change of the members creates a ReplicaSet
         "strategy": {"type": "Recreate"},  # two archivers would store every entry twice
         "selector": {"matchLabels": selected},
         "template": {"metadata": {"labels": labels}, "spec": pod},

@@ -240,7 +240,7 @@ def _volumes(desired: Desired, member_id: int) -> list[Manifest]:
         {
             "name": "tls",
             "secret": {
-                "secretName": f"{desired.name}-member-tls-{member_id}",
+                "secretName": names.member_secret(desired.name, member_id),
                 "defaultMode": 0o440,
             },
         },

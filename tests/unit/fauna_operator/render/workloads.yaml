@@ -1,4 +1,4 @@
-encrypted: {archive: 2609313778bf, backup: 7a1c590ba7ac, delete: c744ddc47308, inspect: 7d67a157ff46,
+encrypted: {archive: a4defb364ddc, backup: 7a1c590ba7ac, delete: c744ddc47308, inspect: 7d67a157ff46,
   listing: a72b1d57994a, restore: f5e529c43c05, validate: c249b14b5d29}
 minimal:
   archive:
@@ -13,6 +13,7 @@ minimal:
       - {apiVersion: fauna.dev/v1beta1, controller: true, kind: FaunaCluster, name: orders, uid: 00000001-uid}
     spec:
       replicas: 1
+      revisionHistoryLimit: 0
       selector:
         matchLabels: {fauna.dev/cluster: orders, fauna.dev/component: archive}
       strategy: {type: Recreate}
@@ -410,9 +411,9 @@ minimal:
             name: data
           - emptyDir: {sizeLimit: 256Mi}
             name: tmp
-scheduled: {archive: 0f238fb0130e, backup: 78536764d127, delete: 738c59335b83, inspect: 24391f68a4b9,
+scheduled: {archive: 12efedcc28a3, backup: 78536764d127, delete: 738c59335b83, inspect: 24391f68a4b9,
   listing: 47bf0e1776b4, restore: 7a16c99362f4, validate: 3fa569884d0b}
-templated: {archive: b667bf646b71, backup: 171b0ad99d27, delete: 8004d6b53c41, inspect: 4bb1e5e5b59a,
+templated: {archive: bbc827899d61, backup: 171b0ad99d27, delete: 8004d6b53c41, inspect: 4bb1e5e5b59a,
   listing: 09bc72ad3d79, restore: 49bd270e855d, validate: 9f886811fec2}
-volume: {archive: aa479e52b4ae, backup: e135709cbe0f, delete: 160b7bf5bbf0, inspect: 7d67a157ff46, listing: ce9c5ed329cf,
+volume: {archive: 10743df25ea8, backup: e135709cbe0f, delete: 160b7bf5bbf0, inspect: 7d67a157ff46, listing: ce9c5ed329cf,
   restore: 693495146cf6, validate: d29ced93b605}

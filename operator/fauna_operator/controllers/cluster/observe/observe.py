@@ -265,12 +265,14 @@ async def _read_inventory(
 
     secrets = {item["metadata"]["name"]: secret_data(item) for item in own("Secret")}
     # A certificate that was restored or orphaned is issued again, if necessary by a new CA.
-    issued = {i["metadata"]["name"] for i in found["Secret"] if is_owned_by(i, desired.uid)}
+    owned = [item for item in found["Secret"] if is_owned_by(item, desired.uid)]
+    issued = {item["metadata"]["name"] for item in owned}
     versions = {i["metadata"]["name"]: i["metadata"]["resourceVersion"] for i in own("Secret")}
     ca_secret = secrets.get(f"{desired.name}-ca", {})
     objects = {
         f"{kind}/{item['metadata']['name']}": item for kind in applied_kinds for item in found[kind]
     }
+    objects |= {f"Secret/{i['metadata']['name']}": {"metadata": i["metadata"]} for i in owned}
     ca_config_map, server_secret_error = client_tls.result()
     if ca_config_map is not None:
         objects[f"ConfigMap/{ca_config_map['metadata']['name']}"] = ca_config_map

@@ -40,6 +40,7 @@ from fauna_operator.model.names import (
     ROLE,
     SERVING,
     TEMPLATE_HASH,
+    member_secret,
 )
 from fauna_operator.model.objects import Manifest
 from fauna_operator.render import (
@@ -175,7 +176,7 @@ def _certificates_to_issue(view: View, ca: Authorities) -> list[Action]:
             member_ids.append(member_id)
     return [
         IssueCertificate(
-            f"{desired.name}-member-tls-{member_id}",
+            member_secret(desired.name, member_id),
             desired.certificate_hosts(member_id),
             view.identity.cluster_id,
         )
@@ -383,6 +384,8 @@ def _has_diverged(view: View, member_id: int) -> bool:
 def retire_members(view: View) -> Outcome:
     """Clean up after removed members: delete the pod, quarantine the PVC, and later delete it.
 
+    The member's certificate is deleted once its pod is gone and its PVC is quarantined.
+
     Removal is judged by the committed configuration of this reconcile, and nothing happens while a
     change is pending. A terminating pod is reported as a blocker only if its node is Ready. On a
     dead node it may never terminate, and the cluster does not depend on it.
@@ -405,6 +408,9 @@ def retire_members(view: View) -> Outcome:
         elif pvc.delete_after and view.now >= pvc.delete_after:
             actions.append(_delete_pvc(pvc))
     actions += _release_deleted_pvcs(view, current)
+    may_start = current | with_pod | {p.member_id for p in inventory.pvcs if not p.quarantined}
+    for member_id in sorted(inventory.certificates.keys() - may_start):
+        actions += _delete_object(view, "Secret", member_secret(view.desired.name, member_id), why)
     terminating = [
         p.name for p in inventory.pods if p.member_id not in current and view.node_is_ready(p)
     ]

@@ -305,6 +305,11 @@ def shape(env: ClusterEnvironment) -> tuple[int, int, int]:
     return len(env.voters), len(env.learners), len(env.pods())
 
 
+def assert_only_members_have_certificates(env: ClusterEnvironment) -> None:
+    secrets = {name for kind, name in env.objects if kind == "Secret" and "-member-tls-" in name}
+    assert {names.member_secret(NAME, each) for each in (*env.voters, *env.learners)} == secrets
+
+
 SHAPES = {1: (1, 0, 1), 3: (3, 0, 3), 4: (3, 1, 4), 5: (5, 0, 5), 6: (5, 1, 6), 7: (5, 2, 7)}
 
 
@@ -319,6 +324,7 @@ def test_scaling_keeps_odd_number_of_voters(counts: list[int]) -> None:
         run(env)
 
         assert SHAPES[count] == shape(env)
+        assert_only_members_have_certificates(env)
         assert ("True", "AllMembersReady") == conditions(env)["Ready"]
         assert "operation" not in env.objects[names.KIND, NAME]["status"]
 
@@ -359,6 +365,7 @@ def test_scaling_can_be_reverted_at_any_write(before: int, after: int) -> None:
         edit_spec(env, replicas=before)
         run(env)
         assert (writes, SHAPES[before]) == (writes, shape(env))
+        assert_only_members_have_certificates(env)
         if not in_progress:
             break
     assert writes > 5
