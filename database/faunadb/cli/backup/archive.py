@@ -91,10 +91,9 @@ def _run(
 async def _with_heap_trimming(work: Awaitable[None]) -> None:
     """Run `work`, and return the buffers of large segments to the system when they are freed."""
     configure_malloc()
-    trimming = asyncio.create_task(trim_heap_periodically())
-    try:
+    async with asyncio.TaskGroup() as group:
+        trimming = group.create_task(trim_heap_periodically())
         await work
-    finally:
         trimming.cancel()
 
 
