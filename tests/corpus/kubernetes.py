@@ -23,8 +23,7 @@ from fauna_operator.model.backups import ArchiverReport
 from fauna_operator.model.objects import Manifest
 from fauna_operator.model.references import STORE_KIND
 from support.k8s.fake_site import Site, SiteOperator
-from support.k8s.site_world import FENCING, SITES, new_start, new_world
-from support.k8s.stores import from_catalog
+from support.k8s.site_world import new_start, new_world
 
 Moment = dict[str, Any]
 
@@ -42,8 +41,7 @@ def write(corpus: Corpus) -> None:
 
 
 async def _moment(site: Site) -> Moment:
-    for name in (*SITES, FENCING["storeRef"]["name"]):  # type: ignore[index]
-        site.put(from_catalog(STORE_KIND, name) or {})
+    for name in site.names_of(STORE_KIND):
         await StoreReconciler(site, (site.name, name)).reconcile()
     pods = [site.objects["Pod", name]["metadata"]["labels"] for name in site.names_of("Pod")]
     members = [int(each[names.MEMBER_ID]) for each in pods if names.MEMBER_ID in each]

@@ -9,7 +9,8 @@ import msgspec
 import pytest
 import yaml
 
-from corpus.kubernetes import Moment, Replay, moments
+from corpus import layout
+from corpus.kubernetes import Moment, Replay, moments, write
 from corpus.layout import ALL, CURRENT, REWRITE_HINT, ROOT, Corpus, is_contained
 from fauna_operator.model import names
 from fauna_operator.model.api.common import as_json, decode_status
@@ -63,6 +64,18 @@ def test_every_kind_is_stored_with_a_status(tmp_path: Path) -> None:
     found = custom_resources(moments(CURRENT, tmp_path))
 
     assert KINDS.keys() == {each["kind"] for each in found if each.get("status")}, REWRITE_HINT
+
+
+def test_objects_can_be_written_for_the_next_version(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(layout, "FOLDER", tmp_path / "corpus")
+    CURRENT.folder.mkdir(parents=True)
+
+    write(CURRENT)
+
+    found = custom_resources(moments(CURRENT, tmp_path / "unpacked"))
+    assert KINDS.keys() == {each["kind"] for each in found}
 
 
 def test_objects_are_valid_for_the_present_definitions(stored: list[Moment]) -> None:
