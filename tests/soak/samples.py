@@ -17,9 +17,8 @@ KINDS = (
     "pods,persistentvolumeclaims,secrets,configmaps,services,jobs,deployments,replicasets,"
     f"poddisruptionbudgets,networkpolicies,leases,{FAUNA_KINDS}"
 )
-# The growth that is always tolerated, by resource. A state file keeps the size that it had when the
-# history held the most runs of `overwrite_documents`, and by chance one more adds 38 MiB.
-SLACK = {"memory_mib": 4, "descriptors": 4, "disk_mib": 40, "objects": 2}
+# The growth that is always tolerated, by resource.
+SLACK = {"memory_mib": 4, "descriptors": 4, "disk_mib": 16, "objects": 2}
 
 
 class Series(NamedTuple):
