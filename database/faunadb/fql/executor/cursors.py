@@ -18,6 +18,7 @@ Note: captured ID values are decoded as strings, as in Fauna.
 
 import base64
 import binascii
+from collections.abc import Iterator
 from dataclasses import replace
 from functools import lru_cache
 from typing import Any, NamedTuple
@@ -49,7 +50,6 @@ from faunadb.fql.runtime.authorization import snapshot_privileges
 from faunadb.fql.runtime.budget import READ_STEPS
 from faunadb.fql.runtime.documents import DELETED_COLLECTION, MODULES, SPECIAL_FIELDS
 from faunadb.fql.runtime.errors import invalid_cursor
-from faunadb.fql.runtime.program import walk_nodes
 from faunadb.fql.runtime.registry import GLOBALS
 from faunadb.fql.runtime.sizes import charge_value
 from faunadb.fql.runtime.state import (
@@ -73,6 +73,7 @@ from faunadb.fql.runtime.state import (
 )
 from faunadb.fql.syntax import nodes
 from faunadb.fql.syntax.parser import parse_closure
+from faunadb.fql.syntax.resolve import children
 from faunadb.model.codec import decode_value, encode_value
 from faunadb.model.migration_steps import Drop, Move, MoveWildcard, Split, Step
 from faunadb.model.schema import Bound, CollectionDefinition
@@ -272,7 +273,7 @@ def _check_migrations(
         names |= used.names
         fields |= used.argument_fields
         if used.computes_name:  # These strings can be secret, so `fields` must not get them.
-            names.update(one for one in captured if type(one) is str)
+            names.update(_strings_in(captured))
     rt.charge(len(rt.schema.collections) >> 3)
     for coll in rt.schema.collections.values():
         steps = [step for one in coll.migrations if one.before_us > issued_us for step in one.steps]
@@ -287,6 +288,20 @@ def _check_migrations(
                         f"It uses the field `{field}` of `{coll.name}`, "
                         f"which a later migration {verb}."
                     )
+
+
+def _strings_in(encoded: list[Any]) -> Iterator[str]:
+    """Yield the strings and keys in encoded values, their arrays and their objects."""
+    pending = list(encoded)
+    while pending:
+        match pending.pop():
+            case str(text):
+                yield text
+            case ["[", *items]:
+                pending += items
+            case ["{", fields]:
+                yield from fields
+                pending += fields.values()
 
 
 def _taken_fields(
@@ -319,34 +334,43 @@ class _Names(NamedTuple):
 
 @memoized(code_bytes)
 def _names_in(text: str) -> _Names:
-    function = parse_closure(text)
-    found = list(walk_nodes(function))
-    own = {one.name for one in function.parameters} if isinstance(function, nodes.Lambda) else ()
-
-    def is_argument(base: nodes.Expr) -> bool:
-        return isinstance(base, nodes.This) or (type(base) is nodes.Variable and base.name in own)
-
-    has_other_this = any(
-        (isinstance(one, nodes.ShortLambda) and one is not function)
-        or (isinstance(one, nodes.Project) and not is_argument(one.base))
-        for one in found
-    )
-    names, fields, computes_name = set[str](), set[str](), False
-    for chain in (one for one in found if isinstance(one, nodes.Chain)):
+    names, fields, literals, computes_name = set[str](), set[str](), set[str](), False
+    for node, reads_argument in _walk_function(parse_closure(text)):
+        if isinstance(node, nodes.Literal) and type(node.value) is str:
+            literals.add(node.value)
         path: list[str] = []
-        for link in chain.links:
+        for link in node.links if isinstance(node, nodes.Chain) else ():
             match link:
                 case nodes.Field(name) | nodes.Index((nodes.Literal(str(name)),)):
                     path.append(name)
                 case nodes.Index((argument,)) if not isinstance(argument, nodes.Literal):
                     computes_name = True
         names.update(path)
-        if is_argument(chain.base) and not (has_other_this and type(chain.base) is nodes.This):
+        if reads_argument:
             fields.update(path[:1])
     if computes_name:
-        literals = (one.value for one in found if isinstance(one, nodes.Literal))
-        names.update(value for value in literals if type(value) is str)
+        names |= literals
     return _Names(frozenset(names), frozenset(fields), computes_name)
+
+
+def _walk_function(function: nodes.Node) -> Iterator[tuple[nodes.Node, bool]]:
+    """Yield each node of a function, and whether it is a chain or projection on the argument."""
+    own = {one.name for one in function.parameters} if isinstance(function, nodes.Lambda) else ()
+    pending = [(function, False)]  # each with whether `This` is the argument there
+    while pending:
+        node, is_this = pending.pop()
+        base = node.base if isinstance(node, nodes.Chain | nodes.Project) else None
+        reads_argument = (is_this and isinstance(base, nodes.This)) or (
+            isinstance(base, nodes.Variable) and base.name in own
+        )
+        yield node, reads_argument
+        for child in children(node):
+            if isinstance(node, nodes.ShortLambda):
+                pending.append((child, node is function))
+            elif isinstance(node, nodes.Project) and child is not base:
+                pending.append((child, reads_argument))
+            else:
+                pending.append((child, is_this))
 
 
 # ---------------------------------------------------------------- values

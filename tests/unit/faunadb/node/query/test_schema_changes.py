@@ -30,6 +30,10 @@ SETS_WITH_TITLE = [
     "Ticket.all().map(t => t['title'])",
     "let get = t => t.title; Ticket.all().map(t => get(t))",
     "Ticket.byStatus('open').map(t => t { id, title })",
+    "Ticket.where(.title != null && .status.split('p').any(.length > 0))",
+    "(Ticket.all() { title, rest { label } })",
+    "Ticket.all().map(t => t { title, rest { label } })",
+    "Ticket.all().map(t => [1].map(n => t { title }))",
 ]
 SETS_WITHOUT_TITLE = [
     "Ticket.all()",
@@ -38,6 +42,8 @@ SETS_WITHOUT_TITLE = [
     "Ticket.all().map(t => { title: t.status, id: t.id })",
     "Ticket.all().map(t => [{ label: t.status }].map(x => x.label))",
     "Ticket.all().map(t => [{ label: t.status }].map(.label))",
+    "Ticket.all().map(t => t { status, rest { label } })",
+    "Ticket.all().map(t => [{ label: t.status }].map(.label).concat([t.rest { label }]))",
     "let o = { want: 'open' }; Ticket.where(.status == o.want)",
     "Ticket.all().map(t => [t.status, Date.today().year])",
 ]
@@ -108,9 +114,20 @@ def test_migration_invalidates_only_the_cursors_that_name_its_field(
         assert 1 == len(store.data("Set.paginate(after).data", after=cursors[text])), text
 
 
-def test_migration_invalidates_a_source_that_captures_the_name_of_its_field() -> None:
+@pytest.mark.parametrize(
+    ("value", "name"),
+    [
+        ("'title'", "captured"),
+        ("['title']", "captured[0]"),
+        ("{ sort: [{ by: 'title' }] }", "captured.sort[0].by"),
+        ("{ title: 'a' }", "Object.keys(captured)[0]"),
+    ],
+)
+def test_migration_invalidates_a_source_that_captures_the_name_of_its_field(
+    value: str, name: str
+) -> None:
     store = tickets(TITLE)
-    token = store.data("let name = 'title'; Ticket.all().map(t => t[name]).eventSource()")
+    token = store.data(f"let captured = {value}; Ticket.all().map(t => t[{name}]).eventSource()")
     migrate(store, SUBJECT, "move .title -> .subject")
 
     assert "`.title` of `Ticket`" in feed(store, token)["invalid"]
