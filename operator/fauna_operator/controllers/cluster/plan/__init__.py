@@ -172,6 +172,8 @@ RULES = (
     Rule("roll_out", rollout.roll_out, OperationType.ROLLOUT, Reason.UPDATING),
     Rule("enable_fencing", fencing_record.enable_fencing),
     Rule("mark_left_store", rebuild.mark_left_store),
+    # Runs last, so that a policy which forbids the deletion of Secrets stops no other rule.
+    Rule("delete_unused_certificates", resources.delete_unused_certificates),
 )
 
 

@@ -114,8 +114,9 @@ def ensure_objects(view: View) -> Outcome:
 
 
 def _delete_object(view: View, kind: str, name: str, why: str) -> list[Action]:
-    """Return the action that deletes one of the cluster's objects, or [] if it does not exist."""
-    if (item := view.observed.inventory.objects.get(f"{kind}/{name}")) is None:
+    """Return the action that deletes one of the cluster's objects, or [] if that has been done."""
+    item = view.observed.inventory.objects.get(f"{kind}/{name}")
+    if item is None or "deletionTimestamp" in item["metadata"]:
         return []
     return [Delete(kind, name, item["metadata"]["uid"], item["metadata"]["resourceVersion"], why)]
 
@@ -384,8 +385,6 @@ def _has_diverged(view: View, member_id: int) -> bool:
 def retire_members(view: View) -> Outcome:
     """Clean up after removed members: delete the pod, quarantine the PVC, and later delete it.
 
-    The member's certificate is deleted once its pod is gone and its PVC is quarantined.
-
     Removal is judged by the committed configuration of this reconcile, and nothing happens while a
     change is pending. A terminating pod is reported as a blocker only if its node is Ready. On a
     dead node it may never terminate, and the cluster does not depend on it.
@@ -393,7 +392,7 @@ def retire_members(view: View) -> Outcome:
     configuration, inventory = view.configuration, view.observed.inventory
     if configuration.pending:
         return NOTHING
-    current = {*view.member_ids, *(peer.id for peer in configuration.members)}
+    current = _current_members(view)
     why = f"not in configuration {configuration.id}"
     removed = [p for p in inventory.pods if p.member_id not in current and not p.deleting]
     if removed:
@@ -408,9 +407,6 @@ def retire_members(view: View) -> Outcome:
         elif pvc.delete_after and view.now >= pvc.delete_after:
             actions.append(_delete_pvc(pvc))
     actions += _release_deleted_pvcs(view, current)
-    may_start = current | with_pod | {p.member_id for p in inventory.pvcs if not p.quarantined}
-    for member_id in sorted(inventory.certificates.keys() - may_start):
-        actions += _delete_object(view, "Secret", member_secret(view.desired.name, member_id), why)
     terminating = [
         p.name for p in inventory.pods if p.member_id not in current and view.node_is_ready(p)
     ]
@@ -420,6 +416,23 @@ def retire_members(view: View) -> Outcome:
             f"waiting for the pods of removed members to terminate: {', '.join(terminating)}",
         )
     return Outcome(tuple(actions))
+
+
+def delete_unused_certificates(view: View) -> Outcome:
+    """Delete the Secret of each removed member whose pod is gone and whose PVC is quarantined."""
+    if view.configuration.pending:
+        return NOTHING
+    inventory, why = view.observed.inventory, f"not in configuration {view.configuration.id}"
+    may_start = _current_members(view) | {pod.member_id for pod in inventory.pods}
+    may_start |= {pvc.member_id for pvc in inventory.pvcs if not pvc.quarantined}
+    actions: list[Action] = []
+    for member_id in sorted(inventory.certificates.keys() - may_start):
+        actions += _delete_object(view, "Secret", member_secret(view.desired.name, member_id), why)
+    return Outcome(tuple(actions))
+
+
+def _current_members(view: View) -> set[int]:
+    return {*view.member_ids, *(peer.id for peer in view.configuration.members)}
 
 
 def _release_deleted_pvcs(view: View, current: set[int]) -> list[Action]:

@@ -11,7 +11,7 @@ import pytest
 from fauna_operator.controllers.cluster.act import Actor
 from fauna_operator.controllers.cluster.event_recorder import EventRecorder
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
-from fauna_operator.errors import Stale
+from fauna_operator.errors import Refused, Stale
 from fauna_operator.model import (
     ChangeMembership,
     ConfigurationId,
@@ -263,6 +263,37 @@ def test_voter_with_lost_volume_is_swapped_for_new_member(loss: str) -> None:
     assert [f"{NAME}-1", f"{NAME}-3", f"{NAME}-4"] == env.pods()
     assert any('"op":"swap"' in line for line in env.log)
     assert ("True", "AllMembersReady") == conditions(env)["Ready"]
+    assert_only_members_have_certificates(env)
+
+
+@pytest.mark.parametrize("obstacle", ["finalizer", "admission policy"])
+def test_certificate_that_cannot_be_deleted_does_not_stop_a_replacement(
+    monkeypatch: pytest.MonkeyPatch, obstacle: str
+) -> None:
+    env = new_environment()
+    run(env)
+    delete, reconciler = env.delete, new_reconciler(env)
+
+    async def keep_secrets(kind: str, namespace: str, name: str, *args: Any, **options: Any) -> Any:
+        if kind != "Secret":
+            return await delete(kind, namespace, name, *args, **options)
+        if obstacle == "admission policy":
+            raise Refused("an admission policy denied the request")
+        env.objects[kind, name]["metadata"]["deletionTimestamp"] = "now"
+        return None
+
+    monkeypatch.setattr(env, "delete", keep_secrets)
+    for member_id in (2, 3):
+        del env.objects["PersistentVolumeClaim", f"data-{NAME}-{member_id}"]
+        del env.objects["Pod", f"{NAME}-{member_id}"]
+        for _ in range(40):
+            with contextlib.suppress(Refused):
+                asyncio.run(reconciler.reconcile())
+            env.run_kubelets()
+
+    assert [1, 4, 5] == sorted(env.voters)
+    if obstacle == "finalizer":
+        assert ("True", "AllMembersReady") == conditions(env)["Ready"]
 
 
 def test_lost_volume_is_only_reported_when_self_healing_is_disabled() -> None:
