@@ -7,7 +7,7 @@ Durations are in seconds on the operator's monotonic clock, so they restart with
 in time are in Unix seconds unless noted otherwise.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Annotated, Literal
 
 import msgspec
@@ -133,6 +133,11 @@ class Pvc(msgspec.Struct, frozen=True):
     def is_own(self, cluster_uid: str) -> bool:
         """Return whether this very PVC, and not its original, belongs to that FaunaCluster."""
         return self.cluster_uid == cluster_uid and not self.copied
+
+    def is_pinned_outside(self, nodes: Iterable["Node"]) -> bool:
+        """Return whether its volume is known to be pinned, and to none of `nodes`."""
+        names = (name for node in nodes for name in (node.name, node.hostname))
+        return bool(self.nodes) and set(self.nodes or ()).isdisjoint(names)
 
 
 class ConfigurationId(msgspec.Struct, frozen=True):

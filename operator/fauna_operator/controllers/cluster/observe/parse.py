@@ -160,16 +160,21 @@ def _timestamp(text: str) -> float:
 
 
 def volume_nodes(volume: Object) -> tuple[str, ...] | None:
-    """Return the hostnames to which a PersistentVolume is pinned, or None if it is not pinned."""
+    """Return the hostnames to which a PersistentVolume is pinned, or None if it is not pinned.
+
+    The terms of an affinity are alternatives, so a term without a hostname admits other nodes.
+    """
     affinity = (volume.get("spec", {}).get("nodeAffinity") or {}).get("required") or {}
-    hostnames = [
-        value
+    terms = [
+        [
+            value
+            for expression in term.get("matchExpressions") or ()
+            if expression.get("key") == HOSTNAME_LABEL and expression.get("operator") == "In"
+            for value in expression.get("values") or ()
+        ]
         for term in affinity.get("nodeSelectorTerms") or ()
-        for expression in term.get("matchExpressions") or ()
-        if expression.get("key") == HOSTNAME_LABEL and expression.get("operator") == "In"
-        for value in expression.get("values") or ()
     ]
-    return tuple(hostnames) or None
+    return tuple(name for term in terms for name in term) if terms and all(terms) else None
 
 
 def node(item: Object, zone_key: str) -> Node:
@@ -240,12 +245,12 @@ def certificates(
     desired: Desired, secrets: Mapping[str, Mapping[str, bytes]]
 ) -> dict[int, Certificate]:
     """Return the member certificates by member ID, given the data of Secrets by name."""
-    result, prefix = {}, f"{desired.name}-member-tls-"
+    result = {}
     for name, data in secrets.items():
-        suffix = name.removeprefix(prefix)
+        suffix = name.rpartition("-")[2]
         if (
-            name.startswith(prefix)
-            and suffix.isdecimal()
+            suffix.isdecimal()
+            and name == names.member_secret(desired.name, int(suffix))
             and (found := pki.stored_certificate(data))
         ):
             result[int(suffix)] = found

@@ -64,11 +64,10 @@ class Timers:
         }
         self._track_leader(observed, now_s)
         inventory = observed.inventory
-        nodes = {name for node in inventory.nodes or () for name in (node.name, node.hostname)}
         node_gone = {
             pvc.member_id
             for pvc in inventory.pvcs
-            if pvc.nodes and nodes and not nodes & set(pvc.nodes)
+            if inventory.nodes and pvc.is_pinned_outside(inventory.nodes)
         }
         ready = {pod.uid for pod in inventory.pods if pod.ready and not pod.deleting}
         unready = {pod.uid for pod in inventory.pods} - ready

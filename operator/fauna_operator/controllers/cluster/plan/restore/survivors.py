@@ -273,11 +273,8 @@ def _is_on_fenced_node(view: View, pvc: Pvc) -> bool:
 
     Kubernetes deletes the pods of such a node, and their successors are never scheduled.
     """
-    nodes = view.observed.inventory.nodes
-    if not nodes or not pvc.nodes:
-        return False
-    in_service = (node for node in nodes if not node.out_of_service)
-    return not any({node.name, node.hostname}.intersection(pvc.nodes) for node in in_service)
+    nodes = view.observed.inventory.nodes or ()
+    return bool(nodes) and pvc.is_pinned_outside(node for node in nodes if not node.out_of_service)
 
 
 def candidates(view: View) -> list[MemberResponse]:

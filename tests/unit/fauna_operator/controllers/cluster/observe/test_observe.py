@@ -47,9 +47,12 @@ def observe_once(env: ClusterEnvironment) -> Observed:
     )
 
 
-def volume(key: str, *hosts: str) -> Object:
-    expression = {"key": key, "operator": "In", "values": list(hosts)}
-    terms = {"nodeSelectorTerms": [{"matchExpressions": [expression]}]}
+HOST = {"key": "kubernetes.io/hostname", "operator": "In", "values": ["n1"]}
+ZONE = {"key": "topology.kubernetes.io/zone", "operator": "In", "values": ["a"]}
+
+
+def volume(*alternatives: list[Object]) -> Object:
+    terms = {"nodeSelectorTerms": [{"matchExpressions": each} for each in alternatives]}
     return {
         "kind": "PersistentVolume",
         "metadata": {"name": "pv-2"},
@@ -60,8 +63,11 @@ def volume(key: str, *hosts: str) -> Object:
 @pytest.mark.parametrize(
     ("given", "expected"),
     [
-        (volume("kubernetes.io/hostname", "n1"), ("n1",)),
-        (volume("topology.kubernetes.io/zone", "a"), None),
+        (volume([HOST]), ("n1",)),
+        (volume([HOST, ZONE]), ("n1",)),
+        (volume([HOST], [{**HOST, "values": ["n2"]}]), ("n1", "n2")),
+        (volume([ZONE]), None),
+        (volume([HOST], [ZONE]), None),
         ({"kind": "PersistentVolume", "metadata": {"name": "pv-2"}, "spec": {}}, None),
     ],
 )
