@@ -14,6 +14,7 @@ from typing import Any
 
 from faunadb.backup.archive_format import ArchiveListing, parse_listing
 from faunadb.disk.lmdb_engine import LmdbEngines
+from faunadb.server.process.memory import anonymous_bytes
 from faunadb.state_machine import describe
 from support.process.cluster import (
     DIE_WITH_PARENT,
@@ -72,8 +73,9 @@ class ArchiveProcess:
     def anonymous_bytes(self) -> int:
         """Return the resident memory of the process without mapped files."""
         assert self._process is not None
-        _, resident, shared, *_ = Path(f"/proc/{self._process.pid}/statm").read_text().split()
-        return (int(resident) - int(shared)) * os.sysconf("SC_PAGESIZE")
+        used = anonymous_bytes(self._process.pid)
+        assert used > 0, "the process has ended"
+        return used
 
     def status(self) -> dict[str, Any]:
         try:

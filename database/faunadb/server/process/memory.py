@@ -130,22 +130,22 @@ class GrowthCollector:
     """
 
     def __init__(self) -> None:
-        self._lowest_bytes = _anonymous_bytes()  # since the last collection
+        self._lowest_bytes = anonymous_bytes()  # since the last collection
 
     def check(self) -> None:
-        size_bytes = _anonymous_bytes()
+        size_bytes = anonymous_bytes()
         if size_bytes < self._lowest_bytes + GROWTH_BYTES_MAX:
             self._lowest_bytes = min(self._lowest_bytes, size_bytes)
             return
         if gc.collect(1):
             trim_heap()  # Otherwise the next cycles could fill the free heap unnoticed.
-        self._lowest_bytes = _anonymous_bytes()
+        self._lowest_bytes = anonymous_bytes()
 
 
-def _anonymous_bytes() -> int:
-    """Return the resident memory of this process without mapped files, or 0 if it is unknown."""
+def anonymous_bytes(pid: int | str = "self") -> int:
+    """Return the resident memory of a process without mapped files, or 0 if it is unknown."""
     try:
-        _, resident, shared, *_ = Path("/proc/self/statm").read_bytes().split()
+        _, resident, shared, *_ = Path(f"/proc/{pid}/statm").read_bytes().split()
     except OSError:  # for example, because no file descriptor is free
         return 0
     return (int(resident) - int(shared)) * mmap.PAGESIZE
