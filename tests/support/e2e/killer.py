@@ -6,7 +6,8 @@ from a process that has only imported the operator.
 
 Note: a write that repeats an earlier one is allowed to complete. Otherwise the operator would
 repeat that write forever. Timestamps are ignored, because a repeated write can carry the current
-time, such as the completion time of a backup.
+time, such as the completion time of a backup. A write that the API server refused with a conflict
+also completes. It changed nothing, and a restarted operator could meet the same conflict forever.
 """
 
 import json
@@ -19,6 +20,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from http import HTTPStatus
 from multiprocessing.context import ForkServerContext, ForkServerProcess
 from pathlib import Path
 
@@ -63,9 +65,11 @@ class OperatorKiller:
     _process: ForkServerProcess | None = None
 
     def on_write(self, write: Write) -> None:
-        """Record a write and, unless it is a repeat, kill the operator before the response."""
+        """Record a write and, if it is new and has no conflict, kill the operator at once."""
         with self._lock:
             self.writes.append(write)
+            if write.status == HTTPStatus.CONFLICT:
+                return
             body = TIMESTAMP.sub("", json.dumps(normalized(write.body), sort_keys=True))
             fingerprint = f"{write.method} {write.path} {body}"
             if fingerprint in self._seen_writes or self._process is None:
