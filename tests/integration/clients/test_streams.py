@@ -66,11 +66,15 @@ class Listener:
             self.error = error.with_traceback(None)
 
     def wait_for(self, count: int) -> list[Any]:
-        def enough() -> bool:
-            assert self.error is None, self.error
-            return len(self.events) >= count
+        """Return the events once there are `count`. The timeout starts again at each new event."""
 
-        wait_until(enough, f"{count} events, there are {len(self.events)}")
+        def has_more_than(received: int) -> bool:
+            assert self.error is None, self.error
+            return len(self.events) > received
+
+        while (received := len(self.events)) < count:
+            wait_until(partial(has_more_than, received), f"event {received + 1} of {count} arrives")
+        assert self.error is None, self.error
         return self.events
 
 
