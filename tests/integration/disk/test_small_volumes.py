@@ -377,8 +377,12 @@ def test_full_queue_can_be_drained_one_document_at_a_time(tmp_path: Path) -> Non
                 assert "keeps its response" in response.body["error"]["message"]
                 clock.advance(140)
                 wait_until(lambda: query(leader, pop).status == 200, "the records have expired")
-        clock.advance(3600)
-        wait_for_writes(members)
+
+        def accepts_writes_later() -> bool:
+            clock.advance(3600)  # also ends the pause after a sweep that had passed the documents
+            return query(leader, "Small.create({})").status == 200
+
+        wait_until(accepts_writes_later, "writes resume")
 
 
 @pytest.mark.extended
