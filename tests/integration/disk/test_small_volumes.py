@@ -18,10 +18,12 @@ from pathlib import Path
 import pytest
 
 from faunadb.disk.space import MIB
+from faunadb.store.history.mvcc_gc import SWEEP_PAUSE_US
 from support.process import shifted_clock, short_history
 from support.process.cluster import (
     PROGRAM,
     SECRET,
+    TIMEOUT_S,
     Cluster,
     MemberProcess,
     Response,
@@ -109,8 +111,10 @@ def back_up(members: Cluster, store: Path) -> None:
     )
 
 
-def wait_for_writes(members: Cluster) -> None:
-    wait_until(lambda: query(members.leader(), "Small.create({})").status == 200, "writes resume")
+def wait_for_writes(members: Cluster, limit_s: float = TIMEOUT_S) -> None:
+    wait_until(
+        lambda: query(members.leader(), "Small.create({})").status == 200, "writes resume", limit_s
+    )
 
 
 @pytest.mark.extended
@@ -377,12 +381,9 @@ def test_full_queue_can_be_drained_one_document_at_a_time(tmp_path: Path) -> Non
                 assert "keeps its response" in response.body["error"]["message"]
                 clock.advance(140)
                 wait_until(lambda: query(leader, pop).status == 200, "the records have expired")
-
-        def accepts_writes_later() -> bool:
-            clock.advance(3600)  # also ends the pause after a sweep that had passed the documents
-            return query(leader, "Small.create({})").status == 200
-
-        wait_until(accepts_writes_later, "writes resume")
+        clock.advance(3600)
+        # If the clock jumps at the end of a sweep, only the next one removes the documents.
+        wait_for_writes(members, TIMEOUT_S + SWEEP_PAUSE_US / 1e6)
 
 
 @pytest.mark.extended
