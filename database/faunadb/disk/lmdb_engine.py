@@ -266,6 +266,8 @@ class LmdbReader(BlockSource):
         trace: TracebackType | None,
     ) -> None:
         self._txn.abort()
+        # An aborted transaction keeps its reader slot for as long as it is referenced.
+        self._txn = self._cursor = None
 
     def get(self, key: bytes) -> bytes | None:
         try:

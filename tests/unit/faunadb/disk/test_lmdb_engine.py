@@ -499,3 +499,14 @@ def test_transactions_run_concurrently_with_force_sync(engine: LmdbEngine) -> No
     finally:
         stop.set()
         thread.join(HANG_S)
+
+
+def test_reader_releases_its_slot_although_it_is_still_referenced(engine: LmdbEngine) -> None:
+    with engine.write() as writer:
+        writer.put_many([(b"key", b"value")])
+    ended = []
+
+    for _ in range(lmdb_engine.READERS_MAX + 1):
+        with engine.read() as reader:
+            assert (b"key", b"value") == reader.first(b"k", b"l")
+        ended.append(reader)
