@@ -163,7 +163,7 @@ class PageScan:
         buffer = bytearray(length)
         try:
             count = os.preadv(self._fd, [buffer], offset, os.RWF_NOWAIT)
-        except OSError:
+        except (OSError, AttributeError):  # Some builds of Python lack the flag.
             return None
         return bytes(buffer) if count == length else None
 

@@ -131,3 +131,13 @@ def test_short_scan_of_large_values_needs_few_requests(
         assert 32 == len(list(islice(reader.scan(b"%0200d" % 500, None), 32)))
 
     assert len(offsets) < 16
+
+
+def test_scan_works_in_an_interpreter_without_nonblocking_reads(
+    engine: LmdbEngine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.delattr(os, "RWF_NOWAIT", raising=False)
+    change(engine, Random(1), 30)
+
+    with engine.read_in_bulk() as reader:
+        assert list(pairs_of(engine).items()) == list(reader.scan(b"", None))
