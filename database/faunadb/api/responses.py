@@ -29,6 +29,7 @@ from faunadb.text import MESSAGE
 
 Headers = tuple[tuple[str, str], ...]
 JSON_TYPE = ("content-type", "application/json;charset=utf-8")
+_UNBUFFERED = ("x-accel-buffering", "no")  # Otherwise nginx holds back the events of a stream.
 JSON: Headers = (JSON_TYPE,)
 _encode = msgspec.json.Encoder().encode
 AGGRESSIVE_MS = 1000  # Fauna calls a shorter timeout an "aggressive deadline"
@@ -97,7 +98,7 @@ class StreamingResponse(msgspec.Struct, frozen=True):
 
     @property
     def headers(self) -> Headers:
-        return (JSON_TYPE, ("x-fauna-stream-id", self.stream.id), *self.more_headers)
+        return (JSON_TYPE, _UNBUFFERED, ("x-fauna-stream-id", self.stream.id), *self.more_headers)
 
 
 Respond = Callable[[Response | StreamingResponse], None]

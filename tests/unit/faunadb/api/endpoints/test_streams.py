@@ -102,6 +102,7 @@ def test_stream_sends_status_then_history_then_live_events(server: ServerThread)
 
     assert "transfer-encoding: chunked" in reader.head
     assert "x-fauna-stream-id: " in reader.head
+    assert "x-accel-buffering: no" in reader.head
     assert "traceparent: 00-" in reader.head
     assert ("status", 1000, encode_position(1000, ORDINAL_MAX)) == (
         first["type"],
