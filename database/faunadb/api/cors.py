@@ -26,6 +26,7 @@ ALLOWED_HEADERS = (
 )  # fmt: skip
 ALLOWED_METHODS = "GET, POST, PUT, PATCH, DELETE"
 PREFLIGHT_S_MAX = 86_400
+REQUESTED_HEADERS_MAX = 64  # A preflight response does not allow any further headers.
 ANY_ORIGIN = "*"
 _ALLOW_CREDENTIALS = ("access-control-allow-credentials", "true")
 _ORIGIN = re.compile(r"[a-z][a-z0-9+.-]*://([a-z0-9._-]+|\[[0-9a-f:]+\])(:[0-9]{1,5})?")
@@ -80,11 +81,9 @@ class BrowserPolicy:
     def preflight(self, headers: dict[str, str]) -> Response:
         """Respond to a preflight request, allowing Fauna's headers and any others requested."""
         requested = headers.get("access-control-request-headers", "").lower()
-        names = [
-            name.strip()
-            for name in requested.split(",")
-            if requested.isascii() and requested.isprintable()
-        ]
+        is_valid = requested.isascii() and requested.isprintable()
+        parts = requested.split(",", REQUESTED_HEADERS_MAX) if is_valid else []
+        names = [name.strip() for name in parts[:REQUESTED_HEADERS_MAX]]
         others = [name for name in names if name and name not in ALLOWED_HEADERS]
         allowed = (
             ("access-control-max-age", str(PREFLIGHT_S_MAX)),

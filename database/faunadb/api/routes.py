@@ -58,6 +58,11 @@ from faunadb.node.tenants.tenant import TenantPath
 _INTERNAL_ERROR = "The request failed because of an internal error. See the member's log."
 _NOT_FOUND = protocol_error(404, "not_found", "Not found")
 _NOT_ALLOWED = protocol_error(405, "method_not_allowed", "Method not allowed")
+# Percent-decoding is slow. This fits the longest name, even if each character takes four bytes.
+TARGET_BYTES_MAX = 4096
+_TARGET_TOO_LONG = protocol_error(
+    400, "invalid_request", f"The URL is longer than {TARGET_BYTES_MAX} bytes. Shorten it."
+)
 _GET, _POST = ("GET",), ("POST",)
 _ANY_METHOD = ()  # the handler checks the method, if it matters
 _Arguments = TypeVarTuple("_Arguments")
@@ -209,6 +214,8 @@ class Routes:
             respond(UNSUPPORTED_RESPONSES.get((request.method, request.path), _NOT_FOUND))
         elif endpoint.methods and request.method not in endpoint.methods:
             respond(_NOT_ALLOWED)
+        elif len(request.target) > TARGET_BYTES_MAX:
+            respond(_TARGET_TOO_LONG)
         elif isinstance(endpoint, Endpoint):
             try:
                 endpoint.handle(request, self._caller(request), respond)
