@@ -200,6 +200,8 @@ nav:
   - Internals:
       - internals/safety.md
       - internals/decisions.md
+      - internals/testing.md
+      - internals/changes.md
       - internals/releasing.md
       - internals/storage-design.md
       - internals/corpus.md
