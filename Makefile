@@ -9,11 +9,10 @@ INPUTS ?= 100000
 SECONDS_EACH ?= 60
 MINUTES ?= 120
 NAME ?= compare
-BASE ?= HEAD
 export PYTHONDONTWRITEBYTECODE = 1
 export PYTHONPATH = $(CURDIR)/database:$(CURDIR)/clients/python:$(CURDIR)/operator:$(CURDIR)/tools:$(CURDIR)/tests
 
-.PHONY: help run down venv dev lock requirements tools test-fast test test-changed test-extended \
+.PHONY: help run down venv dev lock requirements tools test-fast test test-full slow-tests test-extended \
 	test-extended-status check unit process e2e soak release typescript-client docs references sim mutation costs corpus fuzz fuzz-guided bench
 
 help: ## list the commands
@@ -58,14 +57,17 @@ release: ## build every file of a release into dist/release; REGISTRY and ARCHIT
 typescript-client: dev ## package only the TypeScript client into dist/; needs neither root nor Docker
 	@$(BIN)/python console/hatch_build.py pack dist
 
-test-fast: ## lint, types and unit tests; needs neither root nor Kubernetes
+test-fast: ## lint, types and the quick unit tests; needs only Python
 	@$(PYTHON) tools/run_tests.py test-fast
 
-test: ## what CI runs: test-fast, simulator, mutation, process and end-to-end tests
+test: ## what CI runs: test-fast, real members, and the main scenarios on Kubernetes
 	@$(PYTHON) tools/run_tests.py test
 
-test-changed: dev ## lint, types and the tests near the files that differ from BASE=HEAD
-	@$(PYTHON) tools/run_tests.py changed '$(BASE)'
+test-full: ## every test that is not extended; AREAS="operator query" selects
+	@$(PYTHON) tools/run_tests.py test-full $(AREAS)
+
+slow-tests: unit ## measure the unit tests, and list those that are too slow for make test
+	@$(BIN)/python tools/slow_tests.py .run/logs/unit.xml
 
 test-extended: ## exhaustive variants that have not passed on this commit; PARTS="unit e2e-*" selects
 	@set -f; $(PYTHON) tools/run_tests.py extended $(PARTS)
@@ -81,14 +83,14 @@ references: dev ## regenerate the CRDs, the reference pages and the copies of th
 	@$(BIN)/python tools/generate_crds.py
 	@$(BIN)/python tools/generate_references.py
 
-check: dev ## one stage: formatting, lint, types, import contracts, test selection
+check: dev ## one stage: formatting, lint, types and import contracts
 	@$(PYTHON) tools/run_tests.py check
 
 unit: dev ## one stage: unit tests
 	@$(PYTHON) tools/run_tests.py unit
 
 process: dev ## two stages: members as real processes
-	@$(PYTHON) tools/run_tests.py process process-alone
+	@$(PYTHON) tools/run_tests.py process alone
 
 e2e: tools dev ## two stages: end-to-end tests on a real Kubernetes cluster
 	@$(PYTHON) tools/run_tests.py e2e e2e-alone

@@ -12,13 +12,12 @@ This module uses only the standard library, because it runs before the virtual e
 """
 
 import hashlib
+import subprocess
 from collections.abc import Iterable
 from dataclasses import dataclass
-from fnmatch import fnmatchcase
 from functools import cached_property
 from pathlib import Path
 
-from git_checkout import changed_files, git
 from stage_runner import CLEANUP_S_MAX, ROOT
 
 PART_S_MAX = 45 * 60 - CLEANUP_S_MAX  # A part has ended after 45 minutes, including its cleanup.
@@ -47,13 +46,18 @@ def revision(root: Path = ROOT) -> str:
 
     The result is "" if `root` is not a Git checkout.
     """
-    excluded = [f":!{pattern}" for pattern in NOT_SHIPPED]
-    commit = git("rev-list", "-1", "HEAD", "--", ".", *excluded, root=root)[:12]
-    changed = [
-        name
-        for name in changed_files("HEAD", root)
-        if not any(fnmatchcase(name, pattern) for pattern in NOT_SHIPPED)
-    ]
+
+    def git(*arguments: str) -> str:
+        command = ("git", *arguments, "--", ".", *(f":!{pattern}" for pattern in NOT_SHIPPED))
+        try:
+            return subprocess.check_output(command, cwd=root, text=True, stderr=subprocess.DEVNULL)
+        except (OSError, subprocess.CalledProcessError):
+            return ""
+
+    commit = git("rev-list", "-1", "HEAD")[:12]
+    tracked = git("diff", "--name-only", "--no-renames", "-z", "HEAD")
+    untracked = git("ls-files", "--others", "--exclude-standard", "-z")
+    changed = sorted(set((tracked + untracked).split("\0")) - {""})
     if not commit or not changed:
         return commit
     return f"{commit}+{digest_of(root, changed)}"

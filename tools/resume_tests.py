@@ -2,7 +2,7 @@
 
 `pytest -p resume_tests --passed-tests=FILE` deselects the tests that are listed in FILE, and adds
 each test that passes. A test counts only if its setup and its teardown have succeeded too,
-and only until its module changes.
+and only until its module changes. With `--allow-empty`, a run in which no test is selected passes.
 """
 
 from pathlib import Path
@@ -19,7 +19,6 @@ class PassedTests:
         self._path = path
         self._not_passed: set[str] = set()
         self._lines: dict[str, str] = {}  # by test ID: the digest of its module, and the ID
-        self._is_resumed = False
 
     @pytest.hookimpl(trylast=True)  # after the selection by marker
     def pytest_collection_modifyitems(
@@ -32,7 +31,7 @@ class PassedTests:
         if done := [item for item in items if item.nodeid in passed]:
             config.hook.pytest_deselected(items=done)
             items[:] = [item for item in items if item.nodeid not in passed]
-            self._is_resumed = True
+            config.option.allow_empty = True
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         if not report.passed:
@@ -42,14 +41,17 @@ class PassedTests:
             with self._path.open("a") as file:
                 print(self._lines[report.nodeid], file=file)
 
-    def pytest_sessionfinish(self, session: pytest.Session, exitstatus: int) -> None:
-        if self._is_resumed and exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED:
-            session.exitstatus = pytest.ExitCode.OK
+
+def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:
+    if session.config.option.allow_empty and exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED:
+        session.exitstatus = pytest.ExitCode.OK
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--passed-tests", type=Path, help="the file that lists the passed tests")
+    parser.addoption("--allow-empty", action="store_true", help="pass if no test is selected")
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    config.pluginmanager.register(PassedTests(config.getoption("passed_tests")))
+    if path := config.getoption("passed_tests"):
+        config.pluginmanager.register(PassedTests(path))

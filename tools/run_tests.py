@@ -1,9 +1,9 @@
-"""The stages of `make test-fast`, `make test`, `make test-changed` and `make test-extended`.
+"""The stages of every test tier, and the areas to which `make test-full` can be limited.
 
 The Makefile calls this program and sets PYTHONPATH for it:
 
-    run_tests.py NAME...                the named suites and stages
-    run_tests.py changed BASE           the tests near the changes since the commit BASE
+    run_tests.py NAME...                the named tiers and stages
+    run_tests.py test-full [AREA...]    that tier, with only the tests of the named areas
     run_tests.py extended [PATTERN...]  the matching parts that have not passed on this revision
     run_tests.py extended-status        the last revision on which each part has passed
 
@@ -14,18 +14,20 @@ This module uses only the standard library, because it runs before the virtual e
 """
 
 import fnmatch
+import itertools
 import os
+import random
 import sys
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 import extended_suite
-from changed_tests import nearby_tests
+from devcluster.paths import cache
 from devcluster.select_provider import CHOSEN, NAMED
 from extended_suite import PART_S_MAX, Record
-from git_checkout import changed_files, git
 from prerequisites import missing_cluster, missing_programs
 from stage_runner import REPORT, ROOT, Command, Stage, run_stages
 
@@ -33,17 +35,16 @@ MAKE = ("make", "--no-print-directory")
 PYTHON = ".venv/bin/python"
 # The stages that only compute use the CPU time that the stages with timers and servers leave over.
 NICE_PYTHON = ("nice", "-n", "10", PYTHON)
-PYTEST = ("-m", "pytest", "-q", "-p", "no:cacheprovider", "--durations=10", f"--junitxml={REPORT}")
+PYTEST = ("-m", "pytest", "-q", "-p", "no:cacheprovider", f"--junitxml={REPORT}")
 # A unit test that hangs prints every thread's stack and fails, instead of blocking later stages.
 UNIT_OPTIONS = (
     *("-n", "auto", "--dist", "worksteal"),
     *("-o", "faulthandler_timeout=600", "-o", "faulthandler_exit_on_timeout=true"),
 )
-SOURCE_CHECKS = (
-    (PYTHON, "-m", "ruff", "format", "--check", "."),
-    (PYTHON, "-m", "ruff", "check", "."),
-    (*NICE_PYTHON, "-m", "mypy"),
-)
+# The tests of a module share their members, so they stay in one worker.
+BY_MODULE = ("--dist", "loadfile", "-n")
+GATE_PYTHON = ("env", "FAUNA_TEST_TIER=gate", PYTHON)  # Some scenarios then wait for fewer writes.
+SIMULATOR = (*NICE_PYTHON, "-m", "faunadb_sim")
 COVERAGE_FILE = ".run/coverage.json"
 WITH_COVERAGE = (
     *(PYTHON, "-m", "slipcover", "--branch", "--json", "--out", COVERAGE_FILE),
@@ -70,95 +71,166 @@ class Selection:
         terms = [*self.markers, *(f"not {marker}" for marker in self.excluded)]
         return ("-m", " and ".join(terms), *self.paths)
 
-    def includes(self, path: Path, markers: set[str]) -> bool:
-        """Return whether a test is selected, given its file (relative to ROOT) and its markers."""
-        return (
-            markers.issuperset(self.markers)
-            and markers.isdisjoint(self.excluded)
-            and any(path.is_relative_to(each) for each in self.paths)
-        )
+    def within(self, paths: Sequence[str]) -> "Selection":
+        """Return the part of this selection that is under one of `paths`, which may be empty."""
+        shared = [
+            inner
+            for pair in itertools.product(self.paths, paths)
+            for inner, outer in (pair, pair[::-1])
+            if Path(inner).is_relative_to(outer)
+        ]
+        return replace(self, paths=tuple(dict.fromkeys(shared)))
 
 
-# The tests of each stage, by stage name. `unselected_tests.py` checks that no test is left out.
+UNIT, PROCESS, E2E = ("tests/unit", "tests/lint"), ("tests/integration",), ("tests/e2e",)
+# The tests of each stage. Those of `make test-full` include every test that is not extended.
 SELECTIONS = {
-    "unit": Selection(("tests/unit", "tests/lint"), excluded=("process", "e2e", "sim", "extended")),
-    "sim": Selection(("tests/unit/faunadb_sim",), ("sim",)),
-    "process": Selection(("tests/integration",), ("process",), ("extended", "alone")),
-    "process-alone": Selection(("tests/integration",), ("process", "alone"), ("extended",)),
-    "e2e": Selection(("tests/e2e",), ("e2e",), ("extended", "alone")),
-    "e2e-alone": Selection(("tests/e2e",), ("e2e", "alone"), ("extended",)),
+    "unit-quick": Selection(UNIT, excluded=("extended", "alone", "sim", "tools")),
+    "chart": Selection(("tests/unit/fauna_operator",), ("tools",), ("extended",)),
+    "process-gate": Selection(PROCESS, ("gate",), ("extended", "alone")),
+    "e2e-gate": Selection(E2E, ("gate",), ("extended",)),
+    "unit": Selection(UNIT, excluded=("extended", "alone", "sim")),
+    "sim": Selection(UNIT, ("sim",), ("extended", "alone")),
+    "e2e": Selection(E2E, excluded=("extended", "alone")),
+    "e2e-alone": Selection(E2E, ("alone",), ("extended",)),
+    "process": Selection(PROCESS, excluded=("extended", "alone")),
+    "alone": Selection((*UNIT, *PROCESS), ("alone",), ("extended",)),
 }
 PARTS = {
     name: Selection((path,), ("extended",)) for name, path in extended_suite.find_parts().items()
 }
+TIERS = {
+    "test-fast": "dev check unit-quick",
+    "test": "venv dev tools images check unit-quick chart seeds process-gate e2e-gate",
+    "test-full": (
+        "venv dev tools browser images check unit docs sim new-seeds mutation"
+        " e2e e2e-alone process alone"
+    ),
+}
+# Each area has the packages of the database whose unit tests and mutations it runs, and patterns
+# for its other tests.
+AREAS = {
+    "core": (
+        "raft disk net node server store state_machine.py",
+        (
+            "unit/faunadb/test_* unit/faunadb_sim unit/corpus e2e/test_failures.py"
+            " integration/cluster integration/disk integration/cost"
+        ),
+    ),
+    "query": (
+        "fql model store node",
+        "unit/corpus integration/clients integration/docs integration/security integration/cost",
+    ),
+    "clients": (
+        "api",
+        "unit/fauna_client integration/clients integration/console integration/security",
+    ),
+    "backup": (
+        "backup cli",
+        "integration/backup integration/docs integration/operator e2e/test_bucket.py",
+    ),
+    "operator": ("", "unit/fauna_operator unit/fauna_plugin integration/operator e2e/test_*"),
+    "docs": ("", "integration/docs"),
+    "tools": ("", "unit/tools unit/devcluster e2e/devcluster"),
+}
 
 
-def _pytest(selection: Selection, *options: str, python: Command = (PYTHON,)) -> Command:
-    return (*python, *PYTEST, *options, *selection.arguments)
+def packages_of(areas: Sequence[str]) -> list[str]:
+    """Return the database's packages that belong to some areas."""
+    return [package for area in areas for package in AREAS[area][0].split()]
 
 
-def _e2e(command: Command, after: Sequence[str] | None = None) -> Stage:
+def paths_of(areas: Sequence[str]) -> list[str]:
+    """Return the files and folders with the tests of some areas, relative to ROOT."""
+    patterns = [
+        *("lint", "unit/test_*"),
+        *(f"unit/faunadb/{package}" for package in packages_of(areas)),
+        *(pattern for area in areas for pattern in AREAS[area][1].split()),
+    ]
+    found = {path for pattern in patterns for path in ROOT.glob(f"tests/{pattern}")}
+    return sorted(str(path.relative_to(ROOT)) for path in found)
+
+
+def _pytest(selection: Selection, *options: str, python: Command = (PYTHON,)) -> list[Command]:
+    return [(*python, *PYTEST, *options, *selection.arguments)] if selection.paths else []
+
+
+def _e2e(commands: Sequence[Command], **options: Any) -> Stage:
     # Some tests need the local provider. A user who chooses another one accepts their absence.
     may_skip = bool(os.environ.get(NAMED) or os.environ.get(CHOSEN) == "kind")
-    return Stage([command], missing_cluster, after, may_skip=may_skip)
+    return Stage(commands, missing_cluster, may_skip=may_skip, **options)
 
 
-# `unit` does not run beside servers, because some of its tests have sockets and timeouts. After it,
-# two chains run side by side. One only computes, and the other starts servers and waits for them.
-# `process-alone` follows when both have ended.
-STAGES = {
-    "venv": Stage([(*MAKE, "venv")]),
-    "dev": Stage([(*MAKE, "dev")], after=["venv"]),
-    # These two need only the standard library and pip, so they do not wait for `dev`.
-    "tools": Stage(
-        [(*MAKE, "tools"), (PYTHON, "tools/install_browser.py")], missing_cluster, after=["venv"]
-    ),
-    "images": Stage([(PYTHON, "-m", "devcluster", "build")], missing_cluster, after=["venv"]),
-    "check": Stage(
-        [
-            *SOURCE_CHECKS,
-            (PYTHON, "console/hatch_build.py", "check"),
-            (".venv/bin/lint-imports", "--no-cache"),
-            (*NICE_PYTHON, "tools/unselected_tests.py"),
-        ],
-        after=["dev"],
-    ),
-    "unit": Stage([_pytest(SELECTIONS["unit"], *UNIT_OPTIONS)], after=["dev", "tools"]),
-    "docs": Stage(
-        [(*NICE_PYTHON, "-m", "mkdocs", "build", "--strict")], after=["dev", "check", "unit"]
-    ),
-    "sim": Stage(
-        [_pytest(SELECTIONS["sim"], "-n", "2", python=NICE_PYTHON)], after=["dev", "docs"]
-    ),
-    "mutation": Stage([(*NICE_PYTHON, "-m", "mutation")], after=["dev", "sim"]),
-    "e2e": _e2e(
-        _pytest(SELECTIONS["e2e"], "-n", "3", "--dist", "loadfile"),
-        after=["dev", "tools", "images", "unit"],
-    ),
-    "e2e-alone": _e2e(_pytest(SELECTIONS["e2e-alone"]), after=["dev", "e2e"]),
-    # The tests of a module share their members, so they stay in one worker.
-    "process": Stage(
-        [_pytest(SELECTIONS["process"], "-n", "2", "--dist", "loadfile")],
-        missing_programs,
-        after=["dev", "tools", "e2e-alone"],
-    ),
-    "process-alone": Stage([_pytest(SELECTIONS["process-alone"])], missing_programs),
-}
-SUITES = {"test-fast": ["dev", "check", "unit"], "test": list(STAGES)}
+def all_stages(areas: Sequence[str] = ()) -> dict[str, Stage]:
+    """Return the stages of all tiers in order, with the tests of `areas` or, by default, all tests.
+
+    In `make test`, nothing runs beside the servers, because load multiplies their waits. In
+    `make test-full`, a chain of stages that only compute runs beside the chain that starts servers.
+    """
+
+    def tests(name: str, *options: str, python: Command = (PYTHON,)) -> list[Command]:
+        if not areas:
+            return _pytest(SELECTIONS[name], *options, python=python)
+        selection = SELECTIONS[name].within(paths_of(areas))
+        return _pytest(selection, "-p", "resume_tests", "--allow-empty", *options, python=python)
+
+    packages = [each if "." in each else f"{each}/" for each in packages_of(areas)]
+    mutation = [(*NICE_PYTHON, "-m", "mutation", *packages)] if packages or not areas else []
+    new_seeds = [(*SIMULATOR, "--first", str(random.randrange(100, 10**9)), "--seeds", "48")]
+    checks = [
+        (PYTHON, "-m", "ruff", "format", "--check", "."),
+        (PYTHON, "-m", "ruff", "check", "."),
+        (PYTHON, "-m", "mypy", f"--cache-dir={cache() / 'mypy'}"),
+        (PYTHON, "console/hatch_build.py", "check"),
+        (".venv/bin/lint-imports", "--no-cache"),
+    ]
+    build = [(PYTHON, "-m", "devcluster", "build")]
+    quick = tests("unit-quick", "-p", "slow_tests", *UNIT_OPTIONS)
+    process_gate = tests("process-gate", *BY_MODULE, "2", python=GATE_PYTHON)
+    return {
+        "venv": Stage([(*MAKE, "venv")], budget_s=10),
+        "dev": Stage([(*MAKE, "dev")], after=["venv"], budget_s=60),
+        "tools": Stage([(*MAKE, "tools")], missing_cluster, after=["venv"], budget_s=60),
+        "browser": Stage([(PYTHON, "tools/install_browser.py")], after=["venv", "tools"]),
+        "images": Stage(build, missing_cluster, after=["venv"], budget_s=60),
+        "check": Stage(checks, after=["dev"], budget_s=120),
+        "unit-quick": Stage(quick, after=["dev", "tools", "images"], budget_s=200),
+        "chart": Stage(tests("chart"), budget_s=30),
+        "seeds": Stage([(*SIMULATOR, "--seeds", "8")], after=["dev", "unit-quick"], budget_s=30),
+        "process-gate": Stage(process_gate, missing_programs, budget_s=180),
+        "e2e-gate": _e2e(tests("e2e-gate", *BY_MODULE, "2", python=GATE_PYTHON), budget_s=420),
+        # `unit` does not run beside servers, because some of its tests have sockets and timeouts.
+        "unit": Stage(tests("unit", *UNIT_OPTIONS), after=["dev", "tools"]),
+        "docs": Stage([(*NICE_PYTHON, "-m", "mkdocs", "build", "--strict")]),
+        "sim": Stage(tests("sim", "-n", "2", python=NICE_PYTHON)),
+        "new-seeds": Stage(new_seeds if "core" in areas or not areas else []),
+        "mutation": Stage(mutation),
+        "e2e": _e2e(tests("e2e", *BY_MODULE, "3"), after=["dev", "tools", "images", "unit"]),
+        "e2e-alone": _e2e(tests("e2e-alone"), after=["dev", "e2e"]),
+        "process": Stage(
+            tests("process", *BY_MODULE, "2"), missing_programs, ["browser", "unit", "e2e-alone"]
+        ),
+        "alone": Stage(tests("alone"), missing_programs),
+    }
+
+
 COVERAGE = Stage(
     [
-        _pytest(SELECTIONS["unit"], *UNIT_OPTIONS, python=WITH_COVERAGE),
+        *_pytest(SELECTIONS["unit"], *UNIT_OPTIONS, python=WITH_COVERAGE),
         (PYTHON, "tools/coverage_by_package.py", COVERAGE_FILE),
     ]
 )
 
 
-def named_stages(names: Sequence[str]) -> dict[str, Stage]:
-    """Return the stages of the named suites and stages, in the order of `make test`."""
-    wanted = {stage for name in names for stage in SUITES.get(name, [name])}
-    if not wanted or not wanted <= STAGES.keys():
-        raise UsageError(f"Name one or more of these: {', '.join([*SUITES, *STAGES])}.")
-    return {name: stage for name, stage in STAGES.items() if name in wanted}
+def named_stages(names: Sequence[str], areas: Sequence[str] = ()) -> dict[str, Stage]:
+    """Return the named stages and those of the named tiers, if they have tests in `areas`."""
+    if not AREAS.keys() >= set(areas):
+        raise UsageError(f"Set AREAS to one or more of these: {', '.join(AREAS)}.")
+    stages = all_stages(areas)
+    wanted = {stage for name in names for stage in TIERS.get(name, name).split()}
+    if not wanted or not wanted <= stages.keys():
+        raise UsageError(f"Name one or more of these: {', '.join([*TIERS, *stages])}.")
+    return {name: stage for name, stage in stages.items() if name in wanted and stage.commands}
 
 
 def extended_parts(record: Record) -> dict[str, Stage]:
@@ -166,11 +238,11 @@ def extended_parts(record: Record) -> dict[str, Stage]:
     stages = {"coverage": COVERAGE}
     for name, selection in PARTS.items():
         resume = ("-p", "resume_tests", f"--passed-tests={record.passed_tests(name)}")
-        command = _pytest(selection, "--hypothesis-profile=random", *resume)
+        commands = _pytest(selection, "--hypothesis-profile=random", *resume)
         if name.startswith("e2e-"):
-            stages[name] = _e2e(command)
+            stages[name] = _e2e(commands)
         else:
-            stages[name] = Stage([command], missing_programs)
+            stages[name] = Stage(commands, missing_programs)
     return {
         name: replace(stage, command_s_max=PART_S_MAX, on_end=partial(record.finish, name))
         for name, stage in stages.items()
@@ -189,32 +261,7 @@ def extended_stages(patterns: Sequence[str], record: Record) -> dict[str, Stage]
         for name, stage in parts.items()
         if name in chosen and not record.has_passed(name)
     }
-    return {**named_stages(["venv", "dev", "tools"]), **pending} if pending else {}
-
-
-def changed_stages(base: str) -> dict[str, Stage]:
-    """Return the checks and the tests near the files that differ from the commit `base`."""
-    if not git("rev-parse", "--verify", f"{base}^{{commit}}"):
-        raise UsageError(f"{base} is not a commit of this checkout. Set BASE to one.")
-    changed = changed_files(base)
-    if not changed:
-        raise UsageError(f"No file differs from {base}. Set BASE to an earlier commit.")
-    nearby = nearby_tests(changed, ROOT)
-    if untested := [name for name, found in nearby.items() if not found]:
-        print(f"No test is near these files, so only `make test` covers them: {' '.join(untested)}")
-    tests = sorted({str(path) for found in nearby.values() for path in found})
-    if e2e := [path for path in tests if path.startswith("tests/e2e/")]:
-        print(f"These tests are near the change too, but need Kubernetes: {' '.join(e2e)}")
-    paths = dict.fromkeys(["tests/lint", *(path for path in tests if path not in e2e)])
-    selection = Selection(tuple(paths), excluded=("e2e", "sim", "extended", "alone"))
-    stages = {
-        "changed-check": Stage([*SOURCE_CHECKS]),
-        "changed-tests": Stage([_pytest(selection, "-n", "2", "--dist", "loadfile")]),
-    }
-    prefix = "database/faunadb/"
-    if files := [name.removeprefix(prefix) for name in changed if name.startswith(prefix)]:
-        stages["changed-mutations"] = Stage([(PYTHON, "-m", "mutation", *files)])
-    return stages
+    return {**named_stages(["venv", "dev", "tools", "browser"]), **pending} if pending else {}
 
 
 def run(stages: dict[str, Stage]) -> int:
@@ -243,8 +290,8 @@ def main(arguments: list[str]) -> int:
                 return run_extended(patterns)
             case ["extended-status"]:
                 return run_extended(None)
-            case ["changed", base]:
-                return run(changed_stages(base))
+            case ["test-full", *areas]:
+                return run(named_stages(["test-full"], areas))
             case _:
                 return run(named_stages(arguments))
     except UsageError as error:

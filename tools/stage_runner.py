@@ -44,6 +44,8 @@ class Stage:
     after: Sequence[str] | None = None
     # Whether a strict run accepts skipped tests, because the user has asked for fewer tests.
     may_skip: bool = False
+    # The summary shows this expected time on two cores. Exceeding it is not a failure.
+    budget_s: float | None = None
     # A command that runs for longer is interrupted, as if by Ctrl-C, and fails.
     command_s_max: float = math.inf
     # Called when the commands have ended, also after Ctrl-C. The arguments are whether the stage
@@ -84,7 +86,10 @@ def run_stages(stages: Mapping[str, Stage], logs: Path, *, strict: bool = False)
                     outcomes[name] = outcome
             _show_output(unshown, ended=outcomes)
             time.sleep(POLL_S)
-    _print_summary({name: outcomes[name] for name in stages}, logs, time.monotonic() - began)
+    _print_slowest_tests([logs / f"{name}.xml" for name in stages])
+    _print_summary(
+        stages, {name: outcomes[name] for name in stages}, logs, time.monotonic() - began
+    )
     return all(outcome.passed for outcome in outcomes.values())
 
 
@@ -162,7 +167,18 @@ def _skipped_tests(report: Path) -> Counter[str]:
     )
 
 
-def _print_summary(outcomes: Mapping[str, Outcome], logs: Path, total_s: float) -> None:
+def _print_slowest_tests(reports: Sequence[Path]) -> None:
+    cases = [c.attrib for each in reports if each.exists() for c in ET.parse(each).iter("testcase")]
+    timed = [(float(c["time"]), f"{c['classname']}::{c['name']}") for c in cases if "name" in c]
+    if timed:
+        print("\n== slowest tests")
+    for seconds, name in sorted(timed, reverse=True)[:10]:
+        print(f"{seconds:6.1f} s  {name}")
+
+
+def _print_summary(
+    stages: Mapping[str, Stage], outcomes: Mapping[str, Outcome], logs: Path, total_s: float
+) -> None:
     print("\n== summary")
     for name, outcome in outcomes.items():
         if outcome.missing:
@@ -171,6 +187,8 @@ def _print_summary(outcomes: Mapping[str, Outcome], logs: Path, total_s: float) 
         else:
             log = os.path.relpath(logs / f"{name}.log")
             verdict = "passed" if outcome.passed else f"FAILED, see {log}"
+            if budget_s := stages[name].budget_s:
+                verdict += f" ({'OVER ' if outcome.seconds > budget_s else ''}budget {budget_s} s)"
         print(f"{name:22} {outcome.seconds:6.0f} s  {verdict}")
         for reason, count in outcome.skipped.items():
             print(f"{'':33}{count} {'test' if count == 1 else 'tests'} SKIPPED: {reason}")

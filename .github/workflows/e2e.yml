@@ -1,5 +1,5 @@
 # End-to-end tests on a kind cluster. Tests that need a feature of the local provider are skipped
-# on kind (see CONTRIBUTING.md).
+# on kind (see docs/internals/testing.md).
 name: End-to-end tests
 
 on:

@@ -22,7 +22,7 @@ jobs:
     uses: ./.github/workflows/debian.yml
     with:
       name: test
-      command: make test
+      command: make test-full
 
   build:
     runs-on: ubuntu-24.04

@@ -1,5 +1,5 @@
-# The extended suite, divided among six jobs.
-name: Extended tests
+# The full suite, and the extended suite divided among six jobs.
+name: Nightly tests
 
 on:
   schedule:
@@ -14,6 +14,12 @@ concurrency:
   cancel-in-progress: false
 
 jobs:
+  test-full:
+    uses: ./.github/workflows/debian.yml
+    with:
+      name: full
+      command: make test-full
+
   test-extended:
     strategy:
       fail-fast: false

@@ -27,16 +27,16 @@ def inputs(job: dict[str, Any], action: str) -> list[dict[str, Any]]:
 
 
 def stages_of(command: str) -> set[str]:
-    """Return the stages of `make test` that a command runs, according to the Makefile."""
+    """Return the stages that a command runs, according to the Makefile."""
     target = re.escape(command.removeprefix("make "))
-    found = re.search(rf"^{target}:.*\n\t.*run_tests\.py (.*)", MAKEFILE, re.MULTILINE)
+    found = re.search(rf"^{target}:.*\n\t.*run_tests\.py ([\w -]*)", MAKEFILE, re.MULTILINE)
     return set(run_tests.named_stages(found[1].split())) if found else set()
 
 
 def test_every_stage_runs_before_a_release_is_published() -> None:
     stages = {stage for job in ON_DEBIAN for stage in stages_of(job["with"]["command"])}
 
-    assert run_tests.STAGES.keys() == stages
+    assert run_tests.named_stages(["test-full"]).keys() == stages
 
 
 def test_failed_or_skipped_test_prevents_a_release() -> None:

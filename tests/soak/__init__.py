@@ -1,1 +1,1 @@
-"""The soak test on Kubernetes, which `make soak` runs. CONTRIBUTING.md describes it."""
+"""The soak test on Kubernetes, which `make soak` runs. docs/internals/testing.md describes it."""

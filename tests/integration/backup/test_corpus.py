@@ -16,7 +16,7 @@ from faunadb.model.words import DEFAULT_LANGUAGE, analyzer_version
 from support.process.cluster import SECRET, Cluster, cluster, make_certificates, run_program
 from support.process.standby import administer
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.process, pytest.mark.gate]
 REBUILD = "Collection.all().forEach(c => c.update({}))"  # as docs/how-to/upgrade.md describes
 
 

@@ -115,6 +115,7 @@ def succeed(members: Cluster, *arguments: str) -> None:
     assert 0 == result.returncode, result.stderr
 
 
+@pytest.mark.gate
 def test_superseded_primary_stops_and_stays_stopped(tmp_path: Path) -> None:
     with ExitStack() as stack:
         east, east_relay, west, server = two_sites(stack, tmp_path)

@@ -28,7 +28,7 @@ from support.process import golang
 from support.process.cluster import SECRET, TIMEOUT_S, Cluster
 from support.process.javascript import run_script
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.process, pytest.mark.gate]
 EVERY_MEMBER = pytest.mark.parametrize("number", [1, 2, 3])
 
 

@@ -46,6 +46,7 @@ def profiles(folder: Path) -> dict[str, Profile]:
     return measure(folder)
 
 
+@pytest.mark.gate
 def test_each_operation_costs_what_is_recorded(profiles: dict[str, Profile]) -> None:
     if REWRITE:
         old = read_baseline(COSTS) if COSTS.exists() else Baseline(PYTHON, {})

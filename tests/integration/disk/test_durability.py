@@ -77,6 +77,7 @@ def shim(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return library
 
 
+@pytest.mark.gate
 def test_response_waits_for_fsync_on_leader_and_follower(shim: Path, tmp_path: Path) -> None:
     early = find_early_responses(shim, tmp_path, {})
 

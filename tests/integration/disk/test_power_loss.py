@@ -73,6 +73,7 @@ def library(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return compile_recorder(tmp_path_factory.mktemp("recorder"))
 
 
+@pytest.mark.gate
 def test_storage_recovers_from_power_loss_at_any_point(
     tmp_path: Path, tmpfs_dir: Path, library: Path
 ) -> None:

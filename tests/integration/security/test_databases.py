@@ -93,6 +93,7 @@ def test_schema_push_affects_only_one_database(tenants: Tenants, shared_cluster:
     assert [] == tenants.root.query(names)
 
 
+@pytest.mark.gate
 def test_tenants_stay_isolated_after_failover(tenants: Tenants, shared_cluster: Cluster) -> None:
     """Deleting a database afterwards revokes access to it on every member."""
     leader = shared_cluster.leader()

@@ -2,5 +2,5 @@
 
 `measurement.py` runs `workload.py` with a preloaded library. In it, `lockstep.c` makes the workload
 and the members that it starts deterministic, and the other C files count. `baseline.py` compares
-the counts with the recorded ones. CONTRIBUTING.md describes what is counted.
+the counts with the recorded ones. docs/internals/testing.md describes what is counted.
 """

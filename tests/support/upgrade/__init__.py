@@ -87,7 +87,7 @@ def apply_patch(root: Path, *options: str) -> None:
     try:
         run("git", "apply", *options, PATCH, folder=root, environment=environment)
     except CommandFailed as failure:
-        failure.add_note(f"Update {PATCH.name}, as 'Test an upgrade' in CONTRIBUTING.md describes.")
+        failure.add_note(f"Update {PATCH.name}, as docs/internals/testing.md describes.")
         raise
 
 

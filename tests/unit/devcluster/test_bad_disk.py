@@ -10,6 +10,8 @@ import pytest
 
 from kind_test_helpers.bad_disk import BadDisk, Call, compile_shim, failing, slow
 
+pytestmark = pytest.mark.alone  # It compares the durations of system calls.
+
 SLOW_S = 0.3
 PROGRAM = """
 import os, pathlib, sys, time

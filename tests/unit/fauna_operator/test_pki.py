@@ -205,6 +205,7 @@ COSTLY_KEYS = {  # most of the numbers are Mersenne primes
 
 
 @pytest.mark.parametrize("kind", COSTLY_KEYS)
+@pytest.mark.alone
 def test_key_in_a_users_secret_cannot_block_the_operator(kind: str) -> None:
     label, der = COSTLY_KEYS[kind]
     key = b"-----BEGIN %bPRIVATE KEY-----\n%b-----END %bPRIVATE KEY-----\n"

@@ -42,8 +42,8 @@ def use_other_distribution(machine: pytest.MonkeyPatch) -> None:
 
 
 def stages_not_run() -> dict[str, str]:
-    """Return what is missing for each stage of `make test` that cannot run, without the advice."""
-    missing = {name: run_tests.STAGES[name].missing() for name in run_tests.SUITES["test"]}
+    """Return what is missing for each stage that cannot run, without the advice."""
+    missing = {name: each.missing() for name, each in run_tests.named_stages(["test-full"]).items()}
     return {name: phrase.partition(" (")[0] for name, phrase in missing.items() if phrase}
 
 

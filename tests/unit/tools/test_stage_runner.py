@@ -181,3 +181,16 @@ run_stages(plan, pathlib.Path("{tmp_path}"))
     assert -signal.SIGINT == result.returncode
     assert not (tmp_path / "started").exists()
     assert b"" == (tmp_path / "second.log").read_bytes()
+
+
+def test_summary_shows_budgets_and_the_slowest_tests(
+    skipping: Stage, tmp_path: Path, capfd: pytest.CaptureFixture[str]
+) -> None:
+    plan = {"slow": replace(skipping, budget_s=0.001), "quick": Stage([("true",)], budget_s=900)}
+
+    assert run_stages(plan, tmp_path)
+
+    output = capfd.readouterr().out.partition("== slowest tests")[2]
+    assert "::test_expected_failure" in output
+    assert "passed (OVER budget 0.001 s)" in output
+    assert "passed (budget 900 s)" in output

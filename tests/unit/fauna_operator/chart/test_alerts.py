@@ -82,6 +82,7 @@ def test_cases_use_documented_metrics_and_labels(alert: str) -> None:
         assert labels <= set(documented[series.partition("{")[0]].split(", ")), series
 
 
+@pytest.mark.tools
 @pytest.mark.skipif(not shutil.which("apt-get"), reason="promtool is downloaded with apt-get")
 def test_alerts_fire_exactly_in_the_cases_that_expect_it(tmp_path: Path) -> None:
     """Each rule has its own file, because promtool evaluates every loaded rule in every case."""

@@ -16,6 +16,8 @@ from fauna_operator.model.objects import ANY_LABELS, Labels
 from support.chart import Object, of_kind, render
 from support.k8s.fake_cluster import NAME, NAMESPACE, ClusterEnvironment, converge, new_environment
 
+pytestmark = pytest.mark.tools
+
 Permission = tuple[str, str, str]  # group, resource, verb
 
 

@@ -22,6 +22,8 @@ from support.chart import (
 )
 from support.yaml_text import load_yaml, load_yaml_documents
 
+pytestmark = pytest.mark.tools
+
 CRDS = sorted((ROOT / "crds").glob("*.yaml"))
 SCHEMA = json.loads((CHART / "values.schema.json").read_text())
 

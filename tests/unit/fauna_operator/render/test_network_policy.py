@@ -6,6 +6,8 @@ Note: `admitted_ports` follows the Kubernetes API reference. No network plugin i
 import asyncio
 from typing import Any
 
+import pytest
+
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.errors import Refused
 from fauna_operator.model import Desired, names
@@ -68,6 +70,7 @@ def test_policy_isolates_only_members_and_admits_each_pod_to_the_ports_that_it_u
     assert ["Ingress"] == found["spec"]["policyTypes"]
 
 
+@pytest.mark.tools
 def test_operator_of_the_chart_is_admitted_only_from_its_namespace() -> None:
     [deployment] = of_kind(render(), "Deployment")
     pod = deployment["spec"]["template"]

@@ -14,6 +14,7 @@ import tracemalloc
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from itertools import count, islice
+from timeit import timeit
 from typing import Any
 
 import pytest
@@ -46,7 +47,8 @@ from support.fql.requests import fql_query
 
 ALLOCATED_BYTES_MAX = 6 * 1024 * 1024
 GARBAGE_BYTES_MAX = 32 * 1024  # A member collects reference cycles only after many requests.
-CPU_S_MAX = 2.0  # It detects exponential work. Tracing makes evaluation up to ten times slower.
+# This limit detects exponential work. Tracing makes evaluation up to ten times slower.
+CPU_S_MAX = 400 * timeit("sum(n * n for n in range(100_000))", timer=time.thread_time, number=5) / 5
 REPEATS = 16  # With more, `map` could leave the event loop early because of its forecast.
 # The enumerations are faster with a part of the budget, and then get the same part of the memory.
 with_steps = pytest.mark.parametrize(
