@@ -30,6 +30,7 @@ from fauna_client.settings import (
     CONNECT_TIMEOUT_S,
     CONNECTIONS,
     QUERY_TIMEOUT_S,
+    Omitted,
     read_settings,
 )
 from fauna_client.steps import Emit, Exchange, Iteration, Outcome, Request, Send, Wait
@@ -71,7 +72,7 @@ class AsyncClient(SessionAttributes):
         endpoint: str | Iterable[str] | None = None,
         *,
         endpoints: Iterable[str] | None = None,
-        secret: str | None = None,
+        secret: str | Omitted = Omitted.OMITTED,
         connect_timeout: float = CONNECT_TIMEOUT_S,
         query_timeout: float = QUERY_TIMEOUT_S,
         connections: int = CONNECTIONS,

@@ -36,6 +36,7 @@ from fauna_client.settings import (
     CONNECT_TIMEOUT_S,
     CONNECTIONS,
     QUERY_TIMEOUT_S,
+    Omitted,
     read_settings,
 )
 from fauna_client.steps import Emit, Exchange, Iteration, Outcome, Request, Wait
@@ -70,7 +71,7 @@ class Client(SessionAttributes):
 
     - `endpoint` or `endpoints`: URLs of members or of a load balancer. The default is
       $FAUNA_ENDPOINT (a comma-separated list) or else http://localhost:8443.
-    - `secret`: the default is $FAUNA_SECRET or else "secret".
+    - `secret`: if omitted, $FAUNA_SECRET or else "secret". None and "" are invalid.
     - `connect_timeout`, `query_timeout`: in seconds.
     - `connections`: the maximum number of open sockets.
     - `ca_file`: a PEM file of CA certificates for https endpoints. The default is $FAUNA_CA_FILE or
@@ -87,7 +88,7 @@ class Client(SessionAttributes):
         endpoint: str | Iterable[str] | None = None,
         *,
         endpoints: Iterable[str] | None = None,
-        secret: str | None = None,
+        secret: str | Omitted = Omitted.OMITTED,
         connect_timeout: float = CONNECT_TIMEOUT_S,
         query_timeout: float = QUERY_TIMEOUT_S,
         connections: int = CONNECTIONS,

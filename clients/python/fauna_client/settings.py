@@ -1,5 +1,6 @@
 """Client settings, taken from the constructor's arguments, then the environment, then defaults."""
 
+import enum
 import os
 import re
 from collections.abc import Iterable, Mapping
@@ -13,6 +14,12 @@ CONNECT_TIMEOUT_S = 5.0
 QUERY_TIMEOUT_S = 10.0
 CONNECTIONS = 16  # per client, across all endpoints
 _HEADER_NAME = re.compile(r"[A-Za-z0-9_-]+")
+
+
+class Omitted(enum.Enum):
+    """The default of `secret`. It is not None, which is also the value of a missing token."""
+
+    OMITTED = enum.auto()
 
 
 @dataclass(frozen=True)
@@ -33,7 +40,7 @@ class Settings:
 def read_settings(
     endpoint: str | Iterable[str] | None,
     endpoints: Iterable[str] | None,
-    secret: str | None,
+    secret: str | Omitted,
     connections: int,
     ca_file: str | None,
     *,
@@ -50,9 +57,11 @@ def read_settings(
         raise ValueError("at least one endpoint is required")
     if connections < 1:
         raise ValueError(f"connections must be at least 1, not {connections}")
+    if secret is Omitted.OMITTED:
+        secret = os.environ.get("FAUNA_SECRET") or SECRET_DEFAULT
     return Settings(
         tuple(dict.fromkeys(map(read_endpoint, urls))),
-        _read_secret(secret or os.environ.get("FAUNA_SECRET") or SECRET_DEFAULT),
+        read_secret(secret),
         connections,
         ca_file or os.environ.get("FAUNA_CA_FILE") or None,
         dict(_read_header(name, value) for name, value in (headers or {}).items()),
@@ -65,11 +74,14 @@ def _read_header(name: str, value: str) -> tuple[str, str]:
     return name.lower(), value.strip()
 
 
-def _read_secret(text: str) -> str:
+def read_secret(text: object) -> str:
     """Return the secret as a valid header value. The `ValueError` never includes the secret."""
-    secret = text.strip()  # A secret read from a file usually ends with a newline.
+    secret = text.strip() if isinstance(text, str) else ""  # A file usually ends with a newline.
     if not secret or not secret.isascii() or not secret.isprintable():
-        raise ValueError("the secret must be a non-empty string of printable ASCII characters")
+        raise ValueError(
+            "the secret must be a non-empty string of printable ASCII characters; "
+            "check that the key or token is present before you pass it"
+        )
     return secret
 
 

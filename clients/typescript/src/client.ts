@@ -139,7 +139,7 @@ export class Client {
     const { body, attempts, maybeApplied } = await execute<QueryBody>(session, {
       kind: "query",
       path: "query/1",
-      headers: { ...session.headers(this.#secret), ...headersOf(options) },
+      headers: { ...session.headers(this.#secretFor(options)), ...headersOf(options) },
       body: JSON.stringify(encodeQuery(query, session.settings.codec)),
       timeoutMs: this.#timeoutMs(options),
       signal: options.signal,
@@ -206,7 +206,7 @@ export class Client {
   /** Call another endpoint of the API, such as "schema/1/files", and return its JSON body. */
   async request<T = unknown>(path: string, options: RequestOptions = {}): Promise<T> {
     const { body, isReadOnly = body === undefined, signal, attemptsMax } = options;
-    const headers = this.#session.headers(this.#secret);
+    const headers = this.#session.headers(this.#secretFor(options));
     const form = typeof body === "object" ? new Response(body) : undefined;
     if (form) headers["content-type"] = form.headers.get("content-type")!;
     const success = await execute<T>(this.#session, {
@@ -226,6 +226,12 @@ export class Client {
     this.#session.close();
   }
 
+  /** Fauna's driver accepts a secret for one query. Ignoring it would grant the client's rights. */
+  #secretFor(options: object): string {
+    if (!("secret" in options)) return this.#secret;
+    throw new TypeError("A request has no option secret. Use client.withSecret(secret) instead.");
+  }
+
   #timeoutMs({ timeoutMs }: QueryOptions): number {
     return positive("timeoutMs", timeoutMs ?? this.#session.settings.queryTimeoutMs);
   }
@@ -236,7 +242,7 @@ export class Client {
     if (!(value instanceof EventSourceToken)) {
       throw new TypeError("The query must return an event source. Append .eventSource() to it.");
     }
-    return { session: this.#session, secret: this.#secret, token: value.token };
+    return { session: this.#session, secret: this.#secretFor(options), token: value.token };
   }
 }
 

@@ -6,7 +6,7 @@ import { decode, encode, type Codec } from "./tagged.js";
 export interface ClientOptions {
   /** URLs of members or of a load balancer. The default is $FAUNA_ENDPOINT, or localhost:8443. */
   endpoints?: string | URL | readonly (string | URL)[];
-  /** The default is $FAUNA_SECRET, or else "secret". */
+  /** If omitted, $FAUNA_SECRET or else "secret". `undefined`, `null` and "" are invalid. */
   secret?: string;
   /** The time for a query, including its retries. The default is 10,000. */
   queryTimeoutMs?: number;
@@ -46,7 +46,7 @@ export function readSettings(options: ClientOptions): Settings {
   if (urls.length === 0) throw new RangeError("At least one endpoint is required.");
   return {
     endpoints: [...new Set(urls.map(readEndpoint))],
-    secret: readSecret(options.secret ?? (environment.FAUNA_SECRET || "secret")),
+    secret: readSecret("secret" in options ? options.secret : environment.FAUNA_SECRET || "secret"),
     queryTimeoutMs: positive("queryTimeoutMs", options.queryTimeoutMs ?? 10_000),
     connectTimeoutMs: positive("connectTimeoutMs", options.connectTimeoutMs ?? 5000),
     reconnectTimeoutMs,
@@ -59,10 +59,13 @@ export function readSettings(options: ClientOptions): Settings {
 }
 
 /** Return the secret as a valid header value. The error never includes the secret. */
-export function readSecret(text: string): string {
+export function readSecret(text: unknown): string {
   const secret = typeof text === "string" ? text.trim() : ""; // A file ends with a newline.
   if (/^[ -~]+$/.test(secret)) return secret;
-  throw new TypeError("The secret must be a non-empty string of printable ASCII characters.");
+  throw new TypeError(
+    "The secret must be a non-empty string of printable ASCII characters. " +
+      "Check that the key or token is present before you pass it.",
+  );
 }
 
 /** Return `value`. Throws `RangeError` unless it is at least 1, and short enough for a timer. */

@@ -163,3 +163,15 @@ test("closing lets a running query finish, and rejects later ones", async (t) =>
   assert.equal(await running, "done");
   await assert.rejects(client.query(fql`x`), /closed/);
 });
+
+test("a secret among the options of a request is refused and not ignored", async (t) => {
+  const { client, requests } = scripted(t, [() => success(null)]);
+  for (const secret of ["token", "", undefined, null]) {
+    await assert.rejects(client.query(fql`x`, { secret }), /withSecret/);
+    await assert.rejects(client.request("schema/1/files", { secret }), /withSecret/);
+    for (const method of ["items", "feed", "stream"]) {
+      await assert.rejects(client[method](fql`x`, { secret }).next(), /withSecret/);
+    }
+  }
+  assert.deepEqual(requests, []);
+});

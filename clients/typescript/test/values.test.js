@@ -96,6 +96,8 @@ test("an invalid setting is refused without showing the secret", async () => {
     { queryTimeoutMs: Infinity },
     { connections: NaN },
     { secret: "" },
+    { secret: undefined },
+    { secret: null },
     { secret: "hidden\nx: y" },
     { ca: "x", fetch },
   ]) {
