@@ -128,6 +128,9 @@ class _Handler(BaseHTTPRequestHandler):
             super().finish()
 
     def do_GET(self) -> None:
+        if self.path.startswith("/ping"):
+            self._reply((200, {}))
+            return
         self._member.discovery_requests += 1
         self._reply((200, self._member.cluster()) if self._is_allowed() else unauthorized())
 

@@ -9,14 +9,11 @@ discovery task there.
 
 import asyncio
 import random
-import time
 import weakref
 from collections.abc import AsyncIterator, Iterable, Mapping
 from contextlib import suppress
 from types import TracebackType
 from typing import Any, Self, TypeVar
-
-import httpx
 
 from fauna_client.discovery import (
     DISCOVERY_INTERVAL_MIN_S,
@@ -25,6 +22,7 @@ from fauna_client.discovery import (
 )
 from fauna_client.errors import Unavailable
 from fauna_client.paging import feed_pages, set_pages, start_position
+from fauna_client.pool import AsyncConnectionPool
 from fauna_client.session import Session, SessionAttributes
 from fauna_client.settings import (
     CONNECT_TIMEOUT_S,
@@ -33,18 +31,13 @@ from fauna_client.settings import (
     Omitted,
     read_settings,
 )
-from fauna_client.steps import Emit, Exchange, Iteration, Outcome, Request, Send, Wait
+from fauna_client.steps import Emit, Exchange, Iteration, Outcome, Request, Wait
 from fauna_client.subscriptions.channel import RECONNECT_TIMEOUT_S
 from fauna_client.subscriptions.iterators import AsyncSubscription
 from fauna_client.subscriptions.live import live_results, live_snapshots
 from fauna_client.subscriptions.streams import EventStream
 from fauna_client.template import Template
-from fauna_client.transport import (
-    CLOSED_MESSAGE,
-    classify_outcome,
-    connection_limits,
-    request_arguments,
-)
+from fauna_client.transport import CLOSED_MESSAGE
 from fauna_client.values import (
     Event,
     EventSource,
@@ -81,9 +74,9 @@ class AsyncClient(SessionAttributes):
     ) -> None:
         settings = read_settings(endpoint, endpoints, secret, connections, ca_file, headers=headers)
         self._session = Session(settings, connect_timeout, query_timeout)
-        self._settings, self._directory = settings, self._session.directory
+        self._directory = self._session.directory
         self._subscriptions = weakref.WeakSet[AsyncSubscription]()
-        self._http: httpx.AsyncClient | None = None  # None before `open` and after `close`
+        self._pool: AsyncConnectionPool | None = None  # None before `open` and after `close`
         self._group: asyncio.TaskGroup | None = None
         self._task: asyncio.Task[None] | None = None
         self._discovery = DiscoveryResult()
@@ -95,20 +88,15 @@ class AsyncClient(SessionAttributes):
         Raises `Unavailable` if no member responds within `connect_timeout`, and `Unauthorized` if
         the secret is rejected.
         """
-        if self._http is not None:
+        if self._pool is not None:
             return
-        self._http = httpx.AsyncClient(
-            verify=self._session.ssl_context,
-            trust_env=False,
-            limits=connection_limits(self._settings),
-        )
+        self._pool = AsyncConnectionPool(self._session)
         self._rediscover, self._discovered, self._request_finished = (
             asyncio.Event() for _ in range(3)
         )
         self._session.on_failure = self._rediscover.set
-        self._connection_slots = asyncio.Semaphore(self._settings.connections)
         self._group = await asyncio.TaskGroup().__aenter__()
-        self._task = self._group.create_task(self._discovery_loop(self._http))
+        self._task = self._group.create_task(self._discovery_loop(self._pool))
         try:
             async with asyncio.timeout(self.connect_timeout):
                 await self._discovered.wait()
@@ -125,7 +113,7 @@ class AsyncClient(SessionAttributes):
 
     async def close(self) -> None:
         """End the subscriptions, and close the connections once running queries finish."""
-        http, self._http = self._http, None
+        pool, self._pool = self._pool, None
         group, self._group = self._group, None
         for subscription in list(self._subscriptions):
             await subscription.close()
@@ -133,23 +121,23 @@ class AsyncClient(SessionAttributes):
             self._task.cancel()
         if group is not None:
             await group.__aexit__(None, None, None)
-        if http is not None:
+        if pool is not None:
             with suppress(TimeoutError):
                 async with asyncio.timeout(CLOSE_WAIT_S):
                     while self._active_requests:
                         self._request_finished.clear()
                         await self._request_finished.wait()
             if not self._active_requests:  # Otherwise, the last query to finish closes it.
-                await http.aclose()
+                await pool.close()
 
     @property
     def is_connected(self) -> bool:
         """Whether some endpoint has responded and not failed since. Sends no request."""
-        return self._http is not None and self._directory.reachable
+        return self._pool is not None and self._directory.reachable
 
     async def get_node_count(self) -> int:
         """Fetch the number of voters and learners, or return 0 if the client is closed."""
-        if self._http is None:
+        if self._pool is None:
             return 0
         discovery = await self._run(self._session.discover(first=True))
         if discovery.cluster is None:
@@ -264,17 +252,17 @@ class AsyncClient(SessionAttributes):
         await self.close()
 
     async def _run(self, steps: Exchange[_T]) -> _T:
-        http = self._http
-        if http is None:
+        pool = self._pool
+        if pool is None:
             raise SystemError(CLOSED_MESSAGE)
         self._active_requests += 1
         try:
-            return await self._run_steps(steps, http)
+            return await self._run_steps(steps, pool)
         finally:
             self._active_requests -= 1
             self._request_finished.set()
-            if self._http is None and not self._active_requests:
-                await http.aclose()
+            if self._pool is None and not self._active_requests:
+                await pool.close()
 
     async def _iterate(self, steps: Iteration) -> AsyncIterator[Any]:
         """Yield the values of an iteration that consists of requests."""
@@ -288,17 +276,17 @@ class AsyncClient(SessionAttributes):
                     yield step.value
 
     def _subscribe(self, steps: Iteration) -> AsyncSubscription:
-        if self._http is None:
+        if self._pool is None:
             raise SystemError(CLOSED_MESSAGE)
         subscription: AsyncSubscription = AsyncSubscription(steps, self._run)
         self._subscriptions.add(subscription)
         return subscription
 
-    async def _discovery_loop(self, http: httpx.AsyncClient) -> None:
+    async def _discovery_loop(self, pool: AsyncConnectionPool) -> None:
         while True:
             self._rediscover.clear()
             first = self._directory.cluster is None
-            self._discovery = await self._run_steps(self._session.discover(first=first), http)
+            self._discovery = await self._run_steps(self._session.discover(first=first), pool)
             known = self._directory.cluster is not None
             if known or self._discovery.auth_error is not None:
                 self._discovered.set()
@@ -312,7 +300,7 @@ class AsyncClient(SessionAttributes):
                 except TimeoutError:
                     pass
 
-    async def _run_steps(self, steps: Exchange[_T], http: httpx.AsyncClient) -> _T:
+    async def _run_steps(self, steps: Exchange[_T], pool: AsyncConnectionPool) -> _T:
         outcome: Outcome = None
         while True:
             try:
@@ -323,36 +311,5 @@ class AsyncClient(SessionAttributes):
             outcome = None
             if isinstance(step, Wait):
                 await asyncio.sleep(step.seconds)
-                continue
-            response: httpx.Response | Exception
-            try:
-                response = await self._request(http, step)
-            except (httpx.HTTPError, httpx.InvalidURL, UnicodeError) as error:
-                response = error
-            outcome = classify_outcome(response)
-
-    async def _request(self, http: httpx.AsyncClient, send: Send) -> httpx.Response:
-        started = time.monotonic()
-        try:
-            async with asyncio.timeout(send.pool_s):
-                await self._connection_slots.acquire()
-        except TimeoutError:
-            raise httpx.PoolTimeout("all connections are busy") from None
-        try:
-            arguments = request_arguments(send, self._settings.secret, time.monotonic() - started)
-            return await http.request(**arguments, extensions={"trace": _HandshakeCleanup()})
-        finally:
-            self._connection_slots.release()
-
-
-class _HandshakeCleanup:
-    """An httpcore trace callback that closes the socket of a failed TLS handshake.
-
-    httpcore 1.0.9 leaves the socket open if the task is cancelled during the handshake.
-    """
-
-    async def __call__(self, event: str, details: Mapping[str, Any]) -> None:
-        if event == "connection.connect_tcp.complete":
-            self._stream = details["return_value"]
-        elif event == "connection.start_tls.failed":
-            await self._stream.aclose()
+            else:
+                outcome = await pool.send(step)

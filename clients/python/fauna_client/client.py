@@ -3,9 +3,9 @@
     with Client() as client:
         client.query("Users.all().count()")
 
-Each query and subscription runs in its caller's thread, and one background thread discovers
-members. This module performs the I/O for the generators of `steps`. A forked child process gets its
-own connections.
+Each query and subscription runs in its caller's thread. One background thread discovers members,
+and another checks their health. This module performs the I/O for the generators of `steps`. A
+forked child process gets its own connections.
 
 Note: `close()` lets running queries finish. The last one to finish closes the sockets.
 """
@@ -17,11 +17,8 @@ import threading
 import time
 import weakref
 from collections.abc import Iterable, Iterator, Mapping
-from functools import partial
 from types import TracebackType
 from typing import Any, Self, TypeVar
-
-import httpx
 
 from fauna_client.discovery import (
     DISCOVERY_INTERVAL_MIN_S,
@@ -45,11 +42,7 @@ from fauna_client.subscriptions.iterators import Subscription
 from fauna_client.subscriptions.live import live_results, live_snapshots
 from fauna_client.subscriptions.streams import EventStream
 from fauna_client.template import Template
-from fauna_client.transport import (
-    CLOSED_MESSAGE,
-    classify_outcome,
-    request_arguments,
-)
+from fauna_client.transport import CLOSED_MESSAGE
 from fauna_client.values import (
     Event,
     EventSource,
@@ -73,7 +66,7 @@ class Client(SessionAttributes):
       $FAUNA_ENDPOINT (a comma-separated list) or else http://localhost:8443.
     - `secret`: if omitted, $FAUNA_SECRET or else "secret". None and "" are invalid.
     - `connect_timeout`, `query_timeout`: in seconds.
-    - `connections`: the maximum number of open sockets.
+    - `connections`: the maximum number of sockets for queries.
     - `ca_file`: a PEM file of CA certificates for https endpoints. The default is $FAUNA_CA_FILE or
       else the default trust store of httpx.
     - `headers`: further HTTP headers for queries, feeds and subscriptions, such as `x-query-tags`.
@@ -257,7 +250,7 @@ class Client(SessionAttributes):
         return subscription
 
     def _reset_after_fork(self) -> None:
-        """Replace the sockets, locks and thread inherited from the parent process."""
+        """Replace the sockets, locks and threads inherited from the parent process."""
         parent, is_closed = self._session, self._core.closed
         self._finalizer.detach()
         self._session = Session(parent.settings, parent.connect_s, parent.query_s)
@@ -299,7 +292,7 @@ os.register_at_fork(after_in_child=_reset_clients_after_fork)
 class _Core:
     """The state and I/O of a `Client`.
 
-    The discovery thread refers only to this object, so an unreferenced `Client` can be
+    The background threads refer only to this object, so an unreferenced `Client` can be
     garbage-collected, which closes it.
     """
 
@@ -307,7 +300,7 @@ class _Core:
         self.directory = session.directory
         self.closed = False
         self._session = session
-        self._pool = ConnectionPool(session.settings.connections, session.ssl_context)
+        self._pool = ConnectionPool(session)
         self._subscriptions = weakref.WeakSet[Subscription]()
         self._changed = threading.Condition()
         self._active_requests = 0
@@ -316,13 +309,14 @@ class _Core:
         self._rediscover = threading.Event()  # set after a failure to trigger discovery
         session.on_failure = self._rediscover.set
         self._stop = threading.Event()
-        self._thread = threading.Thread(
-            target=self._discovery_loop, name="fauna_client", daemon=True
-        )
+        self._threads = [
+            threading.Thread(target=target, name="fauna_client", daemon=True)
+            for target in (self._discovery_loop, self._pool.check_health)
+        ]
 
     def connect(self) -> None:
         started = time.monotonic()
-        self._start_discovery()
+        self._start_threads()
         self._discovered.wait(self._session.connect_s)
         if self._discovery.auth_error is not None:
             raise self._discovery.auth_error
@@ -330,20 +324,21 @@ class _Core:
             seconds = time.monotonic() - started
             raise Unavailable(f"not connected within {seconds:.1f} s: {self._discovery.last_error}")
 
-    def _start_discovery(self) -> None:
-        """Start the discovery thread if needed. After a fork, the first request starts it."""
+    def _start_threads(self) -> None:
+        """Start the background threads if needed. After a fork, the first request starts them."""
         with self._changed:
-            if self._thread.ident is None and not self.closed:
-                self._thread.start()
+            for thread in self._threads:
+                if thread.ident is None and not self.closed:
+                    thread.start()
 
     def run(self, steps: Exchange[_T]) -> _T:
-        self._start_discovery()
+        self._start_threads()
         with self._in_flight():
             return self._run_steps(steps)
 
     def register(self, subscription: Subscription) -> None:
         """Arrange for `close` to end a subscription."""
-        self._start_discovery()
+        self._start_threads()
         with self._changed:
             if self.closed:
                 raise SystemError(CLOSED_MESSAGE)
@@ -366,8 +361,9 @@ class _Core:
             last = not self._active_requests
         if last:
             self._pool.close()
-        if self._thread.is_alive() and self._thread is not threading.current_thread():
-            self._thread.join(wait_s)
+            for thread in self._threads:
+                if thread.is_alive() and thread is not threading.current_thread():
+                    thread.join(wait_s)
 
     def _discovery_loop(self) -> None:
         """Refresh the member list periodically and after each failure, until closed."""
@@ -397,14 +393,7 @@ class _Core:
             if isinstance(step, Wait):
                 time.sleep(step.seconds)
             else:
-                response: httpx.Response | Exception
-                try:
-                    response = self._pool.request(
-                        step.pool_s, partial(request_arguments, step, self._session.settings.secret)
-                    )
-                except (httpx.HTTPError, httpx.InvalidURL, UnicodeError) as error:
-                    response = error
-                outcome = classify_outcome(response)
+                outcome = self._pool.send(step)
 
     @contextlib.contextmanager
     def _in_flight(self) -> Iterator[None]:

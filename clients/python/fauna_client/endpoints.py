@@ -60,6 +60,10 @@ class _EndpointState:
     responded_at: float | None = None
     failed_at: float | None = None  # None while the endpoint is healthy
 
+    @property
+    def is_usable(self) -> bool:
+        return self.configured or self.responded_at is not None
+
 
 class EndpointDirectory:
     """The known endpoints of a cluster, with their health and latency."""
@@ -84,13 +88,17 @@ class EndpointDirectory:
         with self._lock:
             return self.cluster is not None and self.cluster.node_count == 1
 
+    @property
+    def has_alternative(self) -> bool:
+        """Whether more than one endpoint may receive queries."""
+        with self._lock:
+            return sum(state.is_usable for state in self._endpoints.values()) > 1
+
     def order(self) -> list[str]:
         """Return the endpoints that may receive queries, best first. The list is never empty."""
         with self._lock:
             return self._sorted(
-                endpoint
-                for endpoint, state in self._endpoints.items()
-                if state.configured or state.responded_at is not None
+                endpoint for endpoint, state in self._endpoints.items() if state.is_usable
             )
 
     def discovery_order(self) -> list[str]:

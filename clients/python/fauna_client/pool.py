@@ -1,55 +1,176 @@
-"""The connection pool of the synchronous client.
+"""The connection pools, which send requests and run the health checks for them.
 
-Each connection is a separate `httpx.Client` that one thread uses at a time. httpx's own pool is
-unsafe to share: one thread can check an idle connection and close it just as another starts to use
-it. With httpcore 1.0.9, this raises `ReadError: Bad file descriptor`.
+In the synchronous pool, each connection is a separate `httpx.Client` that one thread uses at a
+time. httpx's own pool is unsafe to share: one thread can check an idle connection and close it just
+as another starts to use it. With httpcore 1.0.9, this raises `ReadError: Bad file descriptor`.
 """
 
+import asyncio
 import queue
-import ssl
+import socket
+import threading
 import time
-from collections.abc import Callable
+from collections.abc import Mapping
+from contextlib import suppress
 from typing import Any
 
 import httpx
 
-from fauna_client.transport import IDLE_TIMEOUT_S
+from fauna_client.health import HealthMonitor
+from fauna_client.session import Session
+from fauna_client.steps import Outcome, Send, Wait
+from fauna_client.transport import classify_outcome, client_arguments, request_arguments
+
+_ERRORS = (httpx.HTTPError, httpx.InvalidURL, UnicodeError)
+_EXHAUSTED = classify_outcome(httpx.PoolTimeout("all connections are busy"))
 
 
 class ConnectionPool:
-    """A pool of `size` connections. The most recently used one is reused first."""
+    """The connections of a `Client`. The most recently used one is reused first."""
 
-    def __init__(self, size: int, verify: ssl.SSLContext) -> None:
-        self._idle: queue.LifoQueue[httpx.Client] = queue.LifoQueue()
-        limits = httpx.Limits(
-            max_connections=1, max_keepalive_connections=1, keepalive_expiry=IDLE_TIMEOUT_S
-        )
-        self._connections = [
-            httpx.Client(verify=verify, trust_env=False, limits=limits) for _ in range(size)
-        ]
+    def __init__(self, session: Session) -> None:
+        self._session = session
+        self._idle: queue.LifoQueue[_Connection] = queue.LifoQueue()
+        self._connections = [_Connection(session) for _ in range(session.settings.connections)]
         for connection in self._connections:
             self._idle.put(connection)
+        self._monitor = HealthMonitor(session.directory, time.monotonic)
+        self._closed = threading.Event()
 
-    def request(
-        self, wait_s: float, make_arguments: Callable[[float], dict[str, Any]]
-    ) -> httpx.Response:
-        """Send one request on an idle connection.
-
-        `make_arguments` receives the seconds spent waiting and returns the arguments for httpx.
-        Raises `httpx.PoolTimeout` if no connection becomes idle within `wait_s`. Other httpx
-        exceptions propagate.
-        """
-        started = time.monotonic()
+    def send(self, send: Send) -> Outcome:
+        """Send one request as soon as a connection is idle."""
+        queued_at = time.monotonic()
         try:
-            connection = self._idle.get(timeout=max(0.0, wait_s))
+            connection = self._idle.get(timeout=max(0.0, send.pool_s))
         except queue.Empty:
-            raise httpx.PoolTimeout("all connections are busy") from None
+            return _EXHAUSTED
         try:
-            return connection.request(**make_arguments(time.monotonic() - started))
+            with self._monitor.watch(send, queued_at, connection.interrupt):
+                return classify_outcome(connection.request(send, time.monotonic() - queued_at))
+        except _ERRORS as error:
+            return classify_outcome(error)
         finally:
             self._idle.put(connection)
 
+    def check_health(self) -> None:
+        """Run the health checks until the pool is closed."""
+        steps, connection = self._monitor.run(), _Connection(self._session)
+        outcome: Outcome = None
+        with connection.http:
+            while not self._closed.is_set():
+                step, outcome = steps.send(outcome), None
+                if isinstance(step, Wait):
+                    self._closed.wait(step.seconds)
+                    continue
+                try:
+                    outcome = classify_outcome(connection.request(step, 0.0))
+                except _ERRORS as error:
+                    outcome = classify_outcome(error)
+
     def close(self) -> None:
         """Close all connections. None may be in use."""
+        self._closed.set()
         for connection in self._connections:
-            connection.close()
+            connection.http.close()
+
+
+class _Connection:
+    """A connection whose request another thread can interrupt."""
+
+    def __init__(self, session: Session) -> None:
+        self.http = httpx.Client(**client_arguments(session.ssl_context, 1))
+        self._secret = session.settings.secret
+        self._socket: socket.socket | None = None
+
+    def request(self, send: Send, waited_s: float) -> httpx.Response:
+        arguments = request_arguments(send, self._secret, waited_s)
+        return self.http.request(**arguments, extensions={"trace": self._trace})
+
+    def interrupt(self) -> None:
+        """Make the request fail, unless it is still connecting."""
+        if self._socket is not None:
+            # The method of `SSLSocket` would discard the TLS state that the request is using.
+            with suppress(OSError):
+                socket.socket.shutdown(self._socket, socket.SHUT_RDWR)
+
+    def _trace(self, event: str, details: Mapping[str, Any]) -> None:
+        if event in ("connection.connect_tcp.complete", "connection.start_tls.complete"):
+            self._socket = details["return_value"].get_extra_info("socket")
+
+
+class AsyncConnectionPool:
+    """The connections of an `AsyncClient`. The health checks run in a task until `close`."""
+
+    def __init__(self, session: Session) -> None:
+        size, self._secret = session.settings.connections, session.settings.secret
+        self._http = httpx.AsyncClient(**client_arguments(session.ssl_context, size))
+        self._health_http = httpx.AsyncClient(**client_arguments(session.ssl_context, 1))
+        self._slots = asyncio.Semaphore(size)
+        self._monitor = HealthMonitor(session.directory, time.monotonic)
+        # No task group can own this task, because the last query to finish may close the pool.
+        self._checks = asyncio.create_task(self._check_health())
+
+    async def send(self, send: Send) -> Outcome:
+        """Send one request as soon as a connection is idle."""
+        queued_at = time.monotonic()
+        try:
+            async with asyncio.timeout(send.pool_s):
+                await self._slots.acquire()
+        except TimeoutError:
+            return _EXHAUSTED
+        try:
+            request = _AsyncRequest(send, self._secret, time.monotonic() - queued_at)
+            with self._monitor.watch(send, queued_at, request.interrupt):
+                return classify_outcome(await request.run(self._http))
+        except _ERRORS as error:
+            return classify_outcome(error)
+        finally:
+            self._slots.release()
+
+    async def close(self) -> None:
+        """Close all connections. None may be in use."""
+        self._checks.cancel()
+        await self._http.aclose()
+        await asyncio.wait([self._checks])
+
+    async def _check_health(self) -> None:
+        steps = self._monitor.run()
+        outcome: Outcome = None
+        async with self._health_http as http:
+            while not self._http.is_closed:
+                step, outcome = steps.send(outcome), None
+                if isinstance(step, Wait):
+                    await asyncio.sleep(step.seconds)
+                    continue
+                try:
+                    request = _AsyncRequest(step, self._secret, 0.0)
+                    outcome = classify_outcome(await request.run(http))
+                except _ERRORS as error:
+                    outcome = classify_outcome(error)
+
+
+class _AsyncRequest:
+    """A request that another task can interrupt."""
+
+    def __init__(self, send: Send, secret: str, waited_s: float) -> None:
+        self._arguments = request_arguments(send, secret, waited_s)
+        self._timeout = asyncio.timeout(None)
+        self._is_connected = False
+
+    async def run(self, http: httpx.AsyncClient) -> httpx.Response:
+        async with self._timeout:
+            return await http.request(**self._arguments, extensions={"trace": self._trace})
+
+    def interrupt(self) -> None:
+        """Make `run` raise `TimeoutError`, unless it is still connecting."""
+        if self._is_connected and not self._timeout.expired():
+            self._timeout.reschedule(0)
+
+    async def _trace(self, event: str, details: Mapping[str, Any]) -> None:
+        if event == "http11.send_request_headers.started":
+            self._is_connected = True
+        elif event == "connection.connect_tcp.complete":
+            self._stream = details["return_value"]
+        elif event == "connection.start_tls.failed":
+            # httpcore 1.0.9 leaves the socket open if the task is cancelled during the handshake.
+            await self._stream.aclose()

@@ -8,13 +8,15 @@
     200                   return the result
 
 Every attempt that may have reached the cluster carries the same request ID, so a write is applied
-at most once. If another endpoint is available, an attempt is abandoned after `READ_TIMEOUT_S`
-without a response. That timeout doubles each time, so a slow query eventually completes.
+at most once. An attempt has all of the remaining time, unless its endpoint fails a health check
+(see `health`). The checks begin after `OVERDUE_S`. That delay doubles with each unanswered attempt,
+because a check through a load balancer can fail while the query runs on a healthy member.
 
-Note: an abandoned attempt keeps running in the cluster. If a later attempt fails, or succeeds
+Note: an abandoned attempt may keep running in the cluster. If a later attempt fails, or succeeds
 without writing, the earlier one may still write. `certain` is false in that case.
 """
 
+import math
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
@@ -35,12 +37,13 @@ from fauna_client.values import Result
 
 QUERY_PATH, FEED_PATH = "/query/1", "/feed/1"
 TIMEOUT_HEADER, ID_HEADER = "x-query-timeout-ms", "x-fauna-request-id"
-READ_TIMEOUT_S = 1.0
+OVERDUE_S = 1.0
+FAILOVER_CONNECT_S = 1.0  # The time to connect if another member could take over.
 GRACE_S = 0.5  # Extra time after the deadline for a member to report the timeout itself.
 BACKOFF_S, BACKOFF_MAX_S = 0.02, 1.0
 RETRY_WINDOW_S = 100.0  # The cluster deduplicates request IDs for 120 s.
 QUERY_TIMEOUT_MAX_S = 600.0
-_UNKNOWN_OUTCOME_STATUSES = frozenset({502, 503, 504})
+UNKNOWN_OUTCOME_STATUSES = frozenset({502, 503, 504})
 _RETRYABLE_STATUSES = frozenset({409, 429})
 
 
@@ -65,7 +68,7 @@ class _RetryState:
     deadline: float
     retry_until: float
     backoff_s: float = BACKOFF_S
-    unanswered: int = 0
+    overdue_s: float = OVERDUE_S
     attempts: int = 0
     maybe_applied: bool = False  # the outcome of an earlier attempt is unknown
     last_error: FaunaError | None = None
@@ -114,13 +117,7 @@ def _execute(
         state.attempts += 1
         sent_at = now()
         call = _refresh_request_id(call, state, directory, sent_at)
-        outcome = yield _attempt(
-            call,
-            endpoint,
-            remaining_s,
-            state,
-            can_fail_over=len(endpoints) > 1 and not directory.is_single_member,
-        )
+        outcome = yield _attempt(call, endpoint, remaining_s, state, directory)
         match outcome:
             case Responded():
                 directory.record_success(endpoint, now())
@@ -134,7 +131,7 @@ def _execute(
                     directory.record_failure(endpoint, now(), since=sent_at)
                 state.last_error = Unavailable(f"{endpoint}: {reason}")
             case NoResponse(reason):
-                state.unanswered += 1
+                state.overdue_s *= 2
                 state.maybe_applied = True
                 directory.record_failure(endpoint, now(), since=sent_at)
                 state.last_error = OutcomeUnknown(f"{endpoint}: {reason}")
@@ -156,16 +153,17 @@ def _refresh_request_id(
 
 
 def _attempt(
-    call: Call, endpoint: str, remaining_s: float, state: _RetryState, *, can_fail_over: bool
+    call: Call, endpoint: str, remaining_s: float, state: _RetryState, directory: EndpointDirectory
 ) -> Send:
-    """Build the next request, with short timeouts if another endpoint could take over.
+    """Build the next request. The only member of a cluster is never abandoned.
 
     The attempt header shows the member whether an earlier attempt may still be applied.
     """
-    read_timeout_s, connect_s = remaining_s + GRACE_S, min(call.connect_s, remaining_s)
-    if can_fail_over:
-        read_timeout_s = min(read_timeout_s, READ_TIMEOUT_S * 2**state.unanswered)
-        connect_s = min(connect_s, READ_TIMEOUT_S)
+    connect_s, overdue_s = min(call.connect_s, remaining_s), math.inf
+    if not directory.is_single_member:
+        overdue_s = state.overdue_s
+        if directory.has_alternative:
+            connect_s = min(connect_s, FAILOVER_CONNECT_S)
     remaining_ms = max(1, int(min(remaining_s, QUERY_TIMEOUT_MAX_S) * 1000))
     headers = {
         **call.headers,
@@ -173,7 +171,15 @@ def _attempt(
         "x-fauna-request-attempt": "2" if state.maybe_applied else "1",
     }
     return Send(
-        endpoint, "POST", call.path, connect_s, read_timeout_s, remaining_s, headers, call.body
+        endpoint,
+        "POST",
+        call.path,
+        connect_s,
+        remaining_s + GRACE_S,
+        remaining_s,
+        headers,
+        call.body,
+        overdue_s,
     )
 
 
@@ -184,7 +190,7 @@ def _handle_error(
     error = read_error(response.status, response.body)
     if isinstance(error, QueryError) and error.code == "response_not_stored":
         raise ResponseNotStored(error.message)
-    if response.status in _UNKNOWN_OUTCOME_STATUSES:
+    if response.status in UNKNOWN_OUTCOME_STATUSES:
         state.maybe_applied = True
         state.last_error = OutcomeUnknown(str(error))
         directory.record_failure(endpoint, now)

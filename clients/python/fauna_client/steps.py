@@ -7,6 +7,7 @@ An `Exchange` is one request with its retries. An `Iteration` produces a sequenc
 pages or events, from exchanges or from a long-lived response.
 """
 
+import math
 import ssl
 from collections.abc import Callable, Generator
 from dataclasses import dataclass, field
@@ -25,7 +26,8 @@ class Send:
     """An HTTP request to send.
 
     It may wait `pool_s` for an idle connection, `connect_s` to connect, and `read_timeout_s` for
-    each chunk of the response.
+    each chunk of the response. After `overdue_s`, it is abandoned if its endpoint fails a health
+    check.
     """
 
     endpoint: str
@@ -36,6 +38,7 @@ class Send:
     pool_s: float
     headers: dict[str, str] = field(default_factory=dict)
     body: bytes = b""
+    overdue_s: float = math.inf
 
 
 @dataclass(frozen=True)

@@ -3,6 +3,7 @@
 import json
 import ssl
 from collections.abc import Mapping
+from http.cookiejar import CookieJar, DefaultCookiePolicy
 from typing import Any
 
 import httpx
@@ -20,13 +21,15 @@ def json_bytes(content: Mapping[str, Any]) -> bytes:
     return json.dumps(content, ensure_ascii=False, separators=(",", ":")).encode()
 
 
-def connection_limits(settings: Settings) -> httpx.Limits:
-    """Return the httpx pool limits for `settings`."""
-    return httpx.Limits(
-        max_connections=settings.connections,
-        max_keepalive_connections=settings.connections,
+def client_arguments(verify: ssl.SSLContext, connections: int) -> dict[str, Any]:
+    """Return the arguments for an httpx client. It keeps no cookies, because users may share it."""
+    limits = httpx.Limits(
+        max_connections=connections,
+        max_keepalive_connections=connections,
         keepalive_expiry=IDLE_TIMEOUT_S,
     )
+    cookies = CookieJar(DefaultCookiePolicy(allowed_domains=[]))
+    return {"verify": verify, "trust_env": False, "limits": limits, "cookies": cookies}
 
 
 def ssl_context(settings: Settings) -> ssl.SSLContext:

@@ -1,17 +1,18 @@
 // The retry and failover policy for one request.
 //
 //     not sent              try the next endpoint
-//     response_not_stored   wait for the overdue attempts, then throw it; the write was applied
+//     response_not_stored   wait for the abandoned attempts, then throw it; the write was applied
 //     no response, 502-504  try the next endpoint; the request may have been applied
 //     429, 409 of a query   retry with backoff; nothing was applied
 //     any other error       throw it
 //
-// Every attempt of a query carries the same request ID, so a write is applied at most once. If
-// another endpoint is available, the next attempt starts after `RESPONSE_TIMEOUT_MS`. That timeout
-// doubles each time, so a slow query eventually completes. The overdue attempt of a query stays
-// open, because the cluster does not store a large response or a secret for a retry.
+// Every attempt of a query carries the same request ID, so a write is applied at most once. An
+// attempt has all of the remaining time, unless its endpoint fails a health check (see health.ts).
+// The checks begin after `OVERDUE_MS`. That delay doubles with each abandoned attempt, because a
+// check through a load balancer can fail while the query runs on a healthy member. An abandoned
+// attempt stays open, because the cluster does not store a large response or a secret for a retry.
 //
-// Note: an overdue attempt keeps running in the cluster. If a later attempt fails, or succeeds
+// Note: an abandoned attempt keeps running in the cluster. If a later attempt fails, or succeeds
 // without writing, the earlier one may still write. `certain` is false in that case.
 
 import {
@@ -25,16 +26,15 @@ import {
   ResponseNotStored,
   Unavailable,
 } from "./errors.js";
+import { OVERDUE_MS, UNAVAILABLE_STATUSES } from "./health.js";
 import type { Session } from "./session.js";
 import { NotSent, readText, reasonOf, type Message, type Reply } from "./transport.js";
 import { backoffMs, Scope, wait } from "./waiting.js";
 
-const RESPONSE_TIMEOUT_MS = 1000;
 const GRACE_MS = 2000; // The time after the deadline for a member to report the timeout itself.
 const RETRY_AFTER_MAX_MS = 1000;
 const RETRY_WINDOW_MS = 100_000; // The cluster deduplicates request IDs for 120 s.
 const QUERY_TIMEOUT_MAX_MS = 600_000;
-const UNKNOWN_OUTCOME_STATUSES = [502, 503, 504];
 
 export interface Call extends Message {
   /**
@@ -77,13 +77,13 @@ class Execution<T> {
   readonly #deadline: number;
   /** The endpoints that have failed since the last pause. */
   readonly #tried = new Set<string>();
-  /** The overdue attempts with the promise of their success, and the body of the first success. */
-  readonly #overdue = new Map<Scope, Promise<void>>();
+  /** The abandoned attempts with the promise of their success, and the body of the first success. */
+  readonly #abandoned = new Map<Scope, Promise<void>>();
   #lateText: string | undefined;
+  #current: Scope | undefined;
   #requestId = "";
   #requestIdExpiry = 0;
   #attempts = 0;
-  #unanswered = 0;
   #pauses = 0;
   #retryAfterMs = 0;
   #maybeApplied = false;
@@ -102,6 +102,7 @@ class Execution<T> {
   get #mayContinue(): boolean {
     const { kind, attemptsMax = Infinity, signal } = this.#call;
     if (signal?.aborted || this.#remainingMs <= 0 || this.#attempts >= attemptsMax) return false;
+    if (this.#lateText !== undefined) return false;
     return !this.#maybeApplied || (kind === "query" && performance.now() < this.#requestIdExpiry);
   }
 
@@ -124,20 +125,20 @@ class Execution<T> {
         if (success) return success;
       } catch (error) {
         if (!(error instanceof ResponseNotStored)) throw error;
-        await wait(this.#remainingMs, signal, Promise.any(this.#overdue.values()));
+        await wait(this.#remainingMs, signal, Promise.any(this.#abandoned.values()));
         if (this.#lateText === undefined) throw error;
       } finally {
         slots.release();
       }
       if (!endpoint) await this.#pause();
-      if (this.#lateText !== undefined) return this.#success(this.#lateText);
     }
+    if (this.#lateText !== undefined) return this.#success(this.#lateText);
     throw this.#finalError();
   }
 
-  /** End the overdue attempts. */
+  /** End the abandoned attempts. */
   close(): void {
-    for (const scope of this.#overdue.keys()) scope.abort();
+    for (const scope of this.#abandoned.keys()) scope.abort();
   }
 
   async #pause(): Promise<void> {
@@ -150,26 +151,22 @@ class Execution<T> {
   /** Send the request once. Return undefined if it should be retried. */
   async #attempt(endpoint: string): Promise<Success<T> | undefined> {
     const sentAt = performance.now();
-    const timeoutMs = this.#responseTimeoutMs();
-    const staysOpen = this.#call.kind === "query" && timeoutMs < this.#remainingMs;
-    const scope = new Scope(this.#call.signal);
-    scope.expireIn(staysOpen ? this.#remainingMs + GRACE_MS : timeoutMs);
+    const scope = new Scope(this.#call.signal).expireIn(this.#remainingMs + GRACE_MS);
+    this.#current = scope;
     this.#tried.add(endpoint);
     this.#attempts += 1;
     let reply, text;
     try {
-      const sent = this.#session.transport.send(endpoint, this.#message(), scope.signal);
-      reply = await (staysOpen ? this.#unlessOverdue(sent, scope, timeoutMs) : sent);
-      scope.expireIn(this.#remainingMs + GRACE_MS);
-      text = await readText(reply);
+      [reply, text] = await this.#exchange(endpoint, scope);
     } catch (error) {
       this.#maybeApplied ||= this.#call.kind !== "read" && !(error instanceof NotSent);
-      if (scope.signal.aborted || this.#overdue.has(scope)) this.#unanswered += 1;
+      if (this.#lateText !== undefined) return undefined;
       if (!this.#call.signal?.aborted) this.#session.recordFailure(endpoint, sentAt);
       this.#lastError = new Error(`${endpoint}: ${reasonOf(scope.signal.reason ?? error)}`);
       return undefined;
     } finally {
-      if (!this.#overdue.has(scope)) scope.release();
+      this.#current = undefined;
+      if (!this.#abandoned.has(scope)) scope.release();
     }
     this.#session.discovery.directory.recordSuccess(endpoint);
     if (isSuccess(reply)) return this.#success(text);
@@ -178,31 +175,31 @@ class Execution<T> {
     return undefined;
   }
 
-  /** Return the reply, or throw after `timeoutMs` and keep waiting for it in the background. */
-  async #unlessOverdue(sent: Promise<Reply>, scope: Scope, timeoutMs: number): Promise<Reply> {
-    let isSettled = false;
-    const settle = () => void (isSettled = true);
-    await wait(timeoutMs, undefined, sent.then(settle, settle));
-    if (isSettled) return sent;
-    const keep = async (reply: Reply) => {
-      const text = await readText(reply);
+  /** Return the reply and its body. Throws if the endpoint fails a health check before that. */
+  async #exchange(endpoint: string, scope: Scope): Promise<[Reply, string]> {
+    const { transport, health, discovery } = this.#session;
+    const { kind, attemptsMax = Infinity } = this.#call;
+    let isSent = false;
+    const received = transport
+      .send(endpoint, { ...this.#message(), onSent: () => (isSent = true) }, scope.signal)
+      .then(async (reply): Promise<[Reply, string]> => [reply, await readText(reply)]);
+    const mayRepeat = kind !== "change" && this.#attempts < attemptsMax;
+    if (!mayRepeat || discovery.isSingleMember) return received;
+    const overdueMs = OVERDUE_MS * 2 ** this.#abandoned.size;
+    if (!(await health.failsDuring(endpoint, received, overdueMs))) return received;
+    const reason = "the member failed a health check";
+    if (!isSent) {
+      scope.abort(new NotSent(reason));
+      throw scope.signal.reason;
+    }
+    const succeeded = received.then(([reply, text]) => {
       if (!isSuccess(reply)) throw new Error(`status ${reply.status}`);
       this.#lateText ??= text;
-    };
-    const succeeded = sent.then(keep);
+      this.#current?.abort();
+    });
     succeeded.catch(() => {}); // The later attempts decide the outcome.
-    this.#overdue.set(scope, succeeded);
-    throw new Error(`no response in ${Math.round(timeoutMs)} ms`);
-  }
-
-  /** Return the time to wait for a response, which is short if another member could take over. */
-  #responseTimeoutMs(): number {
-    const { directory, isSingleMember } = this.#session.discovery;
-    const { kind, attemptsMax = Infinity } = this.#call;
-    const mayRepeat = kind !== "change" && this.#attempts + 1 < attemptsMax;
-    const canFailOver = mayRepeat && directory.order().length > 1 && !isSingleMember;
-    const patienceMs = canFailOver ? RESPONSE_TIMEOUT_MS * 2 ** this.#unanswered : Infinity;
-    return Math.min(patienceMs, this.#remainingMs + GRACE_MS);
+    this.#abandoned.set(scope, succeeded);
+    throw new Error(reason);
   }
 
   #message(): Message {
@@ -239,7 +236,7 @@ class Execution<T> {
     }
     error.certain &&= !this.#maybeApplied;
     this.#lastError = error;
-    if (status === 429 || UNKNOWN_OUTCOME_STATUSES.includes(status)) {
+    if (status === 429 || UNAVAILABLE_STATUSES.includes(status)) {
       this.#maybeApplied ||= status !== 429 && this.#call.kind !== "read";
       this.#session.recordFailure(endpoint);
     } else if (error instanceof Contended && this.#call.kind === "query") {

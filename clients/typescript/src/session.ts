@@ -1,6 +1,7 @@
 // The state that a client shares with the clients that `withSecret` derives from it.
 
 import { Discovery } from "./discovery.js";
+import { HealthMonitor } from "./health.js";
 import type { Settings } from "./settings.js";
 import { newTransport, type Transport } from "./transport.js";
 import { Slots } from "./waiting.js";
@@ -8,6 +9,7 @@ import { Slots } from "./waiting.js";
 export class Session {
   readonly transport: Transport;
   readonly discovery: Discovery;
+  readonly health: HealthMonitor;
   readonly slots: Slots;
   /** The latest transaction time seen, in microseconds. */
   lastTxnTs = 0;
@@ -19,6 +21,7 @@ export class Session {
   constructor(readonly settings: Settings) {
     this.transport = newTransport(settings);
     this.discovery = new Discovery(settings, this.transport);
+    this.health = new HealthMonitor(this.discovery.directory, this.transport);
     this.slots = new Slots(settings.connections);
   }
 

@@ -6,6 +6,7 @@ import { node, type Agent, type IncomingMessage, type Node, type Socket } from "
 import type { Settings } from "./settings.js";
 
 const IDLE_TIMEOUT_MS = 60_000;
+const BROWSER_CONNECTIONS_MAX = 6; // For each origin, with HTTP/1.1.
 
 export interface Message {
   /** The path and the query string, without the first slash. */
@@ -13,6 +14,10 @@ export interface Message {
   headers: Record<string, string>;
   /** The method is POST if there is a body, and otherwise GET. */
   body?: string | Uint8Array<ArrayBuffer> | undefined;
+  /** Whether a load balancer should choose a member anew. `fetch` cannot request this. */
+  needsNewConnection?: boolean;
+  /** Called as soon as the request may reach the server. */
+  onSent?: () => void;
 }
 
 export interface Reply {
@@ -24,6 +29,8 @@ export interface Reply {
 export interface Transport {
   /** Resolve when the headers arrive. `signal` aborts the request and the reading of the reply. */
   send(endpoint: string, message: Message, signal: AbortSignal): Promise<Reply>;
+  /** Return whether the runtime may delay a request until an earlier one has ended. */
+  wouldQueue(endpoint: string): boolean;
   /** Close the idle connections. A later request opens a new one. */
   close(): void;
 }
@@ -71,6 +78,7 @@ function retryAfterMs(header: string | null | undefined): number {
 
 class FetchTransport implements Transport {
   readonly #fetch: typeof fetch;
+  readonly #open = new Set<{ endpoint: string }>();
 
   constructor(send: typeof fetch) {
     this.#fetch = send;
@@ -78,27 +86,49 @@ class FetchTransport implements Transport {
 
   async send(endpoint: string, message: Message, signal: AbortSignal): Promise<Reply> {
     const send = this.#fetch; // A browser's `fetch` refuses to be called as a method.
-    const response = await send(`${endpoint}/${message.path}`, {
-      method: methodOf(message),
-      headers: message.headers,
-      body: message.body,
-      redirect: "error",
-      cache: "no-store",
-      signal,
-    });
-    return {
-      status: response.status,
-      retryAfterMs: retryAfterMs(response.headers.get("retry-after")),
-      chunks: chunksOf(response),
+    const request = { endpoint };
+    const onEnd = () => {
+      this.#open.delete(request);
+      signal.removeEventListener("abort", onEnd);
     };
+    this.#open.add(request);
+    signal.addEventListener("abort", onEnd);
+    message.onSent?.();
+    try {
+      const response = await send(`${endpoint}/${message.path}`, {
+        method: methodOf(message),
+        headers: message.headers,
+        body: message.body,
+        redirect: "error",
+        cache: "no-store",
+        signal,
+      });
+      return {
+        status: response.status,
+        retryAfterMs: retryAfterMs(response.headers.get("retry-after")),
+        chunks: chunksOf(response, onEnd),
+      };
+    } catch (error) {
+      onEnd();
+      throw error;
+    }
+  }
+
+  wouldQueue(endpoint: string): boolean {
+    const open = [...this.#open].filter((request) => request.endpoint === endpoint);
+    return !node && open.length >= BROWSER_CONNECTIONS_MAX;
   }
 
   close(): void {}
 }
 
-async function* chunksOf({ body }: Response): AsyncGenerator<Uint8Array> {
-  const reader = body?.getReader();
-  for (let chunk; (chunk = (await reader?.read())?.value);) yield chunk;
+async function* chunksOf({ body }: Response, onEnd: () => void): AsyncGenerator<Uint8Array> {
+  try {
+    const reader = body?.getReader();
+    for (let chunk; (chunk = (await reader?.read())?.value);) yield chunk;
+  } finally {
+    onEnd();
+  }
 }
 
 class NodeTransport implements Transport {
@@ -115,17 +145,23 @@ class NodeTransport implements Transport {
     const isSecure = endpoint.startsWith("https:");
     const name = isSecure ? "node:https" : "node:http";
     const http = this.#node.getBuiltinModule(name);
+    const keepAlive = !message.needsNewConnection;
+    const key = `${name} ${keepAlive}`;
     const agent =
-      this.#agents.get(name) ??
-      new http.Agent({ keepAlive: true, timeout: IDLE_TIMEOUT_MS, ca: this.#ca });
-    this.#agents.set(name, agent);
+      this.#agents.get(key) ??
+      new http.Agent({ keepAlive, timeout: IDLE_TIMEOUT_MS, ca: this.#ca });
+    this.#agents.set(key, agent);
     const options = { method: methodOf(message), headers: message.headers, agent, signal };
     return new Promise((resolve, reject) => {
       let isConnected = false;
+      const onConnected = () => {
+        isConnected = true;
+        message.onSent?.();
+      };
       const request = http.request(`${endpoint}/${message.path}`, options);
       request.on("socket", (socket: Socket) => {
-        if (!socket.connecting) isConnected = true;
-        else socket.on(isSecure ? "secureConnect" : "connect", () => (isConnected = true));
+        if (!socket.connecting) onConnected();
+        else socket.on(isSecure ? "secureConnect" : "connect", onConnected);
       });
       request.on("error", (error: Error) => {
         reject(isConnected ? error : new NotSent(reasonOf(error)));
@@ -136,6 +172,10 @@ class NodeTransport implements Transport {
       });
       request.end(message.body);
     });
+  }
+
+  wouldQueue(): boolean {
+    return false;
   }
 
   close(): void {

@@ -38,9 +38,9 @@ export class Scope {
     for (const parent of this.#parents) parent?.removeEventListener("abort", this.#abort);
   }
 
-  abort(): void {
+  abort(reason?: Error): void {
     this.release();
-    this.#abort();
+    this.#controller.abort(reason);
   }
 }
 

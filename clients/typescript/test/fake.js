@@ -38,13 +38,18 @@ export class Queue {
  *
  * The requests are answered by the functions in `script` in turn. The last one answers the rest.
  */
-export function scripted(test, script, { probe = () => members(), ...options } = {}) {
+export function scripted(
+  test,
+  script,
+  { probe = () => members(), ping = () => json({}), ...options } = {},
+) {
   const requests = [];
   async function fetch(url, { headers, body, signal }) {
     const { origin, pathname } = new URL(url);
     const parsed = typeof body === "string" ? JSON.parse(body) : body;
     const request = { origin, path: pathname, headers, body: parsed, signal };
     if (pathname === "/cluster/1") return probe(request);
+    if (pathname === "/ping") return ping(request);
     requests.push(request);
     return script[Math.min(requests.length, script.length) - 1](request);
   }

@@ -5,7 +5,7 @@ import { test } from "node:test";
 
 import { fql } from "faunadb-client";
 
-import { failure, lost, members, Queue, scripted, silent, success } from "./fake.js";
+import { failure, lost, members, Queue, scripted, silent, streaming, success } from "./fake.js";
 
 const status = (number) => () => failure(number);
 const header = (requests, name) => requests.map((request) => request.headers[name]);
@@ -79,23 +79,71 @@ test("an expiring request ID is replaced only if no attempt can have been applie
   await assert.rejects(unanswered.client.query(fql`x`, options), { name: "OutcomeUnknown" });
 });
 
-test("a frozen member is abandoned for another one", async (t) => {
-  const { client, requests } = scripted(t, [silent, () => success("done", { writes: 1 })]);
-  const result = await client.run(fql`x`);
+/** Return the result of `work`, with timers that run in virtual time. */
+async function inVirtualTime(t, work) {
+  t.mock.timers.enable({ apis: ["setTimeout"] });
+  let isDone = false;
+  const result = work();
+  Promise.allSettled([result]).then(() => (isDone = true));
+  while (!isDone) {
+    await new Promise(setImmediate);
+    t.mock.timers.tick(50);
+  }
+  return result;
+}
 
-  assert.deepEqual([result.data, result.certain], ["done", true]);
-  assert.notEqual(requests[0].origin, requests[1].origin);
+const after = (ms) => () => new Promise((resolve) => setTimeout(() => resolve(success(ms)), ms));
+const truncated = streaming(new Queue());
+
+for (const [state, ping] of Object.entries({ frozen: silent, lost, isolated: status(503) })) {
+  for (const [response, first] of Object.entries({ silent, truncated })) {
+    test(`a ${response} response is retried elsewhere if its member is ${state}`, async (t) => {
+      const script = [first, () => success("done", { writes: 1 })];
+      const { client, requests } = scripted(t, script, { ping });
+      const result = await inVirtualTime(t, () => client.run(fql`x`, { timeoutMs: 4000 }));
+
+      assert.deepEqual([result.data, result.certain], ["done", true]);
+      assert.notEqual(requests[0].origin, requests[1].origin);
+      assert.equal(new Set(header(requests, "x-fauna-request-id")).size, 1);
+      assert.doesNotMatch(requests[0].signal.reason.message, /no response/);
+    });
+  }
+}
+
+for (const [ms, pingsMax] of [
+  [500, 0],
+  [20_000, 22],
+]) {
+  test(`queries of ${ms} ms run once, share their checks and outlast an election`, async (t) => {
+    const pings = [];
+    const ping = (request) => (pings.push(request) <= 2 ? failure(503) : success(null));
+    const { client, requests } = scripted(t, [after(ms)], { ping });
+    await client.connect();
+    await inVirtualTime(t, () => Promise.all(Array.from({ length: 16 }, () => client.run(fql`x`))));
+
+    assert.equal(requests.length, 16);
+    assert.ok(pings.length <= pingsMax, `${pings.length} health requests`);
+    for (const { headers } of pings) assert.deepEqual(headers, {});
+  });
+}
+
+test("the first success counts if a load balancer sends a check to a frozen member", async (t) => {
+  const options = { ping: silent, endpoints: "http://service" };
+  const { client, requests } = scripted(t, [after(5000), after(4000)], options);
+
+  assert.equal(await inVirtualTime(t, () => client.query(fql`x`)), 5000);
+  assert.equal(requests.length, 2);
 });
 
-test("a slow attempt supplies the response that the cluster does not store", async (t) => {
+test("an abandoned attempt supplies the response that the cluster does not store", async (t) => {
   const retried = new Queue();
   const slow = async ({ signal }) => {
     await retried.take();
     signal.throwIfAborted();
     return success("a secret", { writes: 1 });
   };
-  const { client } = scripted(t, [slow, () => (retried.put(), notStored())]);
-  const result = await client.run(fql`x`, { timeoutMs: 20_000 });
+  const { client } = scripted(t, [slow, () => (retried.put(), notStored())], { ping: silent });
+  const result = await inVirtualTime(t, () => client.run(fql`x`, { timeoutMs: 20_000 }));
 
   assert.deepEqual([result.data, result.certain], ["a secret", true]);
 });

@@ -43,9 +43,9 @@ const OPERATIONS = {
     return client.connect();
   },
   async query({ query, save }) {
-    const { data, txnTs } = await client.run(queryOf(query));
+    const { data, txnTs, attempts } = await client.run(queryOf(query));
     if (save) saved.set(save, data);
-    return { value: save ? null : data, txn_ts: txnTs };
+    return { value: save ? null : data, txn_ts: txnTs, attempts };
   },
   async paginate({ query }) {
     const pages = await Array.fromAsync(client.pages(queryOf(query)));

@@ -4,7 +4,7 @@ The driver reads one JSON request per line of its standard input, and writes one
 It exits at the end of its input. The field `op` selects the operation:
 
     connect   endpoints, secret, timeout_ms   closes the previous client and its subscriptions
-    query     query, save?                    replies with value and txn_ts
+    query     query, save?                    replies with value, txn_ts and attempts
     paginate  query                           replies with value, a list of pages
     feed      source, cursor?, page_size?     replies with value, a list of events, and cursor
     stream    name, source                    opens an event stream

@@ -4,6 +4,7 @@ import contextlib
 import re
 import socket
 import threading
+import time
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import BinaryIO, Literal
@@ -13,10 +14,12 @@ from support.process.cluster import MemberProcess
 FaultKind = Literal[
     "lose_request",  # The connection closes before the member receives the request.
     "lose_response",  # The member responds, but the connection closes instead.
-    "withhold_response",  # The member responds, but the connection stays silent.
+    "withhold_response",  # The member responds, but then appears frozen until the next fault.
+    "delay_response",  # The member responds, and the client receives that after `DELAY_S`.
     "status_429",  # The request is refused before it reaches the member.
     "status_503",  # The member responds, but the client receives this status.
 ]
+DELAY_S = 3.5  # longer than a client needs to leave a frozen member
 _CONTENT_LENGTH = re.compile(rb"^content-length: *(\d+)", re.IGNORECASE | re.MULTILINE)
 
 
@@ -28,6 +31,7 @@ class Fault:
     path: str
     times: float
     then: Callable[[], None] = lambda: None
+    frozen: MemberProcess | None = None  # the member whose response was withheld
 
 
 class Proxies:
@@ -109,6 +113,9 @@ class _Link:
 
     def _forward_requests(self, requests: BinaryIO) -> None:
         for path, request in _read_requests(requests):
+            current = self._proxies.fault
+            if current is not None and current.frozen is self._member:
+                continue
             self._fault = self._proxies.take_fault(path)
             kind = self._fault and self._fault.kind
             if kind == "lose_request":
@@ -129,9 +136,12 @@ class _Link:
                     fault.then()
                     if fault.kind == "status_503":
                         self._client.sendall(_error_response(503, "time_out"))
-                    if fault.kind != "withhold_response":
+                    if fault.kind == "delay_response":
+                        time.sleep(DELAY_S)
+                    elif fault.kind == "withhold_response":
+                        self.is_silent, fault.frozen = True, self._member
+                    else:
                         break
-                    self.is_silent = True
                 if not self.is_silent:
                     self._client.sendall(data)
         self.cut()

@@ -52,7 +52,11 @@ class Operations:
         result = await _resolved(self._client.run(self._template(query)))
         if save is not None:
             self._saved[save] = result.value
-        return {"value": None if save else result.value, "txn_ts": result.txn_ts}
+        return {
+            "value": None if save else result.value,
+            "txn_ts": result.txn_ts,
+            "attempts": result.attempts,
+        }
 
     async def paginate(self, query: Json) -> Json:
         pages = await _listed(self._client.pages(self._template(query)))

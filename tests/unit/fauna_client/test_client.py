@@ -27,7 +27,7 @@ from fauna_client import (
 )
 from fauna_client.discovery import discover
 from fauna_client.endpoints import Cluster, EndpointDirectory, Member
-from fauna_client.retry import READ_TIMEOUT_S, Call, execute_query, new_request_id
+from fauna_client.retry import OVERDUE_S, Call, execute_query, new_request_id
 from fauna_client.steps import NoResponse, NotSent, Outcome, Responded, Send
 from fauna_client.transport import request_arguments
 from support.fake_member import FakeMember, error, members, ok
@@ -205,7 +205,7 @@ def test_each_query_has_unique_request_id_with_cluster_time(
 
 
 def test_query_fails_over_from_unresponsive_member(servers: list[FakeMember]) -> None:
-    """A frozen member delays the query by about a second, not by the full timeout."""
+    """A frozen member delays the query by a few seconds, not by the full timeout."""
     urls = [member.url for member in servers]
     with Client(endpoints=urls, query_timeout=HANG_S) as client:
         client.query("1")
@@ -229,7 +229,7 @@ def test_slow_query_is_not_resent_to_alias_of_only_member(server: FakeMember) ->
     """The member is configured as `localhost` and discovered as 127.0.0.1."""
 
     def respond_slowly() -> tuple[int, dict[str, Any]]:
-        time.sleep(READ_TIMEOUT_S * 1.5)
+        time.sleep(OVERDUE_S * 1.5)
         return ok(3)
 
     with Client(server.url.replace("127.0.0.1", "localhost"), query_timeout=HANG_S) as client:

@@ -21,8 +21,8 @@
 #   connections: cut | silence
 #   kill: leader      Kill the leader. The member with the latest subscription becomes leader first.
 #
-# `value`, `error`, `code` and `abort` are the expected reply. `eventually` repeats a step until the
-# reply matches.
+# `value`, `attempts`, `error`, `code` and `abort` are the expected reply. `eventually` repeats a
+# step until the reply matches.
 
 # Values and templates
 
@@ -110,6 +110,11 @@
     - {fault: withhold_response}
     - {query: *write, value: 4}
     - {admin: Item.all().count(), value: 4}
+
+- name: a slow query on a healthy member is sent once
+  steps:
+    - {fault: delay_response}
+    - {query: *write, value: 1, attempts: 1}
 
 - name: a retry returns a result that is too large to be stored
   steps:
