@@ -141,7 +141,7 @@ class _Handler(BaseHTTPRequestHandler):
         self._reply(reply)
 
     def _is_allowed(self) -> bool:
-        return self.headers["authorization"] == "Bearer secret"
+        return self.headers["authorization"] in ("Bearer secret", "Bearer ada", "Bearer eve")
 
     def _reply(self, reply: Response) -> None:
         if self._member.hang.is_set():
@@ -155,6 +155,7 @@ class _Handler(BaseHTTPRequestHandler):
             return
         content = json.dumps(reply[1]).encode()
         self.send_response(reply[0])
+        self.send_header("set-cookie", "user=last; Path=/")  # as a proxy may
         self.send_header("content-length", str(len(content)))
         self.end_headers()
         with contextlib.suppress(OSError):

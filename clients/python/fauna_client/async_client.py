@@ -8,6 +8,7 @@ discovery task there.
 """
 
 import asyncio
+import copy
 import random
 import weakref
 from collections.abc import AsyncIterator, Iterable, Mapping
@@ -74,13 +75,14 @@ class AsyncClient(SessionAttributes):
     ) -> None:
         settings = read_settings(endpoint, endpoints, secret, connections, ca_file, headers=headers)
         self._session = Session(settings, connect_timeout, query_timeout)
-        self._directory = self._session.directory
+        self._core = _Core(self._session)
+        self._is_derived = False  # by `with_secret`, so that another client owns the connections
+        self._is_closed = False  # applies only to a derived client
         self._subscriptions = weakref.WeakSet[AsyncSubscription]()
-        self._pool: AsyncConnectionPool | None = None  # None before `open` and after `close`
-        self._group: asyncio.TaskGroup | None = None
-        self._task: asyncio.Task[None] | None = None
-        self._discovery = DiscoveryResult()
-        self._active_requests = 0
+
+    def with_secret(self, secret: str) -> Self:
+        """Return a client that uses another secret on the same connections, while they are open."""
+        return copy.copy(self)._derive(secret)  # noqa: SLF001 - the same class
 
     async def open(self) -> None:
         """Connect to the cluster.
@@ -88,56 +90,27 @@ class AsyncClient(SessionAttributes):
         Raises `Unavailable` if no member responds within `connect_timeout`, and `Unauthorized` if
         the secret is rejected.
         """
-        if self._pool is not None:
-            return
-        self._pool = AsyncConnectionPool(self._session)
-        self._rediscover, self._discovered, self._request_finished = (
-            asyncio.Event() for _ in range(3)
-        )
-        self._session.on_failure = self._rediscover.set
-        self._group = await asyncio.TaskGroup().__aenter__()
-        self._task = self._group.create_task(self._discovery_loop(self._pool))
-        try:
-            async with asyncio.timeout(self.connect_timeout):
-                await self._discovered.wait()
-        except TimeoutError:
-            pass
-        except BaseException:
-            await self.close()
-            raise
-        if self._discovery.auth_error is not None or self._directory.cluster is None:
-            await self.close()
-            raise self._discovery.auth_error or Unavailable(
-                f"not connected within {self.connect_timeout:g} s: {self._discovery.last_error}"
-            )
+        self._is_closed = False
+        if not self._is_derived:
+            await self._core.open()
 
     async def close(self) -> None:
         """End the subscriptions, and close the connections once running queries finish."""
-        pool, self._pool = self._pool, None
-        group, self._group = self._group, None
+        if not self._is_derived:
+            await self._core.close()
+            return
+        self._is_closed = True
         for subscription in list(self._subscriptions):
             await subscription.close()
-        if self._task is not None:
-            self._task.cancel()
-        if group is not None:
-            await group.__aexit__(None, None, None)
-        if pool is not None:
-            with suppress(TimeoutError):
-                async with asyncio.timeout(CLOSE_WAIT_S):
-                    while self._active_requests:
-                        self._request_finished.clear()
-                        await self._request_finished.wait()
-            if not self._active_requests:  # Otherwise, the last query to finish closes it.
-                await pool.close()
 
     @property
     def is_connected(self) -> bool:
         """Whether some endpoint has responded and not failed since. Sends no request."""
-        return self._pool is not None and self._directory.reachable
+        return self._is_open and self._session.directory.reachable
 
     async def get_node_count(self) -> int:
         """Fetch the number of voters and learners, or return 0 if the client is closed."""
-        if self._pool is None:
+        if not self._is_open:
             return 0
         discovery = await self._run(self._session.discover(first=True))
         if discovery.cluster is None:
@@ -251,18 +224,20 @@ class AsyncClient(SessionAttributes):
     ) -> None:
         await self.close()
 
+    @property
+    def _is_open(self) -> bool:
+        return not self._is_closed and self._core.is_open
+
+    def _derive(self, secret: str) -> Self:
+        """Replace the state that a shallow copy must not share."""
+        self._is_derived, self._session = True, self._session.with_secret(secret)
+        self._subscriptions = weakref.WeakSet()
+        return self
+
     async def _run(self, steps: Exchange[_T]) -> _T:
-        pool = self._pool
-        if pool is None:
+        if self._is_closed:
             raise SystemError(CLOSED_MESSAGE)
-        self._active_requests += 1
-        try:
-            return await self._run_steps(steps, pool)
-        finally:
-            self._active_requests -= 1
-            self._request_finished.set()
-            if self._pool is None and not self._active_requests:
-                await pool.close()
+        return await self._core.run(steps)
 
     async def _iterate(self, steps: Iteration) -> AsyncIterator[Any]:
         """Yield the values of an iteration that consists of requests."""
@@ -276,11 +251,88 @@ class AsyncClient(SessionAttributes):
                     yield step.value
 
     def _subscribe(self, steps: Iteration) -> AsyncSubscription:
-        if self._pool is None:
+        if not self._is_open:
             raise SystemError(CLOSED_MESSAGE)
         subscription: AsyncSubscription = AsyncSubscription(steps, self._run)
         self._subscriptions.add(subscription)
+        self._core.subscriptions.add(subscription)
         return subscription
+
+
+class _Core:
+    """The connections of an `AsyncClient`, which it shares with the clients from `with_secret`."""
+
+    def __init__(self, session: Session) -> None:
+        self._session = session
+        self._directory = self._session.directory
+        self.subscriptions = weakref.WeakSet[AsyncSubscription]()
+        self._pool: AsyncConnectionPool | None = None  # None before `open` and after `close`
+        self._group: asyncio.TaskGroup | None = None
+        self._task: asyncio.Task[None] | None = None
+        self._discovery = DiscoveryResult()
+        self._active_requests = 0
+        session.on_failure = self._on_failure
+
+    @property
+    def is_open(self) -> bool:
+        return self._pool is not None
+
+    async def open(self) -> None:
+        if self._pool is not None:
+            return
+        self._pool = AsyncConnectionPool(self._session)
+        self._rediscover, self._discovered, self._request_finished = (
+            asyncio.Event() for _ in range(3)
+        )
+        self._group = await asyncio.TaskGroup().__aenter__()
+        self._task = self._group.create_task(self._discovery_loop(self._pool))
+        try:
+            async with asyncio.timeout(self._session.connect_s):
+                await self._discovered.wait()
+        except TimeoutError:
+            pass
+        except BaseException:
+            await self.close()
+            raise
+        if self._discovery.auth_error is not None or self._directory.cluster is None:
+            await self.close()
+            raise self._discovery.auth_error or Unavailable(
+                f"not connected within {self._session.connect_s:g} s: {self._discovery.last_error}"
+            )
+
+    async def close(self) -> None:
+        pool, self._pool = self._pool, None
+        group, self._group = self._group, None
+        for subscription in list(self.subscriptions):
+            await subscription.close()
+        if self._task is not None:
+            self._task.cancel()
+        if group is not None:
+            await group.__aexit__(None, None, None)
+        if pool is not None:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(CLOSE_WAIT_S):
+                    while self._active_requests:
+                        self._request_finished.clear()
+                        await self._request_finished.wait()
+            if not self._active_requests:  # Otherwise, the last query to finish closes it.
+                await pool.close()
+
+    async def run(self, steps: Exchange[_T]) -> _T:
+        pool = self._pool
+        if pool is None:
+            raise SystemError(CLOSED_MESSAGE)
+        self._active_requests += 1
+        try:
+            return await self._run_steps(steps, pool)
+        finally:
+            self._active_requests -= 1
+            self._request_finished.set()
+            if self._pool is None and not self._active_requests:
+                await pool.close()
+
+    def _on_failure(self) -> None:
+        self._rediscover.set()
 
     async def _discovery_loop(self, pool: AsyncConnectionPool) -> None:
         while True:

@@ -11,6 +11,7 @@ Note: `close()` lets running queries finish. The last one to finish closes the s
 """
 
 import contextlib
+import copy
 import os
 import random
 import threading
@@ -90,6 +91,9 @@ class Client(SessionAttributes):
     ) -> None:
         settings = read_settings(endpoint, endpoints, secret, connections, ca_file, headers=headers)
         self._session = Session(settings, connect_timeout, query_timeout)
+        self._origin: Client | None = None  # owns the connections of a client from `with_secret`
+        self._is_closed = False
+        self._subscriptions = weakref.WeakSet[Subscription]()
         self._core = _Core(self._session)
         self._finalizer = weakref.finalize(self, self._core.close, 0.0)
         _CLIENTS.add(self)
@@ -99,17 +103,25 @@ class Client(SessionAttributes):
             self._finalizer()
             raise
 
+    def with_secret(self, secret: str) -> Self:
+        """Return a client that uses another secret on the same connections. Sends no request.
+
+        It need not be closed. Closing it ends only its own subscriptions, whereas closing the
+        original client closes both. Raises `ValueError` if the secret is None or empty.
+        """
+        return copy.copy(self)._derive(self._origin or self, secret)  # noqa: SLF001 - same class
+
     @property
     def is_connected(self) -> bool:
         """Whether some endpoint has responded and not failed since. Sends no request."""
-        return not self._core.closed and self._core.directory.reachable
+        return self._is_open and self._core.directory.reachable
 
     def get_node_count(self) -> int:
         """Fetch the number of voters and learners, or return 0 if the client is closed.
 
         Raises `Unavailable` if no member responds within `connect_timeout`.
         """
-        return 0 if self._core.closed else self._core.node_count()
+        return self._core.node_count() if self._is_open else 0
 
     def query(
         self,
@@ -226,10 +238,27 @@ class Client(SessionAttributes):
 
     def close(self) -> None:
         """End the subscriptions, and close the connections once running queries finish."""
-        self._core.close(CLOSE_WAIT_S)
-        self._finalizer.detach()
+        self._is_closed = True
+        if self._origin is None:
+            self._core.close(CLOSE_WAIT_S)
+            self._finalizer.detach()
+        else:
+            self._core.end(self._subscriptions)
+
+    @property
+    def _is_open(self) -> bool:
+        return not self._is_closed and not self._core.closed
+
+    def _derive(self, origin: "Client", secret: str) -> Self:
+        """Replace the state that a shallow copy must not share."""
+        self._origin, self._session = origin, self._session.with_secret(secret)
+        self._subscriptions = weakref.WeakSet()
+        _DERIVED_CLIENTS.add(self)
+        return self
 
     def _run(self, steps: Exchange[_T]) -> _T:
+        if self._is_closed:
+            raise SystemError(CLOSED_MESSAGE)
         return self._core.run(steps)
 
     def _iterate(self, steps: Iteration) -> Iterator[Any]:
@@ -244,17 +273,22 @@ class Client(SessionAttributes):
                     yield step.value
 
     def _subscribe(self, steps: Iteration) -> Subscription:
+        if self._is_closed:
+            raise SystemError(CLOSED_MESSAGE)
         # The subscription refers to the client, which is therefore not garbage-collected before it.
         subscription: Subscription = Subscription(steps, self._run)
-        self._core.register(subscription)
+        self._core.register(subscription, self._subscriptions)
         return subscription
 
     def _reset_after_fork(self) -> None:
         """Replace the sockets, locks and threads inherited from the parent process."""
-        parent, is_closed = self._session, self._core.closed
+        self._session.reset_after_fork()
+        self._subscriptions = weakref.WeakSet()
+        if self._origin is not None:
+            self._core = self._origin._core  # noqa: SLF001 - the same class
+            return
+        is_closed = self._core.closed
         self._finalizer.detach()
-        self._session = Session(parent.settings, parent.connect_s, parent.query_s)
-        self._session.last_txn_ts = parent.last_txn_ts
         self._core = _Core(self._session)
         self._core.closed = is_closed
         self._finalizer = weakref.finalize(self, self._core.close, 0.0)
@@ -271,18 +305,17 @@ class Client(SessionAttributes):
         self.close()
 
     def __repr__(self) -> str:
-        state = (
-            "connected" if self.is_connected else "closed" if self._core.closed else "disconnected"
-        )
+        state = "connected" if self.is_connected else "disconnected" if self._is_open else "closed"
         return f"<fauna_client.Client {state} {', '.join(self._core.directory.order())}>"
 
 
 _CLIENTS = weakref.WeakSet[Client]()
+_DERIVED_CLIENTS = weakref.WeakSet[Client]()
 
 
 def _reset_clients_after_fork() -> None:
     """Keep parent and child from reading each other's responses on shared sockets."""
-    for client in list(_CLIENTS):
+    for client in [*_CLIENTS, *_DERIVED_CLIENTS]:
         client._reset_after_fork()  # noqa: SLF001 - defined in this module
 
 
@@ -336,13 +369,19 @@ class _Core:
         with self._in_flight():
             return self._run_steps(steps)
 
-    def register(self, subscription: Subscription) -> None:
-        """Arrange for `close` to end a subscription."""
+    def register(self, subscription: Subscription, own: weakref.WeakSet[Subscription]) -> None:
+        """Arrange for `close` to end a subscription, and add it to its client's `own` ones."""
         self._start_threads()
         with self._changed:
             if self.closed:
                 raise SystemError(CLOSED_MESSAGE)
             self._subscriptions.add(subscription)
+            own.add(subscription)
+
+    def end(self, subscriptions: weakref.WeakSet[Subscription]) -> None:
+        with self._changed:
+            for subscription in list(subscriptions):
+                subscription.close()
 
     def node_count(self) -> int:
         discovery = self.run(self._session.discover(first=True))
@@ -353,8 +392,7 @@ class _Core:
     def close(self, wait_s: float) -> None:
         with self._changed:
             self.closed = True
-            for subscription in list(self._subscriptions):
-                subscription.close()
+            self.end(self._subscriptions)
             self._stop.set()
             self._rediscover.set()
             self._changed.wait_for(lambda: not self._active_requests, wait_s)

@@ -1,10 +1,12 @@
 """The state that the requests of one client share, and the attributes that expose it."""
 
+import copy
 import random
 import secrets
 import threading
 import time
 from collections.abc import Callable, Mapping
+from dataclasses import replace
 from typing import Any
 
 from fauna_client.discovery import DiscoveryResult, discover
@@ -19,7 +21,7 @@ from fauna_client.retry import (
     execute_read,
     new_request_id,
 )
-from fauna_client.settings import Settings, positive_s
+from fauna_client.settings import Settings, positive_s, read_secret
 from fauna_client.steps import Exchange
 from fauna_client.tagged import encode_request
 from fauna_client.template import Template
@@ -36,14 +38,42 @@ class Session:
         self.query_s = positive_s("query_timeout", query_s)
         self.ssl_context = ssl_context(settings)
         self.directory = EndpointDirectory(settings.endpoints)
-        self.last_txn_ts = 0
+        self._last_txn_ts = 0
+        self._origin: Session | None = None  # set by `with_secret`
         self.on_failure: Callable[[], None] = lambda: None  # triggers member discovery
         self._lock = threading.Lock()
 
+    def with_secret(self, secret: str) -> "Session":
+        """Return a session that shares the endpoints and the observed transaction times."""
+        derived = copy.copy(self)
+        derived.settings = replace(self.settings, secret=read_secret(secret))
+        derived._origin = self._origin or self  # noqa: SLF001 - the same class
+        return derived
+
+    def reset_after_fork(self) -> None:
+        """Replace the locks inherited from the parent process. The origin must be reset first."""
+        if (origin := self._origin) is None:
+            self.directory = EndpointDirectory(self.settings.endpoints)
+            self._lock = threading.Lock()
+        else:
+            self.directory, self.on_failure = origin.directory, origin.on_failure
+
+    @property
+    def last_txn_ts(self) -> int:
+        """The latest time observed or assigned. An assignment never affects the origin."""
+        return max(self._last_txn_ts, self._origin.last_txn_ts if self._origin else 0)
+
+    @last_txn_ts.setter
+    def last_txn_ts(self, txn_ts: int) -> None:
+        self._last_txn_ts = txn_ts
+
     def observe(self, txn_ts: int) -> None:
         """Record a transaction time, so that no later request reads older data."""
+        if self._origin is not None:
+            self._origin.observe(txn_ts)
+            return
         with self._lock:
-            self.last_txn_ts = max(self.last_txn_ts, txn_ts)
+            self._last_txn_ts = max(self._last_txn_ts, txn_ts)
 
     def headers(self) -> dict[str, str]:
         """Return the headers of a request that starts now."""
