@@ -4,7 +4,7 @@
         await client.query("Users.all().count()")
 
 Note: a client is bound to the event loop on which it was opened, because `open` starts the
-discovery task there.
+tasks for discovery and health checks there. Both end in `close`, even if a query is still running.
 """
 
 import asyncio
@@ -268,7 +268,7 @@ class _Core:
         self.subscriptions = weakref.WeakSet[AsyncSubscription]()
         self._pool: AsyncConnectionPool | None = None  # None before `open` and after `close`
         self._group: asyncio.TaskGroup | None = None
-        self._task: asyncio.Task[None] | None = None
+        self._tasks: list[asyncio.Task[None]] = []
         self._discovery = DiscoveryResult()
         self._active_requests = 0
         session.on_failure = self._on_failure
@@ -285,7 +285,10 @@ class _Core:
             asyncio.Event() for _ in range(3)
         )
         self._group = await asyncio.TaskGroup().__aenter__()
-        self._task = self._group.create_task(self._discovery_loop(self._pool))
+        self._tasks = [
+            self._group.create_task(self._discovery_loop(self._pool)),
+            self._group.create_task(self._pool.check_health()),
+        ]
         try:
             async with asyncio.timeout(self._session.connect_s):
                 await self._discovered.wait()
@@ -305,8 +308,8 @@ class _Core:
         group, self._group = self._group, None
         for subscription in list(self.subscriptions):
             await subscription.close()
-        if self._task is not None:
-            self._task.cancel()
+        for task in self._tasks:
+            task.cancel()
         if group is not None:
             await group.__aexit__(None, None, None)
         if pool is not None:

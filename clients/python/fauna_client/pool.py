@@ -99,7 +99,7 @@ class _Connection:
 
 
 class AsyncConnectionPool:
-    """The connections of an `AsyncClient`. The health checks run in a task until `close`."""
+    """The connections of an `AsyncClient`."""
 
     def __init__(self, session: Session) -> None:
         size, self._secret = session.settings.connections, session.settings.secret
@@ -107,8 +107,6 @@ class AsyncConnectionPool:
         self._health_http = httpx.AsyncClient(**client_arguments(session.ssl_context, 1))
         self._slots = asyncio.Semaphore(size)
         self._monitor = HealthMonitor(session.directory, time.monotonic)
-        # No task group can own this task, because the last query to finish may close the pool.
-        self._checks = asyncio.create_task(self._check_health())
 
     async def send(self, send: Send) -> Outcome:
         """Send one request as soon as a connection is idle."""
@@ -129,15 +127,14 @@ class AsyncConnectionPool:
 
     async def close(self) -> None:
         """Close all connections. None may be in use."""
-        self._checks.cancel()
         await self._http.aclose()
-        await asyncio.wait([self._checks])
 
-    async def _check_health(self) -> None:
+    async def check_health(self) -> None:
+        """Run the health checks until the task is cancelled."""
         steps = self._monitor.run()
         outcome: Outcome = None
         async with self._health_http as http:
-            while not self._http.is_closed:
+            while True:
                 step, outcome = steps.send(outcome), None
                 if isinstance(step, Wait):
                     await asyncio.sleep(step.seconds)
