@@ -209,6 +209,32 @@ def test_client_discovers_members_and_fails_over_with_https() -> None:
         assert "Ada" == asyncio.run(first_event()).data
 
 
+def test_queries_leave_a_frozen_member_while_all_connections_are_busy() -> None:
+    async def main() -> list[int]:
+        with Client(urls, **options) as blocking:
+            async with AsyncClient(urls, **options) as client:
+                for each in (blocking, client):
+                    each._session.directory.order = lambda: urls
+                blocking.query("1")
+                await client.query("1")
+                frozen.signal(signal.SIGSTOP)
+                queries = [client.run("1") for _ in range(3)]
+                queries += [asyncio.to_thread(blocking.run, "1") for _ in range(3)]
+                return [result.attempts for result in await asyncio.gather(*queries)]
+
+    with cluster(3, https=True) as members:
+        frozen, other = members.followers()
+        urls = [each.address.endpoint.replace("http:", "https:") for each in (frozen, other)]
+        options = {
+            "secret": SECRET,
+            "ca_file": str(members.folder / "tls" / "ca.crt"),
+            "connections": 2,
+            "connect_timeout": TIMEOUT_S,
+            "query_timeout": TIMEOUT_S,
+        }
+        assert min(asyncio.run(main())) > 1
+
+
 def test_explain_returns_plans_and_hints(dev):
     text = "Plan.where(.a == x).count() + Plan.where(.b == x).count()"
 
