@@ -16,6 +16,7 @@ from contextlib import suppress
 from types import TracebackType
 from typing import Any, Self, TypeVar
 
+from fauna_client.connections.pool import AsyncConnectionPool
 from fauna_client.discovery import (
     DISCOVERY_INTERVAL_MIN_S,
     DISCOVERY_INTERVAL_S,
@@ -23,7 +24,6 @@ from fauna_client.discovery import (
 )
 from fauna_client.errors import Unavailable
 from fauna_client.paging import feed_pages, set_pages, start_position
-from fauna_client.pool import AsyncConnectionPool
 from fauna_client.session import Session, SessionAttributes
 from fauna_client.settings import (
     CONNECT_TIMEOUT_S,

@@ -6,8 +6,8 @@ from collections.abc import Callable
 import httpx
 import pytest
 
+from fauna_client.connections.health import CHECK_TIMEOUT_S, HealthMonitor
 from fauna_client.endpoints import EndpointDirectory
-from fauna_client.health import CHECK_TIMEOUT_S, HealthMonitor
 from fauna_client.retry import OVERDUE_S
 from fauna_client.steps import NoResponse, NotSent, Outcome, Responded, Send, Wait
 

@@ -16,7 +16,7 @@ from typing import Any
 
 import httpx
 
-from fauna_client.health import HealthMonitor
+from fauna_client.connections.health import HealthMonitor
 from fauna_client.session import Session
 from fauna_client.steps import Outcome, Send, Wait
 from fauna_client.transport import classify_outcome, client_arguments, request_arguments

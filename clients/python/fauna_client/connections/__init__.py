@@ -1,0 +1,1 @@
+"""The connections for queries: their pools, and the health checks that abandon a failed member."""
