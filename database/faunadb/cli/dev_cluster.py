@@ -150,7 +150,7 @@ class _Supervisor:
     async def form(self) -> None:
         """Return when every member is a voter that knows the leader, and writes are enabled."""
         while True:
-            self._restart_exited()
+            self._restart_exited(is_forming=True)
             statuses = await self._statuses()
             leader = _leader_status(statuses)
             if leader is None:
@@ -203,7 +203,7 @@ class _Supervisor:
         """Report leader changes and restart members, until cancelled."""
         while True:
             await asyncio.sleep(POLL_S)
-            self._restart_exited()
+            self._restart_exited(is_forming=False)
             leader = _leader_status(await self._statuses())
             number = None if leader is None else leader["member_id"]
             if number != self._leader:
@@ -219,18 +219,20 @@ class _Supervisor:
                     member.is_returning = False
                     _report(f"member {progress['id']} has caught up")
 
-    def _restart_exited(self) -> None:
-        """Restart each member some time after it has exited. Exit if that could not help."""
+    def _restart_exited(self, *, is_forming: bool) -> None:
+        """Restart each member some time after it has exited. An error at startup is final."""
         for number, member in enumerate(self._members, 1):
             assert member.process is not None
             code = member.process.poll()
             if code is None:
                 continue
-            if code > 0:
-                last_line = member.log.read_text(errors="replace").strip().rpartition("\n")[2]
-                detail = f"member {number} exited with code {code}: {last_line} (see {member.log})"
-                raise _MemberFailed(code, detail)
             if member.restart_at_s is None:
+                if code > 0:
+                    line = member.log.read_text(errors="replace").strip().rpartition("\n")[2]
+                    detail = f"member {number} exited with code {code}: {line} (see {member.log})"
+                    if is_forming:
+                        raise _MemberFailed(code, detail)
+                    _report(detail)
                 member.restart_at_s = time.monotonic() + RESTART_DELAY_S
                 member.is_returning = False
                 _report(f"member {number} has stopped; restarting it in {RESTART_DELAY_S} s")

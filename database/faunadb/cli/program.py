@@ -2,6 +2,7 @@
 
 import asyncio
 import errno
+import traceback
 from collections.abc import Callable
 
 from faunadb.errors import Corrupt, Unavailable
@@ -16,6 +17,15 @@ from faunadb.server.process.exit_codes import (
 
 def run_program(program: Callable[[], None]) -> None:
     """Run `program`, and turn a fatal error into an exit code and one line of JSON."""
+    try:
+        _run(program)
+    except ExceptionGroup as group:  # A task of a server has crashed.
+        error = primary_exception(group)
+        traceback.print_exception(error)
+        fail(IO_ERROR, type(error).__name__.lower(), str(error))
+
+
+def _run(program: Callable[[], None]) -> None:
     error: BaseException | None = None
     try:
         program()

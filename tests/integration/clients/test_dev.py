@@ -2,6 +2,7 @@
 
 import os
 import re
+import shutil
 import signal
 import socket
 from pathlib import Path
@@ -101,6 +102,15 @@ def test_members_fail_over_restart_and_never_outlive_the_supervisor(tmp_path: Pa
         refused = run_program("dev", "--data-dir", str(tmp_path / "data"), *options, check=False)
         assert USAGE == refused.returncode
         assert "belongs to a cluster" in refused.stderr
+
+
+def test_member_that_exits_with_an_error_does_not_stop_the_others(tmp_path: Path) -> None:
+    with dev_server(tmp_path, "--members", "3") as server:
+        shutil.rmtree(tmp_path / "data" / "member-3" / "wal")
+        server.await_output(r'member 3 exited with code \d+: \{"reason"')
+        server.await_output("member 3 has stopped; restarting it")
+
+        assert 2 == server.query("1 + 1")
 
 
 def test_busy_port_is_named(tmp_path: Path) -> None:
