@@ -199,6 +199,7 @@ nav:
       - explanation/performance.md
   - Internals:
       - internals/safety.md
+      - internals/failure-boundaries.md
       - internals/decisions.md
       - internals/testing.md
       - internals/changes.md

@@ -12,6 +12,8 @@ from typing import Any
 
 from hypothesis import settings
 
+from support.failures import contained_failures  # noqa: F401 - applies to every test
+
 settings.register_profile("random", deadline=None, derandomize=False)
 settings.register_profile("reproducible", deadline=None, derandomize=True)
 if settings.get_current_profile_name() == "default":

@@ -215,6 +215,7 @@ def metrics() -> Iterator[str]:
     member_labels: dict[str, tuple[str, ...]] = {
         "faunadb_audit_budget_exceeded": ("budget",),
         "faunadb_authentication_failures": ("kind",),
+        "faunadb_contained_failures": ("boundary",),
         "faunadb_cache_lookups": ("cache", "result"),
         "faunadb_certificate_expiry_timestamp_seconds": ("use", "fingerprint"),
         **{f"faunadb_copy_{name}": ("kind",) for name, _, _ in COPY_GAUGES},

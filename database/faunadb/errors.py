@@ -6,8 +6,8 @@ There are three families, which differ in the action that is required:
     Unavailable       a temporary condition; the same request may succeed later
     DataLoss          an administrator must intervene; the process exits
 
-A violated invariant raises AssertionError instead. That is fatal to the process, except during
-query evaluation, where it fails only the query (`node/query/internal_error.py`).
+A violated invariant raises AssertionError instead. That is fatal to the process, unless a failure
+boundary contains it (`failures.py`).
 
 Errors in FQL queries are `QueryError`s. Only `api/` turns exceptions into HTTP responses. The
 constructors limit the length of every message that a client can receive.

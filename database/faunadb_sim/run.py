@@ -29,6 +29,7 @@ from pathlib import Path
 
 import msgspec
 
+from faunadb.failures import FAILURES, Boundary
 from faunadb.model.codec import QueryResponse
 from faunadb.node.cluster.steady_time import STEP_MAX_US
 from faunadb.node.query.engine import QueryEngine
@@ -68,6 +69,12 @@ LAST_WRITE = 'Register.byId("0")!.update({ last: true }).last'
 def _raise_internal_error(error: Exception) -> None:
     """End the run on an internal error. Failing only the query would hide the bug."""
     raise error
+
+
+def _raise_unless_injected(boundary: Boundary, error: Exception) -> None:
+    """End the run on a contained failure, unless a simulated disk fault has hit a compaction."""
+    if not (boundary is Boundary.COMPACTION and isinstance(error, OSError)):
+        raise error
 
 
 def _is_intact(host: Host) -> bool:
@@ -149,6 +156,7 @@ class Simulation:
     def run(self) -> Result:
         """Run all phases. A failure ends the run and is returned, or raised if it is traced."""
         violation = ""
+        report, FAILURES.report = FAILURES.report, _raise_unless_injected
         try:
             self._bootstrap()
             self._inject_faults()
@@ -172,6 +180,8 @@ class Simulation:
             self.scheduler.record(f"VIOLATION {violation}")
             if self.scheduler.is_traced:
                 raise
+        finally:
+            FAILURES.report = report
         return self._result(violation)
 
     # ------------------------------------------------------------ phases

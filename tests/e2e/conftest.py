@@ -1,6 +1,8 @@
 """Fixtures that provide a Kubernetes cluster, and hooks that collect its logs on failure."""
 
+import glob
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
@@ -14,6 +16,7 @@ from kind_test_helpers.fixture import (
     pytest_runtest_makereport,
 )
 from support.e2e.members import Members
+from support.process.failure_logs import new_failures, watch_log
 
 __all__ = [
     "installed",
@@ -43,6 +46,25 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
         if "shared" in getattr(item, "fixturenames", ()):
             item.add_marker(pytest.mark.alone)
+
+
+@pytest.fixture(autouse=True)
+def _search_pod_logs(
+    request: pytest.FixtureRequest, contained_failures: list[tuple[str, str]]
+) -> Iterator[None]:
+    """Report the contained failures of the test's remaining pods, if the nodes are local."""
+    names = request.fixturenames
+    nodes = request.getfixturevalue("kubernetes").logs if "kubernetes" in names else None
+    namespaces = [SHARED] if "shared" in names else []
+    if "namespace" in names:
+        namespaces.append(request.getfixturevalue("namespace"))  # now deleted after this fixture
+    yield
+    if nodes is not None:
+        for name in namespaces:
+            # Unlike `Path.glob`, this tolerates a pod that is removed meanwhile.
+            for log in glob.glob(f"{nodes}/*/pods/{name}_*/*/*.log"):  # noqa: PTH207
+                watch_log(Path(log))
+        contained_failures += new_failures()
 
 
 @pytest.fixture

@@ -97,7 +97,7 @@ class Recorder:
         self, item: pytest.Item, call: pytest.CallInfo[None]
     ) -> Iterator[None]:
         yield
-        if call.excinfo is not None:
+        if call.excinfo is not None and not self.by_test.get(item.nodeid):  # the first one counts
             self.by_test[item.nodeid] = _exception_name(call.excinfo.value)
         else:
             self.by_test.setdefault(item.nodeid, "")

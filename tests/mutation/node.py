@@ -474,6 +474,23 @@ MUTATIONS = (
         "::test_more_keys_and_child_databases_do_not_enlarge_a_share",
     ),
     Mutation(
+        name="read contains a failure of the applied state",
+        file="failures.py",
+        old=' or "is_fatal" in vars(error)',
+        new="",
+        test=f"{TESTS}/test_failure_boundaries.py"
+        "::test_failure_of_the_applied_state_is_fatal_inside_a_read",
+        fails_with="Failed",
+    ),
+    Mutation(
+        name="member that cannot read keeps running",
+        file="node/member.py",
+        old="self.reads.probe()",
+        new="pass",
+        test=f"{TESTS}/test_failure_boundaries.py::test_member_that_cannot_read_at_all_exits",
+        fails_with="Failed",
+    ),
+    Mutation(
         name="listener ignores its connection limit",
         file="net/listener.py",
         old="is_full = len(self._accepted) >= self._connections_max",

@@ -333,11 +333,11 @@ groups:
           summary: 'Transaction {{ $labels.txn_ts }} did not fit the data of {{ $labels.namespace }}/{{ $labels.pod }}: {{ $labels.documents }}'
           runbook_url: RUNBOOKS/FaunaTransactionMismatch.md
       - alert: FaunaMemberInternalErrors
-        expr: 'increase(faunadb_internal_errors_total[15m]) > 0'
+        expr: 'increase(faunadb_contained_failures_total[15m]) > 0'
         for: 0m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.namespace }}/{{ $labels.pod }} had an internal error while running a query'
+          summary: '{{ $labels.namespace }}/{{ $labels.pod }} had an internal error in a {{ $labels.boundary }}'
           runbook_url: RUNBOOKS/FaunaMemberInternalErrors.md
       - alert: FaunaAuditBudgetExceeded
         expr: 'increase(faunadb_audit_budget_exceeded_total[15m]) > 0'

@@ -19,6 +19,7 @@ from aiohttp import web
 from faunadb.api.ports import Administration, Audit, SnapshotStream, no_audit
 from faunadb.disk.stream.blocks import Position, decode
 from faunadb.errors import Malformed
+from faunadb.failures import FAILURES, Boundary
 from faunadb.net.http_listener import Certificate, HttpLimits, HttpListener
 from faunadb.net.listener import INTERNAL_CONNECTIONS_MAX, ServerTls
 from faunadb.net.tls import certificate_cluster_ids, certificate_roles, split_name
@@ -150,9 +151,12 @@ class AdminServer:
         except web.HTTPNotFound:
             return _error("not_found", "not found")
         except ConnectionError:
-            if request.transport is not None and not request.transport.is_closing():
-                raise  # a second response would become a part of the download
-            return _error("invalid_request", "the client has abandoned the download")
+            if request.transport is not None:
+                request.transport.close()  # a second response would become a part of the download
+            return _error("invalid_request", "the download was interrupted")
+        except Exception as error:
+            FAILURES.contain(Boundary.REQUEST, error)
+            raise  # aiohttp responds with 500, or closes the connection of a download
 
     def _authorize(self, request: web.Request) -> None:
         if request.path in _ANONYMOUS:

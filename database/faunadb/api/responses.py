@@ -6,7 +6,7 @@ the request never reached the query engine, includes only `error` and any query 
 
 from collections.abc import Callable
 from math import ceil
-from typing import Protocol
+from typing import Protocol, TypeVar, TypeVarTuple
 
 import msgspec
 
@@ -19,6 +19,7 @@ from faunadb.errors import (
     Unauthorized,
     Unavailable,
 )
+from faunadb.failures import FAILURES, Boundary
 from faunadb.fql.syntax.diagnostics import InvalidQuery
 from faunadb.fql.syntax.error_summary import SourceText, summary
 from faunadb.fql.wire.request_body import InvalidTemplateValue
@@ -38,6 +39,12 @@ _EMPTY_STATS = (
     b'{"compute_ops":0,"read_ops":0,"write_ops":0,"query_time_ms":0,"contention_retries":0,'
     b'"storage_bytes_read":0,"storage_bytes_write":0,"rate_limits_hit":[]}'
 )
+INTERNAL_ERROR = (
+    "internal_error",
+    "The request failed because of an internal error. See the member's log.",
+)
+_Result = TypeVar("_Result")
+_Arguments = TypeVarTuple("_Arguments")
 
 
 class Response(msgspec.Struct, frozen=True):
@@ -187,3 +194,17 @@ def _query_error_response(error: QueryError, form: Format, tags: str) -> Respons
     if tags:
         body["query_tags"] = tags
     return Response(error.http_status, _encode(body))
+
+
+def contain(respond: Respond, step: Callable[[*_Arguments], None], *arguments: *_Arguments) -> None:
+    """Call a step of a request. If it fails, respond with 500, or the request would never end."""
+    try:
+        step(*arguments)
+    except Exception as error:  # noqa: BLE001 - a failure boundary
+        FAILURES.contain(Boundary.REQUEST, error)
+        respond(protocol_error(500, *INTERNAL_ERROR))
+
+
+def contained(respond: Respond, reply: Callable[[_Result], None]) -> Callable[[_Result], None]:
+    """Return `reply` as a step of a request, for the database to call later."""
+    return lambda result: contain(respond, reply, result)

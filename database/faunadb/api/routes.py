@@ -14,7 +14,6 @@ from collections.abc import Callable
 from copy import copy
 from dataclasses import dataclass
 from functools import partial
-from typing import TypeVarTuple
 
 from faunadb.api.auth.failures import FailedAuthentications
 from faunadb.api.auth.gate import Gate
@@ -46,6 +45,7 @@ from faunadb.api.responses import (
     Respond,
     Response,
     StreamingResponse,
+    contain,
     error_response,
     protocol_error,
 )
@@ -55,7 +55,6 @@ from faunadb.node.requests import Bulk, Caller, Import
 from faunadb.node.tenants.budget import MemoryBudget
 from faunadb.node.tenants.tenant import TenantPath
 
-_INTERNAL_ERROR = "The request failed because of an internal error. See the member's log."
 _NOT_FOUND = protocol_error(404, "not_found", "Not found")
 _NOT_ALLOWED = protocol_error(405, "method_not_allowed", "Method not allowed")
 # Percent-decoding is slow. This fits the longest name, even if each character takes four bytes.
@@ -65,7 +64,6 @@ _TARGET_TOO_LONG = protocol_error(
 )
 _GET, _POST = ("GET",), ("POST",)
 _ANY_METHOD = ()  # the handler checks the method, if it matters
-_Arguments = TypeVarTuple("_Arguments")
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,22 +85,6 @@ class PublicEndpoint:
 
     methods: tuple[str, ...]
     handle: Callable[[Request], Response]
-
-
-def _contain(
-    respond: Respond, step: Callable[[*_Arguments], None], *arguments: *_Arguments
-) -> None:
-    """Call `step`. If it raises, report the bug and respond with 500.
-
-    The request would otherwise count as in flight forever. A step can also run in a callback of the
-    member, where an exception terminates the process.
-    """
-    try:
-        step(*arguments)
-    except Exception as error:  # noqa: BLE001 - must not affect other requests
-        context = {"message": "cannot handle a client's request", "exception": error}
-        asyncio.get_running_loop().call_exception_handler(context)
-        respond(protocol_error(500, "internal_error", _INTERNAL_ERROR))
 
 
 class Routes:
@@ -178,16 +160,16 @@ class Routes:
         path = request.target.partition("?")[0]
         endpoint = self._endpoints.get(path) or self._match(path, request)
         if request.caller is not None or isinstance(endpoint, PublicEndpoint):
-            _contain(send, self._route, endpoint, request, send)
+            contain(send, self._route, endpoint, request, send)
             return
 
         def on_result(caller: Caller | FaunaError) -> None:
             request.caller = caller
             if isinstance(caller, Caller) and request.on_authenticated is not None:
                 request.on_authenticated()
-            _contain(send, self._route, endpoint, request, send)
+            contain(send, self._route, endpoint, request, send)
 
-        _contain(send, self.gate.authenticate, request.headers.get("authorization"), on_result)
+        contain(send, self.gate.authenticate, request.headers.get("authorization"), on_result)
 
     def is_revoked(self, request: Request) -> bool:
         """Return whether `request` was accepted with a root secret that is no longer valid."""

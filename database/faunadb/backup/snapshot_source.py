@@ -167,7 +167,7 @@ class _Download:
 
     async def run(self, source: Candidate) -> FetchedSnapshot:
         """Download from one member, with retries. See `MemberSnapshotSource.fetch` for errors."""
-        attempts, reason = 0, ""
+        attempts, reason, refusal = 0, "", ""
         while attempts < ATTEMPTS_MAX:
             before = self._receiver.received.position
             try:
@@ -177,13 +177,13 @@ class _Download:
                 if isinstance(error, TimeoutError) and self._origin is not None:
                     break  # The other members release the log while a frozen one is retried.
             except _RetryLater as later:
-                reason = str(later)
+                reason = refusal = str(later)
             attempts = attempts + 1 if self._receiver.received.position == before else 0
             self._progress.note(
                 "snapshot_retry", level="warning", error=reason, member=source.address
             )
             await asyncio.sleep(RETRY_S)
-        raise NoMemberAvailable(reason)
+        raise NoMemberAvailable(refusal or reason)  # A broken download carries no reason.
 
     def close(self) -> None:
         self._engine.close()

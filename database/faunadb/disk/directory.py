@@ -105,7 +105,7 @@ class DataDirectory:
         number = self._states.prepare()
         try:
             return BuiltState(number, self._states.open(number))
-        except OSError:
+        except Exception:
             self._states.remove(lambda other: other == number)
             raise
 

@@ -7,7 +7,7 @@ with one write to each peer, which carries all the messages of the batch.
 A batch begins with the ticks that have passed, and ends by setting a timer for the member's next
 deadline (`node/ticker.py`).
 
-Note: an exception from the member means that an invariant is broken. It terminates the process,
+Note: an exception that no failure boundary has contained (`failures.py`) terminates the process,
 because the member's later messages could not be trusted.
 """
 

@@ -17,6 +17,7 @@ from collections.abc import Callable
 from functools import partial
 
 from faunadb.errors import Corrupt, Malformed
+from faunadb.failures import FAILURES, Boundary
 from faunadb.node.audit import audited
 from faunadb.node.cluster.clock import ClusterClock
 from faunadb.node.cluster.disk_admission import DiskAdmission, append_cost
@@ -172,7 +173,10 @@ class Member:
 
         def finish(outcome: Outcome) -> None:
             self.tenant_admission.release(tenant, body_bytes)
-            reply(outcome)
+            try:
+                reply(outcome)
+            except Exception as error:  # noqa: BLE001 - a failure boundary
+                FAILURES.contain(Boundary.REQUEST, error)
 
         return self.router.submit(query, finish)
 
@@ -242,6 +246,7 @@ class Member:
             self._update_readiness()
             self.router.tick(is_behind=self.readiness.is_behind)
             self.reads.pending.drop_expired(self._clock.monotonic_s())
+            self.reads.probe()
             self.leadership.tick()
 
     def received(self, nonce: bytes, message: Message) -> None:

@@ -102,6 +102,13 @@ class AdminService(MemberAdmin):
             raise AdminError("waiting", "the data directory is empty; there is no snapshot")
         if not running.node.member.core.storage.has_state:
             raise AdminError("unavailable", "this member has no state; use another member")
+        backoff = running.snapshots.block_reader.backoffs[Purpose.BACKUP]
+        if wait_s := backoff.remaining_s:
+            raise AdminError(
+                "unavailable",
+                f"this member failed to copy its state: {backoff.reason}; see internal_error in "
+                f"its log, and retry in {wait_s} s or use another member",
+            )
         if fresh:
             await self.catch_up()
         if not running.directory.has_state:

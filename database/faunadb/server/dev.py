@@ -24,7 +24,7 @@ from faunadb.server.bootstrap import DirectoryOpener
 from faunadb.server.database import MemberDatabase
 from faunadb.server.process.descriptors import claim_descriptors
 from faunadb.server.process.exit_codes import USAGE, fail
-from faunadb.server.process.log import Logger
+from faunadb.server.process.log import Logger, log_failures
 from faunadb.server.process.memory import current_plan
 from faunadb.server.runtime import RunningMember
 from faunadb.server.settings import Address, MemberSettings, Tuning
@@ -128,6 +128,7 @@ async def run_dev(settings: MemberSettings, secret: str, on_ready: Callable[[str
         transfer=None,
         memory=memory,
     )
+    log_failures(running.logger)
     database = MemberDatabase("http", settings.client_listen.port)
     audit = Logger(settings.log_format, settings.name).audit
     http_server = HttpServer(

@@ -21,6 +21,7 @@ from faunadb.api.live.session import LiveStatistics
 from faunadb.api.transport.server_state import ServerState
 from faunadb.cache import CACHES, MEMO
 from faunadb.disk.stream.brake import COMPACTION
+from faunadb.failures import FAILURES
 from faunadb.histogram import BUCKET_BOUNDS_S, Histogram
 from faunadb.net.tls import Credentials
 from faunadb.node.admin.fencing import fencing_report
@@ -105,6 +106,7 @@ class _Collector:
             failures.add_metric([kind], float(count))
         yield failures
         yield self._audit_budgets()
+        yield _contained_failures()
         yield _counter(
             "export_documents",
             "Documents and credentials that this member has sent for exports.",
@@ -162,6 +164,17 @@ class _RootSecretCollector:
             "1 while the root secret file is unusable and the previous secrets remain in force.",
             bool(self._secrets.file_error),
         )
+
+
+def _contained_failures() -> Metric:
+    failures = CounterMetricFamily(
+        "faunadb_contained_failures",
+        "Unexpected errors that ended one piece of work, such as a query or a backup.",
+        labels=["boundary"],
+    )
+    for boundary, count in FAILURES.totals.items():
+        failures.add_metric([boundary.value], float(count))
+    return failures
 
 
 def _request_metrics(http_state: ServerState) -> Iterator[Metric]:

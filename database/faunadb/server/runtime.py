@@ -16,6 +16,7 @@ import sys
 import time
 import traceback
 from collections.abc import Callable, Sequence
+from functools import partial
 
 from faunadb.cache import CACHES, MEMO
 from faunadb.disk import diverged_marker
@@ -23,6 +24,7 @@ from faunadb.disk.directory import DataDirectory
 from faunadb.disk.lmdb_engine import LmdbEngine, is_failed_state_write
 from faunadb.disk.wal.writer_thread import WalThread
 from faunadb.errors import Corrupt
+from faunadb.failures import FAILURES, Boundary
 from faunadb.fql.executor.cursors import KEY_BYTES
 from faunadb.node.driver import MemberDriver
 from faunadb.node.member import TICK_S, Member
@@ -44,7 +46,7 @@ from faunadb.server.process.exit_codes import (
     VOLUME_FULL_HINT,
     fail,
 )
-from faunadb.server.process.log import InternalErrorLog, Logger
+from faunadb.server.process.log import Logger
 from faunadb.server.process.memory import (
     LIMIT_BYTES_MIN,
     MIB,
@@ -105,7 +107,7 @@ class RunningMember:
             crashed=self._on_worker_crash,
             memory=memory,
         )
-        self.engine = _create_engine(settings, key, incarnation, logger, plan)
+        self.engine = _create_engine(settings, key, incarnation, plan)
         self.state = self._create_state(clock, random)
         self.wal = WalThread(
             self.directory.wal, self._loop.call_soon_threadsafe, self._on_persisted, self.fatal
@@ -176,6 +178,7 @@ class RunningMember:
 
     async def run(self) -> None:
         """Run the Raft ticker, the worker pool and the snapshot manager until cancelled."""
+        FAILURES.on_fatal = self.fatal
         configure_collector()
         if (limit_bytes := self.memory_plan.limit_bytes) < LIMIT_BYTES_MIN:
             message = (
@@ -321,7 +324,7 @@ def _apply_settings(member: Member, settings: MemberSettings) -> None:
 
 
 def _create_engine(
-    settings: MemberSettings, key: bytes, incarnation: bytes, logger: Logger, plan: MemoryPlan
+    settings: MemberSettings, key: bytes, incarnation: bytes, plan: MemoryPlan
 ) -> QueryEngine:
     """Return the member's query engine, and size the caches."""
     CACHES.bytes_max, MEMO.bytes_max = plan.shares["caches"], plan.cache_bytes_max
@@ -329,7 +332,7 @@ def _create_engine(
         key,
         incarnation,
         SystemRandom().bytes,
-        InternalErrorLog(logger),
+        partial(FAILURES.contain, Boundary.QUERY),
         programs_max=settings.tuning.query_cache_entries,
         cache_bytes_max=MEMO.bytes_max,
         typechecked=settings.typechecked,

@@ -45,7 +45,7 @@ from faunadb.server.monitoring.watchers import (
 from faunadb.server.peer_inbox import PeerInbox
 from faunadb.server.process.descriptors import claim_descriptors
 from faunadb.server.process.exit_codes import IO_ERROR, USAGE, fail
-from faunadb.server.process.log import Logger
+from faunadb.server.process.log import Logger, log_failures
 from faunadb.server.process.memory import (
     MemoryPlan,
     configure_malloc,
@@ -130,6 +130,7 @@ class MemberServer:
 
     async def run(self) -> None:
         """Serve until SIGTERM or SIGINT."""
+        log_failures(self._log)
         loop = asyncio.get_running_loop()
         for signal_number in (signal.SIGTERM, signal.SIGINT):
             loop.add_signal_handler(signal_number, self._stopped.set)

@@ -18,18 +18,23 @@ import resource
 import sys
 import threading
 import time
+from functools import partial
 from pathlib import Path
+
+import msgspec
 
 from faunadb.cache import MEMO
 from faunadb.disk.lmdb_engine import LmdbEngine
 from faunadb.disk.ports import DATA_NAME
 from faunadb.errors import Corrupt, FaunaError, InvalidRequest, TooManyPending, UnsupportedFormat
+from faunadb.failures import FAILURES, Boundary
 from faunadb.fql.executor.cursors import KEY_BYTES
 from faunadb.fql.runtime.budget import (
     RECURSION_LIMIT_DEEP,
     STACK_BYTES_DEEP,
 )
 from faunadb.node.query.engine import QueryEngine
+from faunadb.node.query.internal_error import INTERNAL_ERROR_RESPONSE
 from faunadb.node.query.sliced_reader import SlicedReader
 from faunadb.node.routing.error_codec import encode_refusal
 from faunadb.node.workers.jobs import evaluate_job
@@ -60,6 +65,7 @@ _RUN_SLICE_S = 0.015  # run time between two sleeps
 _SLEEP_RATIO = 1 / 3  # sleep time as a fraction of CPU time
 _SLEEP_PER_MEMBER_CPU = 4  # a member that uses a twelfth of a CPU gets the full sleep
 _SLEEP_S_MAX = 0.01
+_WRITE_FAILED = "The query's worker had an internal error. Nothing was applied. Retry the query."
 
 
 def run_worker(
@@ -77,11 +83,12 @@ def run_worker(
     sys.setrecursionlimit(RECURSION_LIMIT_DEEP)
     threading.stack_size(STACK_BYTES_DEEP)
     cursor_key = sys.stdin.buffer.read(KEY_BYTES)
+    FAILURES.report = InternalErrorLog(logger)
     engine = QueryEngine(
         cursor_key,
         incarnation,
         SystemRandom().bytes,
-        InternalErrorLog(logger),
+        partial(FAILURES.contain, Boundary.QUERY),
         cache_bytes_max=_CACHE_BYTES_MAX,
         typechecked=typechecked,
     )
@@ -162,8 +169,13 @@ class _Worker:
 
     def _answer(self, job: Job) -> tuple[bytes | bytearray, ...]:
         """Return the encoded result of a job."""
+        before = FAILURES.total
+
+        def encode(result: JobResult) -> tuple[bytes | bytearray, ...]:
+            return encode_result(msgspec.structs.replace(result, failures=FAILURES.total - before))
+
         try:
-            return encode_result(self._evaluate(job))
+            return encode(self._evaluate(job))
         except MemoryError:
             done = _error_result(self._out_of_memory, is_exhausted=True)
         except FaunaError as error:
@@ -172,7 +184,12 @@ class _Worker:
             raise  # the state is intact, and must not be replaced
         except Corrupt as error:
             done = JobResult(damage=error.detail)
-        return encode_result(done)
+        except Exception as error:  # noqa: BLE001 - a failure boundary
+            FAILURES.contain(Boundary.QUERY, error)
+            done = JobResult(INTERNAL_ERROR_RESPONSE, is_exhausted=True)
+            if job.term:  # The leader accepts a response only with the state that it was based on.
+                done = _error_result(TooManyPending(_WRITE_FAILED), is_exhausted=True)
+        return encode(done)
 
     def _evaluate(self, job: Job) -> JobResult:
         kv, clock = self._open(job.state), SystemClock()

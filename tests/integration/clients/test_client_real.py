@@ -17,6 +17,7 @@ from fauna_client import AsyncClient, Client, Document, Event, Module, QueryErro
 from faunadb_sim.history import Outcome
 from support.e2e.workload import Workload
 from support.process.cluster import SECRET, cluster, free_addresses
+from support.process.failure_logs import watch_log
 
 pytestmark = pytest.mark.process
 TIMEOUT_S = 60.0
@@ -40,6 +41,7 @@ class DevServer:
         listen = f"{self._address.host}:{self._address.client_port}"
         data = str(self._folder / "data")
         options = ["--listen", listen, "--data-dir", data, "--secret", self._secret]
+        watch_log(self._folder / "log")
         with (self._folder / "log").open("ab") as log:
             self._process = subprocess.Popen(
                 [sys.executable, "-m", "faunadb", "dev", *options],

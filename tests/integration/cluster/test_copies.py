@@ -14,7 +14,7 @@ import pytest
 from integration.backup.test_backup import backup_args
 from integration.cluster.test_slow_member import is_sending_snapshot
 from integration.disk.test_small_volumes import BLOB, query
-from support.process import short_log
+from support.process import broken_functions, short_log
 from support.process.cluster import (
     CONNECTION_ERRORS,
     Cluster,
@@ -193,3 +193,20 @@ def test_throttled_backup_ends_under_writes_that_exceed_its_limit(tmp_path: Path
             completed = run_program(*backup_args(members, "b1", *options))
 
         assert json.loads(completed.stdout)["index"] > before
+
+
+@pytest.mark.injects("snapshot")
+def test_leader_survives_a_snapshot_that_it_cannot_read(tmp_path: Path) -> None:
+    programs = {1: broken_functions.PROGRAM}
+    environments = {1: {broken_functions.FOLDER_VARIABLE: str(tmp_path)}}
+    with cluster(2, formed=False, programs=programs, environments=environments) as members:
+        leader, new = members.members
+        Cluster([leader], members.folder, members.cluster_id).form()
+        fill(leader)
+        (tmp_path / "copy").touch()
+        members.change_membership("add_learner", lambda _: {"id": 2, "name": new.address.name})
+        failures = 'faunadb_contained_failures_total{boundary="snapshot"}'
+        wait_until(lambda: leader.metric(failures), "the snapshot fails")
+        (tmp_path / "copy").unlink()
+
+        wait_until(lambda: " snapshot_installed " in new.log.read_text(), "it is sent again")

@@ -25,6 +25,7 @@ from typing import Any
 import pytest
 
 from support.process.cluster import DIE_WITH_PARENT, ROOT
+from support.process.failure_logs import watch_log
 from support.process.markers import needs_root
 
 pytestmark = [pytest.mark.process, needs_root]
@@ -71,6 +72,7 @@ def build_script(page: str, folder: Path) -> str:
             file = folder / f"terminal-{number}-{len(lines)}.sh"
             file.write_text(f"exec {block}")
             log = file.with_suffix(".log")
+            watch_log(log)
             servers[number] = f"bash {file} > {log} 2>&1 & pid{number}=$!"
             lines.append(servers[number])
             if server[1] == "dev":

@@ -36,6 +36,7 @@ from typing import Any, TypeVar
 
 from faunadb.cli.dev_ca import write_dev_ca
 from faunadb.net.tls import client_context
+from support.process.failure_logs import watch_log
 
 ROOT = Path(__file__).parents[3]
 LOGS = ROOT / ".run" / "logs" / "process"
@@ -127,6 +128,7 @@ class MemberProcess:
         assert self.process is None or self.process.poll() is not None, (
             "the member is already running"
         )
+        watch_log(self.log)
         with self.log.open("ab") as log:
             self.process = subprocess.Popen(
                 [*DIE_WITH_PARENT, *self.program, *self.arguments],

@@ -18,6 +18,7 @@ from support.process.cluster import (
     free_addresses,
     wait_until,
 )
+from support.process.failure_logs import watch_log
 
 START_S_MAX = 180.0
 
@@ -78,6 +79,8 @@ def dev_server(
     try:
         server = DevServer(process, log, listen)
         server.await_output("faunadb dev is ready")
+        for each in (log, *folder.glob("data/member-*.log")):
+            watch_log(each)
         yield server
     finally:
         process.kill()

@@ -9,7 +9,7 @@ import msgspec
 
 from faunadb.api.ports import Database, PingScope
 from faunadb.api.request import Request
-from faunadb.api.responses import Respond, Response, protocol_error, query_response
+from faunadb.api.responses import Respond, Response, contained, protocol_error, query_response
 from faunadb.fql.runtime.state import SERVER_ROLES
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.fql.wire.tagged import Format
@@ -55,7 +55,9 @@ class ClusterEndpoints:
             else:
                 respond(query_response(outcome, Format.TAGGED, ""))
 
-        self._database.submit(Query(SchemaCall(SchemaRequest("cluster")), caller=caller), reply)
+        self._database.submit(
+            Query(SchemaCall(SchemaRequest("cluster")), caller=caller), contained(respond, reply)
+        )
 
     def status(self, _request: Request, caller: Caller, respond: Respond) -> None:
         """Report the status of all members.
@@ -68,7 +70,7 @@ class ClusterEndpoints:
 
         is_root_secret = caller.claim is None and not caller.path and caller.role == "admin"
         if is_root_secret or self._database.is_root_admin_key(caller):
-            self._database.status(reply)
+            self._database.status(contained(respond, reply))
         else:
             text = "The cluster status requires an admin secret of the root database."
             respond(protocol_error(403, "forbidden", text))

@@ -9,7 +9,7 @@ import msgspec
 
 from faunadb.api.ports import Database
 from faunadb.api.request import Request
-from faunadb.api.responses import JSON, JSON_TYPE, Headers, Respond, Response
+from faunadb.api.responses import JSON, JSON_TYPE, Headers, Respond, Response, contained
 from faunadb.errors import FaunaError, Forbidden, Unauthorized
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.model.codec import QueryResponse
@@ -27,7 +27,9 @@ class EnvironmentEndpoint:
 
     def handle(self, _request: Request, caller: Caller, respond: Respond) -> None:
         query = Query(SchemaCall(_REQUEST), caller=caller)
-        self._database.submit(query, lambda outcome: respond(environment_response(outcome)))
+        self._database.submit(
+            query, contained(respond, lambda outcome: respond(environment_response(outcome)))
+        )
 
 
 def environment_response(outcome: Outcome) -> Response:

@@ -17,7 +17,14 @@ from faunadb.api.auth.header import verify_caller
 from faunadb.api.headers import TIMEOUT_MS_DEFAULT
 from faunadb.api.ports import Audit, Database
 from faunadb.api.request import Request
-from faunadb.api.responses import Respond, Response, error_response, protocol_error, query_response
+from faunadb.api.responses import (
+    Respond,
+    Response,
+    contained,
+    error_response,
+    protocol_error,
+    query_response,
+)
 from faunadb.errors import FaunaError, InvalidRequest, Unauthorized
 from faunadb.fql.wire.exports import ExportDetails, ExportRequest
 from faunadb.fql.wire.tagged import Format
@@ -59,7 +66,7 @@ class ExportEndpoints:
             self._failures.count_denial(outcome, query.source)
             respond(self._responses.response(export, outcome))
 
-        request.cancel = self._database.submit(query, reply)
+        request.cancel = self._database.submit(query, contained(respond, reply))
 
     def refuse(self, _request: Request, caller: Caller, respond: Respond) -> None:
         """Respond with `disabled_feature` if the secret is valid, and with its error otherwise."""

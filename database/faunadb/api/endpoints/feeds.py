@@ -12,7 +12,7 @@ from faunadb.api.auth.failures import FailedAuthentications
 from faunadb.api.headers import Options, read_feed_options
 from faunadb.api.ports import Database
 from faunadb.api.request import Request
-from faunadb.api.responses import Respond, Response, error_response
+from faunadb.api.responses import Respond, Response, contained, error_response
 from faunadb.errors import FaunaError, InvalidRequest, Malformed, Unauthorized
 from faunadb.fql.wire.event_cursors import decode_position
 from faunadb.model.codec import QueryResponse
@@ -46,7 +46,7 @@ class FeedEndpoint:
             else:
                 respond(feed_response(outcome))
 
-        request.cancel = self._database.submit(query, reply)
+        request.cancel = self._database.submit(query, contained(respond, reply))
 
 
 def feed_query(body: bytes, options: Options, caller: Caller) -> Query:

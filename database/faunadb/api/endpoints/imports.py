@@ -6,7 +6,7 @@ from faunadb.api.auth.failures import FailedAuthentications
 from faunadb.api.headers import TIMEOUT_MS_DEFAULT
 from faunadb.api.ports import Database
 from faunadb.api.request import Request
-from faunadb.api.responses import Respond, Response, query_response
+from faunadb.api.responses import Respond, Response, contained, query_response
 from faunadb.fql.wire.tagged import Format
 from faunadb.model.codec import QueryResponse
 from faunadb.node.requests import Bulk, Caller, Import, Outcome, Query
@@ -43,7 +43,7 @@ class ImportEndpoint:
             self._failures.count_denial(outcome, query.source)
             respond(self._response(outcome))
 
-        request.cancel = self._database.submit(query, reply)
+        request.cancel = self._database.submit(query, contained(respond, reply))
 
     def _response(self, outcome: Outcome) -> Response:
         """Return the result as the whole body, or an error in the format of `/query/1`."""

@@ -14,7 +14,7 @@ import msgspec
 
 from faunadb.api.ports import Database
 from faunadb.api.request import Request
-from faunadb.api.responses import Respond, Response, error_headers
+from faunadb.api.responses import Respond, Response, contained, error_headers
 from faunadb.errors import FaunaError, Unauthorized
 from faunadb.model.codec import QueryResponse
 from faunadb.model.times import format_nanos
@@ -65,7 +65,9 @@ class ProbeEndpoint:
 
     def handle(self, request: Request, caller: Caller, respond: Respond) -> None:
         query = Query(Fql(b'{"query":"null"}'), caller=caller)
-        request.cancel = self._database.submit(query, lambda each: respond(probe_response(each)))
+        request.cancel = self._database.submit(
+            query, contained(respond, lambda each: respond(probe_response(each)))
+        )
 
 
 def is_probe(method: str, path: str, body: bytes) -> bool:

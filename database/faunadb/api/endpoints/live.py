@@ -9,7 +9,7 @@ from faunadb.api.live.messages import parse_subscriptions
 from faunadb.api.live.scheduler import NULL_QUERY, LiveQueries
 from faunadb.api.live.session import LiveRequest, Session
 from faunadb.api.request import Request
-from faunadb.api.responses import Respond, StreamingResponse, query_response
+from faunadb.api.responses import Respond, StreamingResponse, contained, query_response
 from faunadb.node.requests import Caller, Fql, Outcome, Query
 
 
@@ -46,4 +46,4 @@ class LiveEndpoint:
             else:
                 respond(query_response(opened, options.format, options.tags))
 
-        request.cancel = self._live.start(live_request, on_opened)
+        request.cancel = self._live.start(live_request, contained(respond, on_opened))

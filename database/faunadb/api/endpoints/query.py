@@ -9,7 +9,7 @@ from faunadb.api.headers import read_options
 from faunadb.api.ports import Database
 from faunadb.api.query_statistics import QueryStatistics, SlowQuery
 from faunadb.api.request import Request
-from faunadb.api.responses import Respond, query_response
+from faunadb.api.responses import Respond, contained, query_response
 from faunadb.errors import DeadlineExceeded, InvalidRequest
 from faunadb.model.codec import QueryResponse
 from faunadb.node.requests import Caller, Fql, Outcome, Query
@@ -68,4 +68,4 @@ class QueryEndpoint:
             source=source,
             max_staleness_ms=options.max_staleness_ms,
         )
-        request.cancel = self._database.submit(query, reply)
+        request.cancel = self._database.submit(query, contained(respond, reply))

@@ -21,7 +21,7 @@ from faunadb.api.auth.failures import FailedAuthentications
 from faunadb.api.endpoints.ansi import colored
 from faunadb.api.ports import Database
 from faunadb.api.request import Request
-from faunadb.api.responses import Respond, Response, error_headers
+from faunadb.api.responses import Respond, Response, contained, error_headers
 from faunadb.errors import FaunaError, QueryError, Unauthorized
 from faunadb.fql.fsl.files import TOO_MANY_FILES
 from faunadb.fql.schema_api.endpoints import SchemaRequest
@@ -76,7 +76,7 @@ class SchemaEndpoints:
             self._failures.count_denial(outcome, query.source)
             respond(schema_response(schema_request, outcome, colors=colors))
 
-        request.cancel = self._database.submit(query, reply)
+        request.cancel = self._database.submit(query, contained(respond, reply))
 
 
 def parse_schema_request(

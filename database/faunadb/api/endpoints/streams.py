@@ -35,9 +35,18 @@ from faunadb.api.headers import Options
 from faunadb.api.limits import Limits
 from faunadb.api.ports import Database
 from faunadb.api.request import Request
-from faunadb.api.responses import Respond, Response, Sink, StreamingResponse, error_response
+from faunadb.api.responses import (
+    INTERNAL_ERROR,
+    Respond,
+    Response,
+    Sink,
+    StreamingResponse,
+    contained,
+    error_response,
+)
 from faunadb.cache import SizedCache
 from faunadb.errors import FaunaError, RateLimited, TooManyPending, Unavailable
+from faunadb.failures import FAILURES, Boundary
 from faunadb.fql.wire.event_cursors import decode_position, encode_position
 from faunadb.model.codec import QueryResponse
 from faunadb.node.query.routes import Route
@@ -162,7 +171,7 @@ class Streams:
             self.database.watch(stream.key_range, stream)
             respond(StreamingResponse(stream))
 
-        self.database.submit(query, on_opened)
+        self.database.submit(query, contained(respond, on_opened))
 
     @staticmethod
     def rejection(error: FaunaError) -> Response | StreamingResponse:
@@ -203,7 +212,7 @@ class Streams:
     def sweep(self, now_s: float) -> None:
         """Schedule the streams that wait for a status event or for memory. Called once a second."""
         for stream in list(self._open):
-            stream.tick(now_s)
+            stream.contain(stream.tick, now_s)
 
     def abort_all(self) -> None:
         """Abort all streams at shutdown, including those that are opened later."""
@@ -245,7 +254,7 @@ class Streams:
         while self._turns and self._loop.time() < until_s:
             (tenant, stream), began_s = self._turns.pop(), monotonic()
             self._ready.discard(stream)
-            stream.advance()
+            stream.contain(stream.advance)
             self._turns.charge(tenant, monotonic() - began_s)
         if self._turns and not self._scheduled:
             self._scheduled = True
@@ -382,6 +391,14 @@ class Stream:
 
     # ------------------------------------------------------------ producing events
 
+    def contain(self, step: Callable[..., None], *arguments: object) -> None:
+        """Call `step`. If it fails, abort the response, so that the driver resumes the stream."""
+        try:
+            step(*arguments)
+        except Exception as error:  # noqa: BLE001 - a failure boundary
+            FAILURES.contain(Boundary.SUBSCRIPTION, error)
+            self.on_state_replaced()
+
     def advance(self) -> None:
         """Start the next read, unless one is in progress or the client is behind."""
         sink = self._sink
@@ -454,7 +471,7 @@ class Stream:
     def _submit(self, request: FeedRequest, on_data: Callable[[bytes], None]) -> None:
         self._busy = True
         query = msgspec.structs.replace(self._query, kind=request, timeout_ms=READ_MS)
-        self._cancel = self._streams.read(query, partial(self._on_outcome, on_data))
+        self._cancel = self._streams.read(query, partial(self.contain, self._on_outcome, on_data))
 
     def _on_outcome(self, on_data: Callable[[bytes], None], outcome: Outcome) -> None:
         self._busy = False
@@ -463,6 +480,8 @@ class Stream:
         match outcome:
             case QueryResponse(http_status=HTTPStatus.OK):
                 on_data(outcome.data)
+            case QueryResponse(http_status=HTTPStatus.INTERNAL_SERVER_ERROR):
+                self._fail(*INTERNAL_ERROR)
             case Unavailable():
                 self.on_state_replaced()
             case FaunaError():

@@ -117,6 +117,9 @@ class _Subscription:
         if was_current:
             self.session.wake()
 
+    def on_failed(self) -> None:
+        self.session.fail()
+
     def is_outdated(self, ts: int) -> bool:
         return self.written_us > self.evaluated_us or self.expires_us <= ts or self.is_expiring
 
@@ -208,6 +211,10 @@ class Session:
         """End the response with `error` in an upcoming time slice."""
         self._error = self._error or error
         self.wake()
+
+    def fail(self) -> None:
+        """End the response after a contained failure."""
+        self.close(TooManyPending("The live queries ended with an internal error. Reconnect."))
 
     def on_state_replaced(self) -> None:
         self.close(TooManyPending("This member has replaced its state. Reconnect."))

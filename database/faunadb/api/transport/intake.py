@@ -18,6 +18,7 @@ from time import monotonic
 from typing import Protocol
 
 from faunadb.api.limits import GROWN_BUFFER_BYTES, Limits
+from faunadb.failures import FAILURES, Boundary
 from faunadb.node.tenants.budget import MemoryBudget, Refusal
 from faunadb.node.tenants.shares import Shares
 from faunadb.node.tenants.tenant import TenantPath
@@ -260,8 +261,7 @@ class Intake:
             self._parse(until_s)
         except Exception as error:  # noqa: BLE001 - must not affect the other connections in the lane
             self.abort()
-            context = {"message": "cannot process a client's input", "exception": error}
-            asyncio.get_running_loop().call_exception_handler(context)
+            FAILURES.contain(Boundary.REQUEST, error)
         self._is_queued = False
         if self._data:
             self._enqueue()

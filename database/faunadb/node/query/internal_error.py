@@ -4,9 +4,8 @@ The query fails with HTTP 500 and the member keeps running. This is safe because
 only the query's own view, which is discarded. If the member crashed instead, a client that retried
 the query would bring down one member after another.
 
-Note: only exception types that indicate a programming error are caught. Disk errors, checksum
-failures and storage engine errors still terminate the member (safety rule 18 in
-`docs/internals/safety.md`).
+Note: the engine also evaluates writes at the leader's tip, so it catches only the exception types
+that indicate a programming error. Reads and workers have a wider boundary (`failures.py`).
 """
 
 import struct

@@ -29,7 +29,9 @@ from faunadb.errors import (
     ResponseNotStored,
     TooManyPending,
 )
+from faunadb.failures import FAILURES, Boundary
 from faunadb.model.codec import QueryResponse, RequestId
+from faunadb.node.query.internal_error import INTERNAL_ERROR_RESPONSE
 from faunadb.node.requests import (
     CANCELLED,
     HOLD_WITHOUT_LEADER_S,
@@ -255,6 +257,9 @@ class Router:
                     pending.read_only = self._local_reads.is_read_only(pending.query)
                 except FaunaError as error:
                     self._finish(pending.call, error)
+                except Exception as error:  # noqa: BLE001 - a failure boundary
+                    FAILURES.contain(Boundary.QUERY, error)
+                    self._finish(pending.call, INTERNAL_ERROR_RESPONSE)
                 else:
                     self._dispatch(pending)
 

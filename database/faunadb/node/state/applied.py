@@ -23,6 +23,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from itertools import chain
 
+from faunadb.failures import mark_fatal
 from faunadb.model.codec import (
     FEATURE_LEVEL,
     Payload,
@@ -207,7 +208,12 @@ class AppliedState:
         """Add the applied entries to the overlay, or start a flush if it cannot hold one."""
         while self._overlay.last_index < self._applied:
             entry = self.unstored.entries[self._overlay.last_index - self.stored]
-            if not self._add_to_overlay(entry):
+            try:
+                is_added = self._add_to_overlay(entry)
+            except Exception as error:
+                mark_fatal(error)  # The caller can be a read.
+                raise
+            if not is_added:
                 self.start_flush()
                 break
         return self._overlay

@@ -9,6 +9,7 @@ from functools import partial
 import msgspec
 
 from faunadb.errors import Unauthorized
+from faunadb.failures import FAILURES, Boundary
 from faunadb.fql.auth.database_scope import select_database
 from faunadb.fql.runtime.budget import OverBudget
 from faunadb.model.codec import (
@@ -46,13 +47,16 @@ class Callers:
                 return not isinstance(entered, QueryResponse)
         except OverBudget:
             pass  # The role predicates are too expensive here, so check only the secret.
-        except INTERNAL_ERRORS as error:
-            self._engine.on_internal_error(error)
+        except Exception as error:  # noqa: BLE001 - a failure boundary
+            FAILURES.contain(Boundary.QUERY, error)
             return False
         try:
             return self.schema_at(caller, ts) is not None
         except OverBudget:
-            return False
+            pass
+        except Exception as error:  # noqa: BLE001 - a failure boundary
+            FAILURES.contain(Boundary.QUERY, error)
+        return False
 
     def is_root_admin_key(self, caller: Caller, now_us: int) -> bool:
         """Return whether `caller` is an admin key of the root database, by the applied state."""
@@ -78,8 +82,8 @@ class Callers:
                 return None if view is None else database_path(view.ancestors), secret
         except Unauthorized:
             pass
-        except INTERNAL_ERRORS as error:
-            self._engine.on_internal_error(error)
+        except Exception as error:  # noqa: BLE001 - a failure boundary
+            FAILURES.contain(Boundary.QUERY, error)
         return None, None
 
     def tenant_of(self, caller: Caller) -> Tenant:
@@ -88,8 +92,8 @@ class Callers:
             return ROOT_TENANT
         try:
             return self._state.tenants.find(caller)
-        except INTERNAL_ERRORS as error:
-            self._engine.on_internal_error(error)
+        except Exception as error:  # noqa: BLE001 - a failure boundary
+            FAILURES.contain(Boundary.QUERY, error)
             return UNVERIFIED
 
     def now_us(self) -> int:

@@ -8,6 +8,7 @@ between two transactions while the checkpoints are behind.
 import math
 from collections.abc import Callable, Generator, Iterator, Sequence
 
+from faunadb.failures import mark_fatal
 from faunadb.model.codec import written_pairs_count
 from faunadb.node.run_queue import SLICE_S
 from faunadb.node.tenants.budget import KEY_BYTES, WRITE_BYTES_MAX
@@ -120,6 +121,7 @@ class FlushQueue:
                     return
         except Exception as error:
             self._failure = error
+            mark_fatal(error)
             raise
 
     def _store_entries(self) -> Iterator[bool | None]:

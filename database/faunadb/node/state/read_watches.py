@@ -11,6 +11,7 @@ notification and process it later.
 from collections.abc import Sequence
 from typing import Protocol
 
+from faunadb.failures import FAILURES, Boundary
 from faunadb.fql.runtime.budget import OverBudget
 from faunadb.node.query.metered_reader import MeteredReader
 from faunadb.node.query.routes import next_write_us
@@ -25,6 +26,10 @@ class Watcher(Protocol):
 
     def on_written(self, ts: int) -> None:
         """Record that the transaction at `ts` microseconds may have written to the read set."""
+        ...
+
+    def on_failed(self) -> None:
+        """End the live query, because `on_written` has raised an exception."""
         ...
 
 
@@ -70,8 +75,16 @@ class ReadWatches:
 
     def applied(self, ts: int, writes: Sequence[tuple[bytes, bytes]]) -> None:
         """Notify the watchers affected by the transaction applied at `ts` microseconds."""
-        for watcher in self._index.affected_by(writes):
-            watcher.on_written(ts)
+        try:
+            for watcher in self._index.affected_by(writes):
+                try:
+                    watcher.on_written(ts)
+                except Exception as error:  # noqa: BLE001 - a failure boundary
+                    FAILURES.contain(Boundary.SUBSCRIPTION, error)
+                    watcher.on_failed()
+        except Exception as error:  # noqa: BLE001 - any watcher may have missed the transaction
+            FAILURES.contain(Boundary.SUBSCRIPTION, error)
+            self.state_replaced()
 
     def state_replaced(self) -> None:
         """Notify all clients, after a snapshot replaced the state."""

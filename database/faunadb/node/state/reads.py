@@ -10,6 +10,7 @@ from functools import partial
 from itertools import islice
 
 from faunadb.errors import DeadlineExceeded, InvalidRequest, TooManyPending
+from faunadb.failures import FAILURES, Boundary
 from faunadb.fql.runtime.budget import Budget, OverBudget
 from faunadb.fql.wire.request_body import check_nesting
 from faunadb.model.codec import QueryResponse
@@ -40,6 +41,7 @@ from faunadb.raft.core import Core
 from faunadb.raft.events import Role
 from faunadb.store.catalog.usage import usage_by_path
 from faunadb.store.keyspace.ports import Reader
+from faunadb.store.replicated.metadata import read_metadata
 
 DATABASES_REPORTED_MAX = 500
 
@@ -69,6 +71,17 @@ class LocalReads:
         self.pending = PendingReads[Read]()
         self.is_suspended = False
         self._suspensions = 0
+        self._probed_failures = FAILURES.total
+
+    def probe(self) -> None:
+        """After a contained failure, raise an exception if the state cannot be read at all.
+
+        The probe reads only the metadata, so no query, schema or document can make it fail.
+        """
+        if self._probed_failures != FAILURES.total:
+            self._probed_failures = FAILURES.total
+            with self._state.read() as reader:
+                read_metadata(reader)
 
     def suspend(self) -> None:
         """Fail the reads that have begun, because an empty store is about to replace the state."""
@@ -185,11 +198,19 @@ class LocalReads:
                 read.done(no_state_error())
             return
         revision = self._state.revision
-        with self._state.read() as stored:
-            outcomes = [
-                (read, self._try_read(stored, revision, read))
-                for read in self._state.run_queue.in_slice(reads, tenant_path, self._read_batch)
-            ]
+        due = self._state.run_queue.in_slice(reads, tenant_path, self._read_batch)
+        outcomes: list[tuple[Read, Outcome | NotReadOnly | None]] = []
+        try:
+            with self._state.read() as stored:
+                for read in due:
+                    try:
+                        outcomes.append((read, self._try_read(stored, revision, read)))
+                    except Exception as error:  # noqa: BLE001 - a failure boundary
+                        FAILURES.contain(Boundary.QUERY, error)
+                        outcomes.append((read, INTERNAL_ERROR_RESPONSE))
+        except Exception as error:  # noqa: BLE001 - the shared reader has failed
+            FAILURES.contain(Boundary.QUERY, error)
+            outcomes += [(read, INTERNAL_ERROR_RESPONSE) for read in due]
         for read, outcome in outcomes:
             if outcome is None:
                 self._read_in_worker(read)

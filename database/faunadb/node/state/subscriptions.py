@@ -17,6 +17,7 @@ from collections.abc import Callable, Iterable, Sequence
 from contextlib import AbstractContextManager
 from typing import Protocol
 
+from faunadb.failures import FAILURES, Boundary
 from faunadb.model.schema import Schema
 from faunadb.node.query.routes import Route, next_write_us
 from faunadb.node.state.route_index import ClauseIndex, DependencyIndex
@@ -54,7 +55,7 @@ class Subscriber(Protocol):
         ...
 
     def on_state_replaced(self) -> None:
-        """Handle the end of the subscription: the state was replaced and changes may be missing."""
+        """Handle the end of the subscription: it failed or the state was replaced."""
         ...
 
 
@@ -87,6 +88,7 @@ class Subscriptions:
         self._by_prefix: dict[bytes, dict[KeyRange, _Group]] = {}
         self._dependencies = DependencyIndex[tuple[_Group, Subscriber]]()
         self._keys_left = self._bytes_left = self._tests_left = 0  # for the current transaction
+        self._failed: list[tuple[KeyRange, Subscriber]] = []  # in the current transaction
 
     def __bool__(self) -> bool:
         """Return whether there are any subscribers."""
@@ -150,6 +152,17 @@ class Subscriptions:
         """Notify the subscribers affected by the transaction applied at `ts` microseconds."""
         if not self._by_prefix:
             return
+        try:
+            self._notify_groups(ts, writes)
+        except Exception as error:  # noqa: BLE001 - any subscriber may have missed the transaction
+            FAILURES.contain(Boundary.SUBSCRIPTION, error)
+            self.state_replaced()
+        while self._failed:
+            key_range, subscriber = self._failed.pop()
+            self.remove(key_range, subscriber)
+            subscriber.on_state_replaced()
+
+    def _notify_groups(self, ts: int, writes: Sequence[tuple[bytes, bytes]]) -> None:
         if self._dependencies:
             for group, subscriber in self._dependencies.outdated_by(ts, writes):
                 on_ended = group.subscribers[subscriber]
@@ -167,7 +180,14 @@ class Subscriptions:
             for key_range, group in self._by_prefix[head].items():
                 first, last = bisect_left(keys, key_range.start), bisect_left(keys, key_range.end)
                 if first < last:
-                    self._notify(group, ts, keys[first:last], key_range)
+                    try:
+                        self._notify(group, ts, keys[first:last], key_range)
+                    except Exception as error:  # noqa: BLE001 - a failure boundary
+                        self._fail(key_range, group.subscribers, error)
+
+    def _fail(self, key_range: KeyRange, failed: Iterable[Subscriber], error: Exception) -> None:
+        FAILURES.contain(Boundary.SUBSCRIPTION, error)
+        self._failed += [(key_range, subscriber) for subscriber in failed]
 
     def _notify(self, group: _Group, ts: int, keys: list[bytes], key_range: KeyRange) -> None:
         everyone: Iterable[Subscriber] = group.subscribers
@@ -177,12 +197,20 @@ class Subscriptions:
             if (routed := self._route(group, ts, changes)) is not None:
                 everyone = group.unrouted
                 for subscriber, own in routed.items():
-                    subscriber.on_changes(list(own))
+                    self._deliver(key_range, (subscriber,), list(own))
         else:
             count_max = 1 + max(subscriber.changes_max for subscriber in everyone)
             changes = changes_in(ts, keys, key_range, count_max=count_max)
-        for subscriber in everyone:
-            subscriber.on_changes(changes)
+        self._deliver(key_range, everyone, changes)
+
+    def _deliver(
+        self, key_range: KeyRange, subscribers: Iterable[Subscriber], changes: Sequence[Change]
+    ) -> None:
+        for subscriber in subscribers:
+            try:
+                subscriber.on_changes(changes)
+            except Exception as error:  # noqa: BLE001 - a failure boundary
+                self._fail(key_range, (subscriber,), error)
 
     def _route(
         self, group: _Group, ts: int, changes: Sequence[Change]

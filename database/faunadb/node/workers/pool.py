@@ -46,6 +46,7 @@ from typing import NamedTuple, TypeVar
 import msgspec
 
 from faunadb.errors import Corrupt, DeadlineExceeded, FaunaError, Malformed, TooManyPending
+from faunadb.failures import FAILURES, Boundary
 from faunadb.node.requests import CANCELLED, Query
 from faunadb.node.routing.error_codec import decode_refusal
 from faunadb.node.tenants.budget import SMALL_BYTES, WRITE_BYTES_MAX, MemoryBudget, Refusal
@@ -329,6 +330,7 @@ class WorkerPool(Workers):
                     worker.is_exhausted = False  # an exhausted worker's result is small
                     return self._memory.refuse(refusal)
                 done = await self._read_result(worker, task, size)
+                FAILURES.totals[Boundary.QUERY] += done.failures
                 if done.damage:
                     return self._report_damage(job, done.damage)
                 outcome = decode_refusal(done.refusal) if done.response is None else done

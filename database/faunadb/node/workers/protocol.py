@@ -64,6 +64,7 @@ class JobResult(msgspec.Struct, frozen=True, array_like=True):
     damage: str = ""
     dead_ranges: tuple[tuple[bytes, bytes], ...] = ()
     object_bytes: int = 0
+    failures: int = 0  # those that the worker has contained and logged during the job
 
 
 class _Part(msgspec.Struct, frozen=True, array_like=True):

@@ -6,6 +6,7 @@ Each event is one line on standard error, with a level, a name and fields. The f
 Invariants: an event is exactly one line of at most `LINE_BYTES_MAX`, whatever its fields contain.
 """
 
+import asyncio
 import json
 import re
 import sys
@@ -13,8 +14,9 @@ import time
 import traceback
 from collections import Counter
 from pathlib import Path
-from typing import Literal, get_args
+from typing import Any, Literal, get_args
 
+from faunadb.failures import FAILURES, Boundary
 from faunadb.text import shortened
 
 LINE_BYTES_MAX = 16_000  # Container runtimes split longer lines.
@@ -82,16 +84,16 @@ def _shortened(value: object, characters_max: int) -> object:
 
 
 class InternalErrorLog:
-    """Logs internal errors in queries: the 1st, 10th, 100th, ... for each source location."""
+    """Logs contained failures: the 1st, 10th, 100th, ... for each boundary and source location."""
 
     def __init__(self, logger: Logger) -> None:
         self._logger = logger
-        self._counts: Counter[tuple[str, int]] = Counter()  # bounded by the number of source lines
+        self._counts: Counter[tuple[object, ...]] = Counter()  # bounded by the source lines
 
-    def __call__(self, error: Exception) -> None:
+    def __call__(self, boundary: Boundary, error: Exception) -> None:
         """Count `error` and, if it is due, log it with its innermost stack frames."""
         frames = traceback.extract_tb(error.__traceback__)
-        location = frames[-1].filename, frames[-1].lineno or 0
+        location = boundary, *((frame.filename, frame.lineno) for frame in frames[-1:])
         self._counts[location] += 1
         count = self._counts[location]
         if str(count).strip("0") == "1":
@@ -99,5 +101,24 @@ class InternalErrorLog:
                 f"{Path(c.filename).name}:{c.lineno}" for c in frames[:-STACK_FRAMES_MAX:-1]
             )
             self._logger.event(
-                "internal_error", level="error", error=repr(error)[:200], stack=stack, count=count
+                "internal_error",
+                level="error",
+                boundary=boundary,
+                error=repr(error)[:200],
+                stack=stack,
+                count=count,
             )
+
+
+def log_failures(logger: Logger) -> None:
+    """Log contained failures from now on, including those that reach the running event loop."""
+    FAILURES.report = InternalErrorLog(logger)
+    asyncio.get_running_loop().set_exception_handler(_on_loop_exception)
+
+
+def _on_loop_exception(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+    error = context.get("exception")
+    if isinstance(error, Exception) and not isinstance(error, OSError):  # not a lost connection
+        FAILURES.contain(Boundary.CALLBACK, error)
+    else:
+        loop.default_exception_handler(context)

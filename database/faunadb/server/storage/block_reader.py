@@ -7,26 +7,31 @@ of entries would make the transfer longer without making it cheaper.
 
 import asyncio
 import time
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import aclosing
 
 from faunadb.disk.stream.blocks import LENGTH, encode
-from faunadb.disk.stream.outgoing import StreamAborted, Transfer
+from faunadb.disk.stream.outgoing import Purpose, StreamAborted, Transfer
 from faunadb.disk.stream.sender import BlockRead
-from faunadb.errors import Corrupt
+from faunadb.failures import Boundary
+from faunadb.server.storage.backoff import Backoff
 
 EMPTY_BLOCK_PAUSE_S = 0.02  # while the state has not reached the index that the receiver needs
 
 
 class BlockReader:
-    """Reads blocks. `on_fatal` is called if the state is damaged, and must end the process.
+    """Reads blocks. A transfer may begin only when the pause in `backoffs` has ended.
 
     `sent_bytes` is the total size of the blocks that it has yielded.
     """
 
-    def __init__(self, on_fatal: Callable[[BaseException], None]) -> None:
-        self._on_fatal, self.sent_bytes = on_fatal, 0
+    def __init__(self) -> None:
+        self.sent_bytes = 0
+        self.backoffs = {
+            Purpose.BACKUP: Backoff(Boundary.BACKUP, time.monotonic),
+            Purpose.MEMBER: Backoff(Boundary.SNAPSHOT, time.monotonic),
+        }
         self._executor = ThreadPoolExecutor(1, "blocks")
 
     async def blocks(self, transfer: Transfer) -> AsyncGenerator[bytes, None]:
@@ -46,15 +51,16 @@ class BlockReader:
                     await asyncio.sleep(EMPTY_BLOCK_PAUSE_S)
         except StreamAborted as error:
             raise ConnectionError(str(error)) from error
-        except (Corrupt, OSError) as error:
-            self._on_fatal(error)
-            raise
+        except Exception as error:
+            self.backoffs[transfer.purpose].fail(error)
+            raise ConnectionError(f"cannot read the state: {error!r}") from error
 
     async def download(self, transfer: Transfer) -> AsyncGenerator[bytes, None]:
         """Yield each block after its length."""
         async with aclosing(self.blocks(transfer)) as blocks:
             async for data in blocks:
                 yield LENGTH.pack(len(data)) + data
+        self.backoffs[transfer.purpose].reset()
 
     async def finish_reads(self) -> None:
         """Wait for the reads that have begun, so that a replaced state can be closed."""

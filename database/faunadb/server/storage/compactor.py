@@ -15,6 +15,7 @@ checkpoint (safety rule 30 in `docs/internals/safety.md`).
 
 import sys
 from collections.abc import Callable, Generator, Iterator
+from contextlib import closing, contextmanager
 from enum import Enum, auto
 from functools import partial
 from typing import Literal
@@ -27,6 +28,7 @@ from faunadb.disk.stream.outgoing import OutgoingTransfers, Purpose, StreamAbort
 from faunadb.disk.stream.receiver import Receiver
 from faunadb.disk.stream.sender import BlockRead
 from faunadb.errors import Corrupt
+from faunadb.failures import FAILURES, Boundary
 from faunadb.raft.records import decode_records
 from faunadb.state_machine import StateMachine
 from faunadb.store.replicated.metadata import read_metadata
@@ -89,20 +91,18 @@ class Compactor:
     def run(self, is_cancelled: Callable[[], bool]) -> Iterator[Step]:
         """Compact the state. Raises `Corrupt` if it is damaged.
 
-        A failure to write the new file only ends the compaction and sets `error`. A request stays
-        pending if the compaction is cancelled.
+        Any other failure before the switch only ends the compaction and sets `error`. A request
+        stays pending if the compaction is cancelled.
         """
         directory = self._directory
         self.is_running, self.error = True, ""
-        yield partial(self._attempt, self._create)
+        is_complete = False
+        with self._boundary():
+            yield from _blocking(self._create)
+            assert self._built is not None
+            with closing(self._outgoing.open(Purpose.COMPACTION, Position())) as transfer:
+                is_complete = yield from self._fill(transfer, self._built.engine, is_cancelled)
         if (built := self._built) is not None:
-            transfer = self._outgoing.open(Purpose.COMPACTION, Position())
-            try:
-                is_complete = yield from self._fill(transfer, built.engine, is_cancelled)
-            except StreamAborted as error:
-                is_complete = False
-                self.fail(f"the compaction was aborted: {error}")
-            transfer.close()
             self._outgoing.brakes.release(COMPACTION)
             self._built, self._catch_up_steps = None, 0
             if is_complete:
@@ -112,7 +112,8 @@ class Compactor:
                 yield Pause.SWITCHED
                 self.is_requested, self.completed = False, self.completed + 1
             else:
-                yield partial(directory.discard_state, built)
+                with self._boundary():
+                    yield from _blocking(partial(directory.discard_state, built))
         self.is_running = False
 
     def _fill(
@@ -123,19 +124,19 @@ class Compactor:
         synced_bytes = 0
         while not (self.error or is_cancelled()):
             read, is_verified = transfer.begin_block(), receiver.record is not None
-            copy = partial(self._attempt, partial(_copy, read, receiver, target))
+            copy = partial(_copy, read, receiver, target)
             is_near = is_verified and read.reaches_source(LAST_BLOCK_BYTES_MAX)
             if is_near and not self._directory.state.is_writing:
                 copy()
-                return not self.error
-            yield copy
+                return True
+            yield from _blocking(copy)
             transfer.end_block(read)
             self._outgoing.brakes.count(COMPACTION, read.work_bytes)
             self._catch_up_steps += is_verified and read.position.applied == read.source_index
             if read.is_last or target.written_bytes() - synced_bytes >= PACE_BYTES:
                 # One sync of the whole file would delay the WAL's.
                 synced_bytes = target.written_bytes()
-                yield partial(self._attempt, target.force_sync)
+                yield from _blocking(target.force_sync)
             elif read.passed_bytes or not read.entries_bytes:
                 yield Pause.YIELD
         return False
@@ -143,17 +144,37 @@ class Compactor:
     def _create(self) -> None:
         self._built = self._directory.create_state()
 
-    def _attempt(self, work: Callable[[], None]) -> None:
+    @contextmanager
+    def _boundary(self) -> Iterator[None]:
         try:
-            work()
-        except OSError as error:
-            self.fail(f"cannot write the new state file: {error}")
+            yield
         except StreamAborted as error:
             self.fail(f"the compaction was aborted: {error}")
+        except Exception as error:  # noqa: BLE001 - a failure boundary
+            FAILURES.contain(Boundary.COMPACTION, error)
+            if isinstance(error, OSError):
+                self.fail(f"cannot write the new state file: {error}")
+            else:
+                self.fail(f"cannot copy the state: {error!r}; see internal_error in the log")
 
     def _stored_bytes(self) -> int:
         with self._directory.engine.read() as reader:
             return read_metadata(reader).stored_bytes
+
+
+def _blocking(work: Callable[[], None]) -> Iterator[Step]:
+    """Yield `work` as a step, and then raise its exception on the event loop."""
+    errors: list[Exception] = []
+
+    def step() -> None:
+        try:
+            work()
+        except Exception as error:  # noqa: BLE001 - raised below
+            errors.append(error)
+
+    yield step
+    if errors:
+        raise errors.pop()
 
 
 def _copy(read: BlockRead, receiver: Receiver, target: Engine) -> None:

@@ -19,7 +19,7 @@ from typing import Protocol, TypeVar
 
 from faunadb.disk.directory import DataDirectory
 from faunadb.disk.scrub.batches import Scrub
-from faunadb.disk.stream.outgoing import OutgoingTransfers
+from faunadb.disk.stream.outgoing import OutgoingTransfers, Purpose
 from faunadb.disk.stream.progress import CopyProgress
 from faunadb.disk.stream.sender import RecentLog
 from faunadb.disk.wal.writer import LOG_MEMORY_BYTES
@@ -81,7 +81,7 @@ class StorageManager:
         self._transfer, self._swapped = transfer, swapped
         self._act, self._on_fatal = act, on_fatal
         self._executor = ThreadPoolExecutor(1, "snapshots")
-        self.block_reader = BlockReader(on_fatal)
+        self.block_reader = BlockReader()
         self.scrubber = Scrubber(Scrub(directory.state, directory.checkpoints, time.time), act)
         self._may_compact = asyncio.Event()
         self._sends = asyncio.Queue[tuple[SendSnapshot, Callable[[bool], None]]](SENDS_QUEUED_MAX)
@@ -185,7 +185,7 @@ class StorageManager:
     # ------------------------------------------------------------ background tasks
 
     async def run(self) -> None:
-        """Run the background tasks until cancelled. Corruption and I/O errors are fatal."""
+        """Run the background tasks until cancelled. An error that ends one of them is fatal."""
         loop = asyncio.get_running_loop()
         try:
             async with asyncio.TaskGroup() as group:
@@ -223,8 +223,15 @@ class StorageManager:
     async def _send_loop(self) -> None:
         while True:
             request, done = await self._sends.get()
-            ok = self._transfer is not None and await self._transfer(request)
-            self._act(partial(done, ok))
+            backoff, is_stored = self.block_reader.backoffs[Purpose.MEMBER], False
+            try:
+                if self._transfer is not None and not backoff.remaining_s:
+                    is_stored = await self._transfer(request)
+            except Exception as error:  # noqa: BLE001 - a failure boundary
+                backoff.fail(error)
+            if is_stored:
+                backoff.reset()
+            self._act(partial(done, is_stored))  # After a failure, the leader asks the next source.
 
     async def _replace_loop(self, loop: asyncio.AbstractEventLoop) -> None:
         while True:

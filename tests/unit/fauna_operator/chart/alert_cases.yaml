@@ -534,12 +534,13 @@ FaunaMemberInternalErrors:
   - name: a new error
     at: 2
     series:
-      faunadb_internal_errors_total{MEMBER}: 0 0 1
+      faunadb_contained_failures_total{MEMBER, boundary="backup"}: 0 0 1
+      faunadb_contained_failures_total{MEMBER, boundary="query"}: 0
     fires: MEMBER
   - name: an old error
     at: 2
     series:
-      faunadb_internal_errors_total{MEMBER}: 1
+      faunadb_contained_failures_total{MEMBER, boundary="query"}: 1
 
 FaunaClusterTimeOffset:
   - name: ahead, and only the namesake was restored

@@ -110,7 +110,7 @@ class FakeMember:
         self.requests: list[tuple[Position, bool]] = []
         self.history = History(in_memory(), Random(1))
         self._outgoing = self.history.outgoing(SenderLimits(pairs_bytes=3000))
-        self.reader = BlockReader(lambda error: pytest.fail(str(error)))
+        self.reader = BlockReader()
 
     async def cluster(self) -> ClusterReport:
         return self.cluster_report

@@ -7,6 +7,7 @@ import time
 from collections.abc import Callable, Iterator
 from random import Random
 from typing import Any
+from unittest.mock import Mock, patch
 
 import h2.config
 import h2.connection
@@ -19,6 +20,7 @@ from faunadb.api.limits import Limits
 from faunadb.errors import InvalidRequest, TooManyPending
 from faunadb.fql.wire.event_cursors import encode_position
 from faunadb.model.codec import QueryResponse
+from faunadb.node.query.internal_error import INTERNAL_ERROR_RESPONSE
 from faunadb.store.history.changes import ORDINAL_MAX
 from support.http_server import ServerThread, running_server
 
@@ -506,3 +508,27 @@ def test_error_event_is_followed_by_a_clean_end(server: ServerThread) -> None:
         while stream not in client.ended:
             client.receive()
         assert "ended" == client.ended[stream]
+
+
+@pytest.mark.injects("subscription")
+@pytest.mark.parametrize("step", ["on_changes", "_read", "_on_page"])
+def test_failed_stream_is_aborted_alone(server: ServerThread, step: str) -> None:
+    with open_stream(server) as failing, open_stream(server) as other:
+        write_documents(server, 2000, 1)
+        assert failing.next() == other.next()
+        (groups,) = server.database.subscriptions._by_prefix.values()
+        (group,) = groups.values()
+        setattr(next(iter(group.subscribers)), step, Mock(side_effect=KeyError))
+        write_documents(server, 2001, 2)
+
+        assert 2001 == other.next()["txn_ts"]
+        with pytest.raises((EOFError, ConnectionError)):
+            failing.next()
+
+
+def test_failed_read_of_a_stream_is_an_internal_error(server: ServerThread) -> None:
+    def fail(_: object, reply: Callable[[QueryResponse], None]) -> None:
+        reply(INTERNAL_ERROR_RESPONSE)
+
+    with patch.object(server.database, "read_here", fail), open_stream(server) as reader:
+        assert "internal_error" == reader.next()["error"]["code"]

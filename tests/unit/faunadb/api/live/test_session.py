@@ -4,6 +4,7 @@ import asyncio
 import json
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
@@ -564,3 +565,23 @@ def test_malformed_request_is_refused(subscriptions: object) -> None:
 def test_invalid_json_is_refused(body: bytes) -> None:
     with pytest.raises(InvalidRequest):
         parse_subscriptions(body)
+
+
+@pytest.mark.injects("subscription")
+@pytest.mark.parametrize("step", ["_Subscription.on_written", "Session._begin_round"])
+def test_failed_session_ends_alone(world: World, step: str) -> None:
+    failing, other = world.watch(count=COUNT), world.watch(count="User.all().count()")
+    with patch(f"{session.__name__}.{step}", side_effect=KeyError):
+        world.write("Todo.create({})")
+
+    assert (429, True) == (failing.messages[-1]["status"], failing.has_ended)
+    assert not other.has_ended
+
+
+@pytest.mark.injects("subscription")
+def test_failed_search_for_watchers_ends_every_session(world: World) -> None:
+    client = world.watch(count=COUNT)
+    with patch.object(world.leader.state.watches._index, "affected_by", side_effect=KeyError):
+        world.write("Todo.create({})")
+
+    assert client.has_ended

@@ -4,7 +4,6 @@ import asyncio
 import base64
 import gc
 import tracemalloc
-from typing import Any
 
 import h2.connection
 import pytest
@@ -72,24 +71,27 @@ def test_attempt_that_cannot_be_forwarded_is_rejected(digits: int) -> None:
     ],
     ids=["authentication", "route", "route after a probe"],
 )
+@pytest.mark.injects("request")
 def test_bug_in_a_route_is_500_and_releases_the_request(
-    monkeypatch: pytest.MonkeyPatch, broken: str, request_bytes: bytes
+    monkeypatch: pytest.MonkeyPatch,
+    contained_failures: list[object],
+    broken: str,
+    request_bytes: bytes,
 ) -> None:
-    """After a probe the route runs in a callback of the member, where an exception is fatal."""
+    """After a probe the route runs in a callback of the member."""
     monkeypatch.setattr(broken, lambda _: 1 // 0)
-    database, reported = FakeDatabase(), list[dict[str, Any]]()
+    database = FakeDatabase()
     database.knows_keys, database.held = False, []
 
     async def main() -> None:
         async with memory_server(database) as server:
-            asyncio.get_running_loop().set_exception_handler(lambda _, c: reported.append(c))
             connection = MemoryConnection(server)
             await connection.send(request_bytes)
             for query, reply in zip(database.queries, database.held or [], strict=True):
                 reply(database.evaluate(query))
 
             assert connection.take().startswith(b"HTTP/1.1 500")
-            assert (0, 1) == (server.state.gate.pending, len(reported))
+            assert (0, 1) == (server.state.gate.pending, len(contained_failures))
 
     asyncio.run(main())
 

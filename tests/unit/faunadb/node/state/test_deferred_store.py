@@ -58,7 +58,7 @@ def test_reads_after_each_write_cause_no_store_transaction(three: Cluster) -> No
 def test_failed_flush_is_not_retried_although_its_caller_survives(
     one: Host, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A status request starts a flush, and an error there only fails that request."""
+    """A status request can start a flush outside the driver."""
     before = settled(one)
     one.data("A.create({n: 1}).n")
     with monkeypatch.context() as patch:

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from itertools import count, islice
 from pathlib import Path
 from random import Random
+from unittest.mock import patch
 
 import pytest
 
@@ -154,6 +155,7 @@ def test_compaction_waits_for_an_open_write_transaction(tmp_path: Path) -> None:
     assert (1, history.pairs[-1]) == (compactor.completed, pairs_of(state))
 
 
+@pytest.mark.injects("compaction")
 def test_failure_to_write_the_copy_leaves_the_state_in_use() -> None:
     storage = filled_storage()
     engine = storage.opened.engine
@@ -171,3 +173,28 @@ def test_failure_to_write_the_copy_leaves_the_state_in_use() -> None:
     assert "cannot write the new state file" in compactor.error
     assert engine is storage.opened.engine
     assert "state-2" not in storage.disk.list("")
+
+
+@pytest.mark.injects("compaction")
+@pytest.mark.parametrize(
+    "step",
+    [
+        "directory.DataDirectory.create_state",
+        "stream.outgoing.OutgoingTransfers.open",
+        "stream.outgoing.Transfer.begin_block",
+        "stream.sender.BlockRead._read_pairs",
+        "stream.receiver.Receiver.add",
+        "stream.outgoing.Transfer.end_block",
+    ],
+)
+def test_exception_before_the_switch_discards_the_copy(step: str) -> None:
+    storage = filled_storage()
+    compactor, steps = start(storage)
+    with patch(f"faunadb.disk.{step}", side_effect=KeyError("injected")):
+        finish(storage, steps)
+
+    assert "injected" in compactor.error
+    assert "state-2" not in storage.disk.list("")
+    assert [] == compactor._outgoing.running
+    finish(storage, compactor.run(lambda: False))
+    assert 1 == compactor.completed

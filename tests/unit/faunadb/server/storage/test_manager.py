@@ -8,7 +8,7 @@ import threading
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from random import Random
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import AsyncMock, Mock, patch
 
 import pytest
 
@@ -19,12 +19,14 @@ from faunadb.disk.stream.outgoing import Purpose
 from faunadb.disk.stream.sender import SenderLimits
 from faunadb.disk.wal.writer import LOG_MEMORY_BYTES
 from faunadb.errors import Corrupt
+from faunadb.failures import Boundary
 from faunadb.node.cluster.compaction_scheduler import CompactionStage
 from faunadb.ports import LogRestart, SpaceVerdict, WriteCost
 from faunadb.raft.entries import Index, MemberId, SnapshotMeta
 from faunadb.raft.events import SendSnapshot, Write
+from faunadb.server.storage.backoff import Backoff
 from faunadb.server.storage.manager import StorageManager, Transfer
-from faunadb.server.storage.policy import HELD_SEGMENTS_MIN
+from faunadb.server.storage.policy import COMPACTION_RETRY_TICKS, HELD_SEGMENTS_MIN
 from faunadb.store.keyspace.ports import KeyValue
 from faunadb_sim.disk import SimDisk
 from support.disk.member import Storage
@@ -403,3 +405,33 @@ def test_checksum_mismatch_in_the_state_is_fatal() -> None:
         assert ["state"] == [getattr(error, "reason", "") for error in harness.fatal]
 
     asyncio.run(run())
+
+
+@pytest.mark.injects("snapshot")
+def test_failed_snapshot_is_not_sent_again_before_a_pause() -> None:
+    async def run() -> None:
+        async with running(Harness()) as harness:
+            manager, results, clock = harness.manager, asyncio.Queue[bool](), Mock()
+            manager.block_reader.backoffs[Purpose.MEMBER] = Backoff(Boundary.SNAPSHOT, clock)
+            manager._transfer = AsyncMock(side_effect=[KeyError, True])
+            for clock.return_value, is_stored in (0, False), (1, False), (2, True):
+                manager.send(Mock(), results.put_nowait)
+                assert is_stored == await results.get()
+
+    asyncio.run(run())
+
+
+@pytest.mark.injects("compaction")
+def test_failed_compaction_does_not_start_by_itself_before_a_pause() -> None:
+    harness, allowed = Harness(), list[bool]()
+    policy = harness.manager.policy
+    with patch.object(harness.directory, "create_state", side_effect=KeyError):
+        for step in policy.compact():
+            assert callable(step)
+            step()
+    for _ in range(COMPACTION_RETRY_TICKS + 1):
+        harness.tick(may_start=True)
+        assert policy.admission is not None
+        allowed.append(policy.admission.space.may_compact)
+
+    assert COMPACTION_RETRY_TICKS == allowed.index(True)
