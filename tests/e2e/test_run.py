@@ -20,6 +20,8 @@ def output(
     capsys: pytest.CaptureFixture[str],
 ) -> Iterator[str]:
     """The output of the demo, with `tmp_path` in place of the checkout."""
+    if kubernetes.provider == "named":
+        pytest.skip("the demo changes the namespace `default` of the cluster")
     monkeypatch.setenv("FAUNA_RUN", str(run_output.fake_checkout(tmp_path)))
     try:
         __main__.present(kubernetes)

@@ -7,6 +7,7 @@ the clusters of this checkout. `down` removes them, including what an interrupte
 Invariants: `down` needs only the standard library. A test runs the commands that `up` suggests.
 """
 
+import os
 import shlex
 import shutil
 import sys
@@ -21,6 +22,7 @@ from devcluster.paths import run_folder
 from devcluster.progress import say, stage
 from devcluster.providers import lifecycle
 from devcluster.providers.kind.cluster import CONFIG_FILE
+from devcluster.select_provider import NAMED
 from devcluster.tools import remove_go_build_cache
 
 NODES = 3
@@ -45,7 +47,16 @@ The database is in the namespace `default`. `make down` removes the cluster.
 
 
 def up() -> None:
-    """Start the cluster and deploy the sample database."""
+    """Start the cluster and deploy the sample database.
+
+    An existing cluster is refused, because `present` restricts the namespace `default`, overwrites
+    the CRDs and opens a NodePort, and `down` could not undo that.
+    """
+    if os.environ.get(NAMED):
+        raise Unavailable(
+            f"`make run` does not change an existing cluster, and {NAMED} is only for the tests."
+            f" Unset it to start a local cluster, or {requirements.USE_EXISTING}."
+        )
     requirements.check()
     with stage("preparing Kubernetes"):
         cluster = lifecycle.up(cluster_folder(), NODES)

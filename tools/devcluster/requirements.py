@@ -27,7 +27,8 @@ VENV_DISK_BYTES = 1 * GIB
 TOOLS_DISK_BYTES = 3 * GIB
 GO_BUILD_DISK_BYTES = 7 * GIB  # Go's module and build caches, deleted after the build.
 DOCKER_DATA = Path("/var/lib/docker")
-ALTERNATIVES = f"start Docker, or set {NAMED} to use an existing cluster"
+USE_EXISTING = "follow docs/tutorials/kubernetes.md to install on an existing cluster"
+ALTERNATIVES = f"start Docker, or {USE_EXISTING}"
 
 
 @dataclass(frozen=True)

@@ -70,6 +70,18 @@ def test_local_cluster_needs_unrestricted_root_on_linux(
     (missing,) = requirements.missing_access(Provider.LOCAL)
 
     assert missing.startswith(expected)
+    assert NAMED not in missing
+
+
+def test_make_run_refuses_an_existing_cluster_before_contacting_it(
+    machine: pytest.MonkeyPatch, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    (tmp_path / "kubeconfig").touch()
+    machine.setenv(NAMED, str(tmp_path / "kubeconfig"))
+    machine.setattr(lifecycle, "up", lambda *_: pytest.fail("the cluster was contacted"))
+
+    assert 69 == __main__.main(["up"])
+    assert "docs/tutorials/kubernetes.md" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("chosen", [Provider.KIND, Provider.NAMED])
