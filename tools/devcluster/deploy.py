@@ -48,13 +48,14 @@ def install_operator(
     namespaces.
     """
     repository, _, tag = cluster.images["fauna-operator"].rpartition(":")
-    settings = [f"image.repository={repository}", f"image.tag={tag}", f"replicas={replicas}"]
+    settings = [f"image.repository={repository}", f"replicas={replicas}"]
     settings += [f"watchNamespaces[{at}]={name}" for at, name in enumerate(watch)]
     settings += ["admissionPolicies.enabled=false", "crds.install=false"]
     rendered = run(
         ensure(HELM),
         *("template", OPERATOR, str(REPOSITORY / "charts" / OPERATOR), "--namespace", namespace),
         *("--kube-version", KUBERNETES_VERSION),
+        *("--set-string", f"image.tag={tag}"),  # a tag may consist of digits
         *(word for each in settings for word in ("--set", each)),
     )
     cluster.kubectl(*SERVER_SIDE, stdin=rendered)

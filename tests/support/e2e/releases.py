@@ -61,10 +61,10 @@ class Release:
     def upgrade(self, *settings: str, chart: Path = CHART) -> str:
         """Install or upgrade with the image built from this checkout, and return Helm's output."""
         repository, _, tag = self.cluster.images[NAME].rpartition(":")
-        values = [f"image.repository={repository}", f"image.tag={tag}", *settings]
+        values = [f"image.repository={repository}", *settings]
         return self.helm(
             *("upgrade", "--install", NAME, str(chart), "--take-ownership"),
-            *("--wait", "--timeout", "240s"),
+            *("--wait", "--timeout", "240s", "--set-string", f"image.tag={tag}"),
             *(argument for each in values for argument in ("--set", each)),
         )
 
