@@ -14,37 +14,34 @@ FROM ${WORKSHOP_IMAGE} AS workshop
 # Settings for a private package index. They are not stored in the final images.
 ARG PIP_INDEX_URL=
 ARG PIP_CERT=
+# Bytecode is validated by hash, because an image may not preserve modification times.
 ENV PIP_INDEX_URL=${PIP_INDEX_URL} \
     PIP_CERT=${PIP_CERT} \
-    PIP_DISABLE_PIP_VERSION_CHECK=1 \
-    PIP_NO_CACHE_DIR=1 \
-    PIP_ROOT_USER_ACTION=ignore
+    PYC_INVALIDATION_MODE=CHECKED_HASH \
+    INSTALL="/opt/build/bin/python run_uv.py install --quiet --no-cache --only-binary :all:"
 WORKDIR /work
-COPY requirements/build.txt ./
-RUN python3 -m venv /opt/pip \
- && /opt/pip/bin/pip install --quiet --require-hashes --only-binary :all: -r build.txt \
+COPY requirements/uv.txt tools/devcluster/run_uv.py ./
+RUN python3 -m venv /opt/build \
+ && /opt/build/bin/pip install --quiet --disable-pip-version-check --no-cache-dir --require-hashes --only-binary :all: -r uv.txt \
  && python3 -m venv --without-pip /opt/fauna
 
 FROM workshop AS server-dependencies
 COPY requirements/faunadb.txt ./
-RUN /opt/pip/bin/pip --python /opt/fauna/bin/python install --quiet --require-hashes --only-binary :all: -r faunadb.txt
+RUN $INSTALL --python /opt/fauna --compile-bytecode --require-hashes -r faunadb.txt
 
 FROM workshop AS operator-dependencies
 COPY requirements/fauna-operator.txt ./
-RUN /opt/pip/bin/pip --python /opt/fauna/bin/python install --quiet --require-hashes --only-binary :all: -r fauna-operator.txt
+RUN $INSTALL --python /opt/fauna --compile-bytecode --require-hashes -r fauna-operator.txt
 
 # The web console is built with the Node.js of build.txt. Only the result reaches the final images.
 FROM workshop AS code
 ARG NPM_CONFIG_REGISTRY=
-COPY console/.npmrc console/hatch_build.py console/package.json console/package-lock.json console/
-RUN /opt/pip/bin/python console/hatch_build.py install
-COPY pyproject.toml README.md LICENSE* ./
-COPY clients/typescript/src clients/typescript/src
-COPY console console
-COPY database database
-COPY operator operator
-RUN /opt/pip/bin/pip wheel --quiet --no-deps --no-build-isolation --wheel-dir /wheel . \
- && /opt/pip/bin/pip --python /opt/fauna/bin/python install --quiet --no-deps --target /code /wheel/*.whl \
+COPY requirements/build.txt console/.npmrc console/hatch_build.py console/package.json console/package-lock.json console/
+RUN $INSTALL --require-hashes -r console/build.txt \
+ && /opt/build/bin/python console/hatch_build.py install
+COPY . .
+RUN /opt/build/bin/python -m hatchling build --target wheel --directory /wheel \
+ && $INSTALL --python /opt/fauna --compile-bytecode --no-deps --target /code /wheel/*.whl \
  && mkdir -p /data/faunadb
 
 FROM ${BASE_IMAGE} AS base
@@ -53,6 +50,8 @@ ENV PATH=/opt/fauna/bin:/opt/code/bin:/usr/local/bin:/usr/bin:/bin \
     PYTHONSAFEPATH=1 \
     PYTHONUNBUFFERED=1 \
     PYTHONDONTWRITEBYTECODE=1
+# Docker's Python images have no bytecode for the standard library, so each start would compile it.
+RUN ["python3", "-c", "import compileall as c, os; os.path.exists(c.__cached__) or c.compile_dir(os.path.dirname(c.__file__), quiet=2)"]
 USER 65532:65532
 WORKDIR /
 

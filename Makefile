@@ -1,8 +1,16 @@
 # Commands for developers and CI. `make` without arguments lists them.
 SHELL := /bin/bash
-PYTHON ?= /usr/bin/python3
+# Prints the first of the given interpreters for which all dependencies have wheels.
+suitable = $(shell for each in $(1); do "$$each" -c 'import sys; sys.exit(not (3, 11) <= sys.version_info < (3, 15))' 2>/dev/null && echo "$$each" && break; done)
+PYTHONS := $(or $(PYTHON),/usr/bin/python3 python3 python3.11 python3.12 python3.13 python3.14 python)
+override PYTHON := $(call suitable,$(PYTHONS))
+ifeq ($(PYTHON),)
+$(error Python 3.11 to 3.14 is required (tried $(PYTHONS)). Put one on the PATH, or pass PYTHON=/path/to/python3)
+endif
 VENV := .venv
 BIN := $(VENV)/bin
+USABLE_VENV := $(and $(wildcard $(BIN)/pip),$(call suitable,$(BIN)/python))
+UV_INSTALL := $(BIN)/python -m devcluster.run_uv install --quiet
 CONSOLE := database/faunadb/api/console_files/index.html
 SEEDS ?= 40
 INPUTS ?= 100000
@@ -18,8 +26,13 @@ export PYTHONPATH = $(CURDIR)/database:$(CURDIR)/clients/python:$(CURDIR)/operat
 help: ## list the commands
 	@grep -E '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 22
 
-run: requirements dev ## start a local Kubernetes cluster with the operator, a FaunaCluster and sample data
+run: requirements venv ## start a local Kubernetes cluster with the operator, a FaunaCluster and sample data
+	@$(MAKE) --no-print-directory --jobs=2 dev images
 	@$(BIN)/python -m devcluster up
+
+.PHONY: images
+images: venv
+	@$(BIN)/python -m devcluster build
 
 down: ## remove the local Kubernetes cluster
 	@$(PYTHON) -m devcluster down
@@ -31,18 +44,24 @@ $(CONSOLE): $(shell find console/src clients/typescript/src) console/bundle.js c
 	@$(BIN)/python console/hatch_build.py build
 
 venv:
-	@test -x $(BIN)/python || $(PYTHON) -m ensurepip --version >/dev/null 2>&1 || (apt-get update -qq && apt-get install -y -qq --no-install-recommends python3-venv python3-pip) \
-		|| { echo "dev: $(PYTHON) cannot create a virtual environment. Install python3-venv, or set PYTHON to another Python 3.11 or later." >&2; exit 1; }
-	@test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
+ifeq ($(USABLE_VENV),)
+	@$(PYTHON) -m ensurepip --version >/dev/null 2>&1 || (apt-get update -qq && apt-get install -y -qq --no-install-recommends python3-venv python3-pip) \
+		|| { echo "dev: $(PYTHON) cannot create a virtual environment. Install python3-venv, or set PYTHON to another Python." >&2; exit 1; }
+	@echo "dev: creating $(VENV) with $(PYTHON)"
+	@$(PYTHON) -m venv --clear $(VENV)
+endif
 
-$(VENV)/.installed: pyproject.toml requirements/dev.txt | venv
+$(BIN)/uv: requirements/uv.txt $(if $(USABLE_VENV),,venv)
+	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --require-hashes --only-binary :all: -r $<
+	@touch -c $@
+
+$(VENV)/.installed: pyproject.toml requirements/dev.txt $(BIN)/uv
 	@echo "dev: installing the packages of requirements/dev.txt"
-	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --require-hashes -r requirements/dev.txt
-	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-build-isolation --no-deps -e .
+	@$(UV_INSTALL) --compile-bytecode --require-hashes -r requirements/dev.txt
+	@$(UV_INSTALL) --no-build-isolation --no-deps -e .
 	@touch $@
 
-lock: ## regenerate requirements/*.txt after a change to pyproject.toml or constraints.txt
-	@$(BIN)/python -m pip install --quiet --disable-pip-version-check -c constraints.txt uv
+lock: $(BIN)/uv ## regenerate requirements/*.txt after a change to pyproject.toml or constraints.txt
 	@$(BIN)/python tools/lock_requirements.py
 
 requirements:

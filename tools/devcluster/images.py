@@ -23,8 +23,9 @@ from devcluster.failures import CommandFailed, Unavailable
 from devcluster.locks import held
 from devcluster.paths import REPOSITORY, cache
 from devcluster.progress import stage
+from devcluster.run_uv import pip_settings
 from devcluster.tool_versions import BASE, WORKSHOP
-from devcluster.tools import ensure
+from devcluster.tools import ensure_all
 
 TARGETS = ("faunadb", "fauna-operator")
 ARCHIVES_KEPT = 6  # two images for each of three versions of the source
@@ -120,27 +121,27 @@ def sources(repository: Path) -> Iterator[Path]:
 
 def package_registries() -> list[str]:
     """Return the build arguments that pass on the host's registry settings for pip and npm."""
-    arguments = []
-    for name in ("PIP_INDEX_URL", "NPM_CONFIG_REGISTRY"):
-        if address := os.environ.get(name) or os.environ.get(name.lower()):
-            arguments += ["--build-arg", f"{name}={address}"]
-    return arguments
+    npm = os.environ.get("NPM_CONFIG_REGISTRY") or os.environ.get("npm_config_registry")  # noqa: SIM112
+    addresses = {"PIP_INDEX_URL": pip_settings().get("index-url"), "NPM_CONFIG_REGISTRY": npm}
+    arguments = [f"{name}={address}" for name, address in addresses.items() if address]
+    return [word for each in arguments for word in ("--build-arg", each)]
 
 
 def pip_certificates() -> Path | None:
     """Return the CA bundle that the host's pip uses, if one is configured."""
-    path = os.environ.get("PIP_CERT") or os.environ.get("SSL_CERT_FILE")
+    path = pip_settings().get("cert")
     return Path(path).resolve() if path and Path(path).is_file() else None
 
 
 def _build(missing: Iterable[Image], repository: Path) -> None:
     install_missing()
-    bases = [ensure(BASE), ensure(WORKSHOP)]
+    bases = ensure_all([BASE, WORKSHOP])
     if _bytes_in(_storage()) > STORAGE_BYTES_MAX:
         shutil.rmtree(_storage(), ignore_errors=True)
     for base in bases:
         with stage(f"importing image {base.parent.name}"):
             _buildah("pull", "--quiet", f"docker-archive:{base}")
+    settings = _pip_settings()
     for image in missing:
         with stage(f"building {image.reference}"):
             _buildah(
@@ -148,7 +149,7 @@ def _build(missing: Iterable[Image], repository: Path) -> None:
                 *("--pull-never", "--target", image.target, "--tag", image.reference),
                 *("--build-arg", f"WORKSHOP_IMAGE={WORKSHOP_IMAGE}"),
                 *("--build-arg", f"BASE_IMAGE={BASE_IMAGE}"),
-                *_pip_settings(),
+                *settings,
                 str(repository),
             )
         with stage(f"writing {image.archive.name}"):

@@ -12,7 +12,8 @@ import shutil
 import subprocess
 import sys
 import time
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from devcluster.builders import BUILDERS
@@ -26,7 +27,9 @@ from devcluster.tool_versions import (
     ACTIONLINT,
     BASE,
     COREDNS,
+    GO,
     KIND,
+    KUBECONFORM,
     KUBECTL,
     METRICS_SERVER,
     PAUSE,
@@ -42,9 +45,10 @@ from devcluster.tool_versions import (
 )
 
 LOCAL_PROVIDER_ONLY = frozenset({COREDNS, PAUSE, BASE, WORKSHOP})
-# Only extended tests need these, except promtool, which not every machine can install.
-INSTALLED_ON_FIRST_USE = frozenset({ACTIONLINT, METRICS_SERVER, PROMETHEUS, PROMTOOL, SYFT})
+# `make test` does not need these, except promtool, which not every machine can install.
+INSTALLED_ON_FIRST_USE = frozenset({ACTIONLINT, KUBECONFORM, METRICS_SERVER, PROMETHEUS, PROMTOOL, SYFT})
 
+INSTALLS_AT_ONCE = 3
 GO_TRASH_PREFIX = "go-work.old-"
 
 
@@ -66,6 +70,23 @@ def ensure(recipe: Recipe, builders: Mapping[Recipe, Builder] = BUILDERS) -> Pat
         shutil.rmtree(recipe.folder, ignore_errors=True)
         unfinished.rename(recipe.folder)
     return recipe.path
+
+
+def ensure_all(recipes: Iterable[Recipe]) -> list[Path]:
+    """Return the paths of several results, overlapping their downloads.
+
+    Go programs are compiled one at a time, because the compiler uses every core and much memory.
+    """
+    downloads, compilations = ThreadPoolExecutor(INSTALLS_AT_ONCE), ThreadPoolExecutor(1)
+    try:
+        started = [
+            (compilations if GO in recipe.needs else downloads).submit(ensure, recipe)
+            for recipe in recipes
+        ]
+        return [each.result() for each in started]
+    finally:  # after a failure or an interrupt, no further installation starts
+        for pool in (downloads, compilations):
+            pool.shutdown(wait=False, cancel_futures=True)
 
 
 def needed(chosen: Provider) -> list[Recipe]:
@@ -104,8 +125,7 @@ def main(arguments: list[str]) -> int:
     try:
         chosen = provider()
         install_missing(EVERYTHING if chosen is Provider.LOCAL else TEST_PACKAGES)
-        for recipe in [by_name[name] for name in arguments] or needed(chosen):
-            ensure(recipe)
+        ensure_all([by_name[name] for name in arguments] or needed(chosen))
         say(f"the tools are in {cache()}")
         remove_go_build_cache()
     except Unavailable as reason:

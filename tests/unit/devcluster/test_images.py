@@ -79,11 +79,12 @@ def test_every_path_copied_by_the_dockerfile_is_a_build_input() -> None:
     }
     read = {path.relative_to(REPOSITORY).parts[0] for path in sources(REPOSITORY)}
 
-    assert copied <= {*read, "LICENSE"}
+    assert copied <= {*read, "."}
 
 
 def test_build_context_holds_only_packages_and_their_metadata() -> None:
-    tops = {path.relative_to(REPOSITORY).parts[0] for path in sources(REPOSITORY)}
+    paths = set(sources(REPOSITORY)) - {REPOSITORY / "tools/devcluster/run_uv.py"}
+    tops = {path.relative_to(REPOSITORY).parts[0] for path in paths}
 
     assert tops <= {
         *("Dockerfile", "LICENSE", "README.md", "requirements", "pyproject.toml"),

@@ -33,7 +33,7 @@ from devcluster.providers.local.node import Node
 from devcluster.providers.local.provisioner import CAPPED_CLASS, CLASS, storage_class
 from devcluster.select_provider import Provider
 from devcluster.tool_versions import COREDNS, KUBERNETES, PAUSE
-from devcluster.tools import ensure
+from devcluster.tools import ensure_all
 
 READY_SECONDS_MAX = 300.0
 STARTS_AT_ONCE = 3  # more only take turns on two cores
@@ -109,8 +109,7 @@ def up(folder: Path, nodes: int, archives: Iterable[Path] = ()) -> LocalCluster:
         down(folder)
     requirements.require(requirements.missing_access(Provider.LOCAL))
     install_missing()
-    for recipe in (PAUSE, COREDNS, KUBERNETES):
-        ensure(recipe)
+    ensure_all([PAUSE, COREDNS, KUBERNETES])
     with stage(f"starting a cluster of {nodes} nodes"):
         with held("network"):  # so that two clusters cannot choose the same addresses
             ledger = begin(folder, nodes)
