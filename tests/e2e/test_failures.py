@@ -27,7 +27,7 @@ from devcluster.deploy import Database
 from devcluster.paths import run_folder
 from kind_test_helpers.bad_disk import compile_shim, failing, slow
 from kind_test_helpers.faults import Faults
-from support.e2e.members import Members
+from support.e2e.members import Members, assert_only_pods_recreated
 from support.e2e.services import Service
 from support.e2e.workload import Workload
 from support.process.driver_load import driver_load
@@ -98,20 +98,7 @@ def test_each_deleted_pod_returns_on_its_volume(members: Members) -> None:
                 Faults.of(members.database.cluster).delete(members.database.namespace, pod)
             workload.await_recovery(fault)
             members.await_healthy()
-    _assert_only_pods_recreated(before, members.uids())
-
-
-def test_deleting_all_pods_at_once_loses_no_write(members: Members) -> None:
-    before = members.uids()
-    with checked_workload(members, "all-at-once") as workload:
-        workload.run_until(writes=300)
-        with workload.fault("forced deletion of all pods") as fault:
-            for pod in members.database.pods():
-                Faults.of(members.database.cluster).delete(
-                    members.database.namespace, pod["metadata"]["name"], force=True
-                )
-        workload.await_recovery(fault)
-    _assert_only_pods_recreated(before, members.uids())
+    assert_only_pods_recreated(before, members.uids())
 
 
 NODE_FAULTS: dict[str, Callable[[Faults, str], AbstractContextManager[None]]] = {
@@ -269,9 +256,3 @@ def test_writes_continue_when_leader_disk_is_slow_or_failing(
                     workload.await_recovery(fault)
                     workload.run_until(writes=100)
                 members.await_healthy()
-
-
-def _assert_only_pods_recreated(before: dict[str, str], after: dict[str, str]) -> None:
-    assert before.keys() == after.keys()
-    kept = {name for name in before if before[name] == after[name]}
-    assert {name for name in before if name.startswith("data-")} == kept

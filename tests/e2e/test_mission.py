@@ -29,9 +29,10 @@ from support.e2e.backups import (
 )
 from support.e2e.documents import assert_documents_intact, fill, overflow_log
 from support.e2e.lost_writes import Writers, presence_runs
-from support.e2e.members import Members
+from support.e2e.members import Members, assert_only_pods_recreated
 from support.e2e.releases import NAME, Release, await_leader, installed_release
 from support.e2e.restores import Restores, format_target_time
+from support.e2e.tier import IS_GATE
 from support.e2e.topology import (
     FAST_UPDATES,
     Topology,
@@ -49,6 +50,7 @@ MEGABYTES = 1
 CLIENTS = 4
 CLIENTS_DURING_FAULT = 12  # enough that a write is always in flight when the fault is injected
 WRITES = 50  # acknowledged between two steps of a scenario
+WRITES_BEFORE_LOSS = 100 if IS_GATE else 500
 
 
 @pytest.fixture(scope="module")
@@ -84,7 +86,7 @@ def backups(release: Release, tmp_path_factory: pytest.TempPathFactory) -> Itera
 @pytest.fixture
 def topology(backups: BackupEnv) -> Topology:
     """The shared FaunaCluster, with three healthy members."""
-    found = Topology(backups.database)
+    found = Topology(backups.database, poll_interval_s=0.25)
     found.await_stable(3)
     return found
 
@@ -122,6 +124,7 @@ def restore(database: Database, name: str, source: Json, target: Json | None = N
     return status
 
 
+@pytest.mark.gate
 def test_helm_install_starts_the_operator(release: Release) -> None:
     status = json.loads(release.helm("status", NAME, "--output", "json"))
 
@@ -130,6 +133,7 @@ def test_helm_install_starts_the_operator(release: Release) -> None:
     assert await_leader(release) in release.pods()
 
 
+@pytest.mark.gate
 def test_applied_cluster_becomes_ready(topology: Topology) -> None:
     status, pods = topology.status(), topology.database.pods()
 
@@ -138,6 +142,7 @@ def test_applied_cluster_becomes_ready(topology: Topology) -> None:
     assert_serves_clients(topology.database, "ready")
 
 
+@pytest.mark.gate
 def test_killed_leader_loses_no_write(topology: Topology) -> None:
     database, members, voters = topology.database, Members(topology.database), topology.voters()
     with checked_clients(database, "killed-leader", CLIENTS_DURING_FAULT) as workload:
@@ -152,6 +157,23 @@ def test_killed_leader_loses_no_write(topology: Topology) -> None:
     assert voters == topology.voters()
 
 
+@pytest.mark.gate
+def test_deleting_all_pods_at_once_loses_no_write(topology: Topology) -> None:
+    database, members = topology.database, Members(topology.database)
+    members.await_healthy()
+    before = members.uids()
+    with checked_clients(database, "all-at-once", CLIENTS_DURING_FAULT) as workload:
+        workload.run_until(writes=WRITES_BEFORE_LOSS)
+        with workload.fault("forced deletion of all pods") as fault:
+            for pod in pod_uids(topology):
+                Faults.of(database.cluster).delete(database.namespace, pod, force=True)
+        workload.await_recovery(fault)
+        members.await_healthy()
+
+    assert_only_pods_recreated(before, members.uids())
+
+
+@pytest.mark.gate
 def test_rolling_update_fails_no_request(topology: Topology) -> None:
     topology.await_template()
     pods, voters = pod_uids(topology), topology.voters()
@@ -167,6 +189,7 @@ def test_rolling_update_fails_no_request(topology: Topology) -> None:
 
 
 @pytest.mark.usefixtures("truncated_log")
+@pytest.mark.gate
 def test_scale_from_three_to_five_and_back(topology: Topology) -> None:
     three = topology.voters()
     with checked_clients(topology.database, "scale") as workload:
@@ -187,6 +210,7 @@ def test_scale_from_three_to_five_and_back(topology: Topology) -> None:
 
 
 @pytest.mark.usefixtures("truncated_log")
+@pytest.mark.gate
 def test_member_with_lost_volume_is_replaced(topology: Topology) -> None:
     with checked_clients(topology.database, "lost-volume", CLIENTS_DURING_FAULT) as workload:
         assert_replaced(topology, workload, follower(topology), "lost volume", empty_directory)
@@ -194,6 +218,7 @@ def test_member_with_lost_volume_is_replaced(topology: Topology) -> None:
     assert "MemberReplaced" in topology.events()
 
 
+@pytest.mark.gate
 def test_backup_to_s3(topology: Topology, backups: BackupEnv) -> None:
     name = backups.unique_name("backup")
     with checked_clients(topology.database, "backup"):
@@ -287,12 +312,13 @@ def test_restore_to_a_new_cluster(topology: Topology, backups: BackupEnv) -> Non
         copy.cluster.kubectl("delete", "faunacluster", copy.name, *where)
 
 
+@pytest.mark.gate
 def test_recovery_from_a_lost_majority(topology: Topology, backups: BackupEnv) -> None:
     """Two of three volumes are lost. Only writes that the survivor never received may be lost."""
     database, before, survivor = topology.database, topology.status(), follower(topology)
     faults, lost = Faults.of(database.cluster), topology.voters().keys() - {survivor}
     with Writers(database, is_paced=True) as writers:
-        writers.run_until(writes=10 * WRITES)
+        writers.run_until(writes=WRITES_BEFORE_LOSS)
         for member in lost:
             faults.destroy_volume(database.namespace, f"data-{member}")
         for member in lost:

@@ -24,6 +24,7 @@ from support.e2e.lost_writes import Writers, presence_runs
 from support.e2e.restores import format_target_time
 from support.e2e.sessions import connect
 from support.e2e.sites import Sites, await_following, await_reason, await_status, two_sites
+from support.e2e.tier import IS_GATE
 from support.e2e.workload import Workload
 
 pytestmark = pytest.mark.e2e
@@ -61,7 +62,7 @@ def access(site: Database) -> tuple[list[str], str, str | None]:
 def clients(site: Database) -> Iterator[Workload]:
     """Run clients against a site, and check their history at the end."""
     endpoints, secret, ca_file = access(site)
-    with Workload(endpoints, secret, ca_file=ca_file, clients=2) as workload:
+    with Workload(endpoints, secret, ca_file=ca_file, clients=2, is_paced=IS_GATE) as workload:
         yield workload
     print(workload.report())
     workload.assert_linearizable(acknowledged_min=WRITES)
@@ -105,6 +106,7 @@ def has_kept(site: Database, number: int) -> bool:
     return False
 
 
+@pytest.mark.gate
 def test_standby_follows_switches_over_and_back_and_fails_over(
     kubernetes: Cluster, namespace: str, tmp_path: Path
 ) -> None:

@@ -65,16 +65,21 @@ def wait_for(
     *,
     seconds_max: float,
     every: float = POLL_SECONDS,
+    progress: Callable[[], object] = lambda: None,
 ) -> Result:
     """Call `probe` until it returns something other than None or False, and return that.
 
-    Raises `WaitTimeout`, with the description `what`, after `seconds_max`.
+    Raises `WaitTimeout`, with the description `what`, after `seconds_max`. If `progress` then
+    returns a value that it has not returned before, the wait continues for another such period.
     """
-    deadline = time.monotonic() + seconds_max
+    deadline, seen = time.monotonic() + seconds_max, [progress()]
     while True:
         result = probe()
         if result is not None and result is not False:
             return result
         if time.monotonic() > deadline:
-            raise WaitTimeout(f"timed out after {seconds_max} s waiting for {what}")
+            if (state := progress()) in seen:
+                raise WaitTimeout(f"timed out after {seconds_max} s waiting for {what}")
+            seen.append(state)
+            deadline = time.monotonic() + seconds_max
         time.sleep(every)

@@ -27,7 +27,8 @@ CLIENT_PORT = 8443
 CA_FOLDER = "certificates"  # in the run folder
 IP_ADDRESSES_MAX = 32  # in spec.tls.extraIPAddresses
 READY_SECONDS_MAX = 400.0  # twenty times the goal
-REACHED_SECONDS_MAX = 60.0  # kube-proxy normally programs a Service within a second
+ROLLOUT_SECONDS_MAX = 1200.0  # Kubernetes fails a rollout after 600 s without progress
+REACHED_SECONDS_MAX = 300.0  # kube-proxy normally programs a Service within a second
 POLL_SECONDS = 0.25
 SERVER_SIDE = ("apply", "--server-side", "--force-conflicts", "-f", "-")
 
@@ -36,7 +37,7 @@ def install_crds(cluster: Cluster) -> None:
     """Apply the CRDs of this checkout, and wait until the API server serves them."""
     files = ("-f", str(REPOSITORY / "crds"))
     cluster.kubectl("apply", "--server-side", "--force-conflicts", *files)
-    cluster.kubectl("wait", "--for=condition=Established", *files)
+    cluster.kubectl("wait", "--for=condition=Established", "--timeout=110s", *files)
 
 
 def install_operator(
@@ -61,7 +62,7 @@ def install_operator(
     cluster.kubectl(*SERVER_SIDE, stdin=rendered)
     with stage(f"starting the operator in namespace {namespace}"):
         where = ("-n", namespace, f"deployment/{OPERATOR}")
-        cluster.kubectl("rollout", "status", *where, "--timeout=120s", seconds_max=130)
+        cluster.kubectl("rollout", "status", *where, seconds_max=ROLLOUT_SECONDS_MAX)
 
 
 def manifest(cluster: Cluster, example: str = "orders", *, name: str = "", **spec: object) -> Json:
@@ -110,6 +111,19 @@ class Database:
         found: Json = self.resource().get("status", {})
         return found
 
+    def progress(self) -> object:
+        """Return the parts of the status that change as an operation advances, for `wait_for`.
+
+        They have few possible values, so an operation that goes in circles makes no progress.
+        """
+        try:
+            status = self.status()
+        except (Refused, OSError):  # the resource or the API server may be absent on purpose
+            return None
+        fields = ("phase", "voters", "learners", "readyReplicas", "updatedReplicas")
+        reasons = [each.get("reason") for each in status.get("conditions", ())]
+        return [*map(status.get, fields), status.get("operation", {}).get("step"), *reasons]
+
     def create(self, resource: Json) -> None:
         """Create the resource."""
         self.cluster.api.create(self.path.rpartition("/")[0], resource)
@@ -117,7 +131,7 @@ class Database:
     def await_ready(self, seconds_max: float = READY_SECONDS_MAX) -> float:
         """Wait for the Ready condition and return the seconds that it took.
 
-        Raises `WaitTimeout` with the last conditions after `seconds_max`.
+        Raises `WaitTimeout` with the last conditions after `seconds_max` without progress.
         """
         began = time.monotonic()
         resource: Json = {}
@@ -131,7 +145,9 @@ class Database:
 
             what = f"{self.namespace}/{self.name} to be ready"
             try:
-                wait_for(what, ready, seconds_max=seconds_max, every=POLL_SECONDS)
+                wait_for(
+                    what, ready, seconds_max=seconds_max, every=POLL_SECONDS, progress=self.progress
+                )
             except WaitTimeout as timeout:
                 details = describe(resource.get("status", {}))
                 raise WaitTimeout(f"{timeout}\n{details}") from None

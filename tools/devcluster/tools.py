@@ -46,7 +46,9 @@ from devcluster.tool_versions import (
 
 LOCAL_PROVIDER_ONLY = frozenset({COREDNS, PAUSE, BASE, WORKSHOP})
 # `make test` does not need these, except promtool, which not every machine can install.
-INSTALLED_ON_FIRST_USE = frozenset({ACTIONLINT, KUBECONFORM, METRICS_SERVER, PROMETHEUS, PROMTOOL, SYFT})
+INSTALLED_ON_FIRST_USE = frozenset(
+    {ACTIONLINT, KUBECONFORM, METRICS_SERVER, PROMETHEUS, PROMTOOL, SYFT}
+)
 
 INSTALLS_AT_ONCE = 3
 GO_TRASH_PREFIX = "go-work.old-"

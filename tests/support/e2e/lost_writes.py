@@ -68,7 +68,12 @@ class Writers:
             assert not any(writer.done() for writer in self._futures), self._futures
             return len(self.acknowledged) >= goal
 
-        wait_for(f"{writes} more writes", enough, seconds_max=TIMEOUT_S)
+        wait_for(
+            f"{writes} more writes",
+            enough,
+            seconds_max=TIMEOUT_S,
+            progress=lambda: len(self.acknowledged),
+        )
 
     def read_back(self, copy: Database | None = None) -> set[int]:
         """Return the numbers that can be read now, from `copy` if it is given."""

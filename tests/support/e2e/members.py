@@ -70,7 +70,11 @@ class Members:
             )
 
         wait_for(
-            "all members to agree", healthy, seconds_max=TIMEOUT_S, every=2.5 * POLL_INTERVAL_S
+            "all members to agree",
+            healthy,
+            seconds_max=TIMEOUT_S,
+            every=2.5 * POLL_INTERVAL_S,
+            progress=self.database.progress,
         )
 
     def node(self, pod: str) -> str:
@@ -113,3 +117,10 @@ class Members:
 
     def _pod(self, member: int) -> str:
         return f"{self.database.name}-{member}"
+
+
+def assert_only_pods_recreated(before: dict[str, str], after: dict[str, str]) -> None:
+    """Check, from two results of `Members.uids`, that every pod is new and no PVC is."""
+    assert before.keys() == after.keys()
+    kept = {name for name in before if before[name] == after[name]}
+    assert {name for name in before if name.startswith("data-")} == kept

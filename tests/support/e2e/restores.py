@@ -75,7 +75,13 @@ class Restores:
 
         try:
             what = f"FaunaRestore {name} to be {' or '.join(phases)}"
-            return wait_for(what, reached, seconds_max=TIMEOUT_S, every=POLL_INTERVAL_S)
+            return wait_for(
+                what,
+                reached,
+                seconds_max=TIMEOUT_S,
+                every=POLL_INTERVAL_S,
+                progress=lambda: (self.status(name).get("phase"), self.database.progress()),
+            )
         except Exception as error:
             error.add_note(json.dumps(self.status(name)))
             raise

@@ -23,8 +23,11 @@ from fauna.http.httpx_client import HTTPXClient
 
 import fauna_client
 from devcluster.deploy import Database, trusting
+from support.e2e.tier import IS_GATE
 
 QUERY_TIMEOUT_S = 10.0
+# Some tests allow `fauna_client` no failure. In the gate, a slow response must not count as one.
+CLIENT_QUERY_TIMEOUT_S = 60.0 if IS_GATE else QUERY_TIMEOUT_S
 CONNECT_TIMEOUT_S = 60.0
 
 
@@ -74,7 +77,7 @@ class ClientSession:
             secret=secret,
             ca_file=ca_file,
             connect_timeout=CONNECT_TIMEOUT_S,
-            query_timeout=QUERY_TIMEOUT_S,
+            query_timeout=CLIENT_QUERY_TIMEOUT_S,
         )
         self._client.connect_timeout = 2.0
 

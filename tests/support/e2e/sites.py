@@ -137,7 +137,13 @@ def await_status(site: Database, what: str, check: Callable[[Json], Any]) -> Jso
         return status if check(status) else None
 
     try:
-        return wait_for(f"{site.namespace}: {what}", reached, seconds_max=TIMEOUT_S / 2, every=0.2)
+        return wait_for(
+            f"{site.namespace}: {what}",
+            reached,
+            seconds_max=TIMEOUT_S / 2,
+            every=0.2,
+            progress=site.progress,
+        )
     except Exception as error:
         error.add_note(deploy.describe(site.status()))
         raise

@@ -16,10 +16,11 @@ from devcluster.deploy import Database, condition, describe
 from devcluster.paths import run_folder
 from kind_test_helpers.faults import Faults
 from support.e2e.documents import MEGABYTES, assert_documents_intact, fill
-from support.e2e.workload import Workload
+from support.e2e.tier import IS_GATE
+from support.e2e.workload import ACKNOWLEDGED_MIN, Workload
 
 TIMEOUT_S = 400.0
-POLL_INTERVAL_S = 0.05
+WRITES_MIN = 200 if IS_GATE else ACKNOWLEDGED_MIN  # in the history of each scenario
 ROLE_COUNTS = {  # members: voters, read replicas
     1: (1, 0),
     3: (3, 0),
@@ -37,6 +38,7 @@ class Topology:
     """The members and volumes of one database."""
 
     database: Database
+    poll_interval_s: float = 0.05  # of `await_true`; the default observes short-lived states
 
     def scale(self, count: int) -> None:
         """Set the number of members with `kubectl scale`."""
@@ -62,6 +64,7 @@ class Topology:
                 lambda: self.stable_status(count),
                 seconds_max=TIMEOUT_S,
                 every=0.2,
+                progress=self.database.progress,
             )
         except Exception as error:
             error.add_note(describe(self.status()))
@@ -84,8 +87,14 @@ class Topology:
         self.await_true("a good template", lambda: bool(self.database.cluster.api.items(path)))
 
     def await_true(self, what: str, predicate: Callable[[], bool]) -> None:
-        """Poll `predicate` until it is true, often enough to observe short-lived states."""
-        wait_for(what, predicate, seconds_max=TIMEOUT_S, every=POLL_INTERVAL_S)
+        """Poll `predicate` until it is true, or until the cluster makes no more progress."""
+        wait_for(
+            what,
+            predicate,
+            seconds_max=TIMEOUT_S,
+            every=self.poll_interval_s,
+            progress=self.database.progress,
+        )
 
     def voters(self) -> dict[str, str]:
         """Return the UID of each voter's PVC, by member name."""
@@ -155,8 +164,8 @@ def under_load(
         with workload:
             workload.run_until(writes=50)
             yield workload
-            workload.run_until(writes=max(50, 1000 - workload.acknowledged()))
-        workload.assert_linearizable()
+            workload.run_until(writes=max(50, WRITES_MIN - workload.acknowledged()))
+        workload.assert_linearizable(WRITES_MIN)
         assert_documents_intact(database, megabytes)
     except BaseException:
         workload.save(run_folder() / "failures" / f"{name}.history.jsonl")

@@ -29,6 +29,8 @@ from typing import Any, Self
 
 import msgspec
 
+from devcluster.commands import wait_for
+from devcluster.failures import WaitTimeout
 from faunadb_sim.history import Kind, Operation, Outcome, to_lines
 from faunadb_sim.linearizable import Bank, check, check_order
 from support.e2e.sessions import ClientSession, DriverSession, NotApplied, Refused, Session, Unknown
@@ -160,9 +162,14 @@ class Workload:
         fault.ended = time.monotonic_ns()
 
     def run_until(self, *, writes: int, timeout_s: float = TIMEOUT_S) -> None:
-        """Wait until `writes` more writes have been acknowledged."""
+        """Wait for `writes` more acknowledged writes. Fail after `timeout_s` without one."""
         goal = self.acknowledged() + writes
-        self._await(lambda: self.acknowledged() >= goal, f"{writes} more writes", timeout_s)
+        self._await(
+            lambda: self.acknowledged() >= goal,
+            f"{writes} more writes",
+            timeout_s,
+            progress=self.acknowledged,
+        )
 
     def await_recovery(self, fault: Fault, timeout_s: float = TIMEOUT_S) -> float:
         """Wait for a write that began after the fault; return `write_gap_s`."""
@@ -367,15 +374,22 @@ class Workload:
     def _retry(self, attempt: Callable[[], bool]) -> None:
         self._await(attempt, "a response", TIMEOUT_S)
 
-    def _await(self, condition: Callable[[], bool], what: str, timeout_s: float) -> None:
-        deadline = time.monotonic() + timeout_s
-        while True:
+    def _await(
+        self,
+        condition: Callable[[], bool],
+        what: str,
+        timeout_s: float,
+        progress: Callable[[], object] = lambda: None,
+    ) -> None:
+        def holds() -> bool:
             self._pacing.hurry()
-            if condition():
-                return
             assert not self._errors, self._errors
-            assert time.monotonic() < deadline, f"waited {timeout_s} s for {what}: {self.report()}"
-            time.sleep(_RETRY_DELAY_S)
+            return condition()
+
+        try:
+            wait_for(what, holds, seconds_max=timeout_s, every=_RETRY_DELAY_S, progress=progress)
+        except WaitTimeout as timeout:
+            raise AssertionError(f"{timeout}: {self.report()}") from None
 
     def _session(self, number: int) -> Session:
         if number % 2:

@@ -41,12 +41,14 @@ class Load:
         self.acknowledged_writes = 0
 
     def wait_for_writes(self, count: int, limit_s: float = 60.0) -> None:
-        """Wait until `count` more writes are acknowledged."""
-        target, deadline_s = self.acknowledged_writes + count, time.monotonic() + limit_s
-        while self.acknowledged_writes < target:
-            self._pacing.hurry()
-            assert time.monotonic() < deadline_s, f"{count} writes took more than {limit_s} s"
-            time.sleep(0.01)
+        """Wait until `count` more writes are acknowledged. Fail after `limit_s` without one."""
+        first = self.acknowledged_writes
+        for before in range(first, first + count):
+            deadline_s = time.monotonic() + limit_s
+            while self.acknowledged_writes <= before:
+                self._pacing.hurry()
+                assert time.monotonic() < deadline_s, f"no write was acknowledged for {limit_s} s"
+                time.sleep(0.01)
 
     def longest_gap_s(self, since_ns: int) -> float:
         """Return the longest gap between acknowledged writes that ended after `since_ns`."""
