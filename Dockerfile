@@ -27,11 +27,13 @@ RUN python3 -m venv /opt/build \
 
 FROM workshop AS server-dependencies
 COPY requirements/faunadb.txt ./
-RUN $INSTALL --python /opt/fauna --compile-bytecode --require-hashes -r faunadb.txt
+RUN $INSTALL --python /opt/fauna --compile-bytecode --require-hashes -r faunadb.txt \
+ && rm -f /opt/fauna/.lock
 
 FROM workshop AS operator-dependencies
 COPY requirements/fauna-operator.txt ./
-RUN $INSTALL --python /opt/fauna --compile-bytecode --require-hashes -r fauna-operator.txt
+RUN $INSTALL --python /opt/fauna --compile-bytecode --require-hashes -r fauna-operator.txt \
+ && rm -f /opt/fauna/.lock
 
 # The web console is built with the Node.js of build.txt. Only the result reaches the final images.
 FROM workshop AS code
@@ -42,6 +44,7 @@ RUN $INSTALL --require-hashes -r console/build.txt \
 COPY . .
 RUN /opt/build/bin/python -m hatchling build --target wheel --directory /wheel \
  && $INSTALL --python /opt/fauna --compile-bytecode --no-deps --target /code /wheel/*.whl \
+ && rm -f /code/.lock \
  && mkdir -p /data/faunadb
 
 FROM ${BASE_IMAGE} AS base

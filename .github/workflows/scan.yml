@@ -30,7 +30,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        requirements: [faunadb, fauna-operator, build, dev]
+        requirements: [faunadb, fauna-operator, build, dev, uv]
     steps:
       - uses: actions/checkout@v5
         with:

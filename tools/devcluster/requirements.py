@@ -98,7 +98,7 @@ def required_space(chosen: Provider) -> dict[Path, int]:
     required = {}
     if not _exists(REPOSITORY / ".venv"):
         required[REPOSITORY] = VENV_DISK_BYTES
-    if not _exists(HELM.path):  # Every provider needs Helm, and `make run` installs it last.
+    if not _exists(HELM.path):  # Every provider needs Helm.
         compiles = shutil.which("micromamba") is None and not _exists(cache() / "go-work")
         required[cache()] = TOOLS_DISK_BYTES + (GO_BUILD_DISK_BYTES if compiles else 0)
     if chosen is Provider.LOCAL:

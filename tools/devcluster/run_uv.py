@@ -72,7 +72,7 @@ def main(arguments: list[str]) -> None:
         arguments = [*arguments, "--no-index"]
     environment = {**DEFAULTS, **os.environ, **uv_variables(settings), "UV_PYTHON": sys.executable}
     program = Path(sys.executable).with_name("uv")
-    os.execve(program, [program, "pip", *arguments], environment)
+    os.execve(program, ["uv", "pip", *arguments], environment)
 
 
 if __name__ == "__main__":

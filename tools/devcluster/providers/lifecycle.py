@@ -1,6 +1,7 @@
 """Starting and removing a cluster with the provider that `select_provider` chooses."""
 
 import os
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from devcluster.api import Api
@@ -16,8 +17,8 @@ from devcluster.providers.local import cluster as local
 from devcluster.providers.local.ledger import Ledger
 from devcluster.providers.local.provisioner import CAPPED_CLASS, CLASS
 from devcluster.select_provider import NAMED, Provider, provider
-from devcluster.tool_versions import KUBECTL, KUBERNETES
-from devcluster.tools import ensure
+from devcluster.tool_versions import COREDNS, HELM, KIND, KUBECTL, KUBERNETES
+from devcluster.tools import ensure, ensure_all
 
 IMAGES = "FAUNA_TEST_IMAGES"  # "faunadb=REFERENCE,fauna-operator=REFERENCE"
 PRIORITY = 8  # about the number of processes that compete with the pods during `make test`
@@ -45,12 +46,20 @@ def prioritize(folder: Path) -> None:
 
 
 def build_images() -> None:
-    """Build the product's images in advance. An existing cluster must already have them."""
-    match provider():
-        case Provider.KIND:
-            kind_images.ensure_images()
-        case Provider.LOCAL:
-            ensure_images()
+    """Build the product's images in advance, and meanwhile install the cluster's programs.
+
+    An existing cluster must already have the images.
+    """
+    if (chosen := provider()) is Provider.NAMED:
+        return
+    build, programs = {
+        Provider.KIND: (kind_images.ensure_images, [KIND, KUBECTL, HELM]),
+        Provider.LOCAL: (ensure_images, [KUBERNETES, COREDNS, HELM]),
+    }[chosen]
+    with ThreadPoolExecutor(1) as pool:
+        built = pool.submit(build)
+        ensure_all(programs)
+        built.result()
 
 
 def down(folder: Path) -> None:
