@@ -16,6 +16,8 @@ Invariants:
 - Only the `disk` package imports lmdb.
 - A reader is opened for one unit of work. LMDB caches read transactions, so opening one costs about
   a microsecond. The exception is the pin of a checkpoint.
+- An aborted transaction keeps its reader slot for as long as it is referenced. Its reader or pin
+  therefore drops it, and a scan, which may stay suspended, gets a weak proxy (safety rule 41).
 - A member opens each state once, and never opens its lock file otherwise. Closing any descriptor of
   that file drops the process's POSIX locks, and its pins then look like dead readers.
 
@@ -30,12 +32,13 @@ import struct
 import sys
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from itertools import chain, pairwise
 from operator import itemgetter, lt
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
+from weakref import proxy
 
 import lmdb
 from crc32c import crc32c
@@ -122,11 +125,15 @@ class LmdbEngine:
             raise Corrupt("state", f"{path} is not a valid LMDB database: {error}") from error
         except lmdb.Error as error:
             raise _as_oserror(error) from error
-        # Linux reports a write error to the descriptors that were open when it happened.
-        self._file = DirectoryFile(os.open(root / path / DATA_NAME, os.O_RDWR | os.O_CLOEXEC))
-        os.posix_fadvise(self._file.fd, 0, 0, os.POSIX_FADV_RANDOM)  # no read-ahead here either
-        self._size_min = self._file.size()
-        self._direct = open_direct(root / path / DATA_NAME)
+        with ExitStack() as on_error:
+            on_error.callback(self._env.close)
+            # Linux reports a write error to the descriptors that were open when it happened.
+            self._file = DirectoryFile(os.open(root / path / DATA_NAME, os.O_RDWR | os.O_CLOEXEC))
+            on_error.callback(self._file.close)
+            os.posix_fadvise(self._file.fd, 0, 0, os.POSIX_FADV_RANDOM)  # no read-ahead here either
+            self._size_min = self._file.size()
+            self._direct = open_direct(root / path / DATA_NAME)
+            on_error.pop_all()
         self._faults = major_faults()
 
     @property
@@ -232,7 +239,9 @@ class LmdbPin:
         return [str(os.getpid()), str(self._txn.id())] in (slot[::2] for slot in slots)
 
     def release(self) -> None:
-        self._txn.abort()
+        if self._txn is not None:
+            self._txn.abort()
+            self._txn = None
 
 
 class LmdbReader(BlockSource):
@@ -266,7 +275,6 @@ class LmdbReader(BlockSource):
         trace: TracebackType | None,
     ) -> None:
         self._txn.abort()
-        # An aborted transaction keeps its reader slot for as long as it is referenced.
         self._txn = self._cursor = None
 
     def get(self, key: bytes) -> bytes | None:
@@ -301,13 +309,13 @@ class LmdbReader(BlockSource):
         self, start: bytes, end: bytes | None, *, reverse: bool = False
     ) -> Iterator[tuple[bytes, bytes]]:
         scan = _scan_backward if reverse else _scan_forward
-        return scan(self._txn, start, AFTER_ALL_KEYS if end is None else end)
+        return scan(proxy(self._txn), start, AFTER_ALL_KEYS if end is None else end)
 
     def scan_blocks(
         self, start: bytes, end: bytes | None, count: int, bytes_max: int = BLOCK_BYTES_MAX
     ) -> Iterator[Block]:
         end = AFTER_ALL_KEYS if end is None else end
-        blocks = _scan_blocks(self._txn, start, end, count, bytes_max)
+        blocks = _scan_blocks(proxy(self._txn), start, end, count, bytes_max)
         if self._file is None or bytes_max < BLOCK_BYTES_MAX:
             yield from blocks
             return

@@ -4,6 +4,7 @@ The interface tests also run against the simulator's engine. "Safety rule" refer
 docs/internals/safety.md.
 """
 
+import errno
 import os
 import re
 import shutil
@@ -15,6 +16,7 @@ from collections.abc import Iterator
 from itertools import chain, combinations, product
 from pathlib import Path
 from random import Random
+from unittest.mock import Mock
 
 import pytest
 from sortedcontainers import SortedDict
@@ -510,3 +512,34 @@ def test_reader_releases_its_slot_although_it_is_still_referenced(engine: LmdbEn
         with engine.read() as reader:
             assert (b"key", b"value") == reader.first(b"k", b"l")
         ended.append(reader)
+
+
+@pytest.mark.parametrize("kind", ["read", "read_in_bulk", "read_for_scrub"])
+def test_suspended_scans_keep_no_reader_slot(engine: LmdbEngine, kind: str) -> None:
+    with engine.write() as writer:
+        writer.put_many([(b"%d" % number, b"") for number in range(9)])
+    suspended = []
+
+    for _ in range(lmdb_engine.READERS_MAX + 1):
+        with getattr(engine, kind)() as reader:
+            scans = [reader.scan(b"", b"9", reverse=reverse) for reverse in (False, True)]
+            scans.append(reader.scan_blocks(b"", None, 1))
+            suspended += [(scan, next(scan), next(scan)) for scan in scans]
+
+
+def test_released_pin_keeps_no_reader_slot(engine: LmdbEngine) -> None:
+    released = []
+
+    for _ in range(lmdb_engine.READERS_MAX + 1):
+        released.append(pin := engine.pin())
+        pin.release()
+
+
+def test_failed_open_keeps_no_descriptor(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(lmdb_engine, "open_direct", Mock(side_effect=OSError(errno.EMFILE, "full")))
+
+    with pytest.raises(OSError, match="full"):
+        LmdbEngines(tmp_path, map_bytes=MAP_BYTES).open("state-1")
+
+    targets = [link.resolve() for link in Path("/proc/self/fd").iterdir()]
+    assert [] == [target for target in targets if target.is_relative_to(tmp_path)]
