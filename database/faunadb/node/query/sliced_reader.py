@@ -105,8 +105,8 @@ class SlicedReader(BlockReader):
         if self._is_expired():
             self._close()
         if self._reader is None:
-            self._context = self._kv.read()
-            self._reader = self._context.__enter__()
+            context = self._kv.read()
+            self._reader, self._context = context.__enter__(), context
             self._opened_s = self._clock.monotonic_s()
         return self._reader
 

@@ -1,12 +1,15 @@
 """Tests that a long scan never holds one read transaction for long and misses no rows."""
 
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
+from unittest.mock import Mock
 
+import lmdb
 import pytest
 
-from faunadb.disk.lmdb_engine import LmdbEngine
+from faunadb.disk.lmdb_engine import LmdbEngine, LmdbReader
+from faunadb.errors import Corrupt
 from faunadb.node.query.sliced_reader import SLICE_S, SlicedReader
 from support.store import MemoryKeyValue
 from support.store.memory import MemoryTransaction
@@ -114,3 +117,11 @@ def test_lmdb_scan_resumes_after_transaction_is_released(tmp_path: Path) -> None
     assert PAIRS[-2:0:-1] == list(back)
     reader.close()
     engine.close()
+
+
+def test_closing_does_not_hide_the_failure_to_begin_a_transaction() -> None:
+    damaged = Mock(begin=Mock(side_effect=lmdb.CorruptedError))
+    reader = SlicedReader(Mock(read=lambda: LmdbReader(damaged)), Mock(monotonic_s=lambda: 0.0))
+
+    with pytest.raises(Corrupt), closing(reader):
+        reader.get(b"key")
