@@ -121,6 +121,7 @@ def run(
             raise OverBudget("stack") from None
         raise stack_overflow() from None
     finally:
+        del rt.planner
         budget.spent = budget.steps_max - rt.steps_left
     stats = reported_stats(rt, budget.spent)
     return EvaluationResult(result, _log_lines(rt), stats)

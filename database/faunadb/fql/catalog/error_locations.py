@@ -35,7 +35,7 @@ def run_deferred_checks(rt: Runtime) -> None:
     """Raise `constraint_failure` if a function or key refers to a missing role or database."""
     checks, rt.deferred_checks = rt.deferred_checks, ()
     for check in checks:
-        check()
+        check(rt)
 
 
 def check_schema(rt: Runtime) -> None:

@@ -179,7 +179,7 @@ def create(rt: Runtime, coll: int, data: Fields) -> Doc:
 def _check_references_later(rt: Runtime, doc: Doc, action: str, subject: str) -> None:
     """Require the role or database of a function or key to exist at the end of the query."""
 
-    def check() -> None:
+    def check(rt: Runtime) -> None:
         document = rt.view.get(doc.coll, doc_id)
         if document is not None and (failures := reference_failures(rt, doc.coll, document.data)):
             raise constraint_error(action, subject, failures)
@@ -451,7 +451,7 @@ def delete(rt: Runtime, doc: Doc) -> Doc:
     authorize(rt, "delete", doc.coll, lambda: [predicate_document(rt, doc, document)])
     rt.former_names |= _names(document)
     if doc.coll == SystemCollection.ROLE:
-        rt.deferred_checks += (partial(check_role_unused, rt, str(document.data["name"])),)
+        rt.deferred_checks += (partial(check_role_unused, name=str(document.data["name"])),)
     if doc.coll == SystemCollection.COLLECTION:
         if rt.context.protected:
             subject = describe_definition(rt, doc)

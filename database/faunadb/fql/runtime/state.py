@@ -517,6 +517,8 @@ class Runtime:
     context: Context
     compiler: Compiler
     steps_left: int
+    # The plans of an `IndexPlanner` refer back to the runtime. The code that supplies one deletes
+    # this field when the evaluation ends, so that no reference cycle remains (safety rule 41).
     planner: Planner = Planner()  # noqa: RUF009 - it has no state
     # `check_budget` is due when `steps_left` falls below this, which is never negative.
     checkpoint: int = field(init=False)
@@ -549,7 +551,7 @@ class Runtime:
     # index statuses for a collection, and None otherwise.
     redefined: dict[tuple[int, int], CollectionDefinition | None] = field(default_factory=dict)
     # The checks of references that the rest of the query can still make valid. Each may raise.
-    deferred_checks: tuple[Callable[[], None], ...] = ()
+    deferred_checks: tuple[Callable[["Runtime"], None], ...] = ()
     # The fields that each definition in `redefined` had before the query, or None if it is new.
     previous_definitions: dict[tuple[int, int], dict[str, Any] | None] = field(default_factory=dict)
     former_names: frozenset[str] = frozenset()  # Those of updated and deleted definitions.

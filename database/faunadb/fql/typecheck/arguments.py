@@ -11,6 +11,7 @@ Values that are written into the text are masked instead, by `mask_literals`.
 
 import re
 from collections.abc import Callable, Collection, Hashable, Mapping, Sequence
+from functools import partial
 from typing import Any
 
 import msgspec
@@ -88,21 +89,23 @@ def argument_types(
 
     `check_time` is called for each object and array, and may raise `OverBudget`.
     """
-
-    def convert(shape: Any) -> Type:
-        if not isinstance(shape, tuple):
-            return shape if isinstance(shape, Type) else _SCALARS[shape]
-        if check_time is not None:
-            check_time()
-        if shape[0] is dict:
-            return record(dict(zip(shape[1], map(convert, shape[2]), strict=True)))
-        elements = dict.fromkeys(map(convert, shape[1]))
-        return container("Array", union(elements)) if elements else tuple_of(())
-
+    convert = partial(_type_of, check_time)
     placeholders, variables = shapes
     return ArgumentTypes(
         tuple(map(convert, placeholders)), tuple([(name, convert(one)) for name, one in variables])
     )
+
+
+def _type_of(check_time: Callable[[], None] | None, shape: Any) -> Type:
+    if not isinstance(shape, tuple):
+        return shape if isinstance(shape, Type) else _SCALARS[shape]
+    if check_time is not None:
+        check_time()
+    convert = partial(_type_of, check_time)
+    if shape[0] is dict:
+        return record(dict(zip(shape[1], map(convert, shape[2]), strict=True)))
+    elements = dict.fromkeys(map(convert, shape[1]))
+    return container("Array", union(elements)) if elements else tuple_of(())
 
 
 def mask_literals(text: str) -> str:

@@ -77,7 +77,7 @@ def _infer(tree: Block, arguments: ArgumentTypes, types: SchemaTypes) -> tuple[T
     except (WorkExceeded, RecursionError):
         return ANY, Reporter(types)  # The errors so far may belong to an attempt for a reducer.
     finally:
-        del inference.members, inference.calls  # They refer back to it, which would keep it alive.
+        inference.close()
 
 
 def _work(budget: Budget) -> Work:

@@ -151,6 +151,8 @@ def _run(types: SchemaTypes, coll: int, name: str, checks: list[Check]) -> list[
             check(inference)
         except WorkExceeded:
             continue
+        finally:
+            inference.close()
         errors += [
             DefinitionError(coll, name, site, error.diagnostic)
             for error in inference.reporter.errors

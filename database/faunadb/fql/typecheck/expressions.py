@@ -11,6 +11,7 @@ Note: expressions that are nested more than `NESTING_MAX` deep are not checked.
 """
 
 from collections.abc import Callable, Sequence
+from contextlib import closing
 from typing import Any
 
 from faunadb.fql.runtime.errors import FILTER_HINT
@@ -96,6 +97,10 @@ class Inference:
         # The lambdas whose parameters were unknown and that had no error, with their variables, by
         # the `id()` of their type. Each is checked again where it is passed as a callback.
         self.closures: dict[int, tuple[Type, AnyLambda, Names]] = {}
+
+    def close(self) -> None:
+        """Drop the parts that refer back to this object and would keep it alive."""
+        del self.members, self.calls
 
     def infer(self, node: Any, names: Names) -> Type:
         """Return the type of the expression `node`, given the types of the variables in scope."""
@@ -215,8 +220,8 @@ class Inference:
             if self.nesting >= NESTING_MAX // 2:
                 return ANY
             inferred[key] = ANY
-            inner = Inference(self.types, nesting=self.nesting + 1)
-            found, _ = inner.lambda_(self.types.parsed_lambda(body), {}, signature)
+            with closing(Inference(self.types, nesting=self.nesting + 1)) as inner:
+                found, _ = inner.lambda_(self.types.parsed_lambda(body), {}, signature)
             inferred[key] = widen_deeply(found)
         return inferred[key]
 

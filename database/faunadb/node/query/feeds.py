@@ -451,6 +451,7 @@ class _Page:
                 raise OverBudget("stack") from None
             raise QueryError("stack_overflow", "A document is nested too deeply.") from None
         finally:
+            del before.planner, after.planner
             steps = feed.budget.steps_max - before_spent
             self._spend(2 * steps - before.steps_left - after.steps_left)
             self._exact_stats &= before.exact_stats and after.exact_stats

@@ -96,6 +96,7 @@ class SourcePlanner:
                 raise OverBudget from None
             return None
         finally:
+            del rt.planner
             budget.spent += steps - max(0, rt.steps_left)
 
     def _filters(self, rt: Runtime) -> list[Any]:
