@@ -515,11 +515,17 @@ class Router:
             return
         if pending.send_count > 1 and not isinstance(outcome, QueryResponse | ResponseNotStored):
             outcome = OutcomeUnknown(f"{outcome} An earlier leader may have applied it.")
-        pending.reply(outcome)
+        # A caller that keeps `pending.cancel` would otherwise be in a reference cycle.
+        reply, pending.reply = pending.reply, _ignore
+        reply(outcome)
 
     def _next_call(self) -> int:
         self._calls += 1
         return self._calls
+
+
+def _ignore(_: Outcome) -> None:
+    """Replace the callback of a query that has its response."""
 
 
 def _parse_refusal(data: bytes) -> FaunaError:
