@@ -21,6 +21,7 @@ from mutation.node import MUTATIONS as NODE
 from mutation.planner import MUTATIONS as PLANNER
 from mutation.prepared import MUTATIONS as PREPARED
 from mutation.raft import MUTATIONS as RAFT
+from mutation.resources import MUTATIONS as RESOURCES
 from mutation.standby import MUTATIONS as STANDBY
 from mutation.state import MUTATIONS as STATE
 from mutation.transactions import MUTATIONS as TRANSACTIONS
@@ -39,6 +40,7 @@ MUTATIONS: tuple[Mutation, ...] = (
     *AGGREGATES,
     *PREPARED,
     *LIVE,
+    *RESOURCES,
     *BACKUPS,
     *STANDBY,
     *FENCING,

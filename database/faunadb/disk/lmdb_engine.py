@@ -17,7 +17,7 @@ Invariants:
 - A reader is opened for one unit of work. LMDB caches read transactions, so opening one costs about
   a microsecond. The exception is the pin of a checkpoint.
 - An aborted transaction keeps its reader slot for as long as it is referenced. Its reader or pin
-  therefore drops it, and a scan, which may stay suspended, gets a weak proxy (safety rule 41).
+  therefore drops it, and a scan, which may stay suspended, gets a weak proxy (safety rule 42).
 - A member opens each state once, and never opens its lock file otherwise. Closing any descriptor of
   that file drops the process's POSIX locks, and its pins then look like dead readers.
 

@@ -24,6 +24,7 @@ from faunadb.store.transaction import QueryView
 from support.fql.real_store import fake_random_bytes
 from support.fql.requests import fql_query
 from support.node.cluster import reraise
+from support.resources import leaves_nothing_behind
 from support.store import LEADER_TERM, StoreHarness, next_build_step
 
 STEPS_MAX = 200_000
@@ -46,6 +47,7 @@ class Database:
         )
         self.slowest: tuple[float, Any] = (0.0, "")
 
+    @leaves_nothing_behind()
     def run_query(self, program: Any, **options: Any) -> Any:
         """Run a query and return the decoded response body.
 
@@ -63,6 +65,7 @@ class Database:
         except (OverBudget, InvalidRequest):
             return None
 
+    @leaves_nothing_behind()
     def schema(self, action: str, text: str | None = None, **options: Any) -> int:
         """Send a schema API request and return the HTTP status, or 0 if it exceeds the budget."""
         files = () if text is None else (("main.fsl", text),)
@@ -133,6 +136,7 @@ class Database:
             self._store.commit(build_step.effects(self._store.overlay.last, LEADER_TERM))
         return ts
 
+    @leaves_nothing_behind()
     def _feed(self, token: str) -> None:
         ts = self._tick()
         with self._store.kv.read() as reader:

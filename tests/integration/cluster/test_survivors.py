@@ -30,9 +30,19 @@ from support.process.short_log import STALL_VARIABLE
 pytestmark = pytest.mark.process
 INSERT = "Set.sequence(0, 4).forEach(_ => Item.create({ b: b }))"
 LONG_WRITE = "Set.sequence(0, 1100).forEach(n => Item.create({ n: n }))"
+ENDLESS = "Set.sequence(0, 1000000000).where(n => n < 0).count()"
+CREATE_INDEXED = (
+    "Collection.create({ name: 'Item', indexes: { byN: { terms: [{ field: 'n' }] } } })"
+)
+GAUGES = (
+    *("connections", "requests_in_flight", "queries_pending", 'memory_used_bytes{share="clients"}'),
+    *("streams", "live_sessions", "live_subscriptions", "live_memory_bytes"),
+)
+OF_A_TERM = {"Leader", "LeaderTip", "Proposals", "Reservations", "IndexBuilder"}
 # The classes whose instances belong to one term, one client connection or one copy.
 SHORT_LIVED = {
-    *("Leader", "LeaderTip", "Proposals", "Reservations", "IndexBuilder", "Write"),
+    *OF_A_TERM,
+    *("Write", "Runtime", "QueryView", "LmdbReader"),
     *("Http1", "Http2", "PacedTransport", "Upload", "Stream", "LiveRequest"),
     *("Transfer", "BlockRead", "Block", "Receiver", "OutgoingSnapshot"),
 }
@@ -50,7 +60,7 @@ def use_connections(member: MemberProcess, *, is_http2: bool) -> None:
         timeout=TIMEOUT_S,
         trust_env=False,
     ) as client:
-        for text in ("Item.create({ b: b })", "abort(b)", "1 +"):
+        for text in ("Item.create({ b: b })", "abort(b)", "1 +", "Item.firstWhere(.n == 1)"):
             client.post("/query/1", json={"query": text, "arguments": {"b": BLOB}})
         client.post("/query/1", content=BLOB)
         client.post("/query/1", json={"query": "1"}, headers={"authorization": "Bearer wrong"})
@@ -83,7 +93,7 @@ def download_backups(member: MemberProcess) -> None:
         next(response.iter_raw())
 
 
-def assert_nothing_survives(member: MemberProcess) -> None:
+def assert_nothing_survives(member: MemberProcess, names: set[str] = SHORT_LIVED) -> None:
     """Wait until no short-lived object is reachable, and check that none was left in a cycle."""
     path = Path(member.environment[survivors.REPORT_VARIABLE])
     unreachable, reachable = set[str](), set[str]()
@@ -95,7 +105,7 @@ def assert_nothing_survives(member: MemberProcess) -> None:
         report = json.loads(path.read_text())
         unreachable.update(report["unreachable"])
         reachable.clear()
-        reachable.update(SHORT_LIVED.intersection(report["reachable"]))
+        reachable.update(names.intersection(report["reachable"]))
         return not reachable
 
     with suppress(WaitTimeout):
@@ -106,6 +116,55 @@ def assert_nothing_survives(member: MemberProcess) -> None:
 
 def wait_for_event(member: MemberProcess, event: str) -> None:
     wait_until(lambda: f" {event} " in member.log.read_text(), f"the member logs {event}")
+
+
+def held_resources(member: MemberProcess) -> dict[str, float]:
+    """Return the gauges of what clients hold, and the number of the member's descriptors."""
+    assert member.process is not None
+    process, targets = Path(f"/proc/{member.process.pid}"), []
+    for link in (process / "fd").iterdir():
+        with suppress(FileNotFoundError):
+            targets.append(str(link.readlink()))
+    lines = (process / "net/unix").read_text().splitlines()
+    to_workers = {f"socket:[{line.split()[6]}]" for line in lines}
+    # The member opens files of its log at any time, and starts workers on demand.
+    count = sum("/wal/" not in each and each not in to_workers for each in targets)
+    return {"descriptors": count} | {name: member.metric(f"faunadb_{name}") for name in GAUGES}
+
+
+def abandon_queries(member: MemberProcess) -> None:
+    """Let one query in a worker time out, and disconnect from another."""
+    assert 440 == member.query(ENDLESS, TIMEOUT_S, {"x-query-timeout-ms": "200"}).status
+    body = json.dumps({"query": ENDLESS})
+    head = (
+        f"POST /query/1 HTTP/1.1\r\nauthorization: Bearer {SECRET}\r\ncontent-length: {len(body)}"
+    )
+    address = member.address.host, member.address.client_port
+    with closing(socket.create_connection(address, TIMEOUT_S)) as connection:
+        connection.sendall(f"{head}\r\nx-query-timeout-ms: 60000\r\n\r\n{body}".encode())
+        wait_until(lambda: member.metric("faunadb_queries_pending"), "the query has arrived")
+
+
+def test_clients_leave_no_descriptor_charge_or_subscription(tmp_path: Path) -> None:
+    environment = {survivors.REPORT_VARIABLE: str(tmp_path / "report")}
+    with cluster(1, programs={1: survivors.PROGRAM}, environments={1: environment}) as members:
+        [member] = members.members
+        assert member.query(CREATE_INDEXED, TIMEOUT_S).data
+        limits = held_resources(member)
+
+        def excess() -> dict[str, float]:
+            return {name: n for name, n in held_resources(member).items() if n > limits[name]}
+
+        for is_http2 in (False, True):
+            use_connections(member, is_http2=is_http2)
+        abandon_upload(member)
+        abandon_queries(member)
+        download_backups(member)
+
+        with suppress(WaitTimeout):
+            wait_until(lambda: not excess(), "the resources are released")
+        assert {} == excess()
+        assert_nothing_survives(member, SHORT_LIVED - OF_A_TERM)
 
 
 @pytest.mark.extended

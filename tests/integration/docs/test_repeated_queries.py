@@ -1,7 +1,7 @@
 """Sends each read-only query of the manual and the examples 1,000 times to a real member.
 
 That is more than a member has reader slots, and too few to start its garbage collector reliably
-(safety rule 41). Each test prints the number of its queries.
+(safety rule 42). Each test prints the number of its queries.
 """
 
 import json

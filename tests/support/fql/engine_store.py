@@ -19,6 +19,7 @@ from faunadb.store.keyspace.ports import Reader
 from faunadb.store.transaction import QueryView
 from support.fql.real_store import fake_random_bytes
 from support.fql.specification import KEY, STEPS_MAX
+from support.resources import leaves_nothing_behind
 from support.store import LEADER_TERM, StoreHarness, next_build_step
 
 SECOND_US = 1_000_000
@@ -81,6 +82,7 @@ class EngineStore:
     def import_request(self, body: bytes, who: str = "admin") -> dict[str, Any]:
         return self._execute(Query(Import(body), caller=caller_of(who)), commit=True)
 
+    @leaves_nothing_behind()
     def feed(self, request: FeedRequest, who: str = "admin") -> dict[str, Any]:
         """Return a page of events, or the message of an invalid request under "invalid"."""
         self.now_us += SECOND_US
@@ -105,6 +107,7 @@ class EngineStore:
         finally:
             self._read = None
 
+    @leaves_nothing_behind()
     def build_step(self) -> bool:
         """Run one step of an index build. Return False if no build is pending."""
         self.now_us += SECOND_US
@@ -123,6 +126,7 @@ class EngineStore:
     def _execute(self, query: Query, *, commit: bool) -> dict[str, Any]:
         return _decoded(self.respond(query, commit=commit), self.now_us)
 
+    @leaves_nothing_behind()
     def respond(self, query: Query, *, commit: bool) -> QueryResponse:
         """Return the engine's own response to any request."""
         self.now_us += SECOND_US

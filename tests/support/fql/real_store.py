@@ -9,6 +9,7 @@ from faunadb.fql.runtime.state import Context
 from faunadb.fql.schema_api.endpoints import SchemaRequest, SchemaResponse, handle_schema_request
 from faunadb.fql.wire.tagged import Format
 from support.fql.specification import STEPS_MAX, decoded, evaluate
+from support.resources import leaves_nothing_behind
 from support.store import LEADER_TERM, StoreHarness, next_build_step
 
 
@@ -31,11 +32,13 @@ class RealStore:
         else:
             self.world.commit(effects)
 
+    @leaves_nothing_behind()
     def data(self, text: str) -> Any:
         """Run a query and return its data in simple format."""
         result, _, _ = evaluate(self, text, "admin", fake_random_bytes())
         return decoded(result, Format.SIMPLE)
 
+    @leaves_nothing_behind()
     def schema(self, action: str, text: str | None = None, **options: Any) -> SchemaResponse:
         """Send a schema API request. `text`, if given, is the content of `main.fsl`."""
         files = () if text is None else (("main.fsl", text),)
@@ -49,6 +52,7 @@ class RealStore:
             self.commit(view)
         return response
 
+    @leaves_nothing_behind()
     def build(self) -> int:
         """Advance index builds as the leader does until all are done. Return the number of
         steps.

@@ -33,6 +33,7 @@ from faunadb.fql.runtime.state import Context
 from faunadb.fql.runtime.summary import summarize_error
 from faunadb.fql.runtime.view import View
 from faunadb.fql.wire.tagged import Format, decode_tagged, encode_error, encode_result
+from support.resources import leaves_nothing_behind
 from support.yaml_text import load_yaml
 
 CASES = Path(__file__).parents[2] / "unit" / "faunadb" / "fql" / "cases"
@@ -88,6 +89,7 @@ def load() -> list[tuple[str, Topic, Case]]:
     return cases
 
 
+@leaves_nothing_behind()
 def check(case: Case, topic: Topic, database: Database, random: Callable[[int], bytes]) -> None:
     """Run a case and assert that its expectations hold."""
     for text in topic.setup:

@@ -518,7 +518,7 @@ class Runtime:
     compiler: Compiler
     steps_left: int
     # The plans of an `IndexPlanner` refer back to the runtime. The code that supplies one deletes
-    # this field when the evaluation ends, so that no reference cycle remains (safety rule 41).
+    # this field when the evaluation ends, so that no reference cycle remains (safety rule 42).
     planner: Planner = Planner()  # noqa: RUF009 - it has no state
     # `check_budget` is due when `steps_left` falls below this, which is never negative.
     checkpoint: int = field(init=False)

@@ -5,7 +5,6 @@ import sys
 from collections.abc import Callable
 from types import FrameType
 from typing import Any
-from unittest.mock import Mock
 
 import msgspec
 import pytest
@@ -248,8 +247,11 @@ def test_index_reports_the_failure_of_its_aggregates(monkeypatch: pytest.MonkeyP
     store = store_with("index byCity { terms [.city] }")
     monkeypatch.setattr(definitions, "SYNC_BUILD_DOCUMENTS_MAX", 0)
     push(store, BY_CITY)
-    failure = QueryError("invalid_request", "It is too large.")
-    monkeypatch.setattr(index_backfill, "count_document", Mock(side_effect=failure))
+
+    def fail(*_: object) -> None:
+        raise QueryError("invalid_request", "It is too large.")
+
+    monkeypatch.setattr(index_backfill, "count_document", fail)
 
     while store.build_step():
         pass
