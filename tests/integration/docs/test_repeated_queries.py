@@ -18,7 +18,7 @@ import pytest
 
 import faunadb
 from faunadb.fql.fsl.parser import parse_schema
-from generate_references import MARKER, fql_examples
+from generate_references import fql_examples
 from integration.docs.test_first_application import EXAMPLE, read_tutorial
 from integration.docs.test_pages import SETUP_BLOCK, run_steps
 from support.process import repetition
@@ -26,7 +26,7 @@ from support.process.cluster import ROOT, SECRET, TIMEOUT_S
 from support.process.dev_server import dev_server
 from support.process.markers import needs_root
 from unit.faunadb.fql import test_manual as manual
-from unit.faunadb.fql.test_built_in_examples import AS_TOKEN, BUILT_INS
+from unit.faunadb.fql.test_built_in_examples import AS_TOKEN, BUILT_INS, SampleDatabase
 
 pytestmark = [pytest.mark.process, pytest.mark.extended]
 
@@ -77,9 +77,8 @@ class Member:
             self.repeated_count += 1
         return response.json().get("data")
 
-    def writes(self, text: str, secret: str) -> bool:
-        """Return whether a query would write, without committing it."""
-        return bool(self._post(f"{text}\nabort(0)", secret).json()["stats"]["write_ops"])
+    def import_batch(self, body: bytes) -> None:
+        self._client.post("/import/1", content=body).raise_for_status()
 
     def run_page(self, page: str) -> None:
         """Run the blocks that `test_manual.py` describes, and queries with a plain comment."""
@@ -120,14 +119,15 @@ def test_fql_examples_can_be_repeated(member: Member, name: str) -> None:
 
 
 def test_examples_of_built_ins_can_be_repeated(member: Member) -> None:
-    (_, schema), (_, data), _ = manual.BLOCK.findall(PAGES[FUNCTIONS].partition(MARKER)[0])
-    member.push(schema)
-    token = member.query(data)
+    sample = SampleDatabase()
+    member.push(sample.schema)
+    token = member.query(sample.data)
+    member.import_batch(sample.batch)
 
     examples = dict(example for built_in in BUILT_INS for example in fql_examples(*built_in))
     for text, shown in examples.items():
         secret = token if text.startswith(AS_TOKEN) else SECRET
-        if not member.writes(text, secret):
+        if not sample.writes(text):
             member.query(text, secret, fails=shown.startswith("// error"))
 
 

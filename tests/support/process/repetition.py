@@ -15,7 +15,7 @@ from collections import Counter
 from pathlib import Path
 from typing import Any
 
-TIMES = 1000
+TIMES = int(os.environ.get("QUERY_REPEATS", "1000"))
 TIMEOUT_S = 120.0
 QUEUE_VARIABLE = "REPEATED_QUERIES"
 _SAVED_HEADERS = ("host", "authorization", "x-format", "x-typecheck", "x-performance-hints")

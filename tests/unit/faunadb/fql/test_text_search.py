@@ -9,7 +9,6 @@ import unicodedata
 from importlib import metadata
 from pathlib import Path
 from typing import Any
-from unittest.mock import create_autospec
 
 import pytest
 import Stemmer
@@ -348,11 +347,16 @@ def test_prefix_of_many_words_needs_few_scans(
     store = store_with("none")
     body = " ".join(f"a{number}" for number in range(500))
     store.data(f"Set.sequence(0, {documents}).forEach(_ => T.create({{ body: '{body}' }}))")
-    scans = create_autospec(buffer.Buffer.live_pairs, side_effect=buffer.Buffer.live_pairs)
-    monkeypatch.setattr(buffer.Buffer, "live_pairs", scans)
+    live_pairs, scans = buffer.Buffer.live_pairs, list[None]()
+
+    def count_scan(*arguments: Any, **options: Any) -> Any:
+        scans.append(None)
+        return live_pairs(*arguments, **options)
+
+    monkeypatch.setattr(buffer.Buffer, "live_pairs", count_scan)
 
     assert documents == store.data("T.search('a', { prefix: true }).count()")
-    assert 0 < scans.call_count < 30
+    assert 0 < len(scans) < 30
 
 
 @pytest.mark.parametrize(

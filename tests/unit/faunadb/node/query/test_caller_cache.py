@@ -380,8 +380,9 @@ def transcript(seed: int, *, is_cached: bool) -> tuple[list[Any], int]:
         return response, view
 
     def count_hit(request: Query, root: QueryView, revision: object) -> Any:
-        hits.append(find(request, root, revision))
-        return hits[-1]
+        found = find(request, root, revision)
+        hits.append(found is not None)
+        return found
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(engine, "execute", record)
@@ -393,7 +394,7 @@ def transcript(seed: int, *, is_cached: bool) -> tuple[list[Any], int]:
                 database.run_query("[A(1), C(1), Query.identity()]", caller=caller)
             if rng.random() < 0.3:
                 database.run_query(rng.choice(CHANGES))
-    return log, sum(hit is not None for hit in hits)
+    return log, sum(hits)
 
 
 @pytest.mark.parametrize("seed", range(4))
