@@ -71,7 +71,10 @@ class Member:
         """Return the data of a query, or None if it `fails`."""
         response = self._post(text, secret)
         assert fails == response.is_error, (text, response.text)
-        if repetition.is_repeatable(text, response.json()):
+        # The statistics of a user omit the writes of functions with a role.
+        called = [code for name, code in self._items.items() if f"{name}(" in text]
+        may_hide_writes = secret != SECRET and any("@role" in code for code in called)
+        if not may_hide_writes and repetition.is_repeatable(text, response.json()):
             headers = {name: response.request.headers[name] for name in ("host", "authorization")}
             assert response.status_code == repetition.repeat(headers, json.dumps({"query": text}))
             self.repeated_count += 1
@@ -174,10 +177,11 @@ def run_with_repetition(page: str, folder: Path) -> int:
 def test_queries_of_shell_commands_can_be_repeated(name: str, tmp_path: Path) -> None:
     if (ROOT / name).parent == EXAMPLE:
         shutil.copytree(EXAMPLE, tmp_path, dirs_exist_ok=True)
-    previous = PAGES[CONTINUES[name]] if name in CONTINUES else ""
+    page = (PAGES[CONTINUES[name]] if name in CONTINUES else "") + PAGES[name]
+    if " --members 3\n" in page:  # Further members of `faunadb dev` would not save their queries.
+        page = re.sub(r"127\.0\.0\.\d", "127.0.0.1", page.replace(" --members 3\n", "\n"))
 
-    # Further members of `faunadb dev` would not save their queries.
-    run_with_repetition(previous + PAGES[name].replace(" --members 3\n", "\n"), tmp_path)
+    run_with_repetition(page, tmp_path)
 
 
 @needs_root

@@ -44,7 +44,6 @@ def repeat(headers: dict[str, str], body: str) -> int:
                     length = int(line.split()[1])
             file.read(length)
             statuses[int(status_line.split()[1])] += 1
-    del statuses[429]  # One guide sets a rate limit.
     assert 1 == len(statuses), (statuses, body)
     assert max(statuses) < 500, (statuses, body)
     return max(statuses)
