@@ -15,6 +15,7 @@ from fauna_plugin.client_commands.exporting import export
 from fauna_plugin.client_commands.importing import import_
 from fauna_plugin.client_commands.schema import schema
 from fauna_plugin.client_commands.shell import shell
+from fauna_plugin.client_commands.workload import workload
 from fauna_plugin.commands import backup, cluster, fencing, member, namespace, standby, volume
 from fauna_plugin.commands.status import status
 from fauna_plugin.commands.troubleshooting import logs, report
@@ -89,7 +90,7 @@ def completion(kubectl: Kubectl, shell: str) -> None:
 
 
 commands.add_section("Getting started", status, shell, console)
-commands.add_section("Working with data", schema, import_, export, bulk)
+commands.add_section("Working with data", schema, import_, export, bulk, workload)
 commands.add_section(
     "Backups and disaster recovery", backup.commands, standby.commands, fencing.commands
 )

@@ -10,6 +10,7 @@
     import                     load exported data          importer/
     schema                     manage schema files         schema/
     shell                      run queries                 shell/, connection.py
+    workload                   run a checked application   workload/
 
 `main.py` collects the commands. `kubectl fauna` shares the help (`groups.py`), the JSON output
 (`output.py`) and `completion.py`. The exit codes are defined in `server/process/exit_codes.py`.

@@ -16,6 +16,7 @@ from faunadb.cli.schema.command import schema
 from faunadb.cli.serve import serve, worker
 from faunadb.cli.shell.command import shell
 from faunadb.cli.volume import volume
+from faunadb.cli.workload.command import workload
 from faunadb.server.process.exit_codes import USAGE
 
 if not __debug__:
@@ -56,7 +57,7 @@ def commands() -> None:
 
 standby.add_command(replay)
 commands.add_section("Getting started", dev, shell)
-commands.add_section("Working with data", schema, import_, export, bulk)
+commands.add_section("Working with data", schema, import_, export, bulk, workload)
 commands.add_section("Running a cluster", serve, status, cluster, member, volume, dev_ca)
 commands.add_section("Backups and disaster recovery", backup, standby, fencing)
 commands.add_section("Setup", completion)

@@ -63,7 +63,17 @@ CASES = {
     "namespace finish-deletion": "volumes",
 }
 # These have no result, or share their implementation and its tests with `faunadb`.
-NOT_RUN = ("logs", "console", "completion", "shell", "schema", "import", "export", "bulk")
+NOT_RUN = (
+    "logs",
+    "console",
+    "completion",
+    "shell",
+    "schema",
+    "import",
+    "export",
+    "bulk",
+    "workload",
+)
 CONDITIONS = [
     {"type": kind, "status": "True", "reason": "AllMembersReady", "observedGeneration": 1}
     for kind in ("Ready", "Available")

@@ -1,0 +1,180 @@
+"""The workloads' HTTP client, which spreads requests over the members and retries them.
+
+Every attempt of a request has the same request ID, so a write is applied at most once. The client
+uses aiohttp, because httpx needs more CPU time for a request than a member does.
+"""
+
+import asyncio
+import secrets
+import time
+from collections import Counter, deque
+from collections.abc import AsyncIterator, Callable, Mapping
+from contextlib import asynccontextmanager, suppress
+from random import Random
+from typing import Any, NamedTuple
+
+import aiohttp
+import msgspec
+
+from faunadb.cli.connection import Connection
+
+CONNECT_S = 3.0
+GRACE_S = 1.0  # for a member to report a timeout itself
+AVOID_S = 5.0  # for which an endpoint that did not respond is passed over
+SILENCE_S = 15.0  # three heartbeats of a live query
+BACKOFF_S, BACKOFF_MAX_S = 0.02, 1.0
+RETRY_WINDOW_S = 100.0  # The cluster deduplicates request IDs for 120 s.
+_NOT_SENT, _NO_RESPONSE = 0, 599  # in place of an HTTP status
+_TEMPORARY = frozenset({_NOT_SENT, 409, 429, 440, 502, 503, 504, _NO_RESPONSE})
+_TRANSPORT_ERRORS = (aiohttp.ClientError, OSError, msgspec.DecodeError)
+_decode = msgspec.json.Decoder(dict[str, Any]).decode
+
+
+class RetryPolicy(NamedTuple):
+    """The most attempts for a request, and the time limit of each."""
+
+    tries: int = 30
+    timeout_s: int = 120
+
+
+class QueryFailed(Exception):
+    """A request that did not succeed. `response` is its decoded body."""
+
+    def __init__(self, status: int, response: Mapping[str, Any]) -> None:
+        error = response.get("error")
+        details = error if isinstance(error, dict) else {}  # A proxy has its own format.
+        self.code: str = details.get("code", f"http_{status}")
+        self.is_temporary = status in _TEMPORARY and self.code != "response_not_stored"
+        self.maybe_applied = status >= 500
+        super().__init__(f"{self.code}: {response.get('summary') or details.get('message')}")
+
+
+class _Member(msgspec.Struct):
+    endpoint: str
+
+
+class _Cluster(msgspec.Struct):
+    cluster_id: str
+    time_us: int
+    members: list[_Member]
+
+
+class Client:
+    """A pool of connections. `retries` counts the repeated attempts by their error code."""
+
+    def __init__(self, session: aiohttp.ClientSession, endpoint: str, secret: str) -> None:
+        self.policy = RetryPolicy()
+        self.retries = Counter[str]()
+        self.endpoints = deque([endpoint])
+        self._session, self._secret = session, secret
+        self._avoided_until_s: dict[str, float] = {}
+        self._clock_offset_us = 0
+        self._jitter = Random()
+
+    async def discover(self, *, members: bool) -> None:
+        """Learn the cluster's time for request IDs, and optionally its reachable members."""
+        first = self.endpoints[0]
+        if (cluster := await self._describe(first)) is None:
+            return
+        self._clock_offset_us = cluster.time_us - time.time_ns() // 1000
+        for endpoint in (each.endpoint for each in cluster.members if members):
+            if endpoint != first and endpoint.partition(":")[0] == first.partition(":")[0]:
+                other = await self._describe(endpoint)
+                if other is not None and other.cluster_id == cluster.cluster_id:
+                    self.endpoints.append(endpoint)
+
+    async def query(self, text: str, arguments: Mapping[str, Any], secret: str | None) -> Any:
+        """Return a query's result. A `secret` of None is the client's. Raises `QueryFailed`."""
+        body = msgspec.json.encode({"query": text, "arguments": arguments})
+        now_us = time.time_ns() // 1000 + self._clock_offset_us
+        headers = self._headers(secret)
+        headers["x-fauna-request-id"] = f"{now_us}-{secrets.token_hex(16)}"
+        give_up_s, backoff_s = time.monotonic() + RETRY_WINDOW_S, BACKOFF_S
+        tries, maybe_applied = self.policy.tries, False
+        while True:
+            headers["x-fauna-request-attempt"] = "2" if maybe_applied else "1"
+            try:
+                return await self._attempt(body, headers)
+            except QueryFailed as error:
+                maybe_applied = error.maybe_applied = maybe_applied or error.maybe_applied
+                tries -= 1
+                if not error.is_temporary or not tries or time.monotonic() > give_up_s:
+                    raise
+                self.retries[error.code] += 1
+            await asyncio.sleep(backoff_s * self._jitter.uniform(0.5, 1.5))
+            backoff_s = min(2 * backoff_s, BACKOFF_MAX_S)
+
+    async def subscribe(self, text: str, secret: str, on_result: Callable[[Any], None]) -> None:
+        """Deliver a live query's results until it is interrupted. Raises `QueryFailed`."""
+        with suppress(*_TRANSPORT_ERRORS):
+            async with self._session.post(
+                f"{self._next_endpoint()}/live/1",
+                json={"subscriptions": [{"id": "query", "query": text}]},
+                headers=self._headers(secret),
+                timeout=aiohttp.ClientTimeout(connect=CONNECT_S, sock_read=SILENCE_S),
+            ) as response:
+                async for line in response.content:
+                    message = _decode(line)
+                    for entry in message.get("results", [message]):
+                        if "error" in entry:
+                            raise QueryFailed(entry.get("status", response.status), entry)
+                        if "data" in entry:
+                            on_result(entry["data"])
+
+    async def _attempt(self, body: bytes, headers: dict[str, str]) -> Any:
+        endpoint = self._next_endpoint()
+        timeout = aiohttp.ClientTimeout(self.policy.timeout_s + GRACE_S, connect=CONNECT_S)
+        try:
+            async with self._session.post(
+                f"{endpoint}/query/1", data=body, headers=headers, timeout=timeout
+            ) as response:
+                content = _decode(await response.read())
+        except _TRANSPORT_ERRORS as error:
+            self._avoided_until_s[endpoint] = time.monotonic() + AVOID_S
+            unsent = isinstance(
+                error, aiohttp.ClientConnectorError | aiohttp.ConnectionTimeoutError
+            )
+            status, code = (_NOT_SENT, "unreachable") if unsent else (_NO_RESPONSE, "no_response")
+            message = f"{endpoint}: {str(error) or 'timed out'}"
+            raise QueryFailed(status, {"error": {"code": code, "message": message}}) from None
+        if "data" not in content:
+            raise QueryFailed(response.status, content)
+        return content["data"]
+
+    async def _describe(self, endpoint: str) -> _Cluster | None:
+        with suppress(*_TRANSPORT_ERRORS):
+            async with self._session.get(
+                f"{endpoint}/cluster/1",
+                headers=self._headers(None),
+                timeout=aiohttp.ClientTimeout(CONNECT_S),
+            ) as response:
+                return msgspec.json.decode(await response.read(), type=_Cluster)
+        return None
+
+    def _headers(self, secret: str | None) -> dict[str, str]:
+        return {
+            "authorization": f"Bearer {self._secret if secret is None else secret}",
+            "x-query-timeout-ms": str(self.policy.timeout_s * 1000),
+        }
+
+    def _next_endpoint(self) -> str:
+        """Take the endpoints in turn. If all are avoided, they are used nevertheless."""
+        for _ in range(len(self.endpoints) + 1):
+            self.endpoints.rotate()
+            if self._avoided_until_s.get(self.endpoints[0], 0.0) <= time.monotonic():
+                break
+        return self.endpoints[0]
+
+
+@asynccontextmanager
+async def open_client(
+    connection: Connection, secret: str, *, discover: bool = False
+) -> AsyncIterator[Client]:
+    """Yield a client that authenticates with `secret` instead of the connection's secret."""
+    connector = aiohttp.TCPConnector(limit=0, ssl=connection.tls_context() or True)
+    async with aiohttp.ClientSession(
+        connector=connector, cookie_jar=aiohttp.DummyCookieJar()
+    ) as session:
+        client = Client(session, connection.endpoint, secret)
+        await client.discover(members=discover)
+        yield client
