@@ -71,15 +71,18 @@ class Client:
         self._clock_offset_us = 0
         self._jitter = Random()
 
-    async def discover(self, *, members: bool) -> None:
-        """Learn the cluster's time for request IDs, and optionally its reachable members."""
+    async def discover(self, secret: str, *, members: bool) -> None:
+        """Learn the cluster's time for request IDs, and optionally its reachable members.
+
+        The cluster lists its members only for a `secret` of the root database.
+        """
         first = self.endpoints[0]
-        if (cluster := await self._describe(first)) is None:
+        if (cluster := await self._describe(first, secret)) is None:
             return
         self._clock_offset_us = cluster.time_us - time.time_ns() // 1000
         for endpoint in (each.endpoint for each in cluster.members if members):
             if endpoint != first and endpoint.partition(":")[0] == first.partition(":")[0]:
-                other = await self._describe(endpoint)
+                other = await self._describe(endpoint, secret)
                 if other is not None and other.cluster_id == cluster.cluster_id:
                     self.endpoints.append(endpoint)
 
@@ -141,11 +144,11 @@ class Client:
             raise QueryFailed(response.status, content)
         return content["data"]
 
-    async def _describe(self, endpoint: str) -> _Cluster | None:
+    async def _describe(self, endpoint: str, secret: str) -> _Cluster | None:
         with suppress(*_TRANSPORT_ERRORS):
             async with self._session.get(
                 f"{endpoint}/cluster/1",
-                headers=self._headers(None),
+                headers=self._headers(secret),
                 timeout=aiohttp.ClientTimeout(CONNECT_S),
             ) as response:
                 return msgspec.json.decode(await response.read(), type=_Cluster)
@@ -176,5 +179,5 @@ async def open_client(
         connector=connector, cookie_jar=aiohttp.DummyCookieJar()
     ) as session:
         client = Client(session, connection.endpoint, secret)
-        await client.discover(members=discover)
+        await client.discover(connection.secret, members=discover)
         yield client
