@@ -89,6 +89,7 @@ nav:
           - how-to/production-checklist.md
           - how-to/size-volumes.md
           - how-to/size-memory.md
+          - how-to/workload.md
           - how-to/scale.md
           - how-to/upgrade.md
           - how-to/lifecycle.md

@@ -54,8 +54,8 @@ ADMIN_BODIES = {
     "POST /root-secrets": models.RootSecretSet,
 }
 # The modules in which every dictionary is JSON output, and the functions that return a part of it.
-OUTPUT_MODULES = ("catalog_output.py", "inspect_data.py")
-OUTPUT_FUNCTIONS = ("result", "_changes", "_compact_member")
+OUTPUT_MODULES = ("catalog_output.py", "inspect_data.py", "tallies.py")
+OUTPUT_FUNCTIONS = ("result", "_changes", "_compact_member", "_measure_and_check", "_check")
 ERROR_CODE = re.compile(
     r"""(?: \b(?:QueryError|query_error|_error)\(\s* | \b_?\w+(?:Error|_error)\(\s*\d{3},\s*
           | __init__\(\s* | "code":\s*

@@ -315,6 +315,14 @@ def test_bulk_changes_guide(tmp_path: Path) -> None:
     assert output.endswith("\n10\n")
 
 
+def test_workload_guide(tmp_path: Path) -> None:
+    output = run_page("how-to/workload.md", tmp_path)
+
+    assert 2 == output.count("invariants hold.")
+    assert '"passed": true' in output
+    assert output.endswith("The database workload was deleted.\n")
+
+
 def test_upsert_guide(tmp_path: Path) -> None:
     output = run_page("how-to/upsert.md", tmp_path)
 

@@ -82,7 +82,7 @@ class Generator:
     async def _open_loop(self, group: asyncio.TaskGroup, clients: int, rate: int) -> None:
         running: set[asyncio.Task[None]] = set()
         due_s = time.monotonic()
-        while True:
+        while not self.stopped.is_set():
             now_s = time.monotonic()
             while due_s <= now_s:
                 if len(running) < clients:
