@@ -64,6 +64,7 @@ WRONG_RESULTS = [
     ("teams.liveResults", "check_run", "dashboard", []),
     ("queue.acknowledgedWrites", "check_run", "totals", {"points": 0}),
     ("queue.sessionExpiry", "read_session", "readSession", [2000, 1000]),
+    ("queue.scoresOnMembers", "check_run", "readScore", None),
     ("queue.countersRise", "increment", "increment", 0),
     ("queue.rankingOrder", "ranking", "ranking", [{"score": 1}, {"score": 2}]),
 ]

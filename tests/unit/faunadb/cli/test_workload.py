@@ -12,7 +12,7 @@ from faunadb.cli.main import commands
 from faunadb.cli.workload import client as client_module
 from faunadb.cli.workload.client import Client, QueryFailed, RetryPolicy
 from faunadb.cli.workload.generator import Generator, Transaction
-from faunadb.cli.workload.job_queue import Queue
+from faunadb.cli.workload.orders import Orders
 from faunadb.cli.workload.run import MIX
 from faunadb.cli.workload.tallies import Tally
 from faunadb.fql.codegen.interface import describe
@@ -73,11 +73,11 @@ def test_total_may_include_a_write_only_if_it_may_have_been_applied(
     statuses: list[int], allowed: set[int]
 ) -> None:
     async def accepts(total: int) -> bool:
-        queue = Queue(ScriptedClient(statuses, {"points": total}), 1, Random(1))
-        with suppress(QueryFailed), queue.adding(points=1):
-            await queue.call("score")
-        await queue.check_run()
-        return not queue.checks["acknowledgedWrites"].violations
+        orders = Orders(ScriptedClient(statuses, {"paid": total}), 1, Random(1))
+        with suppress(QueryFailed), orders.adding(paid=1):
+            await orders.call("payment")
+        await orders.check_run()
+        return not orders.checks["acknowledgedWrites"].violations
 
     assert allowed == {total for total in range(-1, 3) if asyncio.run(accepts(total))}
 

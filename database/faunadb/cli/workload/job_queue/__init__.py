@@ -7,7 +7,7 @@ from typing import ClassVar
 from faunadb.cli.workload.application import Application, Between
 from faunadb.cli.workload.client import Client
 
-QUEUES, COUNTERS, PLAYERS, SESSIONS = 4, 8, 200, 500  # for each unit of scale
+QUEUES, COUNTERS, PLAYERS, SESSIONS = 4, 8, 1200, 500  # for each unit of scale
 JOBS = 100  # in a queue
 SESSION_S = 20
 
@@ -25,8 +25,9 @@ class Queue(Application):
 
     def __init__(self, client: Client, scale: int, random: Random) -> None:
         super().__init__(client, scale, random)
-        # The highest acknowledged value of each counter, and expiry time of each session.
-        self._counts, self._expiries_ms = Counter[int](), Counter[int]()
+        # The highest acknowledged value of each counter and score, and expiry time of each session.
+        self._counts, self._scores = Counter[int](), Counter[int]()
+        self._expiries_ms = Counter[int]()
 
     async def load(self) -> None:
         for queue in range(QUEUES * self.scale):
@@ -58,13 +59,26 @@ class Queue(Application):
         self._counts[key] = max(self._counts[key], value)
 
     async def score(self) -> None:
-        points = self.random.randint(1, 100)
+        player, points = self._pick(PLAYERS), self.random.randint(1, 100)
         with self.adding(points=points):
-            await self.call("score", number=self._pick(PLAYERS), points=points)
+            score = await self.call("score", number=player, points=points)
+        self._scores[player] = max(self._scores[player], score)
 
     async def ranking(self) -> None:
         scores = [player["score"] for player in await self.call("ranking")]
         self.expect("rankingOrder", "the top ten", sorted(scores, reverse=True), scores)
+
+    async def check_run(self) -> None:
+        """Also read a sample of the scores from every member.
+
+        Note: this long series of one small query exposes a resource that only a member's garbage
+        collector releases. Under the mixed load, the collector runs often enough to hide that.
+        """
+        await super().check_run()
+        for player in self.random.sample(range(PLAYERS * self.scale), PLAYERS):
+            for _ in range(len(self.client.endpoints)):  # The client takes them in turn.
+                found = await self.call("readScore", number=player)
+                self.expect("scoresOnMembers", player, Between(self._scores[player]), found)
 
     def _pick(self, count: int) -> int:
         return self.random.randrange(count * self.scale)
