@@ -111,7 +111,9 @@ def output_fields(path: Path, source: str) -> Iterator[str]:
                 values.append(value)
             case ast.AnnAssign(target=ast.Name(id="result"), value=ast.expr() as value):
                 values.append(value)
-            case ast.FunctionDef(name=name) if name in OUTPUT_FUNCTIONS:
+            case ast.FunctionDef(name=name) | ast.AsyncFunctionDef(name=name) if (
+                name in OUTPUT_FUNCTIONS
+            ):
                 values.append(node)
     dictionaries = (n for value in values for n in ast.walk(value) if isinstance(n, ast.Dict))
     for key in (key for each in dictionaries for key in each.keys):

@@ -4,11 +4,14 @@ import asyncio
 import json
 import re
 from collections.abc import Callable, Iterator
+from contextlib import nullcontext
 from random import Random
 from typing import Any
 
 import pytest
+from click.testing import CliRunner
 
+from fauna_plugin.client_commands import workload as plugin
 from faunadb.cli.connection import Connection
 from faunadb.cli.workload import teams
 from faunadb.cli.workload.client import open_client
@@ -171,3 +174,16 @@ def test_database_without_the_mark_is_left_unchanged(server: DevServer, verb: st
     assert "was not created by this command" in result.stderr
     assert before == server.query("[Database.all(), Key.all()]")
     assert 0 == server.query("Collection.all().count()", secret=f"{SECRET}:{verb}:admin")
+
+
+def test_plugin_has_the_same_commands(server: DevServer, monkeypatch: pytest.MonkeyPatch) -> None:
+    forwarded = Connection(server.endpoint, SECRET, is_forwarded=True)
+    monkeypatch.setattr(plugin, "connect", lambda *_: nullcontext(forwarded))
+
+    def run(line: str) -> Any:
+        return json.loads(CliRunner().invoke(plugin.workload, f"{line} --name=own -o json").stdout)
+
+    assert run("run shop orders --duration=1s --rate=10")["passed"]
+    assert run("check shop orders")["passed"]
+    assert not run("check shop teams")["passed"]  # It has no data.
+    assert [{"deleted": True}, {"deleted": False}] == [run("delete shop"), run("delete shop")]
