@@ -9,7 +9,7 @@ import click
 
 HELP_SETTINGS = {"help_option_names": ["-h", "--help"], "max_content_width": 100}
 SIMILARITY_MIN = 0.7  # of two words, from 0 to 1
-SUGGESTIONS_MAX = 3
+SUGGESTIONS_MAX = 4
 
 
 class Group(click.Group):

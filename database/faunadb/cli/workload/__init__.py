@@ -8,3 +8,5 @@ tallies.py       throughput, latency and errors
 application.py   the base class of orders/, teams/ and job_queue/
 client.py        requests, retries and live queries
 """
+
+CLIENTS_DEFAULT, IN_FLIGHT_DEFAULT = 8, 1000  # the number of clients without and with a rate

@@ -11,8 +11,8 @@ from faunadb.cli.connection import Connection, connection_options
 from faunadb.cli.groups import Group
 from faunadb.cli.options import Duration, option_group
 from faunadb.cli.output import output_option
+from faunadb.cli.workload import CLIENTS_DEFAULT, IN_FLIGHT_DEFAULT
 
-CLIENTS_DEFAULT, IN_FLIGHT_DEFAULT = 8, 1000
 WORKLOAD_HELP = """Run a sample application, measure it and check its data.
 
 The workloads are orders (a wholesale supplier), teams (an issue tracker with users and roles),

@@ -15,9 +15,9 @@ import uvloop
 
 from faunadb.cli.connection import Connection
 from faunadb.cli.output import show_result
+from faunadb.cli.workload import CLIENTS_DEFAULT, IN_FLIGHT_DEFAULT
 from faunadb.cli.workload.application import Application
 from faunadb.cli.workload.client import Client, QueryFailed, RetryPolicy, open_client
-from faunadb.cli.workload.command import CLIENTS_DEFAULT, IN_FLIGHT_DEFAULT
 from faunadb.cli.workload.database import delete_database, find_database, prepare_database
 from faunadb.cli.workload.generator import Generator, Transaction
 from faunadb.cli.workload.job_queue import Queue
