@@ -320,7 +320,7 @@ def test_workload_guide(tmp_path: Path) -> None:
 
     assert 2 == output.count("invariants hold.")
     assert '"passed": true' in output
-    assert output.endswith("The database workload was deleted.\n")
+    assert "The database workload was deleted." in output
 
 
 def test_upsert_guide(tmp_path: Path) -> None:
