@@ -16,6 +16,7 @@ from faunadb.node.workers.protocol import Job, JobResult
 from faunadb.ports import Clock
 from faunadb.store.keyspace.ids import IdSource
 from faunadb.store.schema import SchemaCache
+from faunadb.store.writes.dead_ranges import DeadRanges
 from faunadb_sim.log import Later
 from faunadb_sim.scheduler import US_PER_MS, Scheduler
 
@@ -52,9 +53,19 @@ class SimWorkers(Workers):
         done: JobDone,
         *,
         is_pinned: bool = False,
+        known_dead: DeadRanges | None = None,
     ) -> None:
         def evaluate() -> None:
-            job = Job(query, ts, term, "", self._worker_number(), share=1, is_pinned=is_pinned)
+            job = Job(
+                query,
+                ts,
+                term,
+                "",
+                self._worker_number(),
+                share=1,
+                is_pinned=is_pinned,
+                known_dead=known_dead,
+            )
             outcome = self._evaluate(job)
             if isinstance(outcome, JobResult) and outcome.effects and outcome.effects.later_parts:
                 self._scheduler.coverage["build step in parts"] += 1

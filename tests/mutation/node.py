@@ -323,6 +323,13 @@ MUTATIONS = (
         test=f"{BOUNDED}::test_document_written_during_read_in_worker_is_found",
     ),
     Mutation(
+        name="read in a worker skips the dead ranges of later snapshots",
+        file="store/writes/dead_ranges.py",
+        old="return ranges.copy() if ranges else None",
+        new="return ranges",
+        test=f"{TESTS}/test_churn.py::test_delayed_reads_return_their_own_snapshots",
+    ),
+    Mutation(
         name="dead range from a worker hides staged writes",
         file="store/replicated/overlay.py",
         old="        if self._staged_count:\n",

@@ -45,6 +45,7 @@ from faunadb.raft.state import CoreConfig
 from faunadb.store.keyspace.ids import IdSource
 from faunadb.store.keyspace.ports import KeyValue
 from faunadb.store.schema import SchemaCache
+from faunadb.store.writes.dead_ranges import DeadRanges
 from support.fql.requests import fql_query
 from support.store import MemoryKeyValue
 
@@ -151,8 +152,11 @@ class ManualWorkers(Workers):
         done: JobDone,
         *,
         is_pinned: bool = False,
+        known_dead: DeadRanges | None = None,
     ) -> None:
-        job = Job(query, ts, term, state="", worker=0, share=0, is_pinned=is_pinned)
+        job = Job(
+            query, ts, term, state="", worker=0, share=0, is_pinned=is_pinned, known_dead=known_dead
+        )
         is_build = isinstance(query.kind, IndexBuild)
         jobs = self.jobs if not is_build or self.holds_builds else self.build_jobs
         jobs.append((job, done))

@@ -35,7 +35,7 @@ from faunadb.store.keyspace.ports import Reader
 from faunadb.store.replicated.metadata import StateMetadata, read_metadata
 from faunadb.store.schema import SchemaCache
 from faunadb.store.transaction import QueryView
-from faunadb.store.writes.dead_ranges import StoredDeadRanges
+from faunadb.store.writes.dead_ranges import DeadRanges, StoredDeadRanges
 from faunadb.store.writes.effects import Effects, ReadSet
 
 RESULT_BYTES_MAX = 32 * 1024 * 1024  # of a read; the member copies it several times
@@ -96,7 +96,7 @@ class Workers(ABC):
         done: Callable[[QueryResponse | FaunaError], None],
         dead_ranges: StoredDeadRanges | None = None,
     ) -> None:
-        """Evaluate a read-only query at `ts`, and add the ranges that it finds to `dead_ranges`."""
+        """Evaluate a read-only query at `ts`. It skips `dead_ranges`, and adds those it finds."""
 
         def on_result(outcome: JobResult | FaunaError) -> None:
             if isinstance(outcome, FaunaError):
@@ -108,7 +108,8 @@ class Workers(ABC):
                 response = outcome.response
                 done(fill_txn_time(response, ts) if query.kind.has_txn_time else response)
 
-        self.submit(query, ts, 0, deadline_s, on_result)
+        known_dead = None if dead_ranges is None else dead_ranges.copy_at(ts)
+        self.submit(query, ts, 0, deadline_s, on_result, known_dead=known_dead)
 
     @abstractmethod
     def submit(
@@ -120,6 +121,7 @@ class Workers(ABC):
         done: JobDone,
         *,
         is_pinned: bool = False,
+        known_dead: DeadRanges | None = None,
     ) -> None:
         """Queue a job: a read if `term` is 0, and otherwise a write for that term."""
 
@@ -251,7 +253,7 @@ def _evaluate_read(
     ids: IdSource,
 ) -> JobResult:
     schema_of = partial(schemas.at, reader, ts=job.ts)
-    root = engine.view(reader, schema_of, job.ts, ids.generate)
+    root = engine.view(reader, schema_of, job.ts, ids.generate, known_dead=job.known_dead)
     response, _ = engine.execute(job.query, root, budget)
     if len(response.data) > RESULT_BYTES_MAX and not job.query.kind.limits_own_size:
         raise InvalidRequest(

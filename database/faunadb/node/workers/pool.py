@@ -63,6 +63,7 @@ from faunadb.node.workers.protocol import (
 )
 from faunadb.node.workers.scheduler import JOBS_WAITING_MAX, WAIT_S, Scheduled, WorkerScheduler
 from faunadb.ports import Clock
+from faunadb.store.writes.dead_ranges import DeadRanges
 
 START_TIMEOUT_S = 120.0  # a start needs about 0.4 s of CPU time
 RESULT_WAIT_S, RESULT_POLL_S = 2.0, 0.01
@@ -98,6 +99,7 @@ class _Task(Scheduled, eq=False):
     deadline_s: float
     done: JobDone
     is_pinned: bool
+    known_dead: DeadRanges | None
     timer: asyncio.TimerHandle | None = None  # fires at the deadline; None once `done` was called
     timeout: asyncio.Timeout | None = None  # ends the job while a worker runs it
     grace_s: float = 0.0  # the least time for which that worker runs it
@@ -155,13 +157,22 @@ class WorkerPool(Workers):
         done: JobDone,
         *,
         is_pinned: bool = False,
+        known_dead: DeadRanges | None = None,
     ) -> None:
         if not self._scheduler.has_room(query.tenant.path):
             done(TooManyPending(_QUEUE_FULL_MESSAGE, retry_after_s=1))
             return
         now_s = self._clock.monotonic_s()
         task = _Task(
-            query, ts, term, deadline_s, done, is_pinned, tenant=query.tenant.path, since_s=now_s
+            query,
+            ts,
+            term,
+            deadline_s,
+            done,
+            is_pinned,
+            known_dead,
+            tenant=query.tenant.path,
+            since_s=now_s,
         )
         remaining_s = deadline_s - now_s
         task.timer = asyncio.get_running_loop().call_later(remaining_s, self._expire, task)
@@ -316,7 +327,9 @@ class WorkerPool(Workers):
         """Run a task until its deadline, but for at least `grace_s`, and return its outcome."""
         remaining_s = task.deadline_s - self._clock.monotonic_s()
         query = msgspec.structs.replace(task.query, timeout_ms=max(1, int(remaining_s * 1000)))
-        job = Job(query, task.ts, task.term, *self._job_context(), share, task.is_pinned)
+        job = Job(
+            query, task.ts, task.term, *self._job_context(), share, task.is_pinned, task.known_dead
+        )
         worker.is_exhausted = True  # not reusable unless it responds
         task.timeout, task.grace_s = asyncio.timeout(max(remaining_s, grace_s)), grace_s
         try:

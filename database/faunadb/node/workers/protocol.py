@@ -17,6 +17,7 @@ from faunadb.model.codec import QueryResponse
 from faunadb.node.requests import Query
 from faunadb.node.tenants.budget import DEFERRED_KEY_BYTES, KEY_BYTES
 from faunadb.store.indexes.entries import DeferredKey
+from faunadb.store.writes.dead_ranges import DeadRanges
 from faunadb.store.writes.effects import Effects, ReadSet
 
 JOB_BYTES_MAX = 64 * 1024 * 1024
@@ -35,6 +36,7 @@ class Job(msgspec.Struct, frozen=True, array_like=True):
     member's leased worker number for document IDs, and `share` selects the part of its ID space
     that this process uses (see `store.keyspace.ids`). `is_pinned` makes a write read at exactly
     `ts`, like a read, instead of at the newest state. Its effects can then never be proposed.
+    A read skips the ranges in `known_dead`, which must hold at `ts`.
     """
 
     query: Query
@@ -44,6 +46,7 @@ class Job(msgspec.Struct, frozen=True, array_like=True):
     worker: int
     share: int
     is_pinned: bool = False
+    known_dead: DeadRanges | None = None
 
 
 class JobResult(msgspec.Struct, frozen=True, array_like=True):

@@ -226,8 +226,6 @@ class Buffer:
             stored = newest_blocks(self.reader, start, end, past, count)
             blocks = (live_block(block, past) for block in stored)
             return ((block, None) for block in blocks if block.keys)
-        if self._known_dead and self._known_dead.gaps(start, end) != [(start, end)]:
-            return None
         return None if self.own_between(start, end) else self._live_blocks(start, end, count)
 
     def _live_blocks(self, start: bytes, end: bytes, count: int) -> LiveBlocks:
@@ -241,15 +239,19 @@ class Buffer:
                 for raw in block.raws[first:last]:
                     self._check_visible(raw)
 
-        run_after, last_dead, dead_count = b"", b"", 0  # As in `live_pairs`, by whole blocks.
-        for newest in newest_blocks(self.reader, start, end, self.ts, count):
+        run_after, last_dead, dead_count = (
+            b"",
+            b"",
+            0,
+        )  # As in `live_pairs`, but not inside a block.
+        for newest in self._stored_blocks(start, end, count):
             block = live_block(newest, self.ts)
+            if leading := newest.keys.index(block.keys[0]) if block.keys else len(newest):
+                last_dead, dead_count = newest.keys[leading - 1], dead_count + leading
             if block.keys:
                 self._record_dead_run(span, run_after, last_dead, dead_count)
                 run_after, dead_count = block.keys[-1], 0
                 yield block, partial(record, block)
-            else:
-                last_dead, dead_count = newest.keys[-1], dead_count + len(newest)
         self._record_dead_run(span, run_after, last_dead, dead_count)
         span.last = None
 
@@ -316,18 +318,23 @@ class Buffer:
         ranges.sort()  # in the worker, so that validation need not sort on the event loop
         return ReadSet(frozenset(self._points), tuple(ranges))
 
+    def _stored_blocks(self, start: bytes, end: bytes, count: int = 1) -> Iterator[Block]:
+        """Yield the result of `newest_blocks` outside the known dead ranges."""
+        for low, high in self._known_dead.gaps(start, end) if self._known_dead else [(start, end)]:
+            yield from newest_blocks(self.reader, low, high, self.ts, count)
+
     def _merged(self, span: _Span) -> Iterator[Pair]:
         """Return the newest stored or buffered version of each prefix, even if it is dead."""
         start, end, reverse, known = span.start, span.end, span.reverse, self._known_dead
-        if known:
+        if not reverse and isinstance(self.reader, BlockReader):
+            blocks = self._stored_blocks(start, end)
+            stored: Iterator[Pair] = chain.from_iterable(map(_without_long_dead_run, blocks))
+        elif known:
             gaps = known.gaps(start, end)
-            stored: Iterator[Pair] = chain.from_iterable(
+            stored = chain.from_iterable(
                 mvcc.newest_pairs(self.reader, low, high, self.ts, reverse=reverse)
                 for low, high in (reversed(gaps) if reverse else gaps)
             )
-        elif not reverse and isinstance(self.reader, BlockReader):
-            blocks = newest_blocks(self.reader, start, end, self.ts)
-            stored = chain.from_iterable(map(_without_long_dead_run, blocks))
         else:
             stored = mvcc.newest_pairs(self.reader, start, end, self.ts, reverse=reverse)
         own = self.own_between(start, end)

@@ -14,6 +14,8 @@ from bisect import bisect_left, bisect_right
 from collections import deque
 from collections.abc import Iterable, Sequence
 
+import msgspec
+
 from faunadb.store.keyspace.keys import SUFFIX_BYTES, after
 
 RANGES_MAX = 1024
@@ -21,15 +23,17 @@ RECENT_KEYS_MAX = 5_000  # Removing this many from the ranges takes about 2 ms.
 Range = tuple[bytes, bytes]  # [start, end)
 
 
-class DeadRanges:
+class DeadRanges(msgspec.Struct, array_like=True):
     """Sorted, disjoint key ranges in which every document or index entry is deleted or expired."""
 
-    def __init__(self) -> None:
-        self._starts: list[bytes] = []
-        self._ends: list[bytes] = []
+    _starts: list[bytes] = msgspec.field(default_factory=list)
+    _ends: list[bytes] = msgspec.field(default_factory=list)
 
     def __len__(self) -> int:
         return len(self._starts)
+
+    def copy(self) -> "DeadRanges":
+        return DeadRanges(self._starts.copy(), self._ends.copy())
 
     def add(self, start: bytes, end: bytes) -> None:
         """Add [start, end) and merge it with the ranges it touches. A full cache starts again."""
@@ -85,6 +89,11 @@ class StoredDeadRanges:
     def at(self, ts: int) -> DeadRanges | None:
         """Return the ranges for a read at `ts`, or None if they do not hold for that snapshot."""
         return self._ranges if ts >= self._valid_from_ts else None
+
+    def copy_at(self, ts: int) -> DeadRanges | None:
+        """Like `at`, for a read that runs later, when newer snapshots may have added ranges."""
+        ranges = self.at(ts)
+        return ranges.copy() if ranges else None
 
     def add(self, ranges: Sequence[Range], ts: int) -> None:
         """Add the ranges that a read at `ts` has found, unless too much was written since then."""
