@@ -15,13 +15,12 @@ CONSOLE := database/faunadb/api/console_files/index.html
 SEEDS ?= 40
 INPUTS ?= 100000
 SECONDS_EACH ?= 60
-MINUTES ?= 120
 NAME ?= compare
 export PYTHONDONTWRITEBYTECODE = 1
 export PYTHONPATH = $(CURDIR)/database:$(CURDIR)/clients/python:$(CURDIR)/operator:$(CURDIR)/tools:$(CURDIR)/tests
 
 .PHONY: help run down venv dev lock requirements tools test-fast test test-full slow-tests test-extended \
-	test-extended-status check unit process e2e soak release typescript-client docs references sim mutation costs corpus fuzz fuzz-guided bench
+	test-extended-status check unit process e2e soak endurance release typescript-client docs references sim mutation costs corpus fuzz fuzz-guided bench
 
 help: ## list the commands
 	@grep -E '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 22
@@ -115,7 +114,10 @@ e2e: tools dev ## two stages: end-to-end tests on a real Kubernetes cluster
 	@$(PYTHON) tools/run_tests.py e2e e2e-alone
 
 soak: tools dev ## run random faults and operations on Kubernetes for MINUTES=120; SEED=n repeats a run
-	@$(BIN)/python -m soak --minutes $(MINUTES) $(if $(SEED),--seed $(SEED))
+	@$(BIN)/python -m soak $(if $(MINUTES),--minutes $(MINUTES)) $(if $(SEED),--seed $(SEED))
+
+endurance: tools dev ## run the workloads on Kubernetes for MINUTES=45, at half of their capacity or RATE=n
+	@$(BIN)/python -m soak.endurance $(if $(MINUTES),--minutes $(MINUTES)) $(if $(RATE),--rate $(RATE))
 
 sim: dev ## run the simulator with SEEDS=n or EVENTS=n; SEED=x TRACE=1 prints one run
 	@$(BIN)/python -m faunadb_sim $(if $(SEED),--seed $(SEED),$(if $(EVENTS),--events $(EVENTS),--seeds $(SEEDS))) \

@@ -40,6 +40,11 @@ USAGE = (
     f"for pid in $({PIDS}); do awk '/^RssAnon/ {{ print $2, fds }}'"
     ' fds="$(ls /proc/$pid/fd | wc -l)" /proc/$pid/status; done 2>/dev/null; true'
 )
+# Prints the CPU time of a container's cgroups in nanoseconds, with cgroup v1 or v2.
+CPU_TIME = (
+    'find /sys/fs/cgroup -path "*$1*" "(" -name cpuacct.usage -o -name cpu.stat ")" -exec awk'
+    """ 'NF == 1; /^usage_usec/ { print $2 "000" }' {} + 2>/dev/null; true"""
+)
 # An attempt fails if the volume's user creates, renames or deletes a file at the same time.
 ERASE = 'for attempt in 1 2 3 4 5; do find "$1" -mindepth 1 -delete && exit; done; exit 1'
 FILL = 'dd if=/dev/zero of="$1" bs=64k 2>/dev/null; sync -f "$1"; truncate -s "-$2" "$1"'
@@ -307,11 +312,12 @@ class Faults:
 
         Both are 0 if it has no process.
         """
-        [status] = pod["status"]["containerStatuses"]
-        container = status["containerID"].rpartition("/")[2]
-        output = self._node(pod["spec"]["nodeName"]).run("sh", "-c", USAGE, "sh", container)
-        numbers = [int(word) for word in output.split()]
+        numbers = self._measure(pod, USAGE)
         return sum(numbers[::2]) * 1024, sum(numbers[1::2])
+
+    def cpu_time_s(self, pod: Json) -> float:
+        """Return the CPU time of a pod's only container, including processes that have exited."""
+        return max(self._measure(pod, CPU_TIME)) / 1e9
 
     def volume_usage(self, namespace: str, claim: str) -> int:
         """Return the bytes that the files in a PVC's volume take."""
@@ -319,6 +325,13 @@ class Faults:
         # `du` fails if a file disappears meanwhile, but still prints the total.
         output = node.run("sh", "-c", 'du -sk "$1" 2>/dev/null; true', "sh", path)
         return int(output.split()[0]) * 1024
+
+    def _measure(self, pod: Json, script: str) -> list[int]:
+        """Return the numbers that `script` prints for the ID of a pod's only container."""
+        [status] = pod["status"]["containerStatuses"]
+        container = status["containerID"].rpartition("/")[2]
+        output = self._node(pod["spec"]["nodeName"]).run("sh", "-c", script, "sh", container)
+        return [int(word) for word in output.split()]
 
     def _main_process(self, namespace: str, pod: str) -> str:
         """Return the PID, on its node, of the first process of a pod's only container."""

@@ -1,1 +1,1 @@
-"""The soak test on Kubernetes, which `make soak` runs. docs/internals/testing.md describes it."""
+"""`make soak` and `make endurance`, the long tests that docs/internals/testing.md describes."""

@@ -1,0 +1,60 @@
+"""Each criterion of the endurance test fails for the defect that it is meant to find."""
+
+from collections.abc import Iterable
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from soak.acceptance import Sample, Usage, Verdict, judge_pods, judge_report, judge_samples
+
+USAGE = Usage(0, {"orders-1": "a"}, cpu_s=0, memory_mib=[100], failures=[0, 0], term=1)
+
+
+def outcomes(verdicts: Iterable[Verdict]) -> list[bool]:
+    return [is_met for is_met, _ in verdicts]
+
+
+@pytest.mark.parametrize(
+    ("cpu", "calibration", "leak_mib", "expected"),
+    [
+        (1.29, 1, 0, [True, True, True]),
+        (1.31, 1, 0, [False, True, True]),
+        (2, 2, 0, [True, True, True]),
+        (1, 1, 1, [True, False, False]),
+    ],
+)
+def test_end_of_the_run_is_compared_with_the_time_after_the_warm_up(
+    cpu: float, calibration: float, leak_mib: float, expected: list[bool]
+) -> None:
+    samples, cpu_s = [Sample(0, USAGE)], 0.0
+    for minute, used_s in enumerate([9] * 5 + [1] * 5 + [9] * 30 + [cpu] * 5, 1):
+        cpu_s += used_s
+        usage = replace(
+            USAGE, time_s=60 * minute, cpu_s=cpu_s, memory_mib=[100 + leak_mib * minute]
+        )
+        samples.append(Sample(minute, usage, 10, calibration if minute > 40 else 1))
+    assert expected == outcomes(judge_samples(samples))
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        {},
+        {"containers": {"orders-1": "b"}},
+        {"containers": {}},
+        {"failures": [0, 1]},
+        {"failures": [None]},
+    ],
+)
+def test_restart_or_contained_failure_fails_the_run(change: dict[str, Any]) -> None:
+    assert (not change) == all(outcomes(judge_pods(USAGE, replace(USAGE, **change))))
+
+
+@pytest.mark.parametrize(
+    "change", [{}, {"failed": 1}, {"skipped": 1}, {"succeeded": 0}, {"passed": False}]
+)
+def test_lost_transaction_or_broken_invariant_fails_the_run(change: dict[str, Any]) -> None:
+    total = {"succeeded": 9, "aborted": 1, "failed": 0, "skipped": 0, **change}
+    report = {"total": total, "retries": {}, "checks": {}, "check_error": None, "passed": True}
+    assert (not change) == all(outcomes(judge_report(report | change)))
