@@ -1,6 +1,7 @@
 """Run a primary and a standby on Kubernetes under load, with random faults and operations.
 
-The exit status is 1 if a step fails, a history is not linearizable, or a resource keeps growing.
+The exit status is 1 if a step fails, a history is not linearizable, an invariant of the mixed
+workload is broken, or a resource keeps growing.
 """
 
 import argparse
@@ -15,6 +16,7 @@ from devcluster.deploy import Database
 from devcluster.paths import run_folder
 from devcluster.progress import say
 from kind_test_helpers.fixture import shared_cluster
+from soak.mix import Mix, faunadb
 from soak.samples import Samples, measure
 from soak.steps import MEGABYTES, MEMBERS, Steps, access
 from support.e2e import sites as guide
@@ -23,6 +25,7 @@ from support.e2e.sites import Sites, await_status, two_sites
 from support.e2e.workload import Workload
 
 WRITES_PER_STEP = 100
+MIX_PER_S = 10
 SPEC = {
     # Removed members' volumes and the log must reach their limits during the warm-up.
     "storage": {"size": "2Gi", "quarantinePeriod": "1m"},
@@ -34,23 +37,27 @@ SPEC = {
 
 
 def run_round(steps: Steps, samples: Samples, seed: int) -> None:
-    """Run every step once under a new workload, which replaces the data of the previous one."""
+    """Run every step once under new workloads, which replace the data of the previous round."""
     endpoints, secret, ca_file = access(steps.primary)
     workload = Workload(endpoints, secret, ca_file=ca_file, clients=4, seed=seed, is_paced=True)
     try:
-        with workload:
+        with workload, steps.mix:
+            steps.mix.start(steps.primary)
+            workload.run_until(writes=WRITES_PER_STEP)  # The first step may end the mix.
             for step in steps.shuffled():
                 say(f"soak: {step.__name__}")
                 step(workload)
                 steps.await_healthy()
                 workload.run_until(writes=WRITES_PER_STEP)
                 samples.add(step.__name__, measure((steps.primary, steps.standby)))
+            steps.finish_mix()
         workload.assert_linearizable()
     except BaseException:
         workload.save(run_folder() / "failures" / "soak.history.jsonl")
         raise
     print(workload.report(), flush=True)
     assert_documents_intact(steps.primary, MEGABYTES)
+    faunadb(steps.primary, "workload", "delete")  # The orders would keep the volumes growing.
 
 
 def soak(sites: Sites, minutes: float, rng: random.Random) -> Samples:
@@ -58,7 +65,8 @@ def soak(sites: Sites, minutes: float, rng: random.Random) -> Samples:
     await_status(sites.east, "a backup", lambda s: "lastSuccessfulName" in s.get("backup", {}))
     sites.run(guide.CREATE)
     fill(sites.east, MEGABYTES)
-    steps, samples = Steps(sites, rng), Samples(run_folder() / "logs" / "kubernetes-soak.csv")
+    samples = Samples(run_folder() / "logs" / "kubernetes-soak.csv")
+    steps = Steps(sites, rng, Mix(run_folder() / "logs" / "soak-workload", f"--rate={MIX_PER_S}"))
     steps.await_healthy()
     spared, end_s = steps.spared_containers(), time.monotonic() + 60 * minutes
     while time.monotonic() < end_s:

@@ -13,6 +13,7 @@ from devcluster import deploy
 from devcluster.commands import wait_for
 from devcluster.deploy import Database
 from kind_test_helpers.faults import Faults
+from soak.mix import Mix, faunadb
 from support.e2e import sites as guide
 from support.e2e.backups import TIMEOUT_S, BackupEnv
 from support.e2e.documents import assert_documents_intact, overflow_log
@@ -47,7 +48,8 @@ def container_id(site: Database, pod: str) -> str:
 class Steps:
     """The steps on two running sites, whose roles change with each switchover."""
 
-    def __init__(self, sites: Sites, rng: random.Random) -> None:
+    def __init__(self, sites: Sites, rng: random.Random, mix: Mix) -> None:
+        self.mix = mix
         self.primary, self.standby = sites.east, sites.west
         self._sites, self._rng, self._faults = sites, rng, Faults.of(sites.east.cluster)
 
@@ -66,6 +68,15 @@ class Steps:
         for site in (self.primary, self.standby):
             Topology(site).await_stable(MEMBERS)
         await_following(self.standby)
+
+    def finish_mix(self) -> None:
+        """End the mixed workload and check it. A fault may make a transaction fail."""
+        report = self.mix.finish()
+        total = report["total"]
+        print(f"mix: {total['succeeded']} transactions, errors {total['errors']}", flush=True)
+        assert report["passed"], (report["checks"], report["check_error"])
+        assert "internal_error" not in total["errors"], report["error_examples"]
+        assert total["succeeded"] > total["failed"], report["error_examples"]
 
     def spared_containers(self) -> dict[str, str]:
         """Return the IDs of the containers that no step restarts, by namespace and pod."""
@@ -135,6 +146,7 @@ class Steps:
         with connect(copy) as client:
             balances = client.query("Account.all().map(.balance).toArray()")
         assert 0 < BALANCE * len(balances) == sum(balances), balances
+        faunadb(copy, "workload", "check")
         self._delete(site, f"faunarestore/{name}", f"faunacluster/{copy.name}")
         self._delete(site, "pvc,secret,configmap", "-l", f"fauna.dev/cluster={copy.name}")
         self._delete_old_backups(site)
@@ -143,11 +155,13 @@ class Steps:
         """Switch roles with a token, which proves that both sites have the same data."""
         sites, destination = self._sites, access(self.standby)
         is_back = self.standby is sites.east
+        self.finish_mix()  # It cannot change its endpoint.
         with workload.fault(f"switchover to {self.standby.namespace}"):
             sites.run(guide.SWITCH_BACK if is_back else guide.SWITCH_OVER)
             workload.move(*destination)
         sites.run(guide.FOLLOW_NEW_SOURCE)  # has an effect only the first time
         self.primary, self.standby = self.standby, self.primary
+        self.mix.start(self.primary)
         for site in (self.primary, self.standby):
             self._delete(site, "faunarolechanges", "--all")
             self._delete_old_backups(site)
