@@ -27,8 +27,8 @@ from pathlib import Path
 from typing import Any
 
 from bench import calibrate, load
+from bench.load import TEXT, writes
 from bench.preload import preload
-from bench.throughput import TEXT, writes
 
 from support.process.cluster import Cluster, MemberProcess, cluster
 

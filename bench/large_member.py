@@ -48,12 +48,13 @@ import msgspec
 from bench import calibrate
 from bench.compare import results
 from bench.growth import CREATE_COLLECTION, state_bytes
+from bench.load import TEXT
 from bench.preload import preload
 from bench.steady_writes import SteadyWrites, Template
-from bench.throughput import TEXT, query_succeeds
 
 from faunadb.disk.space import MIB
 from support.process.cluster import (
+    CONNECTION_ERRORS,
     DIE_WITH_PARENT,
     SECRET,
     Cluster,
@@ -487,6 +488,13 @@ def written_bytes(folder: Path) -> int:
     device = folder.stat().st_dev
     counters = Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat").read_text()
     return int(counters.split()[6]) * 512
+
+
+def query_succeeds(member: MemberProcess, text: str) -> bool:
+    try:
+        return member.query(text).status == 200
+    except CONNECTION_ERRORS:
+        return False
 
 
 if __name__ == "__main__":

@@ -6,6 +6,7 @@ Each client sends raw HTTP/1.1 over a persistent connection, with one query in f
 import asyncio
 import itertools
 import json
+import random
 import re
 import time
 from collections.abc import Callable, Iterator, Sequence
@@ -15,6 +16,7 @@ from typing import cast
 import uvloop
 
 SECRET = "test-root-secret-4kP9zQ7m"
+TEXT = "x" * 100  # the payload of each document
 WARMUP_S = 1.0
 LENGTH = re.compile(rb"\r\ncontent-length: (\d+)", re.IGNORECASE)
 HEAD_END = b"\r\n\r\n"
@@ -38,6 +40,13 @@ def request(template: list[object]) -> bytes:
         f"x-format: tagged\r\ncontent-length: {len(body)}\r\n\r\n"
     )
     return head.encode() + body
+
+
+def writes() -> Iterator[bytes]:
+    """Yield requests that create small documents. They share one query text, compiled once."""
+    while True:
+        value = {"value": {"@int": str(random.randrange(10**9))}}
+        yield request(["Bench.create({n: ", value, f', text: "{TEXT}"}}).id'])
 
 
 class Client(asyncio.Protocol):

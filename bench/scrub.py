@@ -12,9 +12,9 @@ import time
 from pathlib import Path
 
 from bench.growth import CREATE_COLLECTION
+from bench.load import TEXT
 from bench.preload import preload
 from bench.sizing import RESULT, save
-from bench.throughput import TEXT
 
 from support.process.cluster import cluster, wait_until
 

@@ -22,8 +22,8 @@ from typing import Any
 
 from bench import calibrate, load
 from bench.failover import save_result, summary
+from bench.load import writes
 from bench.preload import distinct_text, preload
-from bench.throughput import writes
 
 from support.process.archive import create_backup, running_archiver
 from support.process.cluster import Cluster, cluster, wait_until

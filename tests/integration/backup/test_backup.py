@@ -34,7 +34,7 @@ from support.s3 import S3Server, s3_server
 pytestmark = pytest.mark.process
 REFUSED, USAGE, IO_ERROR, CORRUPT = 1, 64, 74, 78
 RSS_BYTES_MAX = 200 * 1024 * 1024
-LARGE_BYTES = 75 * 1000 * 1000  # two parts; bench/backup.py has larger ones
+LARGE_BYTES = 75 * 1000 * 1000  # two parts
 
 
 @pytest.fixture(scope="module")

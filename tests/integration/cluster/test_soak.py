@@ -4,7 +4,7 @@ The clocks advance six hours between rounds of work. History, TTLs and the reque
 their real durations, and Raft's timers run in real time. The workload repeats every five days.
 
 A restart would hide a leak. Member 1 is therefore never restarted, and it leads between faults.
-The samples are saved in `SAMPLES`, even after a failure, and `bench/soak.py` plots them.
+The samples are saved in `SAMPLES`, even after a failure.
 """
 
 import contextlib
