@@ -32,6 +32,10 @@ class CreateRefused(Refused):
     """The Kubernetes API rejected a new object, for example because of a quota or a policy."""
 
 
+class ChangeRefused(Refused):
+    """The Kubernetes API rejected the update or the deletion of an object."""
+
+
 class InvalidName(Refused):
     """A value is not a valid name or label, so no request that contains it is sent."""
 

@@ -19,6 +19,7 @@ from fauna_operator.model.api.restore import RestoreStatus
 from fauna_operator.model.api.role_change import RoleChangeStatus
 from fauna_operator.model.enums import AnyReason, EventReason, OperationType, Reason
 from fauna_operator.model.identity import ClusterIdentity
+from fauna_operator.model.names import TEMPLATE_HASH
 from fauna_operator.model.objects import Manifest
 from fauna_operator.model.observed import ConfigurationId
 from fauna_operator.model.restores import RestoreRequest
@@ -360,11 +361,24 @@ class Plan(msgspec.Struct, frozen=True):
     progress_reason: Reason | None = None  # of Reconciling; None for routine maintenance
     waiting: bool = False  # blocked by something that may end at any moment, so poll for it
     staging: Staging = Staging()
+    # The refused work that is still needed. Each entry is a sequence that is retried in order.
+    retries: tuple[tuple[Action, ...], ...] = ()
 
     def __str__(self) -> str:
         lines = [f"{self.rule}: {action}" for action in self.actions]
         lines += [f"blocked: {blocked}" for blocked in self.blocked]
         return "\n".join(lines) or "nothing to do"
+
+
+def template_of(action: object) -> str:
+    """Return the template hash of the object that an action writes, or "" if there is none."""
+    metadata = action.manifest["metadata"] if isinstance(action, Create | Apply) else {}
+    return str(metadata.get("annotations", {}).get(TEMPLATE_HASH, ""))
+
+
+def action_key(action: object) -> str:
+    """Return a key that all attempts of an action share. A corrected template has another key."""
+    return f"{action} {template_of(action)}"
 
 
 def _name(manifest: Manifest) -> str:

@@ -28,6 +28,7 @@ from fauna_operator.model.identity import ClusterIdentity
 from fauna_operator.model.limits import truncated
 from fauna_operator.model.objects import Object
 from fauna_operator.model.problems import Problem
+from fauna_operator.model.refusals import Refusals
 from fauna_operator.model.restores import RestoreRequest
 from fauna_operator.model.results.jobs import Result, decode_result
 from fauna_operator.model.role_changes import RoleChange
@@ -484,8 +485,7 @@ class Observed(msgspec.Struct, frozen=True):
     replayer_problem: Problem | None = None  # read only while no replayer reports
     archived_index: int = 0  # of this incarnation; read only while a demotion token waits for it
     call_response: CallResponse | None = None
-    # Recent errors from the API server, by the name or template hash of the rejected object.
-    rejections: Mapping[str, str] = {}
+    refusals: Refusals = {}
     template_rejections: Mapping[str, str] = {}  # errors of dry runs, by kind of pod
     other_upgrades: OtherUpgrades = OtherUpgrades()
     new_cluster_id: str = ""  # 32 random hex digits, used only if the cluster has no ID yet
@@ -512,6 +512,10 @@ class Observed(msgspec.Struct, frozen=True):
     def pvc(self, member_id: int) -> Pvc | None:
         """Return a member's PVC, or None if it has none."""
         return next((pvc for pvc in self.inventory.pvcs if pvc.member_id == member_id), None)
+
+    def creation_refusal(self, name: str) -> str:
+        """Return why the creation of the object `name` was recently refused, or ""."""
+        return next((each.message for each in self.refusals.values() if each.created == name), "")
 
     def progress(self, member_id: int) -> Progress | None:
         """Return the leader's view of a member, or None if it is unknown."""

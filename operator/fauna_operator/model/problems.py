@@ -6,7 +6,13 @@ status. `clients/diagnosis.py` adds the causes that Kubernetes records only in E
 
 import msgspec
 
-from fauna_operator.errors import CreateRefused, NameConflict, NotAllowed, OperatorError
+from fauna_operator.errors import (
+    ChangeRefused,
+    CreateRefused,
+    NameConflict,
+    NotAllowed,
+    OperatorError,
+)
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.enums import AnyReason, ExternalReason, PodReason, Reason
 from fauna_operator.model.objects import CONTAINER, STARTING_REASONS, Object, container_status
@@ -19,6 +25,7 @@ QUOTA_EXCEEDED = "exceeded quota"
 # without intervention.
 PERSISTENT_REASONS: frozenset[AnyReason] = frozenset(
     {
+        Reason.CHANGE_REFUSED,
         PodReason.CRASH_LOOP_BACK_OFF,
         PodReason.CREATE_CONTAINER_CONFIG_ERROR,
         PodReason.CREATE_CONTAINER_ERROR,
@@ -34,6 +41,7 @@ PERSISTENT_REASONS: frozenset[AnyReason] = frozenset(
     }
 )
 ERROR_REASONS: dict[type[OperatorError], Reason] = {
+    ChangeRefused: Reason.CHANGE_REFUSED,
     CreateRefused: Reason.CREATE_REFUSED,
     NameConflict: Reason.NAME_CONFLICT,
     NotAllowed: Reason.NOT_ALLOWED,

@@ -7,11 +7,13 @@ current state, the pure function `plan` decides what to do, and `act` writes to 
 
 import time
 from abc import ABC, abstractmethod
+from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 from functools import partial
+from typing import TypeVar
 
 from fauna_operator.clients.kube import Kubernetes, KubernetesReader
-from fauna_operator.errors import TooLarge
+from fauna_operator.errors import Refused, TooLarge
 from fauna_operator.model import Blocked
 from fauna_operator.model.api.common import has_foreign_status
 from fauna_operator.model.conditions import (
@@ -24,9 +26,12 @@ from fauna_operator.model.enums import ConditionType, Reason
 from fauna_operator.model.objects import Key, Object
 from fauna_operator.policy import DEFAULT_POLICY, OperatorPolicy
 from fauna_operator.runtime.guard import NamespaceGuard
+from fauna_operator.runtime.refusals import RefusalLog
 from fauna_operator.runtime.writer import ResourceWriter
 
 BACKOFF_S = (0.2, 0.5, 1.0, 2.0, 5.0, 15.0)
+
+Step = TypeVar("Step")
 
 
 def backoff_s(retries: int) -> float:
@@ -50,6 +55,7 @@ class Reconciler(ABC):
         self._writer_for = partial(ResourceWriter, guarded, policy)
         self._policy = policy
         self._last_error: Blocked | None = None  # subclasses clear it once it is in the status
+        self._refusals = RefusalLog()
         self._last_plan: object = None
         self._repeats = 0
 
@@ -99,6 +105,30 @@ class Reconciler(ABC):
             await writer.replace_status({})
             return writer.resource
         return resource
+
+    async def _perform_all(
+        self,
+        actions: Iterable[Step],
+        perform: Callable[[Step], Awaitable[None]],
+        now_s: float,
+        is_independent: Callable[[Step, Step], bool] = lambda _action, _refused: False,
+    ) -> None:
+        """Perform actions in order, record those that are refused, and raise the first refusal.
+
+        An action follows a refused one only if `is_independent(action, refused)` is true.
+        """
+        refused: list[tuple[Step, Refused]] = []
+        for action in actions:
+            if all(is_independent(action, earlier) for earlier, _ in refused):
+                try:
+                    await perform(action)
+                except Refused as error:
+                    self._refusals.record(action, error, now_s)
+                    refused.append((action, error))
+                else:
+                    self._refusals.forget(action)
+        if refused:
+            raise refused[0][1]
 
     def _repeat_backoff_s(self, plan: object) -> float:
         """Return 0 for a new plan, and a growing delay while the same plan repeats.

@@ -6,18 +6,25 @@ checks in `guard.py` therefore apply to every controller. So do the size limits 
 """
 
 import secrets
-from collections.abc import Mapping
-from contextlib import suppress
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
 from typing import Protocol
 
 from fauna_operator.clients.kube import Kubernetes
-from fauna_operator.errors import CreateRefused, OperatorError, Refused, Stale, Unreachable
+from fauna_operator.errors import (
+    ChangeRefused,
+    CreateRefused,
+    OperatorError,
+    Refused,
+    Stale,
+    TooLarge,
+    Unreachable,
+)
 from fauna_operator.model import names
 from fauna_operator.model.actions import Event
 from fauna_operator.model.limits import bounded, truncated
 from fauna_operator.model.objects import Manifest, Object
-from fauna_operator.model.problems import creation_failure
 from fauna_operator.policy import OperatorPolicy
 from fauna_operator.runtime.guard import require_allowed, require_own_name
 from fauna_operator.runtime.inheritance import with_inherited
@@ -66,9 +73,10 @@ class ResourceWriter:
 
     async def replace_status(self, status: Object) -> None:
         """Store `status` even if it is equal, so that an outdated reconcile always fails here."""
-        self.resource = await self._kube.replace_status(
-            {**self.resource, "status": bounded(status)}
-        )
+        with _naming("update", self.resource["kind"], self.resource["metadata"]["name"]):
+            self.resource = await self._kube.replace_status(
+                {**self.resource, "status": bounded(status)}
+            )
 
     async def fence(self) -> None:
         """Raise `Stale` if the resource has changed, by writing its status back unchanged."""
@@ -101,30 +109,32 @@ class ResourceWriter:
         require_allowed(self._policy, manifest)
         manifest = await self._with_inherited(manifest, None)
         try:
-            await self._kube.create(manifest)
+            with _naming("create", manifest["kind"], manifest["metadata"]["name"]):
+                await self._kube.create(manifest)
         except Stale:
             await require_own_name(self._kube, manifest)
             raise
-        except Refused as refused:
-            raise CreateRefused(creation_failure(manifest, refused), code=refused.code) from refused
-        except Unreachable as error:  # for example, an admission webhook is down
-            raise Unreachable(creation_failure(manifest, error)) from error
 
     async def apply(self, manifest: Manifest) -> Object:
         """Create or update an object by server-side apply, and return it as it was stored."""
         require_allowed(self._policy, manifest)
         existing = await require_own_name(self._kube, manifest)
-        return await self._kube.patch(await self._with_inherited(manifest, existing), apply=True)
+        manifest = await self._with_inherited(manifest, existing)
+        verb = "update" if existing else "create"
+        with _naming(verb, manifest["kind"], manifest["metadata"]["name"]):
+            return await self._kube.patch(manifest, apply=True)
 
     async def patch(self, patch: Manifest) -> None:
         """Send a JSON merge patch. A UID or a resourceVersion in it is a precondition."""
-        await self._kube.patch(patch, apply=False)
+        with _naming("update", patch["kind"], patch["metadata"]["name"]):
+            await self._kube.patch(patch, apply=False)
 
     async def delete(self, kind: str, target: ObservedVersion, *, force: bool = False) -> None:
         """Delete an object. Raises `Stale` if it has changed. `force` skips the grace period."""
         preconditions = {"uid": target.uid, "resourceVersion": target.resource_version}
         namespace = self.resource["metadata"]["namespace"]
-        await self._kube.delete(kind, namespace, target.name, preconditions, force=force)
+        with _naming("delete", kind, target.name):
+            await self._kube.delete(kind, namespace, target.name, preconditions, force=force)
 
     async def update_status_of(self, kind: str, target: ObservedVersion, fields: Object) -> None:
         """Set fields in the status of another resource. Raises `Stale` if that has changed."""
@@ -159,7 +169,23 @@ class ResourceWriter:
             "kind": self.resource["kind"],
             "metadata": {**metadata, **fields},
         }
-        self.resource = await self._kube.patch(patch, apply=False)
+        with _naming("update", self.resource["kind"], metadata["name"]):
+            self.resource = await self._kube.patch(patch, apply=False)
+
+
+@contextmanager
+def _naming(verb: str, kind: str, name: str) -> Iterator[None]:
+    """Add the object to the error of a write, because a webhook's denial does not name it."""
+    failure = f"cannot {verb} {kind} {name}"
+    try:
+        yield
+    except Refused as refused:
+        error_type = CreateRefused if verb == "create" else ChangeRefused
+        raise error_type(f"{failure}: {refused}", code=refused.code) from refused
+    except TooLarge:  # it names the object, and callers need its outline
+        raise
+    except Unreachable as error:  # for example, an admission webhook is down
+        raise Unreachable(f"{failure}: {error}") from error
 
 
 def _event_manifest(

@@ -3,6 +3,7 @@
 import logging
 import time
 from collections.abc import Callable
+from functools import partial
 
 import msgspec
 
@@ -22,13 +23,15 @@ from fauna_operator.controllers.archive.status import (
 )
 from fauna_operator.errors import Refused, TooLarge
 from fauna_operator.model import Apply, Create, Delete, Desired, names
-from fauna_operator.model.actions import Event, Expire
+from fauna_operator.model.actions import Event, Expire, action_key
 from fauna_operator.model.api.cluster.status import ClusterStatus, cluster_status
 from fauna_operator.model.api.units import epoch
+from fauna_operator.model.certificates import REPLAY
 from fauna_operator.model.conditions import find_condition
-from fauna_operator.model.enums import ConditionStatus, ConditionType, EventReason, Reason
+from fauna_operator.model.enums import ConditionStatus, ConditionType, EventReason
 from fauna_operator.model.objects import Key, Object
-from fauna_operator.model.problems import Problem, error_reason
+from fauna_operator.model.problems import Problem
+from fauna_operator.model.refusals import Refusals
 from fauna_operator.policy import DEFAULT_POLICY, OperatorPolicy
 from fauna_operator.render.backups import parse_cluster, tls_secret
 from fauna_operator.runtime.change_tracker import CACHE_TTL_S, ChangeTracker
@@ -70,7 +73,6 @@ class ArchiveReconciler(Reconciler):
         self._metrics = metrics
         self._expiry = BackupExpiry(self._kube)
         self._written_at = 0.0  # Unix time of the last status write
-        self._replayer_refusal: Event | None = None  # the last one, which is not repeated
         # The change count and the time of the last reconcile, if that one had nothing to do.
         self._idle: tuple[int, float] | None = None
 
@@ -97,10 +99,17 @@ class ArchiveReconciler(Reconciler):
         writer = self._writer_for(resource)
         expiry_error = await self._expiry.reconcile(writer, observed, now)
         observed = msgspec.structs.replace(observed, expiry_error=expiry_error)
-        try:
-            for action in actions:
-                observed = await self._perform(writer, action, observed, now)
+        perform = partial(self._perform, writer, observed, now)
+        try:  # `plan` returns only actions that are independent of each other
+            await self._perform_all(actions, perform, now, lambda *_: True)
+        except Refused as refused:
+            if any(
+                isinstance(a, Create | Delete | Expire) and a in self._refusals for a in actions
+            ):
+                raise
+            log.warning("%s/%s: %s", *self._key, refused)
         finally:  # a failed action must not leave a true condition behind
+            observed = _with_refusals(observed, actions, self._refusals.current(now))
             attempted = any(isinstance(action, Create) for action in actions)
             status = updated_status(observed, now, attempted=attempted)
             await self._write_status(writer, desired, status, now)
@@ -123,40 +132,23 @@ class ArchiveReconciler(Reconciler):
             return None
 
     async def _perform(
-        self, writer: ResourceWriter, action: Action, observed: Observation, now: float
-    ) -> Observation:
-        """Perform an action, and return `observed` with the problem if it was refused."""
+        self, writer: ResourceWriter, observed: Observation, now: float, action: Action
+    ) -> None:
+        """Perform an action. A refusal that no condition reports gets one Event."""
         desired = observed.desired
+        emit = partial(writer.emit, labels=names.labels(desired), now=now)
         log.info("%s/%s: %s", *self._key, action)
         try:
             await Actor(self._kube, writer, desired, now).perform(action)
         except Refused as refused:
+            replayer = names.replayer(desired.name), names.client_secret(desired.name, REPLAY)
             if isinstance(action, Create):
-                event = Event(EventReason.BASE_BACKUP_REFUSED, str(refused), warning=True)
-                await writer.emit(event, names.labels(desired), now)
-            if isinstance(action, Create | Delete | Expire):
-                raise
-            log.warning("%s/%s: cannot %s: %s", *self._key, action, refused)
-            name = action.manifest["metadata"]["name"] if isinstance(action, Apply) else action.name
-            for_certificate = name == tls_secret(desired.name)
-            if not for_certificate and name != f"{desired.name}-archive":
-                event = Event(
-                    EventReason.REPLAYER_REFUSED, f"cannot {action}: {refused}", warning=True
-                )
-                if event != self._replayer_refusal:
-                    await writer.emit(event, names.labels(desired), now)
-                self._replayer_refusal = event
-                return observed
-            reason = Reason.CREATE_REFUSED if refused.code else error_reason(refused)
-            problem = Problem(name, reason, f"({refused})")
-            return msgspec.structs.replace(
-                observed,
-                archiver_problem=problem,
-                certificate_problem=problem if for_certificate else None,
-            )
+                await emit(Event(EventReason.BASE_BACKUP_REFUSED, str(refused), warning=True))
+            elif _target(action) in replayer and action not in self._refusals:
+                await emit(Event(EventReason.REPLAYER_REFUSED, str(refused), warning=True))
+            raise
         if isinstance(action, Create):
-            await writer.emit(started_event(action, observed, now), names.labels(desired), now)
-        return observed
+            await emit(started_event(action, observed, now))
 
     async def _write_status(
         self, writer: ResourceWriter, desired: Desired, status: ClusterStatus, now: float
@@ -177,6 +169,28 @@ class ArchiveReconciler(Reconciler):
             self._metrics.record_resource(writer.resource)
         for event in events_for_transition(before, status):
             await writer.emit(event, names.labels(desired), now)
+
+
+def _target(action: Action) -> str:
+    return (
+        action.manifest["metadata"]["name"] if isinstance(action, Apply | Create) else action.name
+    )
+
+
+def _with_refusals(
+    observed: Observation, actions: tuple[Action, ...], refusals: Refusals
+) -> Observation:
+    """Return `observed` with the problem of an archiver or a certificate that was refused."""
+    problems = {
+        _target(action): Problem(_target(action), refusal.reason, f"({refusal.message})")
+        for action in actions
+        if (refusal := refusals.get(action_key(action)))
+    }
+    certificate = problems.get(tls_secret(observed.desired.name))
+    archiver = problems.get(f"{observed.desired.name}-archive", observed.archiver_problem)
+    return msgspec.structs.replace(
+        observed, archiver_problem=certificate or archiver, certificate_problem=certificate
+    )
 
 
 def _is_settling(status: Object, value: ConditionStatus, now: float) -> bool:

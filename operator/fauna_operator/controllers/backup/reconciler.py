@@ -11,6 +11,7 @@ from collections.abc import Callable
 
 from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.controllers.backup.act import Actor
+from fauna_operator.controllers.backup.model import Action
 from fauna_operator.controllers.backup.observe import observe
 from fauna_operator.controllers.backup.plan import plan
 from fauna_operator.model.api.backup import BackupStatus
@@ -70,9 +71,12 @@ class BackupReconciler(Reconciler):
             actor = Actor(self._writer_for(resource), backup, now)
             await actor.update_status(self._last_error or planned.blocked)
             self._last_error = None
-            for action in planned.actions:
+
+            async def perform(action: Action) -> None:
                 log.info("%s %s/%s: %s: %s", KIND, *self._key, planned.rule, action)
                 await actor.perform(action)
+
+            await self._perform_all(planned.actions, perform, now)
         delay_s = self._repeat_backoff_s(planned)
         if planned.actions:
             return delay_s

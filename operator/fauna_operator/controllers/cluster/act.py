@@ -19,7 +19,7 @@ import msgspec
 from fauna_operator import pki
 from fauna_operator.clients.admin_api import Address, AdminApi
 from fauna_operator.clients.kube import KubernetesReader
-from fauna_operator.errors import Refused, Stale
+from fauna_operator.errors import ChangeRefused, Refused, Stale
 from fauna_operator.model import (
     Action,
     Annotate,
@@ -179,7 +179,8 @@ class Actor:
             if key != "ownerReferences" and not is_up_to_date(stored[part].get(key), value)
         ]:
             why = f"an admission webhook changes {', '.join(changed)}; use the values that it sets"
-            raise Refused(why, code="mutated")
+            target = f"{manifest['kind']} {metadata['name']}"
+            raise ChangeRefused(f"cannot update {target}: {why}", code="mutated")
 
     async def _patch(self, action: Annotate | ResizePvc) -> None:
         """Patch the observed object. A rejected resize is recorded in an annotation on the PVC."""

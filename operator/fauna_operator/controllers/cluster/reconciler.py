@@ -2,7 +2,8 @@
 
 A reconcile that performed an action is followed by another immediately. One that waits for a member
 is requeued after `WAITING_S`, and an idle one after `IDLE_S`. An error is reported in the
-conditions by the next reconcile.
+conditions by the next reconcile. A refused write is retried beside the work that is independent of
+it; see `plan/independence.py`.
 
 To spare the API server, a reconcile without actions caches its observation. While the
 `ChangeTracker` reports no change, later reconciles query only the members. This also applies while
@@ -19,6 +20,7 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 
 import msgspec
 
@@ -26,7 +28,7 @@ from fauna_operator.clients.admin_api import AdminApi
 from fauna_operator.clients.archiver_api import ReadReport
 from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.clients.lookups import read_referents
-from fauna_operator.controllers.cluster.act import Actor
+from fauna_operator.controllers.cluster.act import Actor, AdminAction
 from fauna_operator.controllers.cluster.ca_rotation import waiting_for
 from fauna_operator.controllers.cluster.event_recorder import EventRecorder
 from fauna_operator.controllers.cluster.fleet import Fleet
@@ -43,18 +45,18 @@ from fauna_operator.controllers.cluster.observe.standby import (
 from fauna_operator.controllers.cluster.observe.template_check import TemplateCheck
 from fauna_operator.controllers.cluster.observe.timers import Timers
 from fauna_operator.controllers.cluster.plan import plan
+from fauna_operator.controllers.cluster.plan.independence import has_independent_actions
 from fauna_operator.controllers.cluster.status.root_secret import unconfirmed_members
 from fauna_operator.controllers.cluster.status.status import status, unobserved_status
 from fauna_operator.errors import OperatorError, Refused, Stale, Unreachable
 from fauna_operator.model import (
     Action,
-    Apply,
     CallLeader,
     Create,
     Desired,
+    InitializeCluster,
     Observed,
     Plan,
-    names,
 )
 from fauna_operator.model.api.cluster.status import (
     ClusterStatus,
@@ -72,6 +74,7 @@ from fauna_operator.runtime.change_tracker import CACHE_TTL_S, ChangeTracker
 from fauna_operator.runtime.inheritance import INHERITED, inherited, outdated_patches
 from fauna_operator.runtime.metrics import Metrics
 from fauna_operator.runtime.reconciler import Reconciler
+from fauna_operator.runtime.refusals import RefusalLog
 from fauna_operator.runtime.writer import ResourceWriter
 
 log = logging.getLogger(__name__)
@@ -180,11 +183,12 @@ class ClusterReconciler(Reconciler):
             raise
         if self._uid != desired.uid:  # the resource was recreated, so discard the old state
             self._uid, self._timers, self._last_error = desired.uid, Timers(), None
+            self._refusals = RefusalLog()
         if self._hibernated != desired.spec.hibernated:  # time in hibernation is not an outage
             self._hibernated, self._timers = desired.spec.hibernated, Timers()
         now = self._now()
         raw = await self._observe(resource, desired, now)
-        observed = self._timers.update(raw, self._clock())
+        observed = self._with_history(raw)
         decision = await self._plan(desired, observed, now)
         blocked = [*decision.blocked, *([self._last_error] if self._last_error else [])]
         self._metrics.record_plan(self._key, decision.rule, [blocker.reason for blocker in blocked])
@@ -194,10 +198,9 @@ class ClusterReconciler(Reconciler):
         self._metrics.record_resource(resource)
         self._last_error = None
         actor = Actor(self._kube, writer, self._members, desired, observed, now)
-        for action in decision.actions:
-            log.info("%s/%s: %s: %s", desired.namespace, desired.name, decision.rule, action)
-            await self._perform(actor, action, decision.rule)
-            await self._events.record_action(writer, desired, action)
+        if await self._retry(actor, decision):
+            return 0.0
+        await self._act(actor, decision.actions, decision.rule)
         requeue_after_s = self._requeue_after_s(desired, observed, decision)
         if requeue_after_s > WAITING_S and not (decision.actions or desired.spec.paused):
             await self._propagate_metadata(writer, observed)
@@ -216,6 +219,12 @@ class ClusterReconciler(Reconciler):
                 ttl_s = IDLE_S - requeue_after_s
             self._cached = CachedObservation(count, self._clock() + ttl_s, resource, desired, raw)
         return requeue_after_s
+
+    def _with_history(self, raw: Observed) -> Observed:
+        """Add the durations and the refusals to an observation."""
+        now_s = self._clock()
+        observed = self._timers.update(raw, now_s)
+        return msgspec.structs.replace(observed, refusals=self._refusals.current(now_s))
 
     async def _plan(self, desired: Desired, observed: Observed, now: float) -> Plan:
         """Plan with the upgrades of the other clusters in view, and record this cluster's."""
@@ -273,25 +282,50 @@ class ClusterReconciler(Reconciler):
                 await writer.replace_status(unknown)
                 self._metrics.record_resource(writer.resource)
 
-    async def _perform(self, actor: Actor, action: Action, rule: str) -> None:
+    def _due_retries(self, decision: Plan) -> list[tuple[Action, ...]]:
+        return [
+            steps
+            for steps in decision.retries
+            if all(self._refusals.is_due(action, self._clock()) for action in steps)
+        ]
+
+    async def _retry(self, actor: Actor, decision: Plan) -> bool:
+        """Retry refused work. Returns whether any succeeded, which makes the plan out of date."""
+        for steps in self._due_retries(decision):
+            with suppress(Refused):  # the status reports it
+                await self._act(actor, steps, "retry")
+                return True
+        return False
+
+    async def _act(self, actor: Actor, actions: tuple[Action, ...], rule: str) -> None:
+        perform = partial(self._perform, actor, rule)
+        if all(isinstance(action, AdminAction | InitializeCluster) for action in actions):
+            for action in actions:  # a member refuses only briefly, so its refusal is not recorded
+                await perform(action)
+        else:
+            is_independent = has_independent_actions(rule)
+            await self._perform_all(actions, perform, self._clock(), lambda *_: is_independent)
+
+    async def _perform(self, actor: Actor, rule: str, action: Action) -> None:
+        log.info("%s/%s: %s: %s", *self._key, rule, action)
         if isinstance(action, CallLeader):
             await self._call_leader(actor, action)
-            return
-        creates_pod = isinstance(action, Create) and action.manifest["kind"] == "Pod"
+        elif isinstance(action, Create) and action.manifest["kind"] == "Pod":
+            await self._create_pod(actor, action)
+        else:
+            await actor.perform(action)
+        await self._events.record_action(actor.writer, actor.desired, action)
+
+    async def _create_pod(self, actor: Actor, action: Create) -> None:
         try:
             await actor.perform(action)
         except Refused as refused:
-            is_over_quota = creates_pod and QUOTA_EXCEEDED in str(refused)
-            if is_over_quota and self._quota_retries < QUOTA_RETRIES_MAX:
+            may_lag = QUOTA_EXCEEDED in str(refused) and action not in self._refusals
+            if may_lag and self._quota_retries < QUOTA_RETRIES_MAX:
                 self._quota_retries += 1
                 raise Stale(str(refused)) from refused
-            # The operator's own refusals are checked on every retry. Only base backups are
-            # skipped, because the later rules wait for them.
-            if refused.code or rule in ("take_base_backup", "back_up_after_promotion"):
-                self._record_rejection(action, str(refused))
             raise
-        if creates_pod:
-            self._quota_retries = 0
+        self._quota_retries = 0
 
     async def _call_leader(self, actor: Actor, action: CallLeader) -> None:
         """Make the call, and keep its outcome for the next plan, which reports any error."""
@@ -306,15 +340,6 @@ class ClusterReconciler(Reconciler):
     def _now(self) -> float:
         return (self._wall_clock or time.time)()
 
-    def _record_rejection(self, action: Action, message: str) -> None:
-        """Record a rejected object and its template, so that later plans can proceed without it."""
-        if isinstance(action, Create | Apply):
-            metadata = action.manifest["metadata"]
-            if isinstance(action, Create):
-                self._timers.record_rejection(metadata["name"], message, self._clock())
-            if template := metadata.get("annotations", {}).get(names.TEMPLATE_HASH):
-                self._timers.record_rejection(template, message, self._clock())
-
     async def _reconcile_from_cache(self, count: int | None) -> float | None:
         """Return the requeue delay if nothing needs doing, or None if a full read is needed."""
         cached = self._cached
@@ -322,11 +347,12 @@ class ClusterReconciler(Reconciler):
             return None
         now = self._now()
         raw = await requery_members(self._members, cached.desired, cached.observed, now)
-        observed = self._timers.update(raw, self._clock())
+        observed = self._with_history(raw)
         decision = await self._plan(cached.desired, observed, now)
         old_status = cluster_status(cached.resource)
         if (
             decision.actions
+            or self._due_retries(decision)
             or self._build_status(cached.desired, observed, decision, old_status, now) != old_status
         ):
             return None

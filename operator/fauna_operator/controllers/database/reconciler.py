@@ -3,12 +3,14 @@
 import logging
 import time
 from collections.abc import Callable
+from functools import partial
 
 from fauna_operator.clients.database_api import DatabaseClient
 from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.controllers.database.act import Actor
 from fauna_operator.controllers.database.model import (
     KIND,
+    Action,
     Database,
     IssueKey,
     Observation,
@@ -80,7 +82,8 @@ class DatabaseReconciler(Reconciler):
         writer = self._writer_for(resource)
         await self._update_status(writer, database, observed, planned)
         actor = Actor(writer, self._client, connection, database, observed.address)
-        await self._perform(actor, planned)
+        perform = partial(self._perform, actor)
+        await self._perform_all(planned.actions, perform, self._clock(), _is_independent)
         self._last_error = None
         delay_s = self._repeat_backoff_s(planned.actions)
         if planned.actions:
@@ -88,26 +91,12 @@ class DatabaseReconciler(Reconciler):
         is_waiting = planned.blockers and planned.blockers[0].reason not in STALLED_REASONS
         return WAITING_S if is_waiting else IDLE_S
 
-    async def _perform(self, actor: Actor, planned: Plan) -> None:
-        """Perform the actions. A key that is refused does not hold up the other keys."""
-        refusal: Refused | None = None
-        for action in planned.actions:
-            is_for_key = isinstance(
-                action, IssueKey | RecordKeys | SetKeyRole | RevokeKey | UpdateSecret
-            )
-            if refusal is not None and not is_for_key:
-                continue
-            log.info("%s %s/%s: %s", KIND, *self._key, action)
-            try:
-                await actor.perform(action)
-            except Refused as refused:
-                refusal = refusal or refused
-                continue
-            if reason := EVENT_REASONS.get(type(action)):
-                warning = isinstance(action, RetainDatabase)
-                await self._emit(actor.writer, Event(reason, str(action), warning=warning))
-        if refusal is not None:
-            raise refusal
+    async def _perform(self, actor: Actor, action: Action) -> None:
+        log.info("%s %s/%s: %s", KIND, *self._key, action)
+        await actor.perform(action)
+        if reason := EVENT_REASONS.get(type(action)):
+            warning = isinstance(action, RetainDatabase)
+            await self._emit(actor.writer, Event(reason, str(action), warning=warning))
 
     async def _update_status(
         self, writer: ResourceWriter, database: Database, observed: Observation, planned: Plan
@@ -131,3 +120,8 @@ class DatabaseReconciler(Reconciler):
 
     async def _emit(self, writer: ResourceWriter, event: Event) -> None:
         await writer.emit(event, {names.DATABASE: self._name}, self._clock())
+
+
+def _is_independent(action: Action, _refused: Action) -> bool:
+    """Return whether an action is for a key. No refusal may delay a rotation or a revocation."""
+    return isinstance(action, IssueKey | RecordKeys | SetKeyRole | RevokeKey | UpdateSecret)

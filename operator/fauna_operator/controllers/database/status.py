@@ -27,6 +27,7 @@ from fauna_operator.model.enums import EventReason, Reason
 # The reasons that persist until the user changes something.
 STALLED_REASONS = frozenset(
     {
+        Reason.CHANGE_REFUSED,
         Reason.CREATE_REFUSED,
         Reason.DATA_LOSS_NOT_CONFIRMED,
         Reason.DUPLICATE_DATABASE,

@@ -8,7 +8,7 @@ Note: the backups have no owner reference to the schedule. Deleting a schedule m
 backup data.
 """
 
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from typing import Any
 
 import msgspec
@@ -16,7 +16,7 @@ import msgspec
 from fauna_operator.controllers.cron import MINUTE_S, CronSchedule, InvalidSchedule
 from fauna_operator.controllers.schedule.retention import ScheduledBackup, backups_to_delete
 from fauna_operator.model import names
-from fauna_operator.model.actions import Blocked, Create, Delete, Expire
+from fauna_operator.model.actions import Blocked, Create, Delete, Expire, action_key
 from fauna_operator.model.api.schedule import (
     Retention,
     ScheduleRecord,
@@ -92,19 +92,32 @@ Action = SkipRuns | Create | Delete | Expire
 PlanResult = tuple[Action, ...] | Blocked
 
 
-def plan(schedule: Schedule, observed: Observation, now: float) -> PlanResult:
-    """Return the next actions, or why the schedule is blocked. `now` is Unix time in seconds."""
+def plan(
+    schedule: Schedule, observed: Observation, now: float, refused: Container[str] = ()
+) -> PlanResult:
+    """Return the next actions, or why the schedule is blocked.
+
+    `now` is Unix time in seconds. `refused` has the keys of the recently refused actions.
+    """
     if schedule.deleting:
         return Blocked(Reason.DELETING, "the schedule is being deleted; its backups are retained")
     try:
         cron = CronSchedule(schedule.spec.schedule, schedule.spec.time_zone)
     except InvalidSchedule as error:
         return Blocked(Reason.INVALID_SCHEDULE, str(error))
-    if expired := _expired(schedule.spec.retention, observed, cron, now):
-        return tuple(
-            Expire(backup.name, backup.uid, backup.resource_version, why) for backup, why in expired
-        )
-    return _next_run(schedule, observed, cron, now)
+    expiries = tuple(
+        Expire(backup.name, backup.uid, backup.resource_version, why)
+        for backup, why in _expired(schedule.spec.retention, observed, cron, now)
+    )
+    if any(action_key(each) not in refused for each in expiries):
+        return expiries
+    run = _next_run(schedule, observed, cron, now)
+    return (expiries or run) if isinstance(run, Blocked) else (*expiries, *run)
+
+
+def is_independent(_action: Action, refused: Action) -> bool:
+    """Return whether an action may follow a refused one. Nothing depends on an expiry."""
+    return isinstance(refused, Expire)
 
 
 def _expired(
@@ -238,7 +251,13 @@ def status(
     )
     states = readiness(
         ready,
-        stalled=reason in (Reason.CREATE_REFUSED, Reason.INVALID_SCHEDULE, Reason.NAME_CONFLICT),
+        stalled=reason
+        in (
+            Reason.CHANGE_REFUSED,
+            Reason.CREATE_REFUSED,
+            Reason.INVALID_SCHEDULE,
+            Reason.NAME_CONFLICT,
+        ),
     )
     return ScheduleStatus(
         last_schedule_time=iso(last) if last is not None else "",

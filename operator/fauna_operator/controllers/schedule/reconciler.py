@@ -9,7 +9,13 @@ import msgspec
 from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.controllers.schedule.act import Actor
 from fauna_operator.controllers.schedule.observe import observe
-from fauna_operator.controllers.schedule.plan import SCHEDULE_KIND, Schedule, plan
+from fauna_operator.controllers.schedule.plan import (
+    SCHEDULE_KIND,
+    Action,
+    Schedule,
+    is_independent,
+    plan,
+)
 from fauna_operator.model import Blocked
 from fauna_operator.model.api.schedule import ScheduleStatus
 from fauna_operator.model.api.units import epoch
@@ -48,15 +54,18 @@ class ScheduleReconciler(Reconciler):
             return None
         schedule, now = Schedule.from_resource(resource), self._clock()
         observed = await observe(self._kube, schedule)
-        planned = plan(schedule, observed, now)
+        planned = plan(schedule, observed, now, self._refusals.current(now))
         blocked = planned if isinstance(planned, Blocked) else None
         actions = () if isinstance(planned, Blocked) else planned
         actor = Actor(self._writer_for(resource), schedule, observed, now)
         status = await actor.update_status(self._last_error or blocked)
         self._last_error = None
-        for action in actions:
+
+        async def perform(action: Action) -> None:
             log.info("%s %s/%s: %s", SCHEDULE_KIND, *self._key, action)
             await actor.perform(action)
+
+        await self._perform_all(actions, perform, now, is_independent)
         delay_s = self._repeat_backoff_s(actions)
         return delay_s if actions else _idle_delay_s(status, blocked, now)
 

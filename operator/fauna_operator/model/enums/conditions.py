@@ -44,6 +44,7 @@ class Reason(StrEnum):
     """The reason of a condition or a blocker. Each is listed under its main use."""
 
     # Any kind
+    CHANGE_REFUSED = "ChangeRefused"  # the API server rejected an update or a deletion
     CREATE_REFUSED = "CreateRefused"  # the API server rejected a new object
     DELETING = "Deleting"
     INVALID_POD_TEMPLATE = "InvalidPodTemplate"
@@ -103,7 +104,6 @@ class Reason(StrEnum):
     INCONSISTENT_VOLUMES = "InconsistentVolumes"
     INVALID_MAINTENANCE_WINDOW = "InvalidMaintenanceWindow"
     MEMBERS_NOT_READY = "MembersNotReady"
-    NETWORK_POLICY_REFUSED = "NetworkPolicyRefused"
     REMOVE_BLOCKED = "RemoveBlocked"
     REPLACE_BLOCKED = "ReplaceBlocked"
     RESEED_FAILED = "ReseedFailed"
@@ -113,7 +113,6 @@ class Reason(StrEnum):
     ROOT_SECRET_MISSING = "RootSecretMissing"
     SEED_FAILED = "SeedFailed"
     SERVER_SECRET_UNUSABLE = "ServerSecretUnusable"
-    SERVICE_REFUSED = "ServiceRefused"
     SOURCE_STILL_ARCHIVING = "SourceStillArchiving"
     SPEC_CONTRADICTS_FENCING = "SpecContradictsFencing"
     SPEC_CONTRADICTS_ROLE = "SpecContradictsRole"

@@ -95,6 +95,7 @@ class EventReason(StrEnum):
     KEY_ROLE_CHANGED = "KeyRoleChanged"
     KEY_REVOKED = "KeyRevoked"
     UNMANAGED_ADMIN_KEYS = "UnmanagedAdminKeys"
+    CHANGE_REFUSED = "ChangeRefused"
     CREATE_REFUSED = "CreateRefused"
     DATA_LOSS_NOT_CONFIRMED = "DataLossNotConfirmed"
     DUPLICATE_DATABASE = "DuplicateDatabase"

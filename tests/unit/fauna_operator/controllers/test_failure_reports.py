@@ -99,7 +99,8 @@ def test_refused_member_stalls_the_cluster_across_retries(
 
     run(15, reconciler, after=lambda: seen.add(stall(env.objects[names.KIND, NAME])))
 
-    assert {f"CreateRefused: cannot create {kind} {name}: {DENIAL}"} == seen
+    (message,) = seen
+    assert message.startswith(f"CreateRefused: cannot create {kind} {name}: {DENIAL}. Waiting: ")
     monkeypatch.undo()
     run(25, reconciler, after=env.run_kubelets)
     assert "True" == fake_cluster.conditions(env)["Ready"][0]

@@ -136,5 +136,5 @@ def test_rejected_policy_is_reported_and_does_not_stop_the_cluster() -> None:
 
     converge(env, extraPeers=[{}])
 
-    assert ("False", "NetworkPolicyRefused") == fake_cluster.conditions(env)["Ready"]
+    assert ("False", "CreateRefused") == fake_cluster.conditions(env)["Ready"]
     assert "True" == fake_cluster.conditions(env)["Available"][0]

@@ -17,7 +17,6 @@ from fauna_operator.controllers.cluster.role import replay_report
 from fauna_operator.model import Observed, Watermark
 from fauna_operator.model.observed import CallResponse
 
-REJECTION_TTL_S = 60.0  # an object that the API server rejected is retried after this long
 GAP_S_MAX = 30.0  # a longer gap between two observations restarts the timers
 GAP_STATES = ("archive_gap", "segment_damaged")  # of a replayer
 
@@ -25,7 +24,7 @@ Subject = TypeVar("Subject")
 
 
 class Timers:
-    """The durations, watermarks and API rejections that carry over between reconciles."""
+    """The durations, watermarks and call responses that carry over between reconciles."""
 
     def __init__(self) -> None:
         self._responded_at: dict[int, float] = {}
@@ -35,12 +34,7 @@ class Timers:
         self._observed_at: float | None = None
         self._started_at: dict[str, dict[Any, float]] = {}  # by timer name, then by key
         self._watermarks: dict[int, Watermark] = {}
-        self._rejections: dict[str, tuple[str, float]] = {}  # error message and expiry time
         self._call: tuple[CallResponse, float] | None = None  # with its time
-
-    def record_rejection(self, key: str, message: str, now_s: float) -> None:
-        """Record that the API server rejected `key`, an object name or a template hash."""
-        self._rejections[key] = message, now_s + REJECTION_TTL_S
 
     def record_call(self, response: CallResponse, now_s: float) -> None:
         """Record the outcome of a `CallLeader`."""
@@ -57,11 +51,6 @@ class Timers:
         else:
             self._discount_catching_up(observed, now_s - self._observed_at)
         self._observed_at = now_s
-        self._rejections = {
-            key: (message, expiry_s)
-            for key, (message, expiry_s) in self._rejections.items()
-            if now_s < expiry_s
-        }
         self._track_leader(observed, now_s)
         inventory = observed.inventory
         node_gone = {
@@ -87,7 +76,6 @@ class Timers:
             since_leader_s=None if self._leader_seen_at is None else now_s - self._leader_seen_at,
             leaderless_s=self._leaderless_s(observed, now_s),
             watermarks=self._advance_watermarks(observed),
-            rejections={key: message for key, (message, _) in self._rejections.items()},
             replay_gap_s=self._replay_gap_s(observed, now_s),
             call_response=self._call_response(now_s),
         )

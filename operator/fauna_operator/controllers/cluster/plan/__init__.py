@@ -3,7 +3,7 @@
 `plan` evaluates `RULES` in order. A rule whose goal is already met returns nothing. The first rule
 that returns actions ends planning, and the next reconcile starts again from a new observation. A
 rule can also report what blocks it. The blocker becomes a condition, and a final blocker ends
-planning.
+planning. `independence.py` decides which rules run after one whose action was refused.
 
 Invariants:
 - Rules keep no state, so the same input always produces the same plan.
@@ -28,6 +28,7 @@ from fauna_operator.controllers.cluster.plan import (
     root_secret,
     stores,
 )
+from fauna_operator.controllers.cluster.plan.independence import HeldWork
 from fauna_operator.controllers.cluster.plan.restore import base_backup, recovery, total_loss
 from fauna_operator.controllers.cluster.plan.role import change, fencing_record, rebuild, standby
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
@@ -79,6 +80,7 @@ RULES = (
     Rule("await_stores", stores.await_stores, polls=False),
     Rule("adopt_volumes", adoption.adopt_volumes, polls=False),
     Rule("ensure_identity", identity.ensure_identity, polls=False),
+    Rule("copy_member_ids", identity.copy_member_ids),
     # Runs early, so that no other operation delays the revocation of a leaked secret.
     Rule("rotate_root_secret", root_secret.rotate_root_secret),
     Rule(
@@ -91,6 +93,7 @@ RULES = (
     # also precedes the membership rules, so that a damaged standby can still be promoted.
     Rule("advance_role_changes", change.advance_role_changes),
     Rule("recover", recovery.recover, progress_reason=Reason.RESTORING),
+    Rule("ensure_secrets", resources.ensure_secrets),
     Rule("ensure_objects", resources.ensure_objects),
     # These two run without a leader, because an expired CA may be the reason that there is none.
     Rule("refresh_certificates", certificates.refresh_certificates),
@@ -120,11 +123,13 @@ RULES = (
     Rule("require_leader", membership.require_leader),
     Rule("complete_restore", recovery.complete_restore, progress_reason=Reason.RESTORING),
     Rule("ensure_labels", resources.ensure_labels),
+    Rule("mark_volumes", resources.mark_volumes),
     Rule("settle_role", rebuild.settle_role),
     Rule("report_stores", stores.report_stores),
     Rule("report_fencing", fencing_record.report_fencing),
     Rule("report_role", standby.report_role),
     Rule("retire_members", resources.retire_members, OperationType.REMOVE_MEMBER),
+    Rule("delete_unused_certificates", resources.delete_unused_certificates),
     Rule("await_pending_change", membership.await_pending_change),
     Rule("take_base_backup", base_backup.take_base_backup, progress_reason=Reason.RESTORING),
     Rule("back_up_after_promotion", change.back_up_after_promotion),
@@ -172,8 +177,6 @@ RULES = (
     Rule("roll_out", rollout.roll_out, OperationType.ROLLOUT, Reason.UPDATING),
     Rule("enable_fencing", fencing_record.enable_fencing),
     Rule("mark_left_store", rebuild.mark_left_store),
-    # Runs last, so that a policy which forbids the deletion of Secrets stops no other rule.
-    Rule("delete_unused_certificates", resources.delete_unused_certificates),
 )
 
 
@@ -181,13 +184,17 @@ def plan(desired: Desired, observed: Observed, now: float, policy: OperatorPolic
     """Return the next step for a cluster. `now` is in Unix seconds."""
     view = View(desired, observed, now, policy)
     blockers: list[Blocked] = []
+    is_new = observed.status_identity is None or not observed.status_identity.bootstrapped
+    step, held = Plan(), HeldWork(observed.refusals, is_new_cluster=is_new)
     for rule in RULES:
         outcome = rule.evaluate(view)
-        blockers.extend(outcome.blocked)
-        if outcome.actions or any(blocker.final for blocker in outcome.blocked):
-            step = rule.to_plan(outcome.actions, tuple(blockers))
-            return msgspec.structs.replace(step, staging=view.staging)
-    return Plan((), "", tuple(blockers), staging=view.staging)
+        actions, refused = held.admit(rule.name, outcome.actions)
+        blockers += (*refused, *outcome.blocked)
+        if actions or any(blocker.final for blocker in blockers):
+            step = rule.to_plan(actions, outcome.blocked)
+            break
+    blocked, retries = tuple(map(held.explain, blockers)), tuple(held.retries)
+    return msgspec.structs.replace(step, blocked=blocked, staging=view.staging, retries=retries)
 
 
 __all__ = ["RULES", "Rule", "plan"]

@@ -1,6 +1,6 @@
 """The rules that rotate the CA and make pods load new certificates promptly.
 
-`../ca_rotation.py` describes the phases. `resources.ensure_objects` runs first, and reissues every
+`../ca_rotation.py` describes the phases. `resources.ensure_secrets` runs first, and reissues every
 member certificate that does not follow the CA Secret.
 
 Invariants:

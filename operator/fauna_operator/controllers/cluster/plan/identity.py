@@ -33,7 +33,18 @@ def ensure_identity(view: View) -> Outcome:
     identity = _merged_identity(view)
     if isinstance(identity, IdentityMismatch):
         return Outcome.stop(Reason.IDENTITY_MISMATCH, identity.message)
-    return _generate(view) if identity is None else _persist(view, identity)
+    if identity is None:
+        return _generate(view)
+    if view.observed.status_identity != identity:
+        return Outcome((PersistIdentity(identity),))
+    return _copy(view, identity, with_member_ids=not identity.bootstrapped)
+
+
+def copy_member_ids(view: View) -> Outcome:
+    """Update the copies that lack only the next member ID, which no existing member needs."""
+    identity = view.observed.status_identity
+    assert identity is not None, "ensure_identity runs first"
+    return _copy(view, identity, with_member_ids=True)
 
 
 def _generate(view: View) -> Outcome:
@@ -78,12 +89,16 @@ def _unclaimed_volumes(view: View) -> str:
     )
 
 
-def _persist(view: View, identity: ClusterIdentity) -> Outcome:
-    """Update the first outdated copy of the identity: the status, the ConfigMap, then the PVCs."""
+def _copy(view: View, identity: ClusterIdentity, *, with_member_ids: bool) -> Outcome:
+    """Update the first outdated copy of the status's identity: the ConfigMap, then the PVCs."""
+
+    def differs(copy: ClusterIdentity | None) -> bool:
+        if copy is not None and not with_member_ids:
+            copy = msgspec.structs.replace(copy, next_member_id=identity.next_member_id)
+        return copy != identity
+
     observed = view.observed
-    if observed.status_identity != identity:
-        return Outcome((PersistIdentity(identity),))
-    if observed.config_map_identity != identity:
+    if differs(observed.config_map_identity):
         manifest = identity_config_map(view.desired, identity)
         if not observed.config_map_version:
             return Outcome((Create(manifest),))
@@ -94,7 +109,7 @@ def _persist(view: View, identity: ClusterIdentity) -> Outcome:
         pvc
         for pvc in observed.inventory.pvcs
         if pvc.is_own(view.desired.uid) and not pvc.quarantined
-        if (pvc.identity != identity or not pvc.uid_recorded) and not _is_superseded(pvc, identity)
+        if (differs(pvc.identity) or not pvc.uid_recorded) and not _is_superseded(pvc, identity)
     ]
     return (
         Outcome(

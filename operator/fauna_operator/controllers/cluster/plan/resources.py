@@ -39,10 +39,8 @@ from fauna_operator.model.names import (
     QUARANTINED,
     ROLE,
     SERVING,
-    TEMPLATE_HASH,
     member_secret,
 )
-from fauna_operator.model.objects import Manifest
 from fauna_operator.render import (
     ca_config_map,
     disruption_budget,
@@ -54,11 +52,6 @@ from fauna_operator.render.network_policy import network_policy, network_policy_
 
 LEADER_GRACE_S = 60.0  # how long the leader may be unresponsive before it counts as absent
 LEADERLESS_S_MAX = 5.0  # a member stays out of the client Services during a shorter election
-# For each kind of object that the API server may reject: the spec field behind it, and the reason.
-REFUSALS = {
-    "NetworkPolicy": ("networkPolicy", Reason.NETWORK_POLICY_REFUSED),
-    "Service": ("services", Reason.SERVICE_REFUSED),
-}
 CANNOT_START = frozenset(
     {
         PodReason.CRASH_LOOP_BACK_OFF,
@@ -72,8 +65,8 @@ CANNOT_START = frozenset(
 )
 
 
-def ensure_objects(view: View) -> Outcome:
-    """Create or update the Secrets, certificates, Services and policies."""
+def ensure_secrets(view: View) -> Outcome:
+    """Create the CA and the root secret, and issue the members' certificates."""
     desired, inventory = view.desired, view.observed.inventory
     actions: list[Action] = []
     blockers: list[Blocked] = []
@@ -90,6 +83,18 @@ def ensure_objects(view: View) -> Outcome:
     blockers += root_secret.blocked
     if inventory.ca is not None and view.now < inventory.ca.not_after:
         actions.extend(_certificates_to_issue(view, inventory.ca))
+    if view.server_secret_unusable:
+        prefix = f"spec.tls refers to Secret {desired.spec.tls.secret_name}, which "
+        blockers.append(
+            Blocked(Reason.SERVER_SECRET_UNUSABLE, prefix + inventory.server_secret_error)
+        )
+    return Outcome(tuple(actions), tuple(blockers))
+
+
+def ensure_objects(view: View) -> Outcome:
+    """Create or update the Services, the policies and the published CA."""
+    desired, inventory = view.desired, view.observed.inventory
+    actions: list[Action] = []
     manifests = [*services(desired, read_replicas_only=_has_read_replica(view))]
     if desired.spec.pod_disruption_budget.enabled:
         manifests.append(disruption_budget(desired, _voter_count(view)))
@@ -104,13 +109,11 @@ def ensure_objects(view: View) -> Outcome:
         actions += _delete_object(view, "NetworkPolicy", network_policy_name(desired), why)
     if desired.spec.tls.mode == "SelfSigned" and inventory.ca is not None:
         manifests.append(ca_config_map(desired, inventory.ca.pem))
-    if view.server_secret_unusable:
-        prefix = f"spec.tls refers to Secret {desired.spec.tls.secret_name}, which "
-        blockers.append(
-            Blocked(Reason.SERVER_SECRET_UNUSABLE, prefix + inventory.server_secret_error)
-        )
-    applied = _apply_changed(view, manifests)
-    return Outcome((*actions, *applied.actions), (*blockers, *applied.blocked))
+    for manifest in manifests:
+        live = inventory.objects.get(f"{manifest['kind']}/{manifest['metadata']['name']}")
+        if not is_up_to_date(live, manifest):
+            actions.append(Apply(manifest))
+    return Outcome(tuple(actions))
 
 
 def _delete_object(view: View, kind: str, name: str, why: str) -> list[Action]:
@@ -119,22 +122,6 @@ def _delete_object(view: View, kind: str, name: str, why: str) -> list[Action]:
     if item is None or "deletionTimestamp" in item["metadata"]:
         return []
     return [Delete(kind, name, item["metadata"]["uid"], item["metadata"]["resourceVersion"], why)]
-
-
-def _apply_changed(view: View, manifests: list[Manifest]) -> Outcome:
-    """Apply the manifests that differ. A rejected object must not hold up the later rules."""
-    actions, blockers, inventory = [], [], view.observed.inventory
-    for manifest in manifests:
-        kind, metadata = manifest["kind"], manifest["metadata"]
-        if is_up_to_date(inventory.objects.get(f"{kind}/{metadata['name']}"), manifest):
-            continue
-        if why := view.observed.rejections.get(metadata.get("annotations", {}).get(TEMPLATE_HASH)):
-            field, reason = REFUSALS[kind]
-            message = f"cannot apply spec.{field} to {kind} {metadata['name']}: {why}"
-            blockers.append(Blocked(reason, message))
-        else:
-            actions.append(Apply(manifest))
-    return Outcome(tuple(actions), tuple(blockers))
 
 
 def _has_read_replica(view: View) -> bool:
@@ -200,18 +187,12 @@ def ensure_pvcs(view: View) -> Outcome:
         for member_id in view.member_ids
         if view.observed.pvc(member_id) is None and member_id not in have_data
     ]
-    rejections = view.observed.rejections
-    names = {member_id: view.desired.pvc_name(member_id) for member_id in missing}
     size = new_volume_size(view.desired, view.observed)
     return Outcome(
         tuple(
             Create(member_pvc(view.desired, view.identity, member_id, size, replaces=replaces))
             for member_id in missing
-            if names[member_id] not in rejections
-        ),
-        tuple(
-            Blocked(Reason.CREATE_REFUSED, rejections[n]) for n in names.values() if n in rejections
-        ),
+        )
     )
 
 
@@ -244,9 +225,8 @@ def ensure_pods(view: View) -> Outcome:
     if "member" in view.template_errors and view.observed.inventory.templates.spec is None:
         return NOTHING  # there is no earlier template to fall back to
     if view.observed.inventory.root_secret.stored is None:
-        return NOTHING  # the pods could not mount it; `ensure_objects` reports the cause
+        return NOTHING  # the pods could not mount it; `ensure_secrets` reports the cause
     actions, others_waiting = [], bool(members_awaiting_node(view))
-    rejections = view.observed.rejections if view.target_hash in view.observed.rejections else {}
     blockers: list[Blocked] = []
     predecessors = {pod.member_id for pod in view.observed.inventory.predecessor_pods}
     for member_id in view.member_ids:
@@ -257,9 +237,7 @@ def ensure_pods(view: View) -> Outcome:
             if member_id in predecessors:
                 message = f"pod {view.desired.member(member_id)} of the deleted FaunaCluster"
                 blockers.append(Blocked(Reason.ADOPTING, f"waiting for {message} to terminate"))
-            elif why := rejections.get(view.desired.member(member_id)):
-                blockers.append(Blocked(Reason.CREATE_REFUSED, why))
-            else:
+            elif member_id in view.observed.inventory.certificates:
                 actions.append(Create(view.new_pod(member_id)))
     return Outcome(tuple(actions), tuple(blockers))
 
@@ -349,10 +327,7 @@ def _is_cut_off(view: View, pod: Pod) -> bool:
 
 
 def ensure_labels(view: View) -> Outcome:
-    """Label each pod with its Raft role, and record each data directory's nonce on its PVC.
-
-    The PVC of a diverged member is marked too, because its pod is gone when it is quarantined.
-    """
+    """Label each pod with its Raft role."""
     leader, configuration = view.observed.leader, view.configuration
     voters = {peer.id for peer in configuration.voters}
     actions: list[Action] = []
@@ -363,6 +338,15 @@ def ensure_labels(view: View) -> Outcome:
             role = "leader"
         if pod.role != role and not pod.deleting:
             actions.append(_annotate(pod, labels={ROLE: role}, why=role))
+    return Outcome(tuple(actions))
+
+
+def mark_volumes(view: View) -> Outcome:
+    """Record each data directory's nonce on its PVC.
+
+    The PVC of a diverged member is marked too, because its pod is gone when it is quarantined.
+    """
+    configuration, actions = view.configuration, []
     nonces = {peer.id: peer.nonce for peer in configuration.voters}
     for peer in configuration.learners:
         progress = view.observed.progress(peer.id)

@@ -87,12 +87,17 @@ def detect_failed_rollout(view: View) -> Outcome:
 
 def _template_error(view: View) -> str:
     """Return the evidence that the desired template is faulty, or "" if there is none."""
-    rejections = view.observed.rejections
-    rejection = rejections.get(view.desired_hash, "")
     # An additional member may exceed a quota with any template, and the rollout may make room.
     restarted = [view.desired.member(each) for each in view.member_ids if not is_new(view, each)]
-    if rejection and (QUOTA_EXCEEDED not in rejection or rejections.keys() & restarted):
-        return f"the API server rejected a pod with template {view.desired_hash}: {rejection}"
+    for refusal in view.observed.refusals.values():
+        is_rejected = (refusal.reason, refusal.template) == (
+            Reason.CREATE_REFUSED,
+            view.desired_hash,
+        )
+        if is_rejected and (QUOTA_EXCEEDED not in refusal.message or refusal.created in restarted):
+            return (
+                f"the API server rejected a pod with template {refusal.template}: {refusal.message}"
+            )
     pods = view.observed.inventory.pods
     blamed = next((pod.name for pod in pods if _blames_template(view, pod)), "")
     return f"{blamed} did not become Ready with template {view.desired_hash}" if blamed else ""

@@ -37,7 +37,7 @@ def unschedulable_reason(view: View, member_id: int) -> str:
     if pod is not None:
         return pod.unschedulable
     for name in (view.desired.member(member_id), view.desired.pvc_name(member_id)):
-        if QUOTA_EXCEEDED in (why := view.observed.rejections.get(name, "")):
+        if QUOTA_EXCEEDED in (why := view.observed.creation_refusal(name)):
             return why
     waiting = members_awaiting_node(view)
     return f"members {waiting} must be scheduled first" if waiting else ""

@@ -16,7 +16,7 @@ from fauna_operator.controllers.cluster.volumes import (
     space_shortage,
     volumes_ready,
 )
-from fauna_operator.model import Blocked, Create, Desired, MemberResponse, Observed, Plan
+from fauna_operator.model import Blocked, Desired, MemberResponse, Observed, Plan
 from fauna_operator.model.api.common import Condition
 from fauna_operator.model.api.units import iso
 from fauna_operator.model.conditions import (
@@ -35,7 +35,7 @@ from fauna_operator.model.enums import (
     OperationType,
     Reason,
 )
-from fauna_operator.model.problems import PERSISTENT_REASONS, creation_failure
+from fauna_operator.model.problems import PERSISTENT_REASONS
 
 ELECTION_S_MAX = 15.0  # a longer period without a leader is an outage, not an election
 HIBERNATION_REASONS = (Reason.HIBERNATING, Reason.HIBERNATED, Reason.RESUMING)
@@ -70,7 +70,6 @@ def condition_states(
     operation = OPERATION_REASONS.get(operation_type) if operation_type else None
     if operation == Reason.BOOTSTRAPPING and _is_restored(observed):
         operation = Reason.RESTORING
-    blocked = (*_refusal_being_retried(observed, plan), *blocked)
     available = _hibernation(desired, observed, plan) or _available(desired, observed)
     ready = _with_problems(_ready(desired, observed, plan, blocked, available), observed)
     # An operation continues through routine steps, and through an election but not an outage.
@@ -286,15 +285,6 @@ def _ready(
     if len(pods) < desired.spec.replicas:
         return "False", Reason.MEMBERS_NOT_READY, "a member pod is missing"
     return "True", Reason.ALL_MEMBERS_READY, ""
-
-
-def _refusal_being_retried(observed: Observed, plan: Plan) -> tuple[Blocked, ...]:
-    """Return the reported refusal, if any, of an object that the plan tries to create again."""
-    previous = find_condition(observed.status, ConditionType.READY, "False")
-    message = str(previous["message"]) if previous.get("reason") == Reason.CREATE_REFUSED else ""
-    manifests = [action.manifest for action in plan.actions if isinstance(action, Create)]
-    is_retry = any(creation_failure(each, "") in message for each in manifests)
-    return (Blocked(Reason.CREATE_REFUSED, message),) if is_retry else ()
 
 
 def _with_problems(ready: ConditionState, observed: Observed) -> ConditionState:

@@ -40,6 +40,7 @@ EFFECTS: dict[AnyReason, Effect] = {
         Reason.SCALING, OperationStep.CATCH_UP, is_transient=True, awaits_pod=True
     ),
     Reason.CHANGE_PENDING: Effect(Reason.SCALING, OperationStep.COMMIT, is_transient=True),
+    Reason.CHANGE_REFUSED: Effect(halts=True),
     Reason.CHANGING_ROLE: Effect(Reason.CHANGING_ROLE),
     Reason.CHECKING_BACKUPS: Effect(Reason.BOOTSTRAPPING, awaits_pod=True),
     Reason.CLAIM_ABANDONED: Effect(stalls=True),
@@ -62,7 +63,6 @@ EFFECTS: dict[AnyReason, Effect] = {
     Reason.LEASE_EXPIRED: Effect(degrades=True),
     Reason.MEMBERS_NOT_READY: Effect(awaits_pod=True),
     Reason.NAME_CONFLICT: Effect(halts=True),
-    Reason.NETWORK_POLICY_REFUSED: Effect(stalls=True),
     Reason.NO_SOURCE: Effect(stalls=True),
     Reason.NOT_ALLOWED: Effect(halts=True),
     Reason.RECONCILE_FAILED: Effect(halts=True),
@@ -94,7 +94,6 @@ EFFECTS: dict[AnyReason, Effect] = {
     ),
     Reason.ROOT_SECRET_INVALID: Effect(stalls=True),
     Reason.SEED_FAILED: Effect(Reason.RESTORING),
-    Reason.SERVICE_REFUSED: Effect(stalls=True),
     Reason.SOURCE_STILL_ARCHIVING: Effect(halts=True, stalls=True),
     Reason.SPEC_CONTRADICTS_FENCING: Effect(stalls=True),
     Reason.SPEC_CONTRADICTS_ROLE: Effect(stalls=True),

@@ -164,7 +164,7 @@ def test_service_that_a_webhook_changes_is_reported_and_stops_no_repair(env: Pla
 
     env.settle(services={"client": {"type": "NodePort"}})
 
-    assert ("False", "ServiceRefused") == conditions(env)["Ready"]
+    assert ("False", "ChangeRefused") == conditions(env)["Ready"]
     assert ("Pod", f"{NAME}-2") in env.objects
 
 

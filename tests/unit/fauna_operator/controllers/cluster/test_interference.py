@@ -217,7 +217,7 @@ def test_unrelated_service_with_same_name_is_not_overwritten() -> None:
     asyncio.run(run_reconciles(env, reconciler, 20))
 
     assert selector == env.objects["Service", NAME]["spec"]["selector"]
-    assert "ReconcileFailed" == reason(env, "Ready")
+    assert "NameConflict" == reason(env, "Ready")
     del env.objects["Service", NAME]
     asyncio.run(converge(env, reconciler))
     assert ("True", "AllMembersReady") == conditions(env)["Ready"]

@@ -132,7 +132,7 @@ def test_refused_service_is_reported_and_does_not_stop_other_repairs(env: Enviro
 
     env.settle(services={"client": {"type": "LoadBalancer"}})
 
-    assert ("False", "ServiceRefused") == conditions(env)["Ready"]
+    assert ("False", "ChangeRefused") == conditions(env)["Ready"]
     assert ("Pod", f"{NAME}-2") in env.objects
 
 

@@ -14,7 +14,7 @@ from fauna_operator.controllers.backup.reconciler import BackupReconciler, Clust
 from fauna_operator.controllers.cron import CronSchedule, InvalidSchedule
 from fauna_operator.controllers.schedule.reconciler import ScheduleReconciler
 from fauna_operator.controllers.schedule.retention import ScheduledBackup, backups_to_delete
-from fauna_operator.errors import OperatorError
+from fauna_operator.errors import OperatorError, Refused
 from fauna_operator.model import names
 from fauna_operator.model.api.schedule import Retention
 from fauna_operator.model.api.units import iso
@@ -240,6 +240,23 @@ class Scenario:
 
 def backup_names(*hours: int) -> list[str]:
     return [f"nightly-{int(START + hour * HOUR) // 60}" for hour in hours]
+
+
+def test_refused_expiry_delays_no_run(monkeypatch: pytest.MonkeyPatch) -> None:
+    scenario = Scenario(with_schedule(new_environment(), retention={"keepLast": 1}))
+    replace_status = scenario.env.replace_status
+
+    async def admit(resource: dict[str, Any]) -> Any:
+        if resource["status"].get("expired"):
+            raise Refused("denied by policy", code="403")
+        return await replace_status(resource)
+
+    monkeypatch.setattr(scenario.env, "replace_status", admit)
+    for _ in range(4):
+        asyncio.run(scenario.advance(HOUR, step=HOUR))
+        asyncio.run(scenario.reconcile_all())  # the work queue's retry
+
+    assert backup_names(1, 2, 3, 4) == scenario.backups()
 
 
 def test_hourly_backups_are_created_and_pruned() -> None:

@@ -28,9 +28,9 @@ def take_base_backup(view: View) -> Outcome:
     ):
         return NOTHING
     backup, name = view.observed.base_backup, base_backup_name(view.desired, view.identity)
-    if backup is None and name not in view.observed.rejections:
+    if backup is None:
         return Outcome((Create(base_backup(view.desired, name, requires_health=False)),))
-    if backup is None or backup.finished or not settings.archive.enabled:
+    if backup.finished or not settings.archive.enabled:
         return NOTHING
     has_all_voters = len(view.configuration.voters) >= view.desired.spec.voters
     if has_all_voters and view.now - backup.created < HOLD_S_MAX:

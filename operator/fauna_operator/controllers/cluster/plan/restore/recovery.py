@@ -211,7 +211,7 @@ def _restore_volume(view: View, request: RestoreRequest) -> Outcome:
     )
     job, action = _ensure_job(view, job_spec)
     if action is not None:
-        why = view.observed.rejections.get(job_spec.name)
+        why = view.observed.creation_refusal(job_spec.name)
         return wait_for(view, request, why, Reason.CREATE_REFUSED) if why else Outcome((action,))
     assert job is not None, "_ensure_job returns a Job or an action"
     if why := _job_error(job):
@@ -235,7 +235,7 @@ def _restore_volume(view: View, request: RestoreRequest) -> Outcome:
 def _create_pvc(view: View, request: RestoreRequest) -> Outcome:
     """Create the PVC to restore to. If it is rejected, fail so that the old members restart."""
     member_id = request.status.member
-    if why := view.observed.rejections.get(view.desired.pvc_name(member_id)):
+    if why := view.observed.creation_refusal(view.desired.pvc_name(member_id)):
         return fail_restore(view, request, why)
     size = new_volume_size(view.desired, view.observed)
     manifest = restore_pvc(view.desired, view.identity, member_id, size, restore=request.uid)
@@ -322,9 +322,11 @@ def _report_progress(
     view: View, request: RestoreRequest, phase: RestorePhase, message: str
 ) -> Outcome:
     """Report a phase, with a message and a cause that name the members that cannot start."""
-    pods, rejections = view.observed.inventory.pods, view.observed.rejections
+    pods, refusals = view.observed.inventory.pods, view.observed.refusals.values()
     reasons = {str(pod.problem): pod.problem.reason for pod in pods if pod.problem}
-    reasons |= dict.fromkeys(rejections.values(), Reason.CREATE_REFUSED)
+    reasons |= {
+        each.message: each.reason for each in refusals if each.reason == Reason.CREATE_REFUSED
+    }
     return report(
         view,
         request,

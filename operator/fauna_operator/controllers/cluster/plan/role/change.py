@@ -329,7 +329,7 @@ def back_up_after_promotion(view: View) -> Outcome:
     leader, name = view.observed.leader, due_backup(view.desired, view.role)
     if leader is None or not leader.open or view.desired.spec.backup.storage is None:
         return NOTHING
-    if not name or name in view.observed.rejections:
+    if not name:
         return NOTHING
     return Outcome((Create(base_backup(view.desired, name, requires_health=False)),))
 

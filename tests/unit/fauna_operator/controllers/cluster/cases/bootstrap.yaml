@@ -6,18 +6,23 @@
   identity: {bootstrapped: false}
   map: none
   actions: ["create ConfigMap orders-identity"]
-- name: Secrets and Services are created before pods
+- name: Secrets are created first
   identity: {bootstrapped: false}
   objects: none
   actions:
     - create CA orders-ca
     - create root secret orders-root
+- name: Services and policies are created before pods
+  identity: {bootstrapped: false}
+  objects: secrets
+  actions:
     - apply Service orders
     - apply Service orders-read
     - apply Service orders-leader
     - apply Service orders-members
     - apply PodDisruptionBudget orders
     - apply NetworkPolicy orders-members
+    - apply ConfigMap orders-ca
 - name: PVCs are created after Secrets and Services
   identity: {bootstrapped: false}
   actions:

@@ -175,7 +175,7 @@ def _inventory(
         pods=pods,
         pvcs=tuple(_pvc(given, case, identity) for given in case.get("pvcs", [])),
         objects={f"{m['kind']}/{m['metadata']['name']}": m for m in manifests}
-        if objects_exist
+        if "objects" not in case
         else {},
         certificates={
             member_id: _certificate(

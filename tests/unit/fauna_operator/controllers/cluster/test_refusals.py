@@ -1,0 +1,178 @@
+"""Tests that a refused write blocks only the work that depends on it."""
+
+import asyncio
+import functools
+import itertools
+from typing import Any
+
+import pytest
+
+from fauna_operator.controllers.cluster.plan import RULES
+from fauna_operator.controllers.cluster.plan.independence import INDEPENDENCE, HeldWork
+from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
+from fauna_operator.errors import Refused
+from fauna_operator.model import Delete, names
+from fauna_operator.model.actions import action_key
+from fauna_operator.model.conditions import find_condition
+from fauna_operator.model.enums import Reason
+from fauna_operator.model.objects import Object
+from fauna_operator.model.refusals import Refusal
+from fauna_operator.runtime.refusals import RETRY_S
+from support.k8s.copies import deep_copy
+from support.k8s.fake_cluster import NAME, NAMESPACE, ClusterEnvironment, converge, new_environment
+
+PVC = "PersistentVolumeClaim"
+KINDS = ("Pod", PVC, "Secret", "ConfigMap", "Service", "PodDisruptionBudget", "NetworkPolicy")
+WRITES = list(itertools.product(("create", "update", "delete"), KINDS))
+NEEDED_BY_A_NEW_MEMBER = {
+    *(("create", kind) for kind in ("Pod", PVC, "Secret")),
+    *(("update", kind) for kind in ("ConfigMap", PVC)),  # the copies of the next member ID
+}
+
+
+@functools.cache
+def ready_cluster() -> ClusterEnvironment:
+    """Return a cluster of three members that also has the quarantined volume of member 4."""
+    env = new_environment()
+    for replicas in (4, 3):
+        env.objects[names.KIND, NAME]["spec"]["replicas"] = replicas
+        asyncio.run(converge(env, ClusterReconciler(env, env, (NAMESPACE, NAME))))
+    return env
+
+
+class Governed(ClusterEnvironment):
+    """A ready cluster whose API server refuses one verb for one kind."""
+
+    def __init__(self, verb: str, kind: str) -> None:
+        super().__init__(**deep_copy(vars(ready_cluster())))
+        self.denied, self.denials, self.now_s = {(verb, kind)}, 0, 0.0
+        self.reconciler = ClusterReconciler(self, self, (NAMESPACE, NAME), clock=lambda: self.now_s)
+
+    def admit(self, verb: str, kind: str) -> None:
+        if (verb, kind) in self.denied:
+            self.denials += 1
+            raise Refused("denied by policy", code="403")
+
+    async def create(self, manifest: Object) -> Object:
+        self.admit("create", manifest["kind"])
+        return await super().create(manifest)
+
+    async def patch(self, manifest: Object, *, apply: bool, status: bool = False) -> Object:
+        exists = (manifest["kind"], manifest["metadata"]["name"]) in self.objects
+        self.admit("update" if exists else "create", manifest["kind"])
+        return await super().patch(manifest, apply=apply, status=status)
+
+    async def delete(self, kind: str, *args: Any, **options: Any) -> None:
+        self.admit("delete", kind)
+        await super().delete(kind, *args, **options)
+
+    def settle(self, **spec: Any) -> Any:
+        """Change the spec, let the retries become due, converge, and return the Ready condition."""
+        self.objects[names.KIND, NAME]["spec"] |= spec
+        self.now_s += RETRY_S
+        asyncio.run(converge(self, self.reconciler))
+        return find_condition(self.objects[names.KIND, NAME]["status"], "Ready")
+
+    def require_write(self, verb: str) -> None:
+        """Give the operator a reason to use the verb on the objects beside the members."""
+        policies = ("PodDisruptionBudget", "NetworkPolicy")
+        for (kind, name), item in list(self.objects.items()):
+            if kind in ("Service", *policies) or (kind, name) == ("ConfigMap", f"{NAME}-template"):
+                if verb == "create":
+                    del self.objects[kind, name]
+                elif verb == "update":
+                    item["spec"] = item["data"] = {}
+        if verb == "delete":
+            self.objects[PVC, f"data-{NAME}-4"]["metadata"]["annotations"][names.DELETE_AFTER] = "1"
+            self.settle(podDisruptionBudget={"enabled": False}, networkPolicy={"enabled": False})
+
+
+@pytest.mark.parametrize("lost", ["pod", "volume"])
+@pytest.mark.parametrize(("verb", "kind"), WRITES)
+def test_loss_is_repaired_unless_it_needs_the_refused_write(
+    verb: str, kind: str, lost: str
+) -> None:
+    env = Governed(verb, kind)
+    env.require_write(verb)
+    env.settle(replicas=4)
+    if verb == "delete":
+        env.settle(replicas=3)
+    del env.objects["Pod", f"{NAME}-2"]
+    if lost == "volume":
+        del env.objects[PVC, f"data-{NAME}-2"]
+
+    ready = env.settle()
+
+    needed = NEEDED_BY_A_NEW_MEMBER if lost == "volume" else {("create", "Pod")}
+    assert (2 if (verb, kind) in needed else 3) == len(env.alive() & env.voters.keys())
+    is_used = (verb, kind) not in {
+        ("update", "Secret"),
+        ("delete", "ConfigMap"),
+        ("delete", "Service"),
+    }
+    assert is_used == (f"cannot {verb} {kind} " in ready["message"])
+    assert is_used == ("denied by policy. Waiting: " in ready["message"])
+    env.denied.clear()
+    assert "True" == env.settle()["status"]
+
+
+@pytest.mark.parametrize(
+    ("verb", "kind", "change"),
+    [
+        *(("create", kind, {"replicas": n}) for kind in ("Pod", PVC, "Secret") for n in (4, 5)),
+        ("update", "Service", {"services": {"client": {"type": "NodePort"}}}),
+        ("update", "Secret", {"tls": {"caRotation": {"requestedAt": "2026-01-01T00:00:00Z"}}}),
+        ("update", PVC, {"storage": {"size": "2Gi"}}),
+        ("delete", "Pod", {"server": {"logLevel": "debug"}}),
+        ("delete", "Pod", {"hibernated": True}),
+    ],
+    ids=str,
+)
+def test_refused_change_can_be_reverted(verb: str, kind: str, change: Object) -> None:
+    env = Governed(verb, kind)
+    original = deep_copy(env.objects[names.KIND, NAME]["spec"])
+    assert "denied by policy" in env.settle(**change)["message"]
+
+    env.objects[names.KIND, NAME]["spec"] = original
+
+    assert "True" == env.settle()["status"]
+    assert {1, 2, 3} == env.alive()
+
+
+def test_refused_write_is_retried_once_in_each_interval_without_a_status_write() -> None:
+    env = Governed("create", "Secret")
+    env.settle(replicas=4)
+    env.log.clear()
+
+    for _ in range(10):
+        env.settle()
+
+    assert (11, []) == (env.denials, env.log)
+
+
+def test_member_whose_certificate_cannot_be_stored_is_not_restarted() -> None:
+    env = Governed("create", "Secret")
+    del env.objects["Secret", names.member_secret(NAME, 2)]
+
+    ready = env.settle(server={"logLevel": "debug"})
+
+    assert {1, 2, 3} == env.alive()
+    assert "the rolling update" in ready["message"]
+
+
+@pytest.mark.parametrize(
+    "rule", ["adopt_volumes", "ensure_identity", "hibernate", "advance_role_changes", "recover"]
+)
+def test_refusal_in_a_safety_rule_holds_its_other_actions_and_ends_planning(rule: str) -> None:
+    first, second = (Delete("Pod", name, "uid", "1", "fenced") for name in "ab")
+    held = HeldWork({action_key(first): Refusal(Reason.CHANGE_REFUSED, "denied")})
+
+    actions, (blocker,) = held.admit(rule, (first, second))
+
+    assert ((), True, [(first, second)]) == (actions, blocker.final, held.retries)
+
+
+def test_dependents_are_later_rules() -> None:
+    order = [rule.name for rule in RULES]
+    for name, declared in INDEPENDENCE.items():
+        assert set(declared.dependents) <= set(order[order.index(name) + 1 :])
