@@ -126,6 +126,7 @@ class Delete(msgspec.Struct, frozen=True, tag=True):
     resource_version: str
     why: str
     force: bool = False  # skip graceful termination, because the pod's node no longer exists
+    successor: Manifest | None = None  # the pod that replaces this one; it must pass a dry run
 
     def __str__(self) -> str:
         return f"delete {self.kind} {self.name} ({self.why})"

@@ -115,6 +115,12 @@ class ResourceWriter:
             await require_own_name(self._kube, manifest)
             raise
 
+    async def dry_run(self, manifest: Manifest) -> None:
+        """Raise `Refused` if `create` would be refused for any reason but an existing name."""
+        require_allowed(self._policy, manifest)
+        with suppress(Stale):  # the API server checks the name after validation and admission
+            await self._kube.dry_run(await self._with_inherited(manifest, None))
+
     async def apply(self, manifest: Manifest) -> Object:
         """Create or update an object by server-side apply, and return it as it was stored."""
         require_allowed(self._policy, manifest)

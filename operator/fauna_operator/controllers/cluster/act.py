@@ -19,7 +19,7 @@ import msgspec
 from fauna_operator import pki
 from fauna_operator.clients.admin_api import Address, AdminApi
 from fauna_operator.clients.kube import KubernetesReader
-from fauna_operator.errors import ChangeRefused, Refused, Stale
+from fauna_operator.errors import ChangeRefused, CreateRefused, Refused, Stale
 from fauna_operator.model import (
     Action,
     Annotate,
@@ -57,6 +57,7 @@ from fauna_operator.model.api.cluster.status import (
 )
 from fauna_operator.model.api.units import iso
 from fauna_operator.model.objects import Manifest, Object, secret_data
+from fauna_operator.model.quotas import is_resolved_by_deleting
 from fauna_operator.model.root_secrets import ENTRY
 from fauna_operator.render import is_up_to_date
 from fauna_operator.runtime.role_changes import write_status
@@ -90,6 +91,7 @@ class Actor:
 
     async def perform(self, action: Action) -> None:
         """Perform one action. Raises `Stale`, `Refused` or `Unreachable`."""
+        await self._require_admitted_successor(action)
         self._require_recent_leader_status(action)
         match action:
             case PersistIdentity():
@@ -126,6 +128,22 @@ class Actor:
                 await self._send(action)
             case _:
                 assert_never(action)
+
+    async def _require_admitted_successor(self, action: Action) -> None:
+        """Raise `CreateRefused` if the action restarts a pod that could not be created again."""
+        if not isinstance(action, Delete) or action.successor is None:
+            return
+        try:
+            await self.writer.dry_run(action.successor)
+        except Refused as refused:
+            labels = {names.CLUSTER: self.desired.name}
+            pods = await self.kube.find("Pod", self.desired.namespace, labels)
+            old = next((pod for pod in pods if pod["metadata"]["uid"] == action.uid), None)
+            if old is None:
+                raise Stale(f"Pod {action.name} no longer exists") from refused
+            if not is_resolved_by_deleting(old, str(refused)):
+                why = f"cannot restart Pod {action.name}, because its successor failed a dry run"
+                raise CreateRefused(f"{why}: {refused}", code=refused.code) from refused
 
     def _require_recent_leader_status(self, action: Action) -> None:
         """Raise `Stale` if a destructive action is based on an outdated leader status."""

@@ -3,6 +3,7 @@
 Pods are updated one at a time: broken pods and members that are behind first, then learners, then
 followers, and the leader last. The next pod is deleted only after the previous one has caught up
 and has been Ready for `minReadyDuration`. `staging.py` decides when planned restarts may begin.
+A working pod is deleted only after its successor has passed a dry run.
 
 If a member does not become Ready in time, the rollout stops. The time that it spends catching up
 does not count. The template is recorded as failed and that member returns to the last good
@@ -28,6 +29,7 @@ from fauna_operator.model.actions import Delete, TransferLeadership
 from fauna_operator.model.api.units import seconds
 from fauna_operator.model.desired import quorum
 from fauna_operator.model.enums import Reason
+from fauna_operator.model.objects import Manifest
 from fauna_operator.model.problems import QUOTA_EXCEEDED
 from fauna_operator.render import template_config_map
 
@@ -186,7 +188,8 @@ def _restart(view: View, victim: Pod, target_hash: str) -> Outcome:
                 ),
             )
         )
-    return Outcome((*evict_unschedulable_new_members(view, victim), _delete(victim, target_hash)))
+    restart = _delete(victim, target_hash, view.new_pod(victim.member_id))
+    return Outcome((*evict_unschedulable_new_members(view, victim), restart))
 
 
 def _has_faulty_sidecar(view: View, pod: Pod) -> bool:
@@ -296,6 +299,6 @@ def _next_leader(view: View, leader: int) -> int:
     return max(others, key=lambda member_id: (match(member_id), -member_id))
 
 
-def _delete(pod: Pod, target_hash: str) -> Delete:
+def _delete(pod: Pod, target_hash: str, successor: Manifest | None = None) -> Delete:
     why = f"update from template {pod.template_hash or 'unknown'} to {target_hash}"
-    return Delete("Pod", pod.name, pod.uid, pod.resource_version, why)
+    return Delete("Pod", pod.name, pod.uid, pod.resource_version, why, successor=successor)

@@ -10,12 +10,13 @@ import pytest
 from fauna_operator.controllers.cluster.plan import RULES
 from fauna_operator.controllers.cluster.plan.independence import INDEPENDENCE, HeldWork
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
-from fauna_operator.errors import Refused
+from fauna_operator.errors import Refused, Stale
 from fauna_operator.model import Delete, names
 from fauna_operator.model.actions import action_key
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.enums import Reason
 from fauna_operator.model.objects import Object
+from fauna_operator.model.quotas import is_resolved_by_deleting
 from fauna_operator.model.refusals import Refusal
 from fauna_operator.runtime.refusals import RETRY_S
 from support.k8s.copies import deep_copy
@@ -56,6 +57,12 @@ class Governed(ClusterEnvironment):
     async def create(self, manifest: Object) -> Object:
         self.admit("create", manifest["kind"])
         return await super().create(manifest)
+
+    async def dry_run(self, manifest: Object) -> None:
+        self.admit("create", manifest["kind"])
+        await super().dry_run(manifest)
+        if (manifest["kind"], manifest["metadata"]["name"]) in self.objects:
+            raise Stale("already exists")
 
     async def patch(self, manifest: Object, *, apply: bool, status: bool = False) -> Object:
         exists = (manifest["kind"], manifest["metadata"]["name"]) in self.objects
@@ -123,6 +130,7 @@ def test_loss_is_repaired_unless_it_needs_the_refused_write(
         ("update", "Service", {"services": {"client": {"type": "NodePort"}}}),
         ("update", "Secret", {"tls": {"caRotation": {"requestedAt": "2026-01-01T00:00:00Z"}}}),
         ("update", PVC, {"storage": {"size": "2Gi"}}),
+        ("create", "Pod", {"server": {"logLevel": "debug"}}),
         ("delete", "Pod", {"server": {"logLevel": "debug"}}),
         ("delete", "Pod", {"hibernated": True}),
     ],
@@ -176,3 +184,64 @@ def test_dependents_are_later_rules() -> None:
     order = [rule.name for rule in RULES]
     for name, declared in INDEPENDENCE.items():
         assert set(declared.dependents) <= set(order[order.index(name) + 1 :])
+
+
+def over_quota(resource: str, requested: str, used: str, limited: str) -> str:
+    return (
+        f'pods "p" is forbidden: exceeded quota: q, requested: count/pods=1,{resource}={requested},'
+        f" used: count/pods=3,{resource}={used}, limited: count/pods=3,{resource}={limited}"
+    )
+
+
+@pytest.mark.parametrize("replicas", [1, 3])
+@pytest.mark.parametrize(
+    "refusal",
+    [
+        "maximum memory usage per Container is 400Mi, but limit is 512Mi",
+        "failed quota: q: must specify limits.cpu for: faunadb",
+        over_quota("pods", "1", "4", "3"),
+    ],
+)
+def test_pod_is_restarted_only_after_its_successor_passes_a_dry_run(
+    refusal: str, replicas: int
+) -> None:
+    env = Governed("", "")
+    env.settle(replicas=replicas)
+    env.log.clear()
+    env.dry_run_error = refusal
+
+    ready = env.settle(restartRequestedAt="2026-01-01T00:00:00Z")
+
+    assert ({"status"}, "RolloutStuck") == (set(env.log), ready["reason"])
+    assert refusal in ready["message"]
+    env.dry_run_error = over_quota("pods", "1", "3", "3")
+    assert "True" == env.settle()["status"]
+    assert replicas == sum(line.startswith("delete Pod") for line in env.log)
+
+
+def container(cpu: str, **fields: str) -> Object:
+    return {"resources": {"requests": {"cpu": cpu}, "limits": {"cpu": "2"}}, **fields}
+
+
+@pytest.mark.parametrize(
+    ("resource", "spec", "freed"),
+    [
+        ("cpu", {}, 500),
+        ("requests.cpu", {}, 500),
+        ("limits.cpu", {}, 2000),
+        ("requests.example.com/gpu", {}, 0),
+        ("cpu", {"containers": [container("1"), container("100m"), {}]}, 1100),
+        ("cpu", {"initContainers": [container("100m")]}, 500),
+        ("cpu", {"initContainers": [container("100m", restartPolicy="Always")]}, 600),
+        ("cpu", {"initContainers": [container("1", restartPolicy="Always"), container("1")]}, 2000),
+        ("cpu", {"overhead": {"cpu": "250m"}}, 750),
+        ("cpu", container("1"), 1000),
+    ],
+)
+def test_successor_may_use_exactly_the_quota_that_the_old_pod_frees(
+    resource: str, spec: Object, freed: int
+) -> None:
+    pod = {"spec": {"containers": [container("500m")], **spec}}
+
+    assert is_resolved_by_deleting(pod, over_quota(resource, f"{freed}m", "4", "4"))
+    assert not is_resolved_by_deleting(pod, over_quota(resource, f"{freed + 1}m", "4", "4"))
