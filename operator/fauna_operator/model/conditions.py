@@ -8,6 +8,7 @@ from fauna_operator.model.api.common import Condition
 from fauna_operator.model.api.units import iso
 from fauna_operator.model.enums import AnyReason, ConditionStatus, ConditionType, Reason
 from fauna_operator.model.limits import truncated
+from fauna_operator.model.next_commands import Subject, with_next_command
 from fauna_operator.model.objects import Object
 
 ConditionState = tuple[ConditionStatus, AnyReason, str]  # the last is the message
@@ -61,15 +62,20 @@ def combined(state: ConditionState, *findings: tuple[AnyReason, str] | None) -> 
     return status, reason, "; ".join(filter(None, (message, *others)))
 
 
-def readiness(ready: ConditionState, *, stalled: bool) -> ConditionStates:
+def readiness(
+    ready: ConditionState, *, stalled: bool, subject: Subject | None = None
+) -> ConditionStates:
     """Return the conditions from which kstatus, and therefore Flux, computes a resource's health.
 
     A resource that is not ready is either `Stalled`, because it needs intervention, or
     `Reconciling`. By convention, these two conditions are present only while they are true.
+    With `subject`, the message of `Stalled` names the next command.
     """
     status, reason, message = ready
     if status == "True":
         return {ConditionType.READY: ready}
+    if stalled and subject:
+        message = with_next_command(subject, reason, message)
     return {
         ConditionType.READY: ready,
         ConditionType.STALLED if stalled else ConditionType.RECONCILING: ("True", reason, message),

@@ -464,6 +464,7 @@ class Observed(msgspec.Struct, frozen=True):
     learner_stalled_s: Mapping[int, float] = {}  # time since a learner last made progress
     no_contact_s: Mapping[int, float] = {}  # how long the leader has been unable to reach a member
     node_gone_s: Mapping[int, float] = {}  # how long the node of a member's volume has been missing
+    node_missing_s: Mapping[str, float] = {}  # the same for the node of a pod, by node name
     ready_s: Mapping[str, float] = {}  # how long a pod has been Ready, by pod UID
     # How long a pod has not been Ready, by pod UID, without the time that it spent catching up.
     unready_s: Mapping[str, float] = {}

@@ -229,7 +229,11 @@ def updated_restore_status(
         obstacle or updated.phase,
         updated.message,
     )
-    states = readiness(ready, stalled=bool(obstacle) or updated.phase == RestorePhase.FAILED)
+    states = readiness(
+        ready,
+        stalled=bool(obstacle) or updated.phase == RestorePhase.FAILED,
+        subject=("FaunaRestore", request.namespace, request.name),
+    )
     generation = int(request.resource["metadata"].get("generation", 1))
     entries = tuple(conditions(states, before.conditions, generation, now))
     return msgspec.structs.replace(updated, observed_generation=generation, conditions=entries)

@@ -64,7 +64,8 @@ def updated_status(observed: Observation, now: float, *, attempted: bool = False
         key=lambda entry: positions.get(entry["type"], len(positions)),
     )
     backup = _without(before.get("backup") or {}, (*CHECK_FIELDS, "logArchiving"))
-    backup |= _latest_backups(observed.backups)
+    own = ("", observed.source.cluster_id)  # a backup that never started has no cluster ID
+    backup |= _latest_backups(each for each in observed.backups if each.record.cluster_id in own)
     if observed.archive_enabled:
         backup["logArchiving"] = True
     record: StoreRecord = {}

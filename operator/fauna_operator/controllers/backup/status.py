@@ -11,7 +11,7 @@ import msgspec
 from fauna_operator.model.actions import Blocked
 from fauna_operator.model.api.backup import BackupStatus, Record
 from fauna_operator.model.api.common import as_json
-from fauna_operator.model.backups import ARCHIVE_VERDICTS, Backup
+from fauna_operator.model.backups import ARCHIVE_VERDICTS, KIND, Backup
 from fauna_operator.model.conditions import (
     ConditionState,
     conditions,
@@ -47,7 +47,11 @@ def status(
         )
     states = {
         ConditionType.VERIFIED: _verified(backup, record),
-        **readiness(ready, stalled=ready[1] in STALLED_REASONS),
+        **readiness(
+            ready,
+            stalled=ready[1] in STALLED_REASONS,
+            subject=(KIND, backup.namespace, backup.name),
+        ),
     }
     if verdict := ARCHIVE_VERDICTS.get(record.archive_check):
         states[ConditionType.ARCHIVE_VERIFIED] = (

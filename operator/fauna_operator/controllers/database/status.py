@@ -6,6 +6,7 @@ from typing import Any
 import msgspec
 
 from fauna_operator.controllers.database.model import (
+    KIND,
     Action,
     CommitSchema,
     Database,
@@ -60,7 +61,8 @@ def status(
     found = observed.contents.other_admin_keys if observed.contents else observed.unavailable
     admin_keys = before.get("unmanagedAdminKeys") if isinstance(found, Blocked) else found
     ready = _ready(planned, error, admin_keys or ())
-    states = readiness(ready, stalled=ready[1] in STALLED_REASONS)
+    subject = KIND, database.namespace, database.name
+    states = readiness(ready, stalled=ready[1] in STALLED_REASONS, subject=subject)
     result: DatabaseStatus = {
         "observedGeneration": database.generation,
         "conditions": conditions(states, stored_conditions(before), database.generation, now),

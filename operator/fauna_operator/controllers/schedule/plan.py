@@ -251,6 +251,7 @@ def status(
     )
     states = readiness(
         ready,
+        subject=(SCHEDULE_KIND, schedule.namespace, schedule.name),
         stalled=reason
         in (
             Reason.CHANGE_REFUSED,

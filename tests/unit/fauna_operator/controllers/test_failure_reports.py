@@ -17,6 +17,9 @@ from fauna_operator.controllers.schedule.reconciler import ScheduleReconciler
 from fauna_operator.errors import OperatorError, Refused
 from fauna_operator.model import Blocked, names
 from fauna_operator.model.conditions import find_condition
+from fauna_operator.model.enums import Reason
+from fauna_operator.model.limits import truncated
+from fauna_operator.model.next_commands import CLUSTER_COMMANDS, LIMITS, with_next_command
 from fauna_operator.model.objects import Object
 from fauna_operator.model.problems import error_reason
 from fauna_operator.runtime.reconciler import Reconciler
@@ -25,6 +28,7 @@ from support.k8s.fake_archiver import no_report
 from support.k8s.fake_cluster import NAME, NAMESPACE, ClusterEnvironment
 
 DENIAL = 'admission webhook "policy" denied the request'  # it does not name the object
+ADVICE = LIMITS.format(namespace=NAMESPACE)
 
 
 def refuse(monkeypatch: pytest.MonkeyPatch, env: Any, kind: str, suffix: str = "") -> None:
@@ -106,6 +110,29 @@ def test_refused_member_stalls_the_cluster_across_retries(
     assert "True" == fake_cluster.conditions(env)["Ready"][0]
 
 
+def test_lost_majority_names_the_recovery_and_no_outdated_blocker() -> None:
+    env = fake_cluster.new_environment(selfHealing={"maxReplacementsPerHour": 0})
+    reconciler = ClusterReconciler(env, env, (NAMESPACE, NAME))
+    asyncio.run(fake_cluster.converge(env, reconciler))
+    statuses = []
+    for name in ("orders-2", "orders-3"):
+        del env.objects["Pod", name], env.objects["PersistentVolumeClaim", f"data-{name}"]
+        run(3, reconciler)
+        statuses.append(str(env.objects[names.KIND, NAME]["status"]))
+
+    assert "kubectl fauna -n default member replace orders" in statuses[0]
+    assert "backup restore --survivor auto --in-place orders" in statuses[1]
+    assert "election" not in statuses[1]
+    assert "ReplaceBlocked" not in statuses[1]
+
+
+def test_next_command_of_every_reason_survives_a_long_message() -> None:
+    for reason in (*Reason, *CLUSTER_COMMANDS):
+        message = with_next_command((names.KIND, NAMESPACE, NAME), reason, "x" * 5_000)
+        assert "kubectl " in message
+        assert message == truncated(message)
+
+
 def test_invalid_pod_template_stalls_the_cluster() -> None:
     env = fake_cluster.new_environment(podTemplates={"member": {"spec": {"hostname": "a"}}})
 
@@ -134,7 +161,7 @@ def test_refused_job_stalls_its_backup_and_appears_in_the_schedule(
     run(5, reconciler, scheduler)
 
     cause = f"cannot create Job {name}-backup: {DENIAL}"
-    assert f"CreateRefused: {cause}" == stall(env.objects["FaunaBackup", name])
+    assert f"CreateRefused: {cause}. {ADVICE}" == stall(env.objects["FaunaBackup", name])
     assert f"FaunaBackup {name} is Running: {cause}" == schedule_message()
     monkeypatch.undo()
     run(3, reconciler, scheduler)
@@ -152,7 +179,7 @@ def test_refused_job_stalls_its_restore(job: str, monkeypatch: pytest.MonkeyPatc
 
     run(20, restore, cluster, after=env.run_kubelets)
 
-    expected = f"CreateRefused: cannot create Job {job}: {DENIAL}"
+    expected = f"CreateRefused: cannot create Job {job}: {DENIAL}. {ADVICE}"
     assert expected == stall(env.objects["FaunaRestore", "back"])
     monkeypatch.undo()
     run(60, restore, cluster, after=env.run_kubelets)

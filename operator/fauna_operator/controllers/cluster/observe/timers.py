@@ -58,6 +58,8 @@ class Timers:
             for pvc in inventory.pvcs
             if inventory.nodes and pvc.is_pinned_outside(inventory.nodes)
         }
+        used = {pod.node for pod in (*inventory.pods, *inventory.predecessor_pods) if pod.node}
+        missing = used - {node.name for node in inventory.nodes} if inventory.nodes else set()
         ready = {pod.uid for pod in inventory.pods if pod.ready and not pod.deleting}
         unready = {pod.uid for pod in inventory.pods} - ready
         return msgspec.structs.replace(
@@ -71,6 +73,7 @@ class Timers:
             },
             no_contact_s=self._durations("no_contact", self._without_contact(observed), now_s),
             node_gone_s=self._durations("node_gone", node_gone, now_s),
+            node_missing_s=self._durations("node_missing", missing, now_s),
             ready_s=self._durations("ready", ready, now_s),
             unready_s=self._durations("unready", unready, now_s),
             since_leader_s=None if self._leader_seen_at is None else now_s - self._leader_seen_at,

@@ -1,8 +1,8 @@
 """Fencing of members before a restore, data loss estimates, and reports to the FaunaRestore.
 
-A member is fenced once its pod is observed to be gone, or its node is deleted or has the
-out-of-service taint. A pod that is terminating or unresponsive is not fenced, because it may still
-be running.
+A member is fenced once its pod is observed to be gone, or its node has been deleted for a minute or
+has the out-of-service taint. A pod that is terminating or unresponsive is not fenced, because it
+may still be running.
 """
 
 from typing import Unpack

@@ -64,7 +64,7 @@ def require_leader(view: View) -> Outcome:
     return Outcome.stop(
         Reason.NO_LEADER,
         "no member reports a committed Raft configuration"
-        + (f"; unreachable members: {errors}" if errors else "; an election may be in progress"),
+        + (f"; unreachable members: {errors}" if errors else ""),
     )
 
 

@@ -12,7 +12,7 @@ from functools import cached_property
 
 import msgspec
 
-from fauna_operator.controllers.cluster.plan.member_loss import loss_reason
+from fauna_operator.controllers.cluster.plan.member_loss import NODE_GONE_S_MAX, loss_reason
 from fauna_operator.controllers.cluster.plan.staging import decide, situation
 from fauna_operator.controllers.cluster.role import role_status
 from fauna_operator.controllers.cluster.volumes import pending_replacements
@@ -288,11 +288,10 @@ class View:
         return next((node.zone for node in nodes if pod and node.name == pod.node), "")
 
     def node_is_gone(self, pod: Pod) -> bool:
-        """Return whether the pod cannot be running: its node is deleted or out of service."""
-        nodes = {node.name: node for node in self.observed.inventory.nodes or ()}
-        if not nodes or not pod.node:
-            return False
-        return pod.node not in nodes or nodes[pod.node].out_of_service
+        """Return whether the pod's node is out of service, or has been deleted for long enough."""
+        nodes = self.observed.inventory.nodes or ()
+        is_deleted = self.observed.node_missing_s.get(pod.node, 0.0) > NODE_GONE_S_MAX
+        return is_deleted or any(node.name == pod.node and node.out_of_service for node in nodes)
 
     def node_is_ready(self, pod: Pod) -> bool:
         """Return whether the pod's node is Ready; also True if unscheduled or nodes are unknown."""

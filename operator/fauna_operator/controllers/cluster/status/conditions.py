@@ -35,6 +35,8 @@ from fauna_operator.model.enums import (
     OperationType,
     Reason,
 )
+from fauna_operator.model.names import KIND
+from fauna_operator.model.next_commands import CLUSTER_COMMANDS, with_next_command
 from fauna_operator.model.problems import PERSISTENT_REASONS
 
 ELECTION_S_MAX = 15.0  # a longer period without a leader is an outage, not an election
@@ -84,6 +86,10 @@ def condition_states(
     elif routine in (None, Reason.RECONCILING):
         routine = _awaiting_pods(observed) or routine
     is_stalled = needs_intervention(ready[1])
+    if is_stalled or (ready[1] in CLUSTER_COMMANDS and not is_electing):
+        ready = _advised(desired, ready)
+    if available[1] == Reason.QUORUM_LOST != ready[1]:  # another problem must not hide the remedy
+        available = _advised(desired, available)
     is_suspended = desired.spec.paused or ready[1] == Reason.HIBERNATED
     is_working = not (is_stalled or is_suspended)
     activity = _activity(plan, blocked, observed, operation, routine) if is_working else None
@@ -99,6 +105,12 @@ def condition_states(
     if role_status(desired, observed).standby is not None:
         states[ConditionType.REPLAYING] = replaying(desired, observed)
     return states
+
+
+def _advised(desired: Desired, state: ConditionState) -> ConditionState:
+    status, reason, message = state
+    subject = KIND, desired.namespace, desired.name
+    return status, reason, with_next_command(subject, reason, message)
 
 
 def phase(desired: Desired, states: ConditionStates) -> ClusterPhase:
@@ -268,7 +280,8 @@ def _ready(
 ) -> ConditionState:
     for blocker in blocked:
         if blocker.reason != Reason.NO_LEADER or available[0] == "True":
-            return "False", blocker.reason, blocker.message
+            hint = "; an election may be in progress" if blocker.reason == Reason.NO_LEADER else ""
+            return "False", blocker.reason, blocker.message + hint
         # Available has the more specific reason for a missing leader.
         available = "False", available[1], f"{available[2]}; {blocker.message}"
         break

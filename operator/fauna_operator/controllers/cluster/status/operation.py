@@ -24,6 +24,7 @@ from fauna_operator.model.api.cluster.status import Operation
 from fauna_operator.model.api.units import iso
 from fauna_operator.model.enums import OperationStep, OperationType, Reason
 
+BLOCKER_CHARS_MAX = 500
 # Each of these is one operation, whichever member it has reached.
 WHOLE_CLUSTER_TYPES = (OperationType.HIBERNATE, OperationType.ROLLOUT)
 REMOVAL_STEPS = (OperationStep.DRAIN, OperationStep.REMOVE, OperationStep.TRANSFER)
@@ -45,6 +46,8 @@ def current_operation(desired: Desired, observed: Observed, plan: Plan, now: flo
     current = _from_actions(desired, plan) or _from_blockers(previous, plan)
     if current is None:
         busy = plan.actions or any(b.final and b.reason != Reason.HIBERNATED for b in plan.blocked)
+        if "blockedBy" in previous and plan.blocked and plan.blocked[-1].final:
+            previous = {**previous, "blockedBy": str(plan.blocked[-1])[:BLOCKER_CHARS_MAX]}
         return previous if busy else {}
     if previous.get("type") == OperationType.REPLACE_MEMBER and plan.rule == "retire_members":
         current["type"] = OperationType.REPLACE_MEMBER  # retiring the old member is its last step
@@ -109,6 +112,6 @@ def _from_blockers(previous: Operation, plan: Plan) -> Operation | None:
         if previous.get("member"):
             operation["member"] = previous["member"]
         if not effect.is_transient:
-            operation["blockedBy"] = f"{blocker.reason}: {blocker.message}"[:500]
+            operation["blockedBy"] = str(blocker)[:BLOCKER_CHARS_MAX]
         return operation
     return None

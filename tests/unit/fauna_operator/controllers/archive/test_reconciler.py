@@ -127,6 +127,15 @@ def test_status_reports_last_success_failure_and_verification() -> None:
     assert 1 == env.log.count(f"status {CLUSTER}")
 
 
+def test_backup_of_an_earlier_cluster_with_the_same_name_is_not_in_the_status() -> None:
+    env = with_ca(new_environment())
+    add_backup(env, "old", clusterID="0" * 32, completedAt=iso(env.now), verifiedAt=iso(env.now))
+
+    reconcile(env)
+
+    assert {} == env.objects["FaunaCluster", CLUSTER]["status"].get("backup", {})
+
+
 def test_last_success_stays_in_status_after_backup_is_deleted() -> None:
     env = with_ca(new_environment())
     add_backup(env, "one", completedAt=iso(env.now), verifiedAt=iso(env.now))

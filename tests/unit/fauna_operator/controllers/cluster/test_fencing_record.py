@@ -141,7 +141,8 @@ def test_unusable_store_is_reported_and_not_turned_on() -> None:
     env = FencingEnvironment(**vars(new_environment(replicas=1, fencing=fencing("typo"))))
     settle(env)
 
-    assert ("FencingRecordUnusable", f"{NAME}-1 cannot use the fencing record: cause") == ready(env)
+    assert "FencingRecordUnusable" == ready(env)[0]
+    assert ready(env)[1].startswith(f"{NAME}-1 cannot use the fencing record: cause. To check")
     assert [] == env.fencing_requests
 
 
@@ -236,7 +237,7 @@ def test_fenced_cluster_is_advised_by_the_holder_and_by_its_unreplicated_writes(
     env.report = {"record": record, "unreplicated": UnreplicatedRange(1, 2 if lacks_writes else 1)}
     settle(env)
 
-    assert lacks_writes == ready(env)[1].endswith("and reseed")
+    assert lacks_writes == ready(env)[1].partition(". To see")[0].endswith("and reseed")
     assert lacks_writes != ("reseed if the replay then reports Diverged" in ready(env)[1])
     assert is_namesake == ("--force" in ready(env)[1])
 

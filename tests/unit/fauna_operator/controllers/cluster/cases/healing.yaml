@@ -385,8 +385,16 @@
   pods: [1, {member_id: 2, deleting: true, ready: false, node: n9}, 3]
   voters: [1, 2, 3]
   unreachable: [2]
+  node_missing_s: {n9: 61.0}
   nodes: [true, true]
   actions: [delete Pod orders-2 (its node is gone)]
+- name: terminating pod is not force-deleted while its node may register again
+  pvcs: [1, 2, 3]
+  pods: [1, {member_id: 2, deleting: true, ready: false, node: n9}, 3]
+  voters: [1, 2, 3]
+  unreachable: [2]
+  node_missing_s: {n9: 59.0}
+  actions: []
 - name: terminating pod on an out-of-service node is force-deleted
   pvcs: [1, 2, 3]
   pods: [1, {member_id: 2, deleting: true, ready: false, node: "1"}, 3]

@@ -117,6 +117,18 @@ def test_node_is_gone_only_when_missing_from_node_list(
     assert expected == found.node_gone_s
 
 
+@pytest.mark.parametrize(
+    ("nodes", "expected"), [((Node("n2", ready=False),), {"n1": 20.0}), ((), {}), (None, {})]
+)
+def test_missing_node_of_a_pod_is_timed(
+    nodes: tuple[Node, ...] | None, expected: dict[str, float]
+) -> None:
+    pods = tuple(Pod(1, "orders-1", "a", "1", node=node) for node in ("n1", "n2", ""))
+    timers, state = Timers(), observed(inventory=Inventory(pods=pods, nodes=nodes))
+    timers.update(state, 0)
+    assert expected == timers.update(state, 20).node_missing_s
+
+
 def test_readiness_is_timed_per_pod_uid() -> None:
     """A pod that is recreated under the same name starts from zero."""
     timers, found = Timers(), []

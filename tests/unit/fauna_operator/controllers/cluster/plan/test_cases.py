@@ -124,6 +124,7 @@ def build_observed(case: dict[str, Any], desired: Desired) -> Observed:
         learner_stalled_s=case.get("learner_stalled_s", {}),
         no_contact_s=case.get("no_contact_s", {}),
         node_gone_s=case.get("node_gone_s", {}),
+        node_missing_s=case.get("node_missing_s", {}),
         ready_s={f"p{member_id}": 1000.0 for member_id in range(20)}
         | {f"p{member_id}": s for member_id, s in case.get("ready_s", {}).items()},
         unready_s={f"p{member_id}": s for member_id, s in case.get("unready_s", {}).items()},

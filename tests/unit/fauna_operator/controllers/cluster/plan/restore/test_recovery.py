@@ -393,17 +393,18 @@ TERMINATING = pod(2, deleting=True)
 
 
 @pytest.mark.parametrize(
-    ("nodes", "fenced"),
+    ("nodes", "missing_s", "fenced"),
     [
-        (tuple(Node(f"n{n}", ready=n != 2) for n in (1, 2, 3)), False),
-        (None, False),
-        (tuple(Node(f"n{n}", ready=True, out_of_service=n == 2) for n in (1, 2, 3)), True),
-        (tuple(Node(f"n{n}", ready=True) for n in (1, 3)), True),
+        (tuple(Node(f"n{n}", ready=n != 2) for n in (1, 2, 3)), 0, False),
+        (None, 0, False),
+        (tuple(Node(f"n{n}", ready=True, out_of_service=n == 2) for n in (1, 2, 3)), 0, True),
+        (tuple(Node(f"n{n}", ready=True) for n in (1, 3)), 59, False),
+        (tuple(Node(f"n{n}", ready=True) for n in (1, 3)), 61, True),
     ],
-    ids=["not ready", "not known", "out of service", "gone"],
+    ids=["not ready", "not known", "out of service", "just deleted", "gone"],
 )
 def test_terminating_pod_is_fenced_only_if_node_is_gone_or_out_of_service(
-    nodes: tuple[Node, ...] | None, *, fenced: bool
+    nodes: tuple[Node, ...] | None, missing_s: float, *, fenced: bool
 ) -> None:
     outcome = recover(
         view(
@@ -412,6 +413,7 @@ def test_terminating_pod_is_fenced_only_if_node_is_gone_or_out_of_service(
             pods=(pod(1), TERMINATING),
             pvcs=(pvc(1),),
             nodes=nodes,
+            node_missing_s={"n2": missing_s},
         )
     )
 

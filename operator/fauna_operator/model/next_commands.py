@@ -1,0 +1,83 @@
+"""The command that a condition names when it needs a person."""
+
+from fauna_operator.model.enums import AnyReason, PodReason, Reason
+from fauna_operator.model.limits import TEXT_BYTES_MAX, truncated
+
+EDIT = "To correct the spec, run: kubectl -n {namespace} edit {kind} {name}"
+EVENTS = "To find the cause, run: kubectl -n {namespace} events --types=Warning"
+LIMITS = (
+    "Correct the quota or the policy, or revert the change. To see the limits, run: "
+    "kubectl -n {namespace} describe resourcequota,limitrange"
+)
+LOGS = "To find the cause, run: kubectl fauna -n {namespace} logs {name}"
+PODS = "To check the pods, run: kubectl -n {namespace} describe pods -l fauna.dev/cluster={name}"
+RECOVER = (
+    "If the missing members cannot return, see what a recovery would keep: "
+    "kubectl fauna -n {namespace} backup restore --survivor auto --in-place {name}"
+)
+BACKUPS = "To list the backups, run: kubectl fauna -n {namespace} backup list {name}"
+STORES = "To check the stores, run: kubectl -n {namespace} describe faunaobjectstores"
+VOLUMES = (
+    "To check the volumes, run: kubectl -n {namespace} describe pvc -l fauna.dev/cluster={name}"
+)
+SECRETS = "To check the Secrets, run: kubectl -n {namespace} get secrets"
+
+COMMANDS: dict[AnyReason, str] = {
+    PodReason.FAILED_CREATE: LIMITS,
+    Reason.CHANGE_REFUSED: LIMITS,
+    Reason.CREATE_REFUSED: LIMITS,
+    Reason.INVALID_SCHEDULE: EDIT,
+    Reason.NO_STORAGE: STORES,
+}
+# A FaunaCluster with one of these reasons needs a person, even if it is not Stalled.
+CLUSTER_COMMANDS: dict[AnyReason, str] = {
+    **COMMANDS,
+    PodReason.CRASH_LOOP_BACK_OFF: LOGS,
+    Reason.AUTO_RESTORE_BLOCKED: BACKUPS,
+    Reason.BACKUP_CHECK_FAILED: STORES,
+    Reason.CA_SECRET_MISSING: SECRETS,
+    Reason.DISK_FULL: EDIT,
+    Reason.EXISTING_BACKUPS: EDIT,
+    Reason.FENCED: (
+        "To see what a reseed discards, run: kubectl fauna -n {namespace} standby reseed {name}"
+    ),
+    Reason.FENCING_RECORD_UNUSABLE: STORES,
+    Reason.HIBERNATION_BLOCKED: VOLUMES,
+    Reason.IDENTITY_MISMATCH: VOLUMES,
+    Reason.INCONSISTENT_VOLUMES: VOLUMES,
+    Reason.INVALID_MAINTENANCE_WINDOW: EDIT,
+    Reason.INVALID_POD_TEMPLATE: EDIT,
+    Reason.NO_LEADER: LOGS,
+    Reason.NO_SOURCE: EDIT,
+    Reason.NOT_ALLOWED: EDIT,
+    Reason.QUORUM_LOST: RECOVER,
+    Reason.REMOVE_BLOCKED: PODS,
+    Reason.REPLACE_BLOCKED: (
+        "To replace it regardless of the limits, run: "
+        "kubectl fauna -n {namespace} member replace {name} MEMBER"
+    ),
+    Reason.ROLE_NOT_CONFIRMED: EDIT,
+    Reason.ROLLOUT_STUCK: EDIT,
+    Reason.ROOT_SECRET_INVALID: SECRETS,
+    Reason.ROOT_SECRET_MISSING: SECRETS,
+    Reason.SERVER_SECRET_UNUSABLE: SECRETS,
+    Reason.SPEC_CONTRADICTS_FENCING: EDIT,
+    Reason.SPEC_CONTRADICTS_ROLE: EDIT,
+    Reason.STORE_NOT_FOUND: STORES,
+    Reason.STORE_UNSUITABLE: STORES,
+    Reason.UNREACHABLE: PODS,
+    Reason.UNSCHEDULABLE: PODS,
+    Reason.VOLUME_LOST: f"{RECOVER}. {BACKUPS}",
+}
+
+Subject = tuple[str, str, str]  # the kind, the namespace and the name of a resource
+
+
+def with_next_command(subject: Subject, reason: AnyReason, message: str) -> str:
+    """Return a message that ends with the command for its reason, unless it already names one."""
+    if "kubectl " in message:
+        return message
+    kind, namespace, name = subject
+    template = (CLUSTER_COMMANDS if kind == "FaunaCluster" else COMMANDS).get(reason, EVENTS)
+    advice = ". " + template.format(kind=kind.lower(), namespace=namespace, name=name)
+    return truncated(message.rstrip("."), TEXT_BYTES_MAX - len(advice)) + advice
