@@ -254,6 +254,7 @@ class FencingRecord(msgspec.Struct, frozen=True):
 
     state: str  # "Claimed" or "Held"
     holder: RecordHolder
+    lease_s: int = 0  # 0 if the holder needs no lease
 
 
 class UnreplicatedRange(msgspec.Struct, frozen=True):

@@ -44,7 +44,7 @@ def set_fencing(kubectl: Kubectl, /, name: str, **options: Any) -> None:
 @click.option(
     "--accept-data-loss",
     is_flag=True,
-    help="Confirm that no other cluster is being promoted, or that writes may be lost.",
+    help="Confirm that no other cluster is or is becoming the primary, or that writes may be lost.",
 )
 @request_options
 @output_option

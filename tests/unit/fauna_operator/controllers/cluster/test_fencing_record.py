@@ -255,6 +255,22 @@ def test_failover_promises_to_stop_only_a_source_that_obeys_the_record(
     assert is_enrolled != ("Nothing stops" in env.change_status("r")["consent"]["message"])
 
 
+@pytest.mark.parametrize(
+    ("record", "expected"),
+    [(HELD, "has no lease"), (replace(HELD, lease_s=20), "its lease of 20 s"), (None, "unknown")],
+)
+def test_consent_to_a_failover_states_whether_the_source_has_a_lease(
+    record: FencingRecord | None, expected: str
+) -> None:
+    env = FencingEnvironment(**vars(new_standby(fencing=fencing())))
+    env.report = {"is_required": True, "record": record}
+    settle(env)
+
+    confirmed(env, "r", "Failover")
+
+    assert expected in env.change_status("r")["consent"]["message"]
+
+
 def test_forced_failover_supersedes_one_that_a_lost_record_blocks() -> None:
     env = FencingEnvironment(**vars(new_standby(fencing=fencing())))
     settle(env)

@@ -113,7 +113,8 @@ def _offer(view: View, request: RoleChange) -> Outcome:
     if failure := _failure(view, request):
         return _fail(view, request, *failure)
     shared_ts = _shared_ts(leader, is_forced=request.spec.force)
-    loss, description = terms(request.spec, view.desired, view.role, shared_ts)
+    record = leader.fencing.record if leader and leader.fencing else None
+    loss, description = terms(request.spec, view.desired, view.role, shared_ts, record)
     consent = _subject(view, request).offer(loss, description, request.deadline)
     phase = RoleChangePhase.AWAITING_CONSENT
     return _report(view, request, phase=phase, consent=consent, message=consent_request(consent))

@@ -79,7 +79,7 @@ def _primary_problem(view: View, report: FencingReport, problem: str) -> Outcome
         problem = problem or ("" if report.is_holder else f"the record is outdated; {reclaim}")
     if report.obstacle and problem:
         command = f"kubectl fauna fencing override-lease {name}"
-        advice = f"if no other cluster is being promoted, run {command}"
+        advice = f"if no other cluster is or is becoming the primary, run {command}"
         return Outcome.note(Reason.LEASE_EXPIRED, f"writes are refused: {problem}; {advice}")
     if report.obstacle:
         why = (

@@ -8,6 +8,7 @@ from fauna_operator.model.api.role_change import RoleChangeSpec, RoleOperation
 from fauna_operator.model.api.units import epoch, exact_iso
 from fauna_operator.model.desired import Desired
 from fauna_operator.model.names import PRIMARY
+from fauna_operator.model.observed import FencingRecord
 
 FENCING_OPERATIONS = (RoleOperation.SET_FENCING, RoleOperation.OVERRIDE_LEASE)
 
@@ -76,11 +77,16 @@ def _standby_refusal(spec: RoleChangeSpec, desired: Desired, role: RoleStatus) -
 
 
 def terms(
-    spec: RoleChangeSpec, desired: Desired, role: RoleStatus, read_ts: int
+    spec: RoleChangeSpec,
+    desired: Desired,
+    role: RoleStatus,
+    read_ts: int,
+    record: FencingRecord | None,
 ) -> tuple[Loss, str]:
     """Return the loss of a request that meets the requirements, and a description for the user.
 
     `read_ts` is the time in Unix microseconds up to which a standby has its source's writes.
+    `record` is None if the leader cannot read a fencing record.
     """
     name, other = _names(desired)
     match spec.operation:
@@ -89,7 +95,7 @@ def terms(
         case RoleOperation.PROMOTE:
             return Loss(), f"{name} becomes writable once it has all writes of {other}."
         case RoleOperation.FAILOVER:
-            return _failover_terms(spec, desired, role, read_ts)
+            return _failover_terms(spec, desired, role, read_ts, record)
         case RoleOperation.SET_FENCING | RoleOperation.OVERRIDE_LEASE:
             return _fencing_terms(spec, desired)
         case RoleOperation.UNDO_DEMOTION:
@@ -112,7 +118,11 @@ def _names(desired: Desired) -> tuple[str, str]:
 
 
 def _failover_terms(
-    spec: RoleChangeSpec, desired: Desired, role: RoleStatus, read_ts: int
+    spec: RoleChangeSpec,
+    desired: Desired,
+    role: RoleStatus,
+    read_ts: int,
+    record: FencingRecord | None,
 ) -> tuple[Loss, str]:
     (name, other), target = _names(desired), target_micros(spec) or read_ts
     after_ts = min(target, read_ts) if spec.force else target
@@ -120,14 +130,19 @@ def _failover_terms(
     effect = f"Nothing stops {other} from accepting more writes."
     if desired.spec.fencing is not None and role.fencing is not None and _obeys_record(role):
         holder = role.fencing.holder or other
-        effect = (
-            f"The fencing record stops {holder}. Without a lease, {holder} accepts writes until it "
-            "has read the record."
-        )
+        effect = f"The fencing record stops {holder}. {_lease_terms(holder, record)}"
         if spec.force:
             effect += " While the record is unusable, both clusters accept writes."
     lost = f"Writes to {other} after {after}" if after_ts else f"Writes to {other} of any age"
     return Loss(after=after), f"{name} becomes writable. {lost} may be lost. {effect}"
+
+
+def _lease_terms(holder: str, record: FencingRecord | None) -> str:
+    if record is None:
+        return f"The record cannot be read now, so it is unknown whether {holder} has a lease."
+    if record.lease_s:
+        return f"The failover waits until its lease of {record.lease_s} s has ended."
+    return f"{holder} has no lease, so it accepts writes until it has read the record."
 
 
 def _undo_terms(name: str, role: RoleStatus) -> tuple[Loss, str]:
