@@ -7,8 +7,8 @@ from fauna_operator.model.api.cluster.status import ClusterStatus
 from fauna_operator.model.api.common import Condition
 from fauna_operator.model.api.units import iso
 from fauna_operator.model.enums import AnyReason, ConditionStatus, ConditionType, Reason
+from fauna_operator.model.enums.next_commands import Subject, with_next_command
 from fauna_operator.model.limits import truncated
-from fauna_operator.model.next_commands import Subject, with_next_command
 from fauna_operator.model.objects import Object
 
 ConditionState = tuple[ConditionStatus, AnyReason, str]  # the last is the message

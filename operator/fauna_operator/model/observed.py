@@ -27,8 +27,7 @@ from fauna_operator.model.enums import AnyReason
 from fauna_operator.model.identity import ClusterIdentity
 from fauna_operator.model.limits import truncated
 from fauna_operator.model.objects import Object
-from fauna_operator.model.problems import Problem
-from fauna_operator.model.refusals import Refusals
+from fauna_operator.model.problems import Problem, Refusals
 from fauna_operator.model.restores import RestoreRequest
 from fauna_operator.model.results.jobs import Result, decode_result
 from fauna_operator.model.role_changes import RoleChange

@@ -4,6 +4,8 @@ Members, Jobs and the log archiver all report through `Problem`. This module der
 status. `clients/diagnosis.py` adds the causes that Kubernetes records only in Events.
 """
 
+from collections.abc import Mapping
+
 import msgspec
 
 from fauna_operator.errors import (
@@ -58,6 +60,18 @@ class Problem(msgspec.Struct, frozen=True):
     def __str__(self) -> str:
         detail = " ".join(self.detail.split())[:DETAIL_CHARS_MAX]
         return f"{self.name}: {self.reason} {detail}".rstrip()
+
+
+class Refusal(msgspec.Struct, frozen=True):
+    """A refused action, as `runtime/refusals.py` records it. The message names the object."""
+
+    reason: Reason
+    message: str
+    created: str = ""  # the name of the object, if the action creates one
+    template: str = ""  # the template hash of that object, if it has one
+
+
+Refusals = Mapping[str, Refusal]  # by `action_key`
 
 
 def error_reason(error: OperatorError) -> Reason:

@@ -4,8 +4,7 @@ from typing import NamedTuple
 
 from fauna_operator.errors import Refused
 from fauna_operator.model.actions import Create, action_key, template_of
-from fauna_operator.model.problems import error_reason
-from fauna_operator.model.refusals import Refusal, Refusals
+from fauna_operator.model.problems import Refusal, Refusals, error_reason
 
 RETRY_S = 10.0  # a quota or a policy can change without an event for the operator
 TTL_S = 60.0  # an action that has not been retried for this long is forgotten

@@ -30,8 +30,7 @@ from fauna_operator.model.certificates import REPLAY
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.enums import ConditionStatus, ConditionType, EventReason
 from fauna_operator.model.objects import Key, Object
-from fauna_operator.model.problems import Problem
-from fauna_operator.model.refusals import Refusals
+from fauna_operator.model.problems import Problem, Refusals
 from fauna_operator.policy import DEFAULT_POLICY, OperatorPolicy
 from fauna_operator.render.backups import parse_cluster, tls_secret
 from fauna_operator.runtime.change_tracker import CACHE_TTL_S, ChangeTracker

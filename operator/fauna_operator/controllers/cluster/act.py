@@ -19,6 +19,7 @@ import msgspec
 from fauna_operator import pki
 from fauna_operator.clients.admin_api import Address, AdminApi
 from fauna_operator.clients.kube import KubernetesReader
+from fauna_operator.controllers.cluster.quotas import is_resolved_by_deleting
 from fauna_operator.errors import ChangeRefused, CreateRefused, Refused, Stale
 from fauna_operator.model import (
     Action,
@@ -57,7 +58,6 @@ from fauna_operator.model.api.cluster.status import (
 )
 from fauna_operator.model.api.units import iso
 from fauna_operator.model.objects import Manifest, Object, secret_data
-from fauna_operator.model.quotas import is_resolved_by_deleting
 from fauna_operator.model.root_secrets import ENTRY
 from fauna_operator.render import is_up_to_date
 from fauna_operator.runtime.role_changes import write_status

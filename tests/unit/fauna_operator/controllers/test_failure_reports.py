@@ -18,8 +18,8 @@ from fauna_operator.errors import OperatorError, Refused
 from fauna_operator.model import Blocked, names
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.enums import Reason
+from fauna_operator.model.enums.next_commands import CLUSTER_COMMANDS, LIMITS, with_next_command
 from fauna_operator.model.limits import truncated
-from fauna_operator.model.next_commands import CLUSTER_COMMANDS, LIMITS, with_next_command
 from fauna_operator.model.objects import Object
 from fauna_operator.model.problems import error_reason
 from fauna_operator.runtime.reconciler import Reconciler

@@ -13,7 +13,7 @@ from fauna_operator.model import Action, Blocked, RecordTemplate
 from fauna_operator.model.actions import action_key
 from fauna_operator.model.enums import Reason
 from fauna_operator.model.limits import truncated
-from fauna_operator.model.refusals import Refusal, Refusals
+from fauna_operator.model.problems import Refusal, Refusals
 
 CAUSE_BYTES_MAX = 600  # leaves room in a condition for the work that is waiting
 

@@ -35,8 +35,8 @@ from fauna_operator.model.enums import (
     OperationType,
     Reason,
 )
+from fauna_operator.model.enums.next_commands import CLUSTER_COMMANDS, with_next_command
 from fauna_operator.model.names import KIND
-from fauna_operator.model.next_commands import CLUSTER_COMMANDS, with_next_command
 from fauna_operator.model.problems import PERSISTENT_REASONS
 
 ELECTION_S_MAX = 15.0  # a longer period without a leader is an outage, not an election

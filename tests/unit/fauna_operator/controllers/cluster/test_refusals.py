@@ -9,6 +9,7 @@ import pytest
 
 from fauna_operator.controllers.cluster.plan import RULES
 from fauna_operator.controllers.cluster.plan.independence import INDEPENDENCE, HeldWork
+from fauna_operator.controllers.cluster.quotas import is_resolved_by_deleting
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.errors import Refused, Stale
 from fauna_operator.model import Delete, names
@@ -16,8 +17,7 @@ from fauna_operator.model.actions import action_key
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.enums import Reason
 from fauna_operator.model.objects import Object
-from fauna_operator.model.quotas import is_resolved_by_deleting
-from fauna_operator.model.refusals import Refusal
+from fauna_operator.model.problems import Refusal
 from fauna_operator.runtime.refusals import RETRY_S
 from support.k8s.copies import deep_copy
 from support.k8s.fake_cluster import NAME, NAMESPACE, ClusterEnvironment, converge, new_environment
