@@ -112,6 +112,12 @@ class Channel(asyncio.Protocol):
         return certificate
 
     @property
+    def remote_address(self) -> str:
+        """The IP address of the other end, or "" without a connection."""
+        name = self._transport.get_extra_info("peername") if self._transport else None
+        return str(name[0]) if name else ""
+
+    @property
     def queued_node_bytes(self) -> int:
         """The memory of the queued NODE frames. Queued log entries share the log's memory."""
         return self._bulk.counted_bytes

@@ -15,7 +15,8 @@ Invariants: messages are delivered by callbacks. Every task (dialing, transfers)
 group of `PeerNetwork.run`.
 
 Note: names are resolved on every dial, because a restarted pod keeps its name but changes its
-address.
+address. If that fails, the member dials the peer's last known address. Another pod may have that
+address by now, so the certificate and the handshake are verified against the name as usual.
 """
 
 import asyncio
@@ -129,6 +130,8 @@ class PeerNetwork:
         self.configuration: Configuration | None = None
         # the peers that currently reject this member
         self.rejections: dict[MemberId, Rejection] = {}
+        # The IP address at which each peer was last reached, or else from which it has connected.
+        self.last_addresses: dict[MemberId, str] = {}
         self._loop = asyncio.get_running_loop()
         self._group: asyncio.TaskGroup | None = None
         self._server: Listener | None = None
@@ -414,17 +417,12 @@ class _OutboundLink:
         self._disconnected.clear()
         settings = self._network.settings
         host, port = split_name(self.peer.name)
-        async with asyncio.timeout(settings.connect_timeout_s):
-            try:
-                addresses = await self._loop.getaddrinfo(host, port, type=socket.SOCK_STREAM)
-            except (ValueError, OverflowError) as error:  # invalid host name or port
-                raise OSError(f"invalid peer address {self.peer.name}: {error}") from None
         last_error: OSError = ConnectionRefusedError(f"{host} has no address")
-        for address in dict.fromkeys(info[4][0] for info in addresses):
+        for address in await self._resolve(host, port):
             self._handshake = self._loop.create_future()
             try:
                 async with asyncio.timeout(settings.connect_timeout_s):
-                    await self._connect(str(address), port, host)
+                    await self._connect(address, port, host)
                 async with asyncio.timeout(settings.connect_timeout_s):
                     return await self._handshake
             except ConnectionRefusedError:
@@ -433,6 +431,19 @@ class _OutboundLink:
                 last_error = error
                 self._abort()
         raise last_error
+
+    async def _resolve(self, host: str, port: int) -> list[str]:
+        """Return the addresses of `host`, or the peer's last one if DNS fails. Raises OSError."""
+        try:
+            async with asyncio.timeout(self._network.settings.connect_timeout_s):
+                found = await self._loop.getaddrinfo(host, port, type=socket.SOCK_STREAM)
+        except (ValueError, OverflowError) as error:  # invalid host name or port
+            raise OSError(f"invalid peer address {self.peer.name}: {error}") from None
+        except OSError:
+            if last := self._network.last_addresses.get(self.peer.id):
+                return [last]
+            raise
+        return list(dict.fromkeys(str(info[4][0]) for info in found))
 
     async def _connect(self, address: str, port: int, host: str) -> None:
         context: ssl.SSLContext = self._network.credentials.client
@@ -490,6 +501,7 @@ class _OutboundLink:
             channel.abort()
             return
         self._network.record_hello(hello)
+        self._network.last_addresses[self.peer.id] = channel.remote_address
         self._network.rejections.pop(self.peer.id, None)
         channel.set_authenticated()
         channel.ping()  # measure the round trip before bulk data lengthens it
@@ -577,6 +589,7 @@ class _InboundLink:
         self._hello = hello
         self._on_authenticated()
         network.record_hello(hello)
+        network.last_addresses.setdefault(hello.member_id, channel.remote_address)
         network.connect_if_unknown(hello)
         channel.set_authenticated()
         own = make_hello(network.identity, network.name, network.version)

@@ -5,6 +5,7 @@ import contextlib
 import dataclasses
 import datetime as dt
 import random
+import socket
 import ssl
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from contextlib import asynccontextmanager
@@ -339,6 +340,45 @@ async def test_dead_peer_is_reported_once_and_reconnected(folder: Path) -> None:
         connect_all(a, restarted)
         await until(lambda: a.network.is_connected(b.id))
         restarted.network.close()
+
+
+def break_dns(monkeypatch: pytest.MonkeyPatch, *, hangs: bool = False) -> None:
+    async def fail(host: str, port: int, **options: int) -> object:
+        if host == "127.0.0.1":
+            return socket.getaddrinfo(host, port, **options)
+        await asyncio.sleep(HANG_S if hangs else 0)
+        raise socket.gaierror(socket.EAI_AGAIN, "Temporary failure in name resolution")
+
+    monkeypatch.setattr(asyncio.get_running_loop(), "getaddrinfo", fail)
+
+
+@pytest.mark.parametrize("hangs", [False, True])
+async def test_restarted_peer_reconnects_in_both_directions_without_dns(
+    folder: Path, monkeypatch: pytest.MonkeyPatch, hangs: bool
+) -> None:
+    a, b, restarted = (Host(folder / f"ours/m-{number}", number) for number in (1, 2, 2))
+    async with started(a, b) as group:
+        await until(lambda: a.network.is_connected(b.id))
+        break_dns(monkeypatch, hangs=hangs)
+        await b.stop()
+        await restarted.start(group, b.port)
+        connect_all(a, restarted)
+        await until(lambda: a.network.is_connected(b.id) and restarted.network.is_connected(a.id))
+        restarted.network.close()
+
+
+async def test_other_member_at_the_last_address_is_not_mistaken_for_the_peer(
+    folder: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    a, b, other = (Host(folder / f"ours/m-{number}", number) for number in (1, 2, 3))
+    async with started(a, b) as group:
+        await until(lambda: a.network.is_connected(b.id))
+        break_dns(monkeypatch)
+        await b.stop()
+        await other.start(group, b.port)
+        await until(lambda: bool(a.handler.rejections))
+        assert not a.network.is_connected(b.id)
+        other.network.close()
 
 
 async def test_reset_connections_do_not_delay_loss_detection(folder: Path) -> None:
