@@ -5,6 +5,7 @@
     documents   the space of one version of several kinds of document
     volume      the documents of 100 KB that a member accepts on a 2 GiB ext4 volume; needs root
     writes      the bytes at the block device for each small update, at several rates; needs root
+    verify      the CPU time and the reads of the verification of a state
 
 In the step `documents`, each kind is written to a fresh member. Its size is the growth of
 `faunadb_db_size_in_use_bytes`, the figure that counts against a volume's data limit, divided by the
@@ -27,6 +28,8 @@ from random import Random
 from typing import Any
 
 from faunadb.disk.checkpoint import INTERVAL_S
+from faunadb.disk.lmdb_engine import LmdbEngine
+from faunadb.disk.scrub.batches import verify_state
 from faunadb.disk.space import MIB
 from support.process.cluster import SECRET, MemberProcess, Response, cluster
 from support.texts import english_text, incompressible_text
@@ -65,6 +68,7 @@ def main() -> None:
     options = parser.parse_args()
     steps: dict[str, Callable[[], Figures]] = {
         "documents": _measure_documents,
+        "verify": _measure_verification,
         "volume": _fill_volume,
         "writes": partial(_measure_writes, options.documents),
     }
@@ -106,6 +110,37 @@ def _bytes_per_single_write() -> int:
         for number in range(SINGLE_WRITES):
             assert member.query(f"A.byId(1)!.update({{n: {number}}})").data
         return (_data_bytes(member) - before) // SINGLE_WRITES
+
+
+def _measure_verification() -> Figures:
+    cases = (CASES[1], CASES[2], CASES[5])
+    return {"verification": {case[0]: _verification_cost(*case[1:]) for case in cases}}
+
+
+def _verification_cost(text: Callable[[int], str], indexes: str, batch: int) -> Figures:
+    """Fill a member in random key order, which scatters its pages, and verify its state."""
+    rng = Random(1)
+    with cluster(1) as members:
+        member = members.leader()
+        assert member.query(f'Collection.create({{name: "A", indexes: {indexes}}})').data
+        for _ in range(5 * BATCHES):
+            ids = rng.sample(range(1, 2**60), batch)
+            documents = [{"id": str(n), "n": n % 5000, "text": text(n)} for n in ids]
+            assert _create(member, documents).data is None
+        member.kill()
+        (state,) = member.data_dir.glob("state-*")
+        with closing(LmdbEngine(member.data_dir, state.name)) as engine:
+            cpu_s, reads = time.process_time(), _read_calls()
+            verify_state(engine)
+            return {
+                "mib": round(engine.usage().used_bytes / MIB, 1),
+                "cpu_s": round(time.process_time() - cpu_s, 2),
+                "reads": _read_calls() - reads,
+            }
+
+
+def _read_calls() -> int:
+    return int(Path("/proc/self/io").read_text().partition("syscr:")[2].split()[0])
 
 
 def _fill_volume() -> Figures:

@@ -24,6 +24,7 @@ VOLUMES_MIB = (128, 256, 1024, 2048, 20 * 1024, 100 * 1024)
 FILE_SYSTEM_SHARE = 0.89  # about what ext4 leaves of a 2 GiB volume with default options
 SMALL, MEDIUM, LARGE = "100", "1024", "10240"  # the runs of `bench.large_member`, in MiB
 ESTIMATES = {"100 GiB": 100 * 1024, "1 TiB": 1024 * 1024}
+READS_PER_S = 3000
 STEPS = {
     "failover": "Leader killed",
     "replace": "Member replaced",
@@ -50,6 +51,7 @@ def pages() -> dict[Path, str]:
             list(_bandwidth(sizing)),
             list(_times(large)),
             list(_load(large)),
+            list(_verification(sizing)),
         ],
         DESIGN: [[row for row in _measurements(sizing, large) if row[1]]],
     }
@@ -86,6 +88,19 @@ def _times(large: dict[str, Any]) -> Iterator[Row]:
             scales = (mib / tested_mib if is_proportional else 1 for mib in ESTIMATES.values())
             estimates = (_duration(seconds * scale) for scale in scales)
             yield title, _size(tested_mib), _duration(seconds), *estimates
+
+
+def _verification(sizing: dict[str, Any]) -> Iterator[Row]:
+    yield "Verified documents", "Tested size", "CPU time", "Reads", "Each GiB, estimated"
+    for name, run in sizing["verification"].items():
+        seconds = (run["cpu_s"] + run["reads"] / READS_PER_S) * 1024 / run["mib"]
+        yield (
+            name,
+            f"{run['mib']} MiB",
+            f"{run['cpu_s']} s",
+            f"{run['reads']:,}",
+            _duration(seconds),
+        )
 
 
 def _largest_mib(large: dict[str, Any], step: str) -> int:

@@ -579,6 +579,11 @@ class SimEngine:
     def page_bytes(self) -> int:
         return self._written + self._commits * COMMIT_BYTES
 
+    def drop_cache(self) -> None:
+        """Reveal the damage that only a complete check finds, because that begins here."""
+        if self._state.is_damaged:
+            raise Corrupt("state", "a pair does not match its checksum")
+
     def reader_check(self) -> int:
         """Return 0: there are no readers in other processes."""
         return 0
@@ -636,18 +641,6 @@ class SimEngines:
 
     def read_copy(self, path: str) -> SimReader:
         return SimEngine(self._disk, path, SimState(self._pairs(path))).read()
-
-    def check(
-        self,
-        path: str,
-        *,
-        may_crash: bool = False,
-        on_percent: Callable[[int], None] = lambda _: None,
-    ) -> int:
-        del may_crash, on_percent
-        if path in self._disk.states and self._disk.states[path].is_damaged:
-            raise Corrupt("state", f"a pair in {path} does not match its checksum")
-        return len(self._pairs(path).keys)
 
     def _pairs(self, path: str) -> _Pairs:
         return self._disk.states[path].pairs

@@ -24,7 +24,7 @@ import msgspec
 
 from faunadb.backup.archive_format import Incarnation, archive_folder
 from faunadb.backup.manifest import Manifest
-from faunadb.backup.parts import Pair, iter_copy_pairs
+from faunadb.backup.parts import Pair
 from faunadb.disk.checkpoint import NAME as CHECKPOINT
 from faunadb.disk.checkpoint import Checkpointer
 from faunadb.disk.crash_marker import has_crashed
@@ -37,6 +37,7 @@ from faunadb.disk.marker_files import (
     replace_atomically,
 )
 from faunadb.disk.ports import Description, Engine, Engines, synced_in_steps
+from faunadb.disk.scrub.batches import hash_state
 from faunadb.disk.space import checkpoint_bytes
 from faunadb.disk.state_dirs import state_path
 from faunadb.disk.wal.scan import scan_log
@@ -57,7 +58,7 @@ from faunadb.raft.entries import (
     encode_configuration,
 )
 from faunadb.raft.events import Token, Write
-from faunadb.state_machine import StateHash, check_feature_level
+from faunadb.state_machine import check_feature_level
 from faunadb.state_machine import describe as describe_state
 from faunadb.store.keyspace.ports import KeyValue, Reader
 from faunadb.store.replicated.metadata import StateMetadata, metadata_pair
@@ -197,7 +198,8 @@ class Restorer:
             cursor_key=self._random_bytes(CURSOR_KEY_BYTES),
         )
         metadata, at = self._build_state(identity, manifest, base, replay, settle)
-        state_hash = self._verify_state()
+        with closing(self._engines.open(_STATE)) as engine:
+            state_hash = hash_state(engine)
         if state_hash != metadata.state_hash:
             raise Corrupt(
                 "backup",
@@ -293,14 +295,6 @@ class Restorer:
         if is_new_cluster and metadata.last_ts <= self._created_us:
             return min(metadata.ceiling, self._created_us + _CEILING_LEAD_MAX_US)
         return metadata.ceiling
-
-    def _verify_state(self) -> bytes:
-        """Check the tree of the state, and return the hash of its pairs. Raises `Corrupt`."""
-        self._engines.check(_STATE)
-        state_hash = StateHash()
-        for pairs in iter_copy_pairs(self._engines, _STATE):
-            state_hash.add(pairs)
-        return state_hash.digest()
 
     def _create_wal(self, identity: Identity, at: EntryId) -> None:
         """Create a WAL that records the installation of a snapshot at entry `at`."""

@@ -29,9 +29,8 @@ processes.
 import errno
 import os
 import struct
-import sys
 from bisect import bisect_left
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, closing, contextmanager
 from itertools import chain, pairwise
 from operator import itemgetter, lt
@@ -44,10 +43,8 @@ import lmdb
 from crc32c import crc32c
 
 from faunadb.disk.files import DirectoryFile
-from faunadb.disk.lmdb_check import check_in_subprocess, run_check
 from faunadb.disk.lmdb_pages import (
     LMDB_MAJOR_VERSION,
-    READ_AHEAD_PAGES_MIN,
     DirectPageScan,
     PageScan,
     ReadAhead,
@@ -72,9 +69,6 @@ META_PAGES = 2  # one for each of the last two transactions
 LOCK_NAME = "lock.mdb"
 LOCK_BYTES = 4096 + 64 * READERS_MAX  # a header, and a cache line for each reader
 WRITE_OUT_STEPS_MAX = 32  # so that the cost of a sync does not grow with the file
-CHECK_IN_PROCESS_BYTES_MAX = 16 << 20  # larger copies are checked in a subprocess
-CHECK_SLICE_BYTES = 4 << 20  # reading a slice may map up to 16 times as much
-CHECK_STEP_BYTES = 16 << 10  # the check advances its read-ahead after so many bytes
 READ_AHEAD_FROM_PAIRS = 256  # a shorter scan in blocks reads only the pages that it needs
 LIMITED_FROM_PLACES = 512  # a transaction that changes fewer places modifies few pages
 CRC_BYTES = 4
@@ -171,6 +165,10 @@ class LmdbEngine:
         for start in range(0, size, step):
             self._file.write_out(step, start)
         self._file.fdatasync()
+
+    def drop_cache(self) -> None:
+        self.force_sync()  # The kernel drops only clean pages.
+        self._file.drop_cache(0, 0)  # length 0 means the entire file
 
     def pin(self) -> "LmdbPin":
         self._check_size()
@@ -495,23 +493,12 @@ class LmdbEngines:
 
     @contextmanager
     def read_copy(self, path: str) -> Iterator[Reader]:
-        with closing(_open_copy(self._root / path, is_ordered=True)) as env:
+        with closing(_open_copy(self._root / path)) as env:
             try:
                 with LmdbReader(env) as reader:
                     yield reader
             except lmdb.Error as error:
                 raise Corrupt("snapshot", f"{path}: {error}") from error
-
-    def check(
-        self,
-        path: str,
-        *,
-        may_crash: bool = False,
-        on_percent: Callable[[int], None] = lambda _: None,
-    ) -> int:
-        is_large = (self._root / path / DATA_NAME).stat().st_size > CHECK_IN_PROCESS_BYTES_MAX
-        check = check_in_subprocess if may_crash or is_large else check_integrity
-        return check(self._root / path, on_percent)
 
 
 def _create_lock_file(folder: Path) -> None:
@@ -530,64 +517,9 @@ def _create_lock_file(folder: Path) -> None:
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC), LOCK_NAME)
 
 
-def check_integrity(path: Path, on_percent: Callable[[int], None] = lambda _: None) -> int:
-    """Verify every key of the LMDB copy at `path` and return their number. Raises `Corrupt`.
-
-    The copy is reopened for each slice, because mapped pages stay resident until they are unmapped.
-    The slice is then evicted from the page cache, which counts toward the memory limit.
-    """
-    count, after, reported = 0, b"", 0
-    while True:
-        env = _open_copy(path, is_ordered=False)
-        file = DirectoryFile(os.open(path / DATA_NAME, os.O_RDONLY | os.O_CLOEXEC))
-        try:
-            with env.begin() as txn:
-                entries = int(txn.stat()["entries"])
-                read, last = _check_slice(txn, file.fd, after)
-        except lmdb.Error as error:
-            raise Corrupt("snapshot", f"{path.name}: {error}") from error
-        finally:
-            env.close()
-            file.drop_cache(0, 0)  # length 0 means the entire file
-            file.close()
-        count += read
-        if last == after:
-            break
-        after = last
-        if count < entries and (percent := 10 * count // entries * 10) > reported:
-            on_percent(reported := percent)
-    if count != entries:
-        raise Corrupt("snapshot", f"{path.name} has {count} readable keys, expected {entries}")
-    return count
-
-
-def _check_slice(txn: Any, fd: int, after: bytes) -> tuple[int, bytes]:
-    """Verify one slice of keys after `after` in the file `fd`. Return their number and the last.
-
-    Each key is also looked up from the root, because a corrupt branch page can hide an intact leaf.
-    The read-ahead window stays small, because the pages beyond the slice are evicted unused.
-    """
-    os.posix_fadvise(fd, 0, 0, os.POSIX_FADV_RANDOM)
-    ahead = ReadAhead(fd, txn.stat()["psize"], after, AFTER_ALL_KEYS, READ_AHEAD_PAGES_MIN)
-    count, size, last, step_end = 0, 0, after, 0
-    for key, value in _scan_forward(txn, after, AFTER_ALL_KEYS):
-        if key == after:
-            continue
-        if txn.get(key) is None:
-            raise Corrupt("snapshot", f"key {key.hex()} is not reachable from the tree root")
-        count, size, last = count + 1, size + len(key) + len(value), key
-        if size >= CHECK_SLICE_BYTES:
-            break
-        if size >= step_end:
-            ahead.reached(key, len(value))
-            step_end = size + CHECK_STEP_BYTES
-    return count, last
-
-
-def _open_copy(path: Path, *, is_ordered: bool) -> Any:
-    """Read ahead only in a file that was written in key order. In others it multiplies the I/O."""
+def _open_copy(path: Path) -> Any:
     try:
-        return lmdb.open(str(path), readonly=True, lock=False, create=False, readahead=is_ordered)
+        return lmdb.open(str(path), readonly=True, lock=False, create=False, readahead=True)
     except lmdb.Error as error:
         raise Corrupt("snapshot", f"{path.name} is not a valid LMDB database: {error}") from error
 
@@ -787,7 +719,3 @@ def is_failed_state_write(error: BaseException) -> bool:
     impossible offset, which would fail again after every restart.
     """
     return isinstance(error, OSError) and (error.errno, error.filename) == (errno.EIO, DATA_NAME)
-
-
-if __name__ == "__main__":
-    sys.exit(run_check(check_integrity, sys.argv[1:]))

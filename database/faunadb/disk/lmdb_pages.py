@@ -37,14 +37,14 @@ DEPTH_MAX = 32
 READ_AHEAD_PAGES_MIN, READ_AHEAD_PAGES_MAX = 256, 2048  # a block of a scan takes up to 128 leaves
 DIRTY_PAGES_MAX = 4096  # 16 MiB
 _BUILT_IN_DIRTY_PAGES_MAX = 131_071
-_PAGE = struct.Struct("<QxxHHxx")  # number, flags, end of the node offsets
+_PAGE = struct.Struct("<QxxHHH")  # number, flags, end of the node offsets, start of the nodes
 _NODE = struct.Struct("<IHH")  # value size or low page number, flags or high page number, key size
-_META = struct.Struct("<128xQ8xQ")  # root page, transaction
+_META = struct.Struct("<128xQQQ")  # root page, last page, transaction
 _META_DEPTH = struct.Struct("<94xH32xQ8xQ")  # the levels of the tree, root page, transaction
 _BINDING = struct.Struct("<88xQ")  # the address of the transaction
 _TRANSACTION = struct.Struct("<24xQ40xQ48xI")  # number, list of dirty pages, room for more of them
 _LIST_LENGTH = struct.Struct("<Q")
-_BRANCH, _LEAF, _IN_OVERFLOW_PAGES, _NO_PAGE = 1, 2, 1, 2**64 - 1
+_BRANCH, _LEAF, _OVERFLOW, _IN_OVERFLOW_PAGES, _NO_PAGE = 1, 2, 4, 1, 2**64 - 1
 
 _Extent = tuple[int, int]  # offset and length
 _Subtree = tuple[int, bytes, bytes]  # a page, and the bounds [low, high) of the keys below it
@@ -59,9 +59,10 @@ class PageScan:
     def __init__(self, fd: int, page_bytes: int, transaction: int) -> None:
         self._fd, self._page_bytes = fd, page_bytes
         meta = os.pread(fd, _META.size, transaction % 2 * page_bytes)
-        self._root, found = _META.unpack(meta.ljust(_META.size, b"\xff"))
+        self._root, last_page, found = _META.unpack(meta.ljust(_META.size, b"\xff"))
         if found != transaction:
             raise Corrupt("state", f"the meta page is of transaction {found}, not {transaction}")
+        self._end = (last_page + 1) * page_bytes
 
     def pairs(self, start: bytes) -> Iterator[tuple[bytes, bytes]]:
         """Yield the stored pairs from `start` on. The caller must verify their checksums and order.
@@ -81,11 +82,10 @@ class PageScan:
         extents = [(number * self._page_bytes, self._page_bytes) for number, _, _ in subtrees]
         pages = self._read(extents, self._page_bytes)
         for (number, low, high), page in zip(subtrees, pages, strict=True):
-            found, flags, end = _PAGE.unpack_from(page)
-            if found != number or flags not in {_BRANCH, _LEAF} or end <= _PAGE.size or not depth:
+            if not depth or not _has_valid_header(page, number):
                 raise Corrupt("state", f"page {number} of the LMDB database is corrupt")
             offsets = _offsets(page)
-            if flags == _BRANCH:
+            if _PAGE.unpack_from(page)[1] == _BRANCH:
                 yield from self._walk(_children(page, offsets, start, low, high), start, depth - 1)
             elif low <= _key(page, offsets[0]) and _key(page, offsets[-1]) < high:
                 yield from self._leaf_pairs(page, offsets, start)
@@ -105,13 +105,15 @@ class PageScan:
                 continue
             if flags == _IN_OVERFLOW_PAGES:
                 number = int.from_bytes(page[at : at + 8], "little")
-                extents.append((number * self._page_bytes + _PAGE.size, min(size, VALUE_BYTES_MAX)))
+                extents.append((number * self._page_bytes, _PAGE.size + min(size, VALUE_BYTES_MAX)))
                 pairs.append((key, None))
             elif flags:
                 raise Corrupt("state", f"the pair of key {key.hex()} has the unknown flags {flags}")
+            elif at + size > self._page_bytes:
+                raise Corrupt("state", f"the value of key {key.hex()} extends beyond its page")
             else:
                 pairs.append((key, page[at : at + size]))
-        large_values = self._read(extents, BATCH_BYTES)
+        large_values = map(_large_value, self._read(extents, BATCH_BYTES))
         for key, value in pairs:
             yield key, next(large_values) if value is None else value
 
@@ -132,7 +134,7 @@ class PageScan:
         runs: list[list[_Extent]] = []
         next_page = None
         for offset, length in extents:
-            if offset + length >= 2**62:
+            if offset + length > min(self._end, 2**62):
                 raise Corrupt("state", f"the LMDB database has the impossible offset {offset}")
             if offset // self._page_bytes != next_page:
                 runs.append([])
@@ -220,16 +222,8 @@ class ReadAhead:
     Note: this only gives advice, so it uses the newest version of the tree and verifies nothing.
     """
 
-    def __init__(
-        self,
-        fd: int,
-        page_bytes: int,
-        start: bytes,
-        end: bytes,
-        window_pages_max: int = READ_AHEAD_PAGES_MAX,
-    ) -> None:
+    def __init__(self, fd: int, page_bytes: int, start: bytes, end: bytes) -> None:
         self._fd, self._page_bytes, self._end = fd, page_bytes, end
-        self._window_pages_max = window_pages_max
         self._window_pages, self._has_large_values = READ_AHEAD_PAGES_MIN, False
         self._requests = self._request_from(start)
         # The requests that the scan has not passed: the key after each, and its number of pages.
@@ -252,7 +246,7 @@ class ReadAhead:
             while self._ahead_pages < self._window_pages:
                 self._ahead.append(next(self._requests))
                 self._ahead_pages += self._ahead[-1][1]
-        self._window_pages = min(2 * self._window_pages, self._window_pages_max)
+        self._window_pages = min(2 * self._window_pages, READ_AHEAD_PAGES_MAX)
 
     def _request_from(self, start: bytes) -> Iterator[tuple[bytes, int]]:
         """Request a branch's leaves or a large value at a time, and yield an item of `_ahead`."""
@@ -312,6 +306,21 @@ def _runs(numbers: list[int]) -> Iterator[tuple[int, int]]:
 def major_faults() -> int:
     """Return how often this process has waited for the disk to access a mapped page."""
     return resource.getrusage(resource.RUSAGE_SELF).ru_majflt
+
+
+def _has_valid_header(page: bytes, number: int) -> bool:
+    """Return whether LMDB accepts `page` as the branch or leaf `number`."""
+    found, flags, end, nodes_start = _PAGE.unpack_from(page)
+    nodes_min = 2 if flags == _BRANCH else 1
+    is_in_bounds: bool = _PAGE.size + 2 * nodes_min <= end <= nodes_start <= len(page)
+    return found == number and flags in {_BRANCH, _LEAF} and is_in_bounds
+
+
+def _large_value(pages: bytes) -> bytes:
+    """Return the value in a run of overflow pages."""
+    if _PAGE.unpack_from(pages)[1] != _OVERFLOW:
+        raise Corrupt("state", "an overflow page of the LMDB database is corrupt")
+    return pages[_PAGE.size :]
 
 
 def _offsets(page: bytes) -> Sequence[int]:

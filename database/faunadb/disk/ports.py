@@ -109,6 +109,10 @@ class Engine(KeyValue, Protocol):
         """Estimate the size of the pages written since the state was opened, reused or not."""
         ...
 
+    def drop_cache(self) -> None:
+        """Make later reads fetch their pages from the disk, unless they are already mapped."""
+        ...
+
     def pin(self) -> Pin:
         """Pin the last commit. Call this on the thread that commits."""
         ...
@@ -151,15 +155,5 @@ class Engines(Protocol):
         """Read a state that is not open, without its lock file. Raises `Corrupt`.
 
         It reads ahead, which suits a state that was written mostly in key order.
-        """
-        ...
-
-    def check(
-        self, path: str, *, may_crash: bool = False, on_percent: Callable[[int], None] = ...
-    ) -> int:
-        """Verify every key of a state that is not open, and return their number.
-
-        Raises `Corrupt`. With `may_crash`, it does so even if the damage kills the reader.
-        `on_percent` is called with the share of the keys that is verified, at most once per tenth.
         """
         ...

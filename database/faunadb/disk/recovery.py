@@ -345,21 +345,15 @@ class _StateOpener:
         if is_copy and checkpoint.log_end is None:
             self._notes.append(f"{path} was copied without a clean shutdown, so it was verified")
             verify = True
-        if verify:
-            self._on_progress("checking the state's keys")
-            self._engines.check(
-                path,
-                may_crash=has_crashed(self._files) or checkpoint.is_damaged,
-                on_percent=lambda done: self._on_progress(f"checking the state's keys: {done} %"),
-            )
         with ExitStack() as on_error:
             engine = on_error.enter_context(closing(self._states.open(checkpoint.state)))
+            if verify:
+                self._on_progress("reading the state")
+                verify_state(engine, lambda done: self._on_progress(f"reading the state: {done} %"))
             with engine.read() as reader:
                 found = self._describe(reader)
             if found != checkpoint.description:
                 raise Corrupt("state", f"the state at {found.applied} differs from its checkpoint")
-            if verify:
-                verify_state(engine, lambda done: self._on_progress(f"hashing the state: {done} %"))
             on_error.pop_all()
         return LiveState(engine, checkpoint.state)
 

@@ -27,7 +27,6 @@ from faunadb.disk.scrub.range_hashes import RANGES_MAX, HashRange, RangeHashes, 
 from faunadb.errors import Corrupt
 from faunadb.state_machine import StateHash, add_to_hash
 from faunadb.store.keyspace import keys
-from faunadb.store.keyspace.ports import stored_bytes
 from faunadb.store.replicated.metadata import read_metadata
 
 BATCH_BYTES = 256 * 1024  # a batch holds a read transaction, and competes for the GIL
@@ -188,26 +187,35 @@ class Scrub:
                 done()
 
 
-def verify_state(engine: Engine, on_percent: Callable[[int], None] = lambda _: None) -> None:
-    """Read a whole state from the disk, and raise `Corrupt` unless it has its recorded hash.
+def hash_state(engine: Engine, on_percent: Callable[[int], None] = lambda _: None) -> bytes:
+    """Read every page of a state from the disk once, and return its hash. Raises `Corrupt`.
 
-    `on_percent` is called with the share that has been read, in steps of ten.
+    Damage cannot crash this pass, because it parses the pages without LMDB. Call it before any
+    other read. `on_percent` is called with the share of the pairs that is read, in steps of ten.
     """
-    found, read_bytes, percent = StateHash(), 0, 10
+    engine.drop_cache()  # A cached page can be damaged although the disk is intact.
+    found, count, expected, percent = StateHash(), 0, engine.usage().pairs, 10
     with engine.read_for_scrub() as reader:
-        record = read_metadata(reader)
-        if not record.applied_index:
-            return
-        for pair in _data_pairs(reader.scan_disk(b"")):
-            found.add([pair])
-            read_bytes += stored_bytes([pair])
-            while percent < 100 and 100 * read_bytes >= percent * record.stored_bytes:
+        for count, pair in enumerate(reader.scan_disk(b""), 1):
+            if not pair[0].startswith(keys.META):
+                found.add([pair])
+            while percent < 100 and 100 * count >= percent * expected:
                 on_percent(percent)
                 percent += 10
-    if found.digest() != record.state_hash:
+    if count != expected:  # The hash does not cover the metadata.
+        raise Corrupt("state", f"the state has {count} readable keys, expected {expected}")
+    return found.digest()
+
+
+def verify_state(engine: Engine, on_percent: Callable[[int], None] = lambda _: None) -> None:
+    """Run `hash_state`, and raise `Corrupt` unless the state has its recorded hash."""
+    found = hash_state(engine, on_percent)
+    with engine.read() as reader:
+        record = read_metadata(reader)
+    if record.applied_index and found != record.state_hash:
         raise Corrupt(
             "state",
-            f"the state at index {record.applied_index} hashes to {found.digest().hex()}, but its"
+            f"the state at index {record.applied_index} hashes to {found.hex()}, but its"
             f" recorded state hash is {record.state_hash.hex()}",
         )
 

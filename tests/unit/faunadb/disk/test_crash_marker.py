@@ -1,7 +1,6 @@
 """Tests that a state which crashes its reader or cannot be opened is rebuilt at startup."""
 
 import os
-import signal
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -92,7 +91,7 @@ def test_state_that_crashes_its_reader_does_not_crash_the_check_at_startup(
     notes = member.open().notes
     member.crash()
 
-    assert f"exited with {-signal.SIGBUS}" in notes[0]
+    assert "of the LMDB database is corrupt" in notes[0]
 
 
 @pytest.mark.parametrize("pages", [0, 1, 2, 50])

@@ -7,8 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from faunadb.disk.lmdb_engine import LmdbEngine, check_integrity
+from faunadb.disk.lmdb_engine import LmdbEngine
 from faunadb.disk.lmdb_pages import DIRTY_PAGES_MAX
+from faunadb.disk.scrub.batches import hash_state
 from faunadb.server.process.memory import trim_heap
 
 PAGES = 4 * DIRTY_PAGES_MAX
@@ -36,9 +37,7 @@ def stored_keys(engine: LmdbEngine) -> list[bytes]:
         return [key for key, _ in reader.scan(b"0", None)]
 
 
-def test_scattered_writes_keep_few_pages_in_memory_and_stay_atomic(
-    engine: LmdbEngine, tmp_path: Path
-) -> None:
+def test_scattered_writes_keep_few_pages_in_memory_and_stay_atomic(engine: LmdbEngine) -> None:
     added = [key + end for end in (b"a", b"b") for key in STORED[::2]]  # each page twice
     before = anonymous_pages()
 
@@ -50,8 +49,8 @@ def test_scattered_writes_keep_few_pages_in_memory_and_stay_atomic(
 
     assert grown < PAGES // 2
     assert sorted(STORED + added) == stored_keys(engine)
-    engine.close()
-    assert len(STORED + added) == check_integrity(tmp_path / "state")
+    hash_state(engine)
+    assert len(STORED + added) == engine.usage().pairs
 
 
 def test_scattered_deletions_keep_few_pages_in_memory_and_can_be_aborted(

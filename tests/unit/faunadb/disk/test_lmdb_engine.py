@@ -13,6 +13,7 @@ import subprocess
 import sys
 import threading
 from collections.abc import Iterator
+from contextlib import closing
 from itertools import chain, combinations, product
 from pathlib import Path
 from random import Random
@@ -22,12 +23,8 @@ import pytest
 from sortedcontainers import SortedDict
 
 from faunadb.disk import lmdb_engine
-from faunadb.disk.lmdb_check import check_in_subprocess
-from faunadb.disk.lmdb_engine import (
-    LmdbEngine,
-    LmdbEngines,
-    check_integrity,
-)
+from faunadb.disk.lmdb_engine import LmdbEngine, LmdbEngines
+from faunadb.disk.scrub.batches import hash_state
 from faunadb.errors import Corrupt
 from faunadb.store.keyspace import blocks as pair_blocks
 from faunadb.store.keyspace.blocks import BLOCK_BYTES_MAX
@@ -249,37 +246,36 @@ def test_corrupt_value_is_never_returned(engine: LmdbEngine, tmp_path: Path) -> 
         ):
             with pytest.raises(Corrupt):
                 read()
-    damaged.close()
-    with pytest.raises(Corrupt):
-        LmdbEngines(tmp_path).check("state-1")
-    with pytest.raises(Corrupt, match="exited with 1"):
-        check_in_subprocess(tmp_path / "state-1")
+    with closing(damaged), pytest.raises(Corrupt):
+        hash_state(damaged)
 
 
-def test_integrity_check_detects_unreachable_keys(engine: LmdbEngine, tmp_path: Path) -> None:
-    """Branch pages have no checksums, so the check must also look up every key."""
-    keys = [b"k%06d" % number for number in range(3000)]
-    with engine.write() as writer:
-        writer.put_many([(key, b"v" * 100) for key in keys])
-    engine.force_sync()
-    engine.close()
+def test_lmdb_reads_every_state_that_passes_the_integrity_check(
+    engine: LmdbEngine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Each bit that no checksum covers is flipped in turn, in branch, leaf and overflow pages."""
+    pairs = [(b"k%d" % n, b"v" * size) for n, size in enumerate([1500] * 4 + [5000, 1500, 8172])]
+    _put(engine, pairs)
+    monkeypatch.setattr(engine, "drop_cache", lambda: None)
+    monkeypatch.setattr(engine, "_direct", None)  # Each direct read would write the page out.
     data = tmp_path / "state-1" / "data.mdb"
-    original = data.read_bytes()
-    page = next(
-        at for at in range(8192, len(original), 4096) if _is_branch(original[at : at + 4096])
-    )
-    for byte in range(original.index(b"k00", page) + 3, page + 4096, 61):
-        damaged = bytearray(original)
-        damaged[byte] ^= 8
-        data.write_bytes(damaged)
-        try:
-            LmdbEngines(tmp_path).check("state-1")
-            reopened = LmdbEngines(tmp_path, map_bytes=MAP_BYTES).open("state-1")
-            with reopened.read() as reader:
-                assert all(reader.get(key) is not None for key in keys), byte
-            reopened.close()
-        except Corrupt:
-            continue
+    original, missed = data.read_bytes(), []
+    places = {page + at for page in range(8192, len(original), 4096) for at in range(24)}
+    places |= {key.start() + at for key in re.finditer(rb"k\d", original) for at in range(-8, 10)}
+    with data.open("r+b", buffering=0) as file:
+        for at, bit in product(sorted(places), range(8)):
+            os.pwrite(file.fileno(), bytes([original[at] ^ 1 << bit]), at)
+            has_passed = False
+            try:
+                has_passed = bool(hash_state(engine))
+                with engine.read() as reader:
+                    assert pairs == list(reader.scan(b"", None))
+                    assert pairs == [(key, reader.get(key)) for key, _ in pairs]
+            except Corrupt:
+                missed += [(*divmod(at, 4096), bit)] if has_passed else []
+            os.pwrite(file.fileno(), original[at : at + 1], at)
+
+    assert [] == missed
 
 
 def test_scan_of_the_disk_detects_unreachable_keys(engine: LmdbEngine, tmp_path: Path) -> None:
@@ -313,8 +309,6 @@ def test_garbage_data_file_raises_corrupt(tmp_path: Path) -> None:
         LmdbEngines(tmp_path).open("state-1")
     with pytest.raises(Corrupt), LmdbEngines(tmp_path).read_copy("state-1"):
         pass
-    with pytest.raises(Corrupt):
-        LmdbEngines(tmp_path).check("state-1")
     with pytest.raises(OSError, match="No such file"):
         LmdbEngines(tmp_path).open("state-2/nowhere")
 
@@ -327,62 +321,36 @@ def test_copy_passes_the_integrity_check(engine: LmdbEngine, tmp_path: Path) -> 
     shutil.copy(tmp_path / "state-1/data.mdb", tmp_path / "copy")
 
     engines = LmdbEngines(tmp_path, map_bytes=MAP_BYTES)
-    assert 5000 == engines.check("copy") == check_in_subprocess(tmp_path / "copy")
+    with closing(engines.open("copy")) as copy:
+        assert hash_state(engine) == hash_state(copy)
     assert (tmp_path / "copy" / "data.mdb").stat().st_size == engine.data_bytes()
     assert (5000, 0) == (engine.usage().pairs, engine.reader_check())
 
 
 @pytest.mark.parametrize(("count", "value_bytes"), [(20_000, 400), (1000, 9000)])
-def test_integrity_check_reads_ahead_in_a_scattered_file(
+def test_integrity_check_reads_each_page_of_a_scattered_file_once(
     engine: LmdbEngine,
-    tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
     count: int,
     value_bytes: int,
 ) -> None:
-    """It requests nearly every page before it needs it, and few pages twice."""
     pairs = [(b"key%040d" % n, (b"<%d>" % n).ljust(value_bytes)) for n in range(count)]
     for first in range(8):
         _put(engine, pairs[first::8])
-    used_bytes = engine.usage().used_bytes
-    engine.close()
     sizes: list[int] = []
-    requested: set[bytes] = set()
-    late: list[bytes] = []
-    scan = lmdb_engine._scan_forward
+    read = os.preadv
 
-    def advise(fd: int, offset: int, size: int, advice: int) -> None:
-        if advice == os.POSIX_FADV_WILLNEED:
-            sizes.append(size)
-            requested.update(re.findall(rb"<\d+>", os.pread(fd, size, offset)))
-        elif advice == os.POSIX_FADV_DONTNEED:
-            requested.clear()
+    def counted(fd: int, buffers: list[bytearray], *arguments: int) -> int:
+        sizes.append(len(buffers[0]))
+        return read(fd, buffers, *arguments)
 
-    def watched_scan(txn: object, start: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
-        for key, value in scan(txn, start, end):
-            if value.rstrip() not in requested:
-                late.append(key)
-            yield key, value
-
-    monkeypatch.setattr(os, "posix_fadvise", advise)
-    monkeypatch.setattr(lmdb_engine, "_scan_forward", watched_scan)
-
-    assert count == check_integrity(tmp_path / "state-1")
-    assert len(late) < count // 100
-    assert sum(sizes) < 2 * used_bytes
-
-
-@pytest.mark.parametrize("may_crash", [False, True], ids=["in process", "in a subprocess"])
-def test_integrity_check_reports_its_progress(
-    engine: LmdbEngine, tmp_path: Path, may_crash: bool
-) -> None:
-    _put(engine, [(b"%d" % n, bytes(lmdb_engine.CHECK_SLICE_BYTES // 4)) for n in range(10)])
-    engine.close()
+    monkeypatch.setattr(os, "preadv", counted)
     reported: list[int] = []
 
-    count = LmdbEngines(tmp_path).check("state-1", may_crash=may_crash, on_percent=reported.append)
+    hash_state(engine, reported.append)
 
-    assert (10, [40, 80]) == (count, reported)
+    assert 0.7 < sum(sizes) / engine.usage().used_bytes <= 1
+    assert list(range(10, 100, 10)) == reported
 
 
 def test_write_beyond_the_map_is_reported_as_damage(tmp_path: Path) -> None:

@@ -89,8 +89,10 @@ def test_intact_copy_starts(
         assert state_pairs(STATE) == state_pairs(directory.engine)
         assert ([] if was_stopped else [True]) == ["verified" in note for note in directory.notes]
 
-    progress = re.findall(r"state_verification.*?(checking|\d+ %)", "".join(capfd.readouterr()))
-    steps = ["checking", *(f"{percent} %" for percent in range(10, 100, 10))]
+    progress = re.findall(
+        r"state_verification.*?(reading the state(?!:)|\d+ %)", "".join(capfd.readouterr())
+    )
+    steps = ["reading the state", *(f"{percent} %" for percent in range(10, 100, 10))]
     assert ([] if was_stopped else steps) == progress
 
 
