@@ -8,6 +8,7 @@ request. The blocks are written to a new state and verified as on a member (`dis
 Note: an interrupted download resumes after its last block, on the same member or on the next one. A
 member that no longer has the log after that block sends the first block of a new snapshot. Once the
 download has begun, the members are surveyed and tried again, so it outlasts a rolling restart.
+If the pairs do not match the state hash, the download begins again at another member.
 """
 
 import asyncio
@@ -116,7 +117,7 @@ class MemberSnapshotSource:
         """Download a fresh snapshot into `folder`.
 
         Raises `NoMemberAvailable`, `MemberRefused`, `CopyOutrun` or OSError. Raises `Corrupt` if
-        the pairs do not match the member's state hash.
+        a member's pairs do not match its state hash, and no other member provides a snapshot.
         """
         tls = RenewingContext(self.tls_dir)  # a download can outlast a rotation of the CA
         async with aclosing(AdminClient(tls.current, connect_timeout_s=SURVEY_TIMEOUT_S)) as client:
@@ -124,12 +125,19 @@ class MemberSnapshotSource:
                 while True:
                     candidates, failures = await self._survey(client)
                     for candidate in candidates:
+                        if candidate.address in download.damaged:
+                            continue
                         try:
                             return await download.run(candidate)
                         except NoMemberAvailable as error:
                             failures.append(f"{candidate.address}: {error}")
+                        except Corrupt as error:
+                            download.discard(candidate, error)
                     if not download.is_resumable:
-                        raise NoMemberAvailable("; ".join(failures))
+                        reasons = "; ".join([*download.damaged.values(), *failures])
+                        if download.damaged:
+                            raise Corrupt("state_hash", reasons)
+                        raise NoMemberAvailable(reasons)
                     await asyncio.sleep(RETRY_S)
 
     async def _survey(self, client: AdminClient) -> tuple[list[Candidate], list[str]]:
@@ -159,6 +167,8 @@ class _Download:
         self._engine, self._receiver = self._create_state()
         self._origin: Candidate | None = None  # the member that sent the first block
         self._advanced_s = -math.inf
+        self._senders: set[str] = set()  # the addresses from which the state has blocks
+        self.damaged: dict[str, str] = {}  # the finding for each address that is no longer used
 
     @property
     def is_resumable(self) -> bool:
@@ -184,6 +194,16 @@ class _Download:
             )
             await asyncio.sleep(RETRY_S)
         raise NoMemberAvailable(refusal or reason)  # A broken download carries no reason.
+
+    def discard(self, source: Candidate, error: Corrupt) -> None:
+        """Discard a state that failed its check, and blame `source` if it sent every block."""
+        senders = ", ".join(sorted(self._senders))
+        self._progress.note("snapshot_damaged", level="warning", error=error.detail, member=senders)
+        if self._senders == {source.address}:
+            self.damaged[source.address] = f"{source.address}: {error.detail}"
+            self._advanced_s = -math.inf
+        self._origin = None
+        self._clear_state()
 
     def close(self) -> None:
         self._engine.close()
@@ -216,8 +236,7 @@ class _Download:
         """Prepare for the first block of a snapshot, and discard the blocks of an earlier one."""
         self._origin = source
         if self._receiver.received.position.is_started:
-            self._engine.close()
-            self._engine, self._receiver = self._create_state()
+            self._clear_state()
         if first.total_bytes > (free_bytes := shutil.disk_usage(self._folder).free):
             raise OSError(
                 errno.ENOSPC,
@@ -228,6 +247,11 @@ class _Download:
             "download", first.total_bytes, member=source.address, restarts=first.restarts
         )
 
+    def _clear_state(self) -> None:
+        self._engine.close()
+        self._engine, self._receiver = self._create_state()
+        self._senders.clear()
+
     def _create_state(self) -> tuple[LmdbEngine, Receiver]:
         for path in self._folder.iterdir():
             path.unlink()
@@ -235,11 +259,9 @@ class _Download:
         return engine, Receiver(engine)
 
     def _write(self, source: Candidate, block: Block) -> None:
-        try:
-            with synced_in_steps(self._engine):
-                self._receiver.add(block)
-        except Corrupt as error:
-            raise Corrupt("state_hash", f"{source.address}: {error.detail}") from error
+        self._senders.add(source.address)
+        with synced_in_steps(self._engine):
+            self._receiver.add(block)
         if block.position != block.after:
             self._advanced_s = time.monotonic()
         # The bandwidth limit leaves out the entries, or the writes could outrun the download.

@@ -272,6 +272,22 @@ async def test_pairs_that_do_not_match_the_state_hash_fail_the_download(
     assert "state_hash" == caught.value.reason
 
 
+@pytest.mark.parametrize("blocks", [-1, 3], ids=["sends every block", "sends the first blocks"])
+async def test_damaged_member_is_abandoned_for_an_intact_one(
+    tls: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, blocks: int
+) -> None:
+    damaged = FakeMember(report(2, applied=9), disconnect_at=[blocks] + [0] * 5)
+    intact, events = FakeMember(report(3)), list[str]()
+    monkeypatch.setattr(damaged.history, "commit", lambda _: None)
+    with damaged.history.state.write() as writer:
+        writer.put_many([(b"a-extra", b"")])
+    async with serving(tls, damaged, intact) as source:
+        fetched = await source.fetch(tmp_path, Progress(lambda event, **_: events.append(event)))
+
+    assert intact.history.pairs[fetched.index] == downloaded(tmp_path)
+    assert (1 if blocks < 0 else 2) == events.count("snapshot_damaged")
+
+
 async def test_snapshot_of_another_incarnation_is_rejected(
     tls: Path, tmp_path: Path, progress: Progress
 ) -> None:
