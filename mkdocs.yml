@@ -151,11 +151,13 @@ nav:
       - runbooks/FaunaMemberClockSkew.md
       - runbooks/FaunaMemberCollationMismatch.md
       - runbooks/FaunaMemberCopyStalled.md
+      - runbooks/FaunaMemberDamaged.md
       - runbooks/FaunaMemberDiskFull.md
       - runbooks/FaunaMemberDiverged.md
       - runbooks/FaunaMemberInternalErrors.md
       - runbooks/FaunaAuditBudgetExceeded.md
       - runbooks/FaunaMemberNoLeader.md
+      - runbooks/FaunaMemberQuarantined.md
       - runbooks/FaunaMemberScrubOverdue.md
       - runbooks/FaunaOperatorFailing.md
       - runbooks/FaunaOperatorNoLeader.md

@@ -46,6 +46,13 @@ groups:
         annotations:
           summary: 'FaunaCluster {{ $labels.namespace }}/{{ $labels.name }} lost every volume and was restored from a backup, so acknowledged writes may be lost'
           runbook_url: RUNBOOKS/FaunaClusterAutoRestored.md
+      - alert: FaunaMemberQuarantined
+        expr: 'max by (namespace, name) (max_over_time(fauna_cluster_members_quarantined[1d])) > 0'
+        for: 0m
+        labels: {severity: warning}
+        annotations:
+          summary: 'A member of {{ $labels.namespace }}/{{ $labels.name }} could not use its data directory (wrong writes: unknown)'
+          runbook_url: RUNBOOKS/FaunaMemberQuarantined.md
       - alert: FaunaClusterDegraded
         expr: |-
           max by (namespace, name) (fauna_cluster_condition{condition="Degraded", status="True"}) == 1
@@ -318,6 +325,14 @@ groups:
         annotations:
           summary: 'A copy ({{ $labels.kind }}) on {{ $labels.namespace }}/{{ $labels.pod }} makes no progress or has started again'
           runbook_url: RUNBOOKS/FaunaMemberCopyStalled.md
+      - alert: FaunaMemberDamaged
+        expr: |-
+          time() - max by (namespace, fauna_dev_cluster, pod, part, wrong_writes) (max_over_time(faunadb_damage_found_timestamp_seconds[1d])) < 86400
+        for: 0m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.pod }} found damage in its {{ $labels.part }} (wrong writes: {{ $labels.wrong_writes }})'
+          runbook_url: RUNBOOKS/FaunaMemberDamaged.md
       - alert: FaunaMemberDiverged
         expr: 'faunadb_members_diverged > 0'
         for: 0m

@@ -14,7 +14,7 @@ import faulthandler
 from contextlib import closing, suppress
 from pathlib import Path
 
-from faunadb.disk.marker_files import write_synced
+from faunadb.disk.marker_files import MARKER_BYTES_MAX, write_synced
 from faunadb.ports import Files
 
 CRASHED = "CRASHED"
@@ -48,6 +48,14 @@ def has_crashed(files: Files) -> bool:
         return file.size() > 0
     finally:
         file.close()
+
+
+def has_found_damage(files: Files) -> bool:
+    """Return whether `record_damage` was called. A traceback contains no zero byte."""
+    if not has_crashed(files):
+        return False
+    with closing(files.open(CRASHED)) as file:
+        return b"\0" in file.pread(min(file.size(), MARKER_BYTES_MAX), 0)
 
 
 def clear_crash_marker(files: Files) -> None:

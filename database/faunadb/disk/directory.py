@@ -3,6 +3,7 @@
     IDENTITY              cluster, member and incarnation           identity.py
     LOCK                  excludes other processes                  files.py
     CRASHED               records a fatal signal                    crash_marker.py
+    FINDINGS              damage that was found, for the alert      server/monitoring/findings.py
     DIVERGED              prevents a start                          diverged_marker.py
     CHECKPOINT            the durable version of the state          checkpoint.py
     CHECKPOINT.next       the space for the next checkpoint         marker_files.py
@@ -31,7 +32,7 @@ from faunadb.disk.identity import ID_BYTES, RESTORING, read_identity, write_iden
 from faunadb.disk.incarnation import BeginIncarnation
 from faunadb.disk.live_state import LiveState
 from faunadb.disk.ports import Describe, Engine, Engines
-from faunadb.disk.recovery import RecoveryResult, recover
+from faunadb.disk.recovery import Damage, RecoveryResult, recover
 from faunadb.disk.state_dirs import StateDirs, state_path
 from faunadb.disk.stream.blocks import Offer
 from faunadb.disk.stream.incoming import IncomingState
@@ -203,6 +204,7 @@ def open_data_directory(
     begin: BeginIncarnation | None = None,
     verify: bool = False,
     on_progress: Callable[[str], None] = lambda _: None,
+    on_damage: Callable[[Damage], None] = lambda _: None,
     limits: WalLimits = WalLimits(),  # noqa: B008 - frozen
 ) -> DataDirectory | None:
     """Open and recover a data directory, or return None if it is empty.
@@ -210,7 +212,8 @@ def open_data_directory(
     `random_bytes` generates salts. `begin` creates the first entries of an incarnation that
     `recover_single` has started. `verify` checks every pair of the checkpoint, which takes time in
     proportion to the data. A damaged or copied state is checked too. `on_progress` receives
-    messages for the process log during such a check.
+    messages for the process log during such a check. `on_damage` receives each finding that the
+    member can repair.
 
     Raises `Corrupt` (exit code 78) if the directory is damaged or belongs to another member.
     """
@@ -232,6 +235,7 @@ def open_data_directory(
         begin=begin,
         verify=verify,
         on_progress=on_progress,
+        on_damage=on_damage,
     )
     return DataDirectory(files, identity, result, IncomingState(files, engines, identity, describe))
 

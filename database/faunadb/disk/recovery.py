@@ -17,13 +17,15 @@ Note: a *received* checkpoint that is ahead of the log is no such proof. Its ins
 interrupted before the log recorded it, and recovery completes the installation.
 """
 
-from collections.abc import Callable
+import math
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing
+from typing import Literal
 
 import msgspec
 
 from faunadb.disk.checkpoint import Checkpoint, Checkpointer, read_checkpoint, write_checkpoint
-from faunadb.disk.crash_marker import clear_crash_marker, has_crashed
+from faunadb.disk.crash_marker import clear_crash_marker, has_crashed, has_found_damage
 from faunadb.disk.incarnation import BeginIncarnation, begin_incarnation, needs_new_incarnation
 from faunadb.disk.live_state import LiveState
 from faunadb.disk.ports import Describe, Description, Engines
@@ -62,6 +64,14 @@ class RecoveryResult(msgspec.Struct, frozen=True):
     shortcut: Shortcut | None  # past the damage that the scan of the log has skipped
 
 
+class Damage(msgspec.Struct, frozen=True):
+    """Damage that a recovery or the process before it has found."""
+
+    part: Literal["state", "log"]
+    verified_s: float = math.inf  # the Unix time at which the whole state was last known as intact
+    was_candidate: bool = False  # The member voted for itself in its last term, so it may have led.
+
+
 def recover(
     files: Files,
     engines: Engines,
@@ -73,6 +83,7 @@ def recover(
     begin: BeginIncarnation | None,
     verify: bool,
     on_progress: Callable[[str], None],
+    on_damage: Callable[[Damage], None],
 ) -> RecoveryResult:
     """Recover and open a member's data directory. Raises `Corrupt` or OSError."""
     files.make_directory(DIRECTORY)
@@ -93,6 +104,8 @@ def recover(
     opener = _StateOpener(files, engines, describe, notes, on_progress, has_peers=has_peers)
     state, lost = opener.open(checkpoint, scan, verify=verify)
     states.remove(lambda other: other > state.number)  # a partial copy may have filled the disk
+    for damage in _found_damage(files, identity, checkpoint, scan, state.number):
+        on_damage(damage)
     is_resumed = state.number == checkpoint.state
     is_rebuilt = lost is None and not is_resumed  # it needs the whole log
     checkpoints = Checkpointer(
@@ -121,16 +134,32 @@ def recover(
         checkpoints.request()
     if has_crashed(files):
         clear_crash_marker(files)
-    recovered = Recovered(
-        hard_state=scan.hard_state,
-        snapshot=_snapshot_meta(description),
-        entries=scan.entries,
-        joined=scan.joined,
-        state_applied=description.applied,
-        has_state=lost is None,
-    )
+    recovered = _recovered(scan, description, has_state=lost is None)
     shortcut = _shortcut(scan, checkpoint, description.applied)
     return RecoveryResult(recovered, wal, state, checkpoints, states, tuple(notes), shortcut)
+
+
+def _recovered(scan: LogScan, state: Description, *, has_state: bool) -> Recovered:
+    return Recovered(
+        hard_state=scan.hard_state,
+        snapshot=_snapshot_meta(state),
+        entries=scan.entries,
+        joined=scan.joined,
+        state_applied=state.applied,
+        has_state=has_state,
+    )
+
+
+def _found_damage(
+    files: Files, identity: Identity, checkpoint: Checkpoint, scan: LogScan, opened_state: int
+) -> Iterator[Damage]:
+    """Yield the findings of this start and of the previous process."""
+    is_newly_lost = checkpoint.state not in {0, opened_state} and not checkpoint.is_damaged
+    if is_newly_lost or has_found_damage(files):
+        times_s = (each.read_s if each.read_s < math.inf else 0 for each in checkpoint.ranges)
+        yield Damage("state", min(times_s, default=0), scan.hard_state.vote == identity.member_id)
+    if scan.skipped:
+        yield Damage("log")
 
 
 def _shortcut(scan: LogScan, checkpoint: Checkpoint, applied: EntryId) -> Shortcut | None:
@@ -334,7 +363,8 @@ class _StateOpener:
                 " replace it: if this repeats, restore a backup"
             )
         elif crashed:
-            self._notes.append("the previous process found damage, but the checkpoint is intact")
+            cause = "found damage" if has_found_damage(self._files) else "got a fatal signal"
+            self._notes.append(f"the previous process {cause}, but the checkpoint is intact")
         return state
 
     def _open(self, checkpoint: Checkpoint, *, verify: bool) -> LiveState:

@@ -138,6 +138,7 @@ class _Collector:
             yield from _fencing_metrics(self._running)
             yield from _latency_metrics(self._running)
             yield from _storage_metrics(self._running)
+            yield _damage_metric(self._running)
             yield from _copy_metrics(self._running)
             yield from _tenant_metrics(self._running)
             yield from _background_metrics(self._running)
@@ -416,6 +417,17 @@ def _cache_metrics(running: RunningMember) -> Iterator[Metric]:
         lookups.add_metric([cache, "hit"], float(counts.hits))
         lookups.add_metric([cache, "miss"], float(counts.misses))
     yield lookups
+
+
+def _damage_metric(running: RunningMember) -> Metric:
+    latest = GaugeMetricFamily(
+        "faunadb_damage_found_timestamp_seconds",
+        "Unix time of the latest finding of damage to the state or the log. It survives restarts.",
+        labels=["part", "wrong_writes"],
+    )
+    for finding, found_s in running.findings.found_s.items():
+        latest.add_metric([finding.part, "possible" if finding.may_have_written else "no"], found_s)
+    return latest
 
 
 def _mismatch_metrics(mismatches: RecentMismatches) -> Iterator[Metric]:

@@ -90,6 +90,7 @@ class RunningMember:
     ) -> None:
         self._loop, self.files, self.peers = asyncio.get_running_loop(), opener.files, peers
         self.settings, (self.directory, restored) = settings, opened
+        self.findings = opener.findings
         identity = self.directory.identity
         plan = self.memory_plan = current_plan()
         clock, random = SystemClock(), SystemRandom()
@@ -194,6 +195,7 @@ class RunningMember:
             group.create_task(self.snapshots.run())
             group.create_task(self._checkpoints.run())
             group.create_task(self._keep_time())
+            group.create_task(self.findings.track_leadership(self.node))
             try:
                 await asyncio.Event().wait()
             except asyncio.CancelledError:

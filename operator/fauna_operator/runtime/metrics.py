@@ -49,6 +49,12 @@ CLUSTER_GAUGES: dict[str, tuple[str, Callable[[Object], int | None]]] = {
         "Number of voters that respond to the leader.",
         lambda item: cluster_status(item).get("healthyVoters", 0),
     ),
+    "members_quarantined": (
+        "Number of members that cannot start, because their data is damaged or not their own.",
+        lambda item: sum(
+            each.get("state") == "Quarantined" for each in cluster_status(item).get("members") or ()
+        ),
+    ),
     "fault_tolerance": (
         "Number of further voters that can fail without an outage. Absent without a leader.",
         lambda item: cluster_status(item).get("faultTolerance"),

@@ -72,6 +72,11 @@ def test_only_the_member_with_a_stale_page_is_repaired(role: str) -> None:
         before = f"Time.epoch({written.body['txn_ts'] - 1}, 'microseconds')"
         assert 0 == stale.query(f"at ({before}) {{ {BALANCE} }}").data
         assert 3 == len(members.alive)
+        stale.kill()
+        stale.start()
+        finding = f'part="state",wrong_writes="{"possible" if role == "leader" else "no"}"'
+        wait_until(lambda: balance(stale) == written.data, "the member serves again")
+        assert [stale] == [each for each in members.alive if finding in each.admin("/metrics").body]
 
 
 def alerts(member: MemberProcess) -> bool:

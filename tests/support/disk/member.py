@@ -13,6 +13,7 @@ import msgspec
 from faunadb.disk.directory import DataDirectory, open_data_directory
 from faunadb.disk.identity import create_identity, read_identity
 from faunadb.disk.ports import Description, Engines
+from faunadb.disk.recovery import Damage
 from faunadb.disk.wal.writer import WalLimits
 from faunadb.ports import Files, Identity, LogRestart
 from faunadb.raft.entries import (
@@ -102,6 +103,7 @@ class StoredMember:
         self.applied = 0
         self.tokens = 0
         self.directory: DataDirectory | None = None
+        self.findings: list[Damage] = []
 
     @property
     def opened(self) -> DataDirectory:
@@ -132,6 +134,7 @@ class StoredMember:
             None,
             describe=describe,
             random_bytes=self.random_bytes,
+            on_damage=self.findings.append,
             limits=self._limits,
         )
         assert directory is not None

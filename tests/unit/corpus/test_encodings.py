@@ -46,6 +46,8 @@ def test_every_marker_file_has_samples() -> None:
         for each in CURRENT.read("encodings")["formats"].values()
     ]
     sampled = {bytes.fromhex(each["bytes"])[:8] for each in samples}
+    if CURRENT.version == "0.1.0":
+        sampled.add(b"FAUNAFND")  # It is newer than this corpus, which must not change.
 
     assert {encryption.MAGIC} == census.magic_numbers() - sampled, "its output is random"
 

@@ -61,6 +61,7 @@ class Leadership:
     ) -> None:
         self.own_id, self._memory, self._verify, self.permit = core.member, memory, verify, permit
         self.leader: Leader | None = None
+        self.started_count = 0  # of the `Leader` objects of this process
         self.reservation_counts = ReservationCounts()
         self.audit_budget = AuditBudget()
         self.build_counts = BuildCounts()
@@ -169,6 +170,7 @@ class Leadership:
             verify=self._verify,
         )
         make_leader = Leader if tip.standby is None else partial(StandbyLeader, tip.standby)
+        self.started_count += 1
         self.leader = make_leader(
             core=self._core,
             run_queue=state.run_queue,

@@ -469,6 +469,28 @@ FaunaMemberBehind:
       faunadb_behind{MEMBER}: 1
     fires: MEMBER
 
+FaunaMemberDamaged:
+  - name: the member has been replaced since
+    at: 30
+    series:
+      faunadb_damage_found_timestamp_seconds{MEMBER, part="state", wrong_writes="possible"}: 1 1 stale
+    fires: MEMBER, part="state", wrong_writes="possible"
+  - name: more than a day ago
+    at: 2
+    series:
+      faunadb_damage_found_timestamp_seconds{MEMBER, part="log", wrong_writes="no"}: -86400
+
+FaunaMemberQuarantined:
+  - name: the member has been replaced since
+    at: 30
+    series:
+      fauna_cluster_members_quarantined{SHOP}: 0 1 0+0x30
+    fires: SHOP
+  - name: every member starts
+    at: 2
+    series:
+      fauna_cluster_members_quarantined{SHOP}: 0
+
 FaunaMemberDiverged:
   - name: a hash differs
     at: 1

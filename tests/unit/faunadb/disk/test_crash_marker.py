@@ -63,6 +63,7 @@ def test_state_is_verified_after_fatal_signal(
 
     assert verified == any("the checkpoint is intact" in note for note in notes)
     assert () == second_notes
+    assert [] == member.findings
     assert 0 == (tmp_path / CRASHED).stat().st_size
 
 
@@ -75,6 +76,7 @@ def test_state_that_cannot_be_opened_is_rebuilt(member: StoredMember, tmp_path: 
     member.crash()
 
     assert ["rebuilding"] == [note.rpartition(": ")[2] for note in notes]
+    assert ["state"] == [each.part for each in member.findings]
 
 
 def test_state_that_crashes_its_reader_does_not_crash_the_check_at_startup(

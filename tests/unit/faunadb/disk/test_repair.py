@@ -298,3 +298,15 @@ def test_log_leaves_room_for_an_offer_above_the_data_limit() -> None:
     assert offers.replacement.leaves_room(offers.spare_bytes - 101)
     storage.opened.incoming.begin(offers.offer, 0)
     assert not offers.replacement.leaves_room(offers.spare_bytes - 101)
+
+
+@pytest.mark.parametrize("is_in_checkpoint", [True, False])
+def test_damage_is_reported_once(is_in_checkpoint: bool) -> None:
+    storage = member(FOLLOWER)
+    if is_in_checkpoint:
+        damage(storage)
+
+    restart(storage, reports_damage=True)
+    restart(storage)
+
+    assert ["state"] == [each.part for each in storage.findings]

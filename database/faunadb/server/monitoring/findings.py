@@ -1,0 +1,73 @@
+"""The FINDINGS file, which keeps the damage that a member has found beyond its repair.
+
+Only a leader evaluates writes, so a damaged state can have caused wrong writes only if the member
+has led since the scrub last verified it. The file therefore also records when the member last led.
+
+Note: a missing or damaged file is not an error. The member then counts as having led until now.
+"""
+
+import asyncio
+import math
+from collections.abc import Callable
+from contextlib import closing, suppress
+
+import msgspec
+
+from faunadb.disk.marker_files import overwrite_volatile, read_volatile
+from faunadb.disk.recovery import Damage
+from faunadb.disk.wal.writer import DIRECTORY
+from faunadb.node.driver import MemberDriver
+from faunadb.ports import Files
+
+FINDINGS_FILE = "FINDINGS"
+_MAGIC = b"FAUNAFND"
+
+
+class Finding(msgspec.Struct, frozen=True, array_like=True):
+    """A kind of damage, and whether the member may have committed wrong data because of it."""
+
+    part: str
+    may_have_written: bool
+
+
+class _Saved(msgspec.Struct, frozen=True, array_like=True):
+    led_until_s: float  # a Unix time; 0 if the member has never led, and infinity while it leads
+    found_s: tuple[tuple[Finding, float], ...] = ()
+
+
+class Findings:
+    """The findings of one data directory. `found_s` has the latest Unix time of each kind."""
+
+    def __init__(self, files: Files, now_s: Callable[[], float]) -> None:
+        self._files, self._now_s = files, now_s
+        saved = read_volatile(files, FINDINGS_FILE, _MAGIC, _Saved)
+        saved = saved or _Saved(math.inf if DIRECTORY in files.list("") else 0)
+        self._led_until_s, self.found_s = min(saved.led_until_s, now_s()), dict(saved.found_s)
+
+    def record(self, damage: Damage) -> Finding:
+        """Record damage that was found at startup. This blocks."""
+        finding = Finding(
+            damage.part, damage.was_candidate or self._led_until_s > damage.verified_s
+        )
+        self.found_s[finding] = self._now_s()
+        self._save()
+        return finding
+
+    async def track_leadership(self, node: MemberDriver) -> None:
+        """Record the start and the end of each leadership, until cancelled."""
+        leadership, recorded = node.member.leadership, None
+        while True:
+            is_leading = leadership.leader is not None
+            if recorded != (current := (leadership.started_count, is_leading)):
+                if leadership.started_count:
+                    self._led_until_s = math.inf if is_leading else self._now_s()
+                await asyncio.to_thread(self._save)
+                recorded = current
+            await node.next_poll()
+
+    def _save(self) -> None:
+        """Overwrite the file in place, which also works on a full volume."""
+        saved = _Saved(self._led_until_s, tuple(self.found_s.items()))
+        if overwrite_volatile(self._files, FINDINGS_FILE, _MAGIC, saved):
+            with suppress(OSError), closing(self._files.open(FINDINGS_FILE)) as file:
+                file.fdatasync()

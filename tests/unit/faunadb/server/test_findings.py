@@ -1,0 +1,41 @@
+"""Tests of whether a finding of damage reports that the member may have committed wrong data."""
+
+from contextlib import closing
+from pathlib import Path
+from unittest.mock import Mock
+
+import pytest
+
+from faunadb.disk.files import DirectoryFiles
+from faunadb.disk.recovery import Damage
+from faunadb.server.monitoring.findings import Finding, Findings
+
+
+@pytest.mark.anyio
+@pytest.mark.parametrize(
+    ("history", "damage", "may_have_written"),
+    [
+        ("never led", Damage("state", 0), False),
+        ("never led", Damage("state", 0, was_candidate=True), True),
+        ("led until 100", Damage("state", 99), True),
+        ("led until 100", Damage("state", 101), False),
+        ("leads", Damage("state", 199), True),
+        ("leads", Damage("log"), False),
+        ("unknown", Damage("state", 199), True),
+    ],
+)
+async def test_finding_survives_restarts_and_reports_a_leadership_since_the_last_scrub(
+    tmp_path: Path, history: str, damage: Damage, may_have_written: bool
+) -> None:
+    node = Mock(next_poll=Mock(side_effect=InterruptedError))
+    node.member.leadership.started_count = int(history != "never led")
+    node.member.leadership.leader = object() if history == "leads" else None
+    with closing(DirectoryFiles(tmp_path)) as files:
+        if history != "unknown":
+            with pytest.raises(InterruptedError):
+                await Findings(files, lambda: 100).track_leadership(node)
+        files.make_directory("wal")
+
+        Findings(files, lambda: 200).record(damage)
+
+        assert {Finding(damage.part, may_have_written): 200} == Findings(files, lambda: 300).found_s
