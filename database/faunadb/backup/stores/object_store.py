@@ -21,13 +21,16 @@ import contextlib
 import json
 import os
 import ssl
-from collections.abc import Iterator
+import time
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from datetime import timedelta
+from functools import partial
 from http import HTTPStatus
+from itertools import chain, islice
 from pathlib import Path
 from threading import Lock
-from typing import Any, NamedTuple, NoReturn, Protocol
+from typing import Any, NamedTuple, NoReturn, Protocol, TypeVar
 from urllib.parse import parse_qs, unquote, urlsplit
 
 import obstore
@@ -42,6 +45,7 @@ DAMAGED = ".damaged"  # appended to an object's key, it names the record of that
 REFUSED = ".refused"  # appended in a listing to the key of an object that failed authentication
 TRANSFER_S_MAX = 600  # per object: 64 MiB at 0.1 MiB/s
 RETRY_S_MAX = 60  # for longer outages, the Job is retried
+REJECTED_RETRY_S = 30.0  # after which changed credentials that have failed are tried again
 RETRIES_MAX = 40
 CA_FILE = "ca.crt"
 # For each URL scheme, the alternative sets of files that a credentials folder must contain.
@@ -60,6 +64,8 @@ _URL_OPTIONS = {
 _MISSING_OBJECT_CODES = frozenset({"", "NoSuchKey", "BlobNotFound"})
 
 _Client = S3Store | GCSStore | AzureStore
+_OUTCOMES = (FileNotFoundError, AlreadyExistsError, PreconditionError)  # of an authorized request
+T = TypeVar("T")
 
 
 class StoreFailed(OSError):
@@ -173,16 +179,21 @@ def parse_store_url(text: str) -> StoreUrl:
 
 
 def open_store(
-    url: str, credentials_dir: Path | None = None, ca_file: Path | None = None
+    url: str,
+    credentials_dir: Path | None = None,
+    ca_file: Path | None = None,
+    log: Callable[..., None] | None = None,
 ) -> ObjectStore:
     """Open the store at `url`. The CAs in `ca_file` are trusted in addition to the system's.
+
+    `log` gets an event when changed credentials do not work.
 
     Raises `InvalidStoreConfig`, or OSError if the credentials cannot be read.
     """
     parsed = parse_store_url(url)
     if parsed.kind == "file":
         return FolderObjectStore(Path(parsed.path))
-    return CloudObjectStore(parsed, credentials_dir, ca_file)
+    return CloudObjectStore(parsed, credentials_dir, ca_file, log=log)
 
 
 def record_damage(objects: ObjectStore, key: str, reason: str) -> None:
@@ -274,6 +285,66 @@ def _connect_azure(url: StoreUrl, secrets: dict[str, str], common: dict[str, Any
     return AzureStore(url.bucket, account_name=url.options["account"], **common)
 
 
+class _Clients:
+    """The client for the configured credentials, and the last ones that have read and written.
+
+    The files are read for each request, because members and archivers run for months. `warning` is
+    the reason why earlier credentials are in use, or "". The constructor raises like `open_store`.
+    """
+
+    def __init__(
+        self,
+        read_secrets: Callable[[], dict[str, str]],
+        connect: Callable[[dict[str, str]], _Client],
+        log: Callable[..., None] | None,
+    ) -> None:
+        self._read_secrets, self._connect, self._log = read_secrets, connect, log
+        self.secrets = read_secrets()
+        self._configured = connect(self.secrets)
+        self._proved = dict.fromkeys((False, True), self._configured)  # by `writes`
+        self.warning, self._retry_at_s = "", 0.0
+
+    def send(self, request: Callable[[_Client], T], *, writes: bool = False) -> T:
+        """Send a request. If changed credentials fail, repeat it with those that last worked."""
+        proved = self._proved[writes]
+        try:
+            client = self._reload()
+        except (ValueError, OSError) as error:
+            self._warn(str(error))
+            return request(proved)
+        if client is not proved and time.monotonic() < self._retry_at_s:
+            try:
+                return request(proved)
+            except _OUTCOMES:
+                raise
+            except (BaseError, OSError):
+                self._retry_at_s = 0.0  # They may have been revoked.
+        try:
+            result = request(client)
+        except (BaseError, OSError) as error:
+            if client is proved or isinstance(error, _OUTCOMES):
+                raise
+            self._retry_at_s = time.monotonic() + REJECTED_RETRY_S
+            self._warn(summarize(str(error)))
+            return request(proved)
+        self._proved[writes], self.warning = client, ""
+        return result
+
+    def _reload(self) -> _Client:
+        if (secrets := self._read_secrets()) != self.secrets:
+            self._configured = self._connect(secrets)
+            self.secrets, self._retry_at_s = secrets, 0.0
+        return self._configured
+
+    def _warn(self, cause: str) -> None:
+        warning = (
+            f"the previous credentials are used until a restart, as the new ones fail: {cause}"
+        )
+        if self._log and not self.warning:
+            self._log("credentials_rejected", level="warning", message=warning)
+        self.warning = warning
+
+
 class CloudObjectStore:
     """A prefix in an S3, GCS or Azure bucket. An upload is one request, so it is never partial.
 
@@ -286,12 +357,17 @@ class CloudObjectStore:
         credentials_dir: Path | None,
         ca_file: Path | None,
         attempt_s: float | None = None,
+        log: Callable[..., None] | None = None,
     ) -> None:
-        self._url, self._credentials_dir, self._ca_file = url, credentials_dir, ca_file
-        self._attempt_s = attempt_s
-        secrets = _read_secrets(url.kind, credentials_dir, ca_file)
-        self._connection = secrets, _connect(url, secrets, attempt_s)
+        self._url = url
+        read_secrets = partial(_read_secrets, url.kind, credentials_dir, ca_file)
+        self._clients = _Clients(read_secrets, partial(_connect, url, attempt_s=attempt_s), log)
         self._name = f"{url.kind}://{url.bucket}/{url.path}".rstrip("/")
+
+    @property
+    def warning(self) -> str:
+        """The reason why earlier credentials than the configured ones are in use, or ""."""
+        return self._clients.warning
 
     def put(self, key: str, data: bytes | bytearray) -> None:
         try:
@@ -324,7 +400,7 @@ class CloudObjectStore:
             given = {"e_tag": expected.e_tag, "version": expected.generation}
             mode = {name: value for name, value in given.items() if value}
         try:
-            obstore.put(self._client(), key, data, mode=mode, use_multipart=False)
+            self._put(key, data, mode)
         except (AlreadyExistsError, PreconditionError):
             raise PreconditionFailed(f"{self._name}/{key} has changed") from None
         except (BaseError, OSError) as error:
@@ -338,7 +414,7 @@ class CloudObjectStore:
     def get_versioned(self, key: str, bytes_max: int) -> tuple[memoryview, ObjectVersion]:
         """Like `get`, and also return the version that was read."""
         try:
-            found = obstore.get(self._client(), key)
+            found = self._clients.send(lambda client: obstore.get(client, key))
             if found.meta["size"] > bytes_max:
                 raise ObjectTooLarge(
                     f"{self._name}/{key} has {found.meta['size']} bytes; the limit is {bytes_max}"
@@ -356,14 +432,18 @@ class CloudObjectStore:
     def get_range(self, key: str, start: int, end: int) -> memoryview:
         """Read the bytes from `start` up to `end` of an object that has them."""
         try:
-            return memoryview(obstore.get_range(self._client(), key, start=start, end=end))
+            request = partial(obstore.get_range, path=key, start=start, end=end)
+            return memoryview(self._clients.send(request))
         except (BaseError, OSError) as error:
             self._fail(key, error)
 
     def list(self, prefix: str, after: str = "") -> Iterator[StoredObject]:
-        folder = prefix.rstrip("/") or None
+        def request(client: _Client) -> Iterator[Any]:
+            pages = iter(obstore.list(client, prefix.rstrip("/") or None, offset=after or None))
+            return chain(tuple(islice(pages, 1)), pages)  # The first page tests the credentials.
+
         try:
-            for page in obstore.list(self._client(), folder, offset=after or None):
+            for page in self._clients.send(request):
                 for found in page:
                     if found["path"] > after:  # some servers ignore the offset
                         yield StoredObject(found["path"], found["size"])
@@ -372,31 +452,19 @@ class CloudObjectStore:
 
     def delete(self, key: str) -> None:
         try:
-            obstore.delete(self._client(), key)
+            self._clients.send(lambda client: obstore.delete(client, key), writes=True)
         except FileNotFoundError:
             pass
         except (BaseError, OSError) as error:
             self._fail(key, error)
 
-    def _client(self) -> _Client:
-        """Return the client, reconnecting if a Secret was rotated: an archiver runs for months."""
-        try:
-            secrets = _read_secrets(self._url.kind, self._credentials_dir, self._ca_file)
-            if secrets != self._connection[0]:
-                self._connection = secrets, _connect(self._url, secrets, self._attempt_s)
-        except InvalidStoreConfig as error:
-            raise StoreFailed(str(error)) from error
-        return self._connection[1]
+    def _put(self, key: str, data: bytes | bytearray, mode: Any) -> None:
+        request = partial(obstore.put, path=key, file=data, mode=mode, use_multipart=False)
+        self._clients.send(request, writes=True)
 
     def _upload(self, key: str, data: bytes | bytearray, *, must_be_new: bool) -> None:
         try:
-            obstore.put(
-                self._client(),
-                key,
-                data,
-                mode="create" if must_be_new else "overwrite",
-                use_multipart=False,
-            )
+            self._put(key, data, "create" if must_be_new else "overwrite")
         except BaseError as error:
             if self._url.kind != "gs" or "invalid uploadType" not in str(error):
                 raise
@@ -415,7 +483,7 @@ class CloudObjectStore:
                 f"{url.options['endpoint'].rstrip('/')}/upload/storage/v1/b/{url.bucket}/o",
                 params=query | ({"ifGenerationMatch": "0"} if must_be_new else {}),
                 content=bytes(data),
-                verify=ssl.create_default_context(cadata=self._connection[0].get(CA_FILE)),
+                verify=ssl.create_default_context(cadata=self._clients.secrets.get(CA_FILE)),
                 timeout=TRANSFER_S_MAX,
             )
             if response.status_code == HTTPStatus.PRECONDITION_FAILED:
@@ -426,7 +494,7 @@ class CloudObjectStore:
 
     def _exists(self, key: str) -> bool:
         try:
-            obstore.head(self._client(), key)
+            self._clients.send(lambda client: obstore.head(client, key))
         except FileNotFoundError:
             return False
         except (BaseError, OSError) as error:

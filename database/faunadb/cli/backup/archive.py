@@ -69,8 +69,10 @@ def _run(
         options["cluster_id"] = check_cluster_id(options["cluster_id"])
         if options.get("from_cluster_id"):
             options["from_cluster_id"] = check_cluster_id(options["from_cluster_id"])
-        store = open_store(options["store"], options["credentials_dir"], options["store_ca_file"])
         root_name, logger = root_name_of(options["store"]), Logger(options["log_format"], "store")
+        store = open_store(
+            options["store"], options["credentials_dir"], options["store_ca_file"], logger.event
+        )
         objects = EncryptedStore(store, options["encryption_key_dir"], root_name, logger.event)
     except (InvalidStoreConfig, ValueError) as error:
         fail(USAGE, "usage", str(error))

@@ -78,14 +78,14 @@ def test_missing_credential_file_is_rejected_on_open(tmp_path: Path) -> None:
 
 
 class _Bucket(BaseHTTPRequestHandler):
-    """A fake S3 endpoint that accepts every PUT and records its access key ID."""
+    """A fake S3 endpoint that records the access key ID of each PUT, and rejects `typo`."""
 
     keys: list[str] = []  # noqa: RUF012 - only one test uses this class
 
     def do_PUT(self) -> None:
         self.rfile.read(int(self.headers["content-length"]))
         self.keys.append(self.headers["authorization"].partition("Credential=")[2].split("/")[0])
-        self.send_response(200)
+        self.send_response(403 if self.keys[-1] == "typo" else 200)
         self.send_header("etag", '"1"')
         self.send_header("content-length", "0")
         self.end_headers()
@@ -94,20 +94,22 @@ class _Bucket(BaseHTTPRequestHandler):
         """Suppress the request log."""
 
 
-def test_rotated_credentials_are_reloaded(tmp_path: Path) -> None:
+def test_rotated_credentials_replace_the_old_ones_once_they_work(tmp_path: Path) -> None:
     """An archiver runs for months, but a session token expires within hours."""
     (tmp_path / "access-key-id").write_text("old")
     (tmp_path / "secret-access-key").write_text("x")
     with ThreadingHTTPServer(("127.0.0.1", 0), _Bucket) as server:
         Thread(target=server.serve_forever, daemon=True).start()
         url = f"s3://b?endpoint=http://127.0.0.1:{server.server_port}&path_style=true"
-        store = open_store(url, tmp_path)
-        store.put("a", b"1")
-        (tmp_path / "access-key-id").write_text("new")
-        store.put("a", b"2")
+        events: list[str] = []
+        store = open_store(url, tmp_path, log=lambda event, **_: events.append(event))
+        for key_id in ("old", "typo", "typo", "", "new", "typo"):
+            (tmp_path / "access-key-id").write_text(key_id)
+            store.put("a", b"1")
         server.shutdown()
 
-    assert ["old", "new"] == _Bucket.keys
+    assert ["old", "typo", "old", "old", "old", "new", "typo", "new"] == _Bucket.keys
+    assert ["credentials_rejected"] * 2 == events
 
 
 def test_folder_store_puts_gets_lists_and_deletes(tmp_path: Path) -> None:
