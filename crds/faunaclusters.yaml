@@ -1635,6 +1635,14 @@ spec:
                           It is absent until the new primary holds the record.
                         type: string
                         format: date-time
+                  keys:
+                    description: >-
+                      The IDs of the keys that the record lists and that every responding member
+                      has. An old key can be removed once its successor is listed here in all
+                      sites.
+                    type: array
+                    items:
+                      type: string
               restartRequestedAt:
                 description: >-
                   The last value of `spec.restartRequestedAt`, even if that has been removed.

@@ -268,11 +268,16 @@ class RecordProblem(msgspec.Struct, frozen=True):
 
 
 class RecordRead(msgspec.Struct, frozen=True):
-    """The result of reading the fencing record. If the record is missing, every field is None."""
+    """The result of reading the fencing record. If it is missing, every field has its default."""
 
     record: Record | None = None
     version: tuple[str, str] | None = None
     problem: RecordProblem | None = None
+    block: bytes = b""  # the object, from which a write takes over the seals of other keys
+    key_ids: tuple[str, ...] = ()  # of the configured keys that the record's writer has too
+    has_other_keys: bool = False  # Writing the record again would change its list of keys.
+    is_writer_locked_out: bool = False  # It could not read a version that this member writes.
+    warning: str = ""  # why the configured keys or credentials are not proved
 
 
 class RecordStore(Protocol):

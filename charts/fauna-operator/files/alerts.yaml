@@ -225,10 +225,11 @@ groups:
       - alert: FaunaFencingRecordUnusable
         expr: |-
           min by (namespace, fauna_dev_cluster) (faunadb_fencing_record_usable) == 0
+          or min by (namespace, fauna_dev_cluster) (faunadb_fencing_credentials_proved) == 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: 'A member of {{ $labels.namespace }}/{{ $labels.fauna_dev_cluster }} cannot use the fencing record'
+          summary: 'A member of {{ $labels.namespace }}/{{ $labels.fauna_dev_cluster }} cannot use the fencing record with its current settings'
           runbook_url: RUNBOOKS/FaunaFencingRecordUnusable.md
       - alert: FaunaFencingOverridden
         expr: |-

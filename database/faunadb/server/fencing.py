@@ -76,7 +76,7 @@ class FencingService:
         from faunadb.backup.stores.record_store import open_record_store  # noqa: PLC0415
 
         self._site, self._logger = settings.site, logger
-        self._logged: tuple[str, bool, str] | None = None
+        self._logged: tuple[str, bool, str, str] | None = None
         try:
             self._objects = open_record_store(
                 settings.store, settings.key_dir, settings.credentials_dir, settings.ca_file
@@ -101,15 +101,18 @@ class FencingService:
             self._log_change(fencing_report(node.member))
 
     def _log_change(self, report: FencingReport | None) -> None:
-        if report is None or self._logged == (report.access, report.is_holder, report.obstacle):
+        if report is None:
             return
-        self._logged = report.access, report.is_holder, report.obstacle
+        facts = report.access, report.is_holder, report.obstacle, report.warning
+        if facts == self._logged:
+            return
+        self._logged = facts
         is_fine = report.access in ("ok", "starting") or not report.is_required
         self._logger.event(
             "fencing_changed",
-            level="info" if is_fine and not report.obstacle else "warning",
+            level="info" if is_fine and not (report.obstacle or report.warning) else "warning",
             access=report.access,
             is_holder=report.is_holder,
             obstacle=report.obstacle,
-            message=report.message,
+            message=report.message or report.warning,
         )

@@ -594,6 +594,11 @@ def _fencing_metrics(running: RunningMember) -> Iterator[Metric]:
         report.access in ("ok", "starting") if report and is_required else None,
     )
     yield _gauge(
+        "fencing_credentials_proved",
+        "0 if this member's newest key or credentials do not work for the fencing record.",
+        not report.warning if report else None,
+    )
+    yield _gauge(
         "fencing_lease_remaining_seconds",
         "Rest of this member's lease. Absent unless this primary needs a lease to write.",
         report.lease_ms / 1000

@@ -273,6 +273,8 @@ class FencingReport(msgspec.Struct, frozen=True):
     is_required: bool = False  # This primary, or the source of this standby, obeys the record.
     obstacle: str = ""  # why it would refuse writes as the leader
     unreplicated: UnreplicatedRange | None = None  # None unless the cluster was fenced
+    key_ids: tuple[str, ...] = ()  # of the member's keys that the record lists
+    warning: str = ""  # why the member's configured keys or credentials are not proved
 
     @property
     def is_usable(self) -> bool:

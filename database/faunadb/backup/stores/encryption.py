@@ -93,8 +93,8 @@ def encrypt(keyring: Keyring, name: str, data: bytes | bytearray, summary: bytes
     return _process(encryptor, memoryview(data), bytearray(header))
 
 
-def decrypt(keyring: Keyring | None, name: str, block: memoryview) -> bytearray:
-    """Return the contents of the encrypted object `name`. Raises `Refused`."""
+def read_header(name: str, block: memoryview) -> tuple[str, bytes]:
+    """Return the key ID and the summary of an object, both untrusted. Raises `Refused`."""
     if len(block) < _HEAD.size:
         raise _not_authentic(name)
     magic, raw_id, summary_bytes = _HEAD.unpack_from(block)
@@ -104,8 +104,13 @@ def decrypt(keyring: Keyring | None, name: str, block: memoryview) -> bytearray:
             f" faunadb supports only {MAGIC.decode()!a}; use the later version that wrote it"
         )
         raise Refused("unsupported_format", detail)
-    key_id, header = raw_id.hex(), bytes(block[: _HEAD.size + summary_bytes])
-    summary = header[_HEAD.size :]
+    return raw_id.hex(), bytes(block[_HEAD.size : _HEAD.size + summary_bytes])
+
+
+def decrypt(keyring: Keyring | None, name: str, block: memoryview) -> bytearray:
+    """Return the contents of the encrypted object `name`. Raises `Refused`."""
+    key_id, summary = read_header(name, block)
+    header = bytes(block[: _HEAD.size + len(summary)])
     if keyring is None:
         detail = (
             f"{name} is encrypted with key {key_id}, but no key is configured;"

@@ -1,7 +1,10 @@
 """The fencing record in an object store: authenticated reads, conditional writes and the probe.
 
 The record has the format of an encrypted backup object, with its JSON as the readable summary. That
-binds it to its name, supports key rotation, and gives every version another ETag.
+binds it to its name, and gives every version another ETag.
+
+A member remembers a key that was removed from its folder for as long as the record lists that key,
+or no other key authenticates it. A mistake in the folder thus causes a warning, and costs no lease.
 
 Note: every method blocks for at most a few requests of `REQUEST_S` each, and raises nothing.
 """
@@ -13,7 +16,7 @@ from typing import Protocol
 
 import msgspec
 
-from faunadb.backup.stores.encryption import Refused, decrypt, encrypt, is_encrypted, read_keyring
+from faunadb.backup.stores.encryption import Keyring, Refused, is_encrypted, read_keyring
 from faunadb.backup.stores.object_store import (
     CloudObjectStore,
     ConditionUnsupported,
@@ -24,6 +27,7 @@ from faunadb.backup.stores.object_store import (
     StoreFailed,
     parse_store_url,
 )
+from faunadb.backup.stores.record_seals import Opened, seal, unseal
 from faunadb.model.fencing import RECORD_FORMAT, Record
 from faunadb.ports import RecordProblem, RecordRead
 
@@ -34,6 +38,9 @@ _USE_ANOTHER = "use a store with strongly consistent reads and conditional write
 
 class VersionedStore(Protocol):
     """The part of `CloudObjectStore` that the record needs."""
+
+    @property
+    def warning(self) -> str: ...
 
     def get_versioned(self, key: str, bytes_max: int) -> tuple[memoryview, ObjectVersion]: ...
 
@@ -51,13 +58,15 @@ class RecordObjects:
 
     def __init__(self, objects: VersionedStore, key_dir: Path) -> None:
         self._objects, self._key_dir = objects, key_dir
+        self._configured: Keyring | None = None  # the last valid contents of the folder
+        self._kept: dict[str, bytes] = {}  # the keys that the last record listed or needed
 
     def read(self, group: str) -> RecordRead:
         """Read a group's record."""
         key = _key(group)
         try:
             block, version = self._objects.get_versioned(key, RECORD_BYTES_MAX)
-            return RecordRead(self._decode(key, block), version)
+            return self._decode(key, block, version)
         except ObjectMissing:
             return RecordRead()
         except Refused as error:
@@ -67,11 +76,12 @@ class RecordObjects:
 
     def write(self, group: str, record: Record, replaced: RecordRead) -> RecordProblem | None:
         """Replace exactly the version that was read. Read again to learn the outcome."""
-        key, text = _key(group), msgspec.json.encode(record)
+        key = _key(group)
         expected = ObjectVersion(*replaced.version) if replaced.version else None
         try:
-            block = encrypt(read_keyring(self._key_dir), key, text, text)
-            self._objects.put_if(key, block, expected)
+            self._objects.put_if(key, self._encode(key, record, replaced), expected)
+        except Refused as error:  # The keys have changed since the read.
+            return RecordProblem("unauthenticated", error.detail)
         except PreconditionFailed:
             return None  # Another writer was first, which is no fault of the store.
         except (OSError, ValueError) as error:
@@ -115,13 +125,70 @@ class RecordObjects:
             return False
         return True
 
-    def _decode(self, key: str, block: memoryview) -> Record:
+    def _load_keys(self) -> tuple[Keyring, str]:
+        """Return the configured keys and "", or the last valid ones and a warning."""
+        try:
+            self._configured = read_keyring(self._key_dir)
+        except (OSError, ValueError) as error:
+            if self._configured is None:
+                raise
+            return self._configured, f"the previous keys are used until a restart: {error}"
+        return self._configured, ""
+
+    def _with_kept(self, configured: Keyring) -> Keyring:
+        return Keyring(configured.current_id, {**configured.keys, **self._kept})
+
+    def _encode(self, key: str, record: Record, replaced: RecordRead) -> bytearray:
+        (configured, _), text = self._load_keys(), msgspec.json.encode(record)
+        if not replaced.block:
+            return seal(configured, key, text, None)
+        known = self._with_kept(configured)
+        opened = unseal(known, key, memoryview(replaced.block))
+        if record != replaced.record:  # The previous writer must be able to read a claim.
+            return seal(known, key, text, opened)
+        keyring = configured if _is_proved(configured, opened) else known
+        return seal(keyring, key, opened.text, opened)
+
+    def _decode(self, key: str, block: memoryview, version: ObjectVersion) -> RecordRead:
         if not is_encrypted(block):
             raise Refused("not_encrypted", f"{key} was not written by a member; delete it")
-        text = decrypt(read_keyring(self._key_dir), key, block)
-        if (found := msgspec.json.decode(text, type=_Format).format) != RECORD_FORMAT:
+        configured, warning = self._load_keys()
+        known = self._with_kept(configured)
+        opened = unseal(known, key, block)
+        if (found := msgspec.json.decode(opened.text, type=_Format).format) != RECORD_FORMAT:
             raise ValueError(f"{key} has format version {found}; upgrade this cluster")
-        return msgspec.json.decode(text, type=Record)
+        own_ids, writer_ids = set(configured.keys), set(opened.writer_ids)
+        is_proved, shared_ids = _is_proved(configured, opened), writer_ids & known.keys.keys()
+        kept_ids = shared_ids if is_proved else opened.authentic_ids
+        self._kept = {each: known.keys[each] for each in kept_ids}
+        return RecordRead(
+            msgspec.json.decode(opened.text, type=Record),
+            version,
+            block=bytes(block),
+            key_ids=tuple(sorted(own_ids & writer_ids)),
+            has_other_keys=own_ids != writer_ids and is_proved,
+            is_writer_locked_out=not shared_ids,
+            warning=warning or self._objects.warning or _key_warning(configured, opened),
+        )
+
+
+def _is_proved(configured: Keyring, opened: Opened) -> bool:
+    """Return whether the record can also be read after a restart."""
+    return any(each in configured.keys for each in opened.authentic_ids)
+
+
+def _key_warning(configured: Keyring, opened: Opened) -> str:
+    if not _is_proved(configured, opened):
+        return (
+            f"the record needs the removed key {opened.authentic_ids[0]}, which is used until a"
+            " restart; add that key again beside the new one"
+        )
+    if configured.current_id not in opened.writer_ids:
+        return (
+            f"the record does not list the current key {configured.current_id}; give all sites the"
+            " same keys, and remove no key until then"
+        )
+    return ""
 
 
 def open_record_store(

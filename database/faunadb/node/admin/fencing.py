@@ -41,6 +41,7 @@ _WRITING = "The fencing record is being written."
 _NO_TIME = "The cluster time is not known yet."
 _NO_STORE = "the members have no access to the fencing record; start them with --fencing-store"
 _MISSING = "the store does not have this cluster's record; check the bucket and the prefix"
+_NO_SHARED_KEY = "the primary has none of this cluster's fencing keys; add its current key here"
 
 
 class Grant(msgspec.Struct, frozen=True):
@@ -73,9 +74,9 @@ def promotion_step(
     if watcher is not None:
         found = _usable_record(watcher)
         if isinstance(found, RecordRead):
-            if _is_of_source(found.record, source) or (is_forced and found.record):
+            lacking = _claim_obstacle(found, source, request)
+            if not lacking or (is_forced and found.record):
                 return _claim(member, source, found.record, request, new_id)
-            lacking = _MISSING
         elif watcher.problem and watcher.problem.kind == "unsupported":
             lacking = watcher.problem.message
         elif not (is_forced and watcher.is_unusable):
@@ -83,6 +84,14 @@ def promotion_step(
     if not is_forced:
         raise AdminError("promotion_refused", f"{lacking}; only a forced failover does without")
     return Grant(_deferred(member, source.fencing or Fencing(new_id)))
+
+
+def _claim_obstacle(found: RecordRead, source: Tenure, request: PromoteRequest) -> str:
+    """Return why a claim would not stop the old primary, or ""."""
+    if not _is_of_source(found.record, source):
+        return _MISSING
+    stops_anyway = request.operation != "Failover" or (found.record and found.record.lease_s)
+    return _NO_SHARED_KEY if found.is_writer_locked_out and not stops_anyway else ""
 
 
 def _claim(
@@ -187,7 +196,8 @@ def fencing_report(member: Member) -> FencingReport | None:
     watcher, tenure, role = enforcer.watcher, enforcer.tenure, state.role
     if watcher is None and tenure.fencing is None:
         return None
-    record = watcher.latest.result.record if watcher and watcher.latest else None
+    read = watcher.latest.result if watcher and watcher.latest else RecordRead()
+    record = read.record
     access, message = _access(watcher, record, tenure)
     unreplicated = None
     if role.is_fenced and state.standby and not state.standby.source:
@@ -204,6 +214,8 @@ def fencing_report(member: Member) -> FencingReport | None:
         lease_ms=enforcer.permit.remaining_us(role) // 1000 if role.is_primary else 0,
         obstacle=enforcer.permit.obstacle(role),
         unreplicated=unreplicated,
+        key_ids=read.key_ids,
+        warning=read.warning,
     )
 
 

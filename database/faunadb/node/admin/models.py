@@ -200,7 +200,7 @@ class UnreplicatedWrites(msgspec.Struct, frozen=True):
     until_ts: int
 
 
-class FencingReport(msgspec.Struct, frozen=True, kw_only=True):
+class FencingReport(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A member's view of the fencing record."""
 
     access: RecordAccess
@@ -211,6 +211,8 @@ class FencingReport(msgspec.Struct, frozen=True, kw_only=True):
     lease_ms: int  # the rest of this member's lease
     obstacle: Obstacle  # why this member would refuse writes as the leader
     unreplicated: UnreplicatedWrites | None  # None unless the cluster was fenced
+    key_ids: tuple[str, ...] = ()  # of the member's keys that the record lists
+    warning: str = ""  # why the member's configured keys or credentials are not proved
 
 
 DrainState = Literal["serving", "draining", "drained"]

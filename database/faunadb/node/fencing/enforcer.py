@@ -5,13 +5,15 @@ superseded primary for good. Otherwise it makes the record follow the committed 
 
     claimable ── write Claimed ── wait ── write Held ── write the lease ── confirm in the role
 
+It also writes a record that it holds again, unchanged, when keys have been added or removed.
+
 See safety rule 38 in `docs/internals/safety.md`.
 """
 
 from msgspec.structs import replace
 
 from faunadb.model.codec import SetRole
-from faunadb.model.fencing import Holder, Record, Standing, claimed, held, standing
+from faunadb.model.fencing import Holder, Standing, claimed, held, standing
 from faunadb.model.role import Role, Tenure
 from faunadb.node.cluster.write_permit import WriteLease
 from faunadb.node.fencing.watcher import US_PER_S, Reading, RecordWatcher
@@ -20,7 +22,7 @@ from faunadb.node.leader.leadership import Leadership
 from faunadb.node.leader.standby import role_entry
 from faunadb.node.routing.messages import FencingStatus
 from faunadb.node.state.applied import AppliedState
-from faunadb.ports import Clock, Identity, Random, RecordStore
+from faunadb.ports import Clock, Identity, Random, RecordRead, RecordStore
 from faunadb.raft.entries import MemberId
 
 
@@ -134,19 +136,21 @@ class Enforcer:
             new_id = self._random.bytes(8).hex()
             leader.end_with(role_entry(self._state.record, "Fence", "", new_id, self.tenure))
         elif self.watcher is not None and (reading := self.watcher.current):
-            self._reconcile(leader, self.watcher, reading.result.record)
+            self._reconcile(leader, self.watcher, reading.result)
 
-    def _reconcile(self, leader: Leader, watcher: RecordWatcher, record: Record | None) -> None:
+    def _reconcile(self, leader: Leader, watcher: RecordWatcher, read: RecordRead) -> None:
         """Take the next step toward a record that this cluster holds, with the role's lease."""
-        role, fencing, found = self._role, self._role.fencing, self.standing
+        role, fencing, record, found = self._role, self._role.fencing, read.record, self.standing
         if found is Standing.CLAIMABLE:
             lease_s, record_id = (fencing.lease_s, fencing.record_id) if fencing else (0, "")
             watcher.replace(claimed(record, self.own, role.epoch, record_id).with_lease(lease_s))
         elif record is not None and found is Standing.CLAIMED and watcher.wait_us == 0:
             watcher.replace(held(record, role))
-        elif record is None or found is not Standing.HELD or fencing is None:
+        elif record is None or found is not Standing.HELD:
             return
-        elif record.lease_s != fencing.lease_s:
+        elif fencing and record.lease_s != fencing.lease_s:
             watcher.replace(record.with_lease(fencing.lease_s))
-        elif fencing != (confirmed := record.fencing):
+        elif fencing and fencing != (confirmed := record.fencing):
             leader.end_with(lambda ts, _: SetRole(ts, role.with_fencing(confirmed, ts)))
+        elif read.has_other_keys:
+            watcher.replace(record)

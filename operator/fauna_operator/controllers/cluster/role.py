@@ -50,7 +50,7 @@ def role_status(desired: Desired, observed: Observed) -> RoleStatus:
             role=STANDBY if is_standby else PRIMARY,
             standby=_standby(desired, observed, leader, current) if is_standby else None,
             promotion=_promotion(desired, observed, leader, current),
-            fencing=_fencing(leader),
+            fencing=_fencing(observed, leader),
         )
     if (identity := observed.status_identity) is None or not current.role:
         return RoleStatus()
@@ -93,11 +93,13 @@ def _promotion(
     return promotion
 
 
-def _fencing(leader: MemberResponse) -> FencingStatus | None:
+def _fencing(observed: Observed, leader: MemberResponse) -> FencingStatus | None:
     if (report := leader.fencing) is None:
         return None
     holder = report.record.holder if report.record else RecordHolder()
-    status = FencingStatus(required=report.is_required, holder=holder.name or holder.cluster_id)
+    others = (each.fencing.key_ids for each in observed.responses.values() if each.fencing)
+    keys = tuple(sorted(set(report.key_ids).intersection(*others)))
+    status = FencingStatus(report.is_required, holder.name or holder.cluster_id, keys=keys)
     if lacking := report.unreplicated:
         after = "" if lacking.after_ts is None else exact_iso(lacking.after_ts)
         is_empty = lacking.after_ts is not None and lacking.after_ts >= lacking.until_ts

@@ -147,6 +147,7 @@ class Reason(StrEnum):
     CURRENT = "Current"
     OVERLAP = "Overlap"  # members also accept a previous root secret
     ROTATING = "Rotating"
+    FENCING_CREDENTIALS_UNPROVED = "FencingCredentialsUnproved"
 
     # VolumesReady
     SIZE_MATCHES_SPEC = "SizeMatchesSpec"

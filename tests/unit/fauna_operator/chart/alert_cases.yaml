@@ -682,6 +682,12 @@ FaunaLeaseExpired:
       faunadb_fencing_lease_remaining_seconds{MEMBER}: 12
 
 FaunaFencingRecordUnusable:
+  - name: usable only with the previous credentials
+    at: 6
+    series:
+      faunadb_fencing_record_usable{MEMBER}: 1
+      faunadb_fencing_credentials_proved{MEMBER}: 0
+    fires: namespace="shop", fauna_dev_cluster="orders"
   - at: 6
     series:
       faunadb_fencing_record_usable{MEMBER}: 0

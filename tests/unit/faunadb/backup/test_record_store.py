@@ -1,9 +1,13 @@
 """The fencing record as an object: its authentication, and the probe of its store."""
 
+import shutil
+from itertools import product
 from pathlib import Path
 
+import msgspec
 import pytest
 
+from faunadb.backup.stores.encryption import decrypt, read_header, read_keyring
 from faunadb.backup.stores.object_store import (
     ConditionUnsupported,
     ObjectMissing,
@@ -20,6 +24,8 @@ RECORD = Record(id="r", epoch=7, state="Held", holder=Holder("east", "c", 1, "s"
 
 class Store:
     """A store in memory, with one fault or none."""
+
+    warning = ""
 
     def __init__(self, fault: str = "") -> None:
         self.fault, self.objects = fault, dict[str, list[bytes]]()
@@ -45,6 +51,7 @@ class Store:
 
 
 def keys(folder: Path, **named: str) -> Path:
+    shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir()
     for name, digit in named.items():
         (folder / name).write_text(digit * 64)
@@ -112,3 +119,76 @@ def test_only_an_unchanged_record_with_a_known_key_and_its_own_name_is_accepted(
 def test_folder_is_refused(tmp_path: Path) -> None:
     with pytest.raises(ValueError, match="no conditional writes"):
         open_record_store(f"file://{tmp_path}", tmp_path, None, None)
+
+
+KEY_SETS = ("a", "ba", "b", "ca", "c", "xa")  # The first is current, c is mistyped, x is malformed.
+
+
+class Site:
+    """A member whose key folder can change."""
+
+    def __init__(self, store: Store, folder: Path) -> None:
+        self.folder, self.records = keys(folder, current="a"), RecordObjects(store, folder)
+
+    def load(self, digits: str) -> RecordRead:
+        keys(self.folder, **dict(zip(("current", "old"), digits, strict=False)))
+        return self.records.read("group")
+
+    def load_as_holder(self, digits: str) -> RecordRead:
+        if (found := self.load(digits)).has_other_keys:
+            assert self.records.write("group", RECORD, found) is None
+        return self.records.read("group")
+
+
+def two_sites(folder: Path) -> tuple[Store, Site, Site]:
+    store = Store()
+    east, west = Site(store, folder / "east"), Site(store, folder / "west")
+    east.records.write("group", RECORD, RecordRead())
+    assert east.load("a") == west.load("a")
+    return store, east, west
+
+
+@pytest.mark.parametrize("first", KEY_SETS)
+def test_no_change_of_keys_locks_a_site_out_or_hides_a_claim(first: str, tmp_path: Path) -> None:
+    for second, in_west in product(KEY_SETS, repeat=2):
+        store, east, west = two_sites(tmp_path)
+        for digits in (first, second):
+            held, seen = east.load_as_holder(digits), west.load(in_west)
+            assert RECORD == held.record == seen.record, (second, in_west)
+            assert not held.has_other_keys
+            for site, found in ((east, held), (west, seen)):
+                assert found.warning or RecordObjects(store, site.folder).read("group").record
+        seen = west.load(in_west)
+
+        assert west.records.write("group", claim := RECORD.with_lease(20), seen) is None
+
+        assert seen.is_writer_locked_out or claim == east.records.read("group").record
+
+
+def test_rotation_revokes_the_old_key_and_stays_readable_without_seals(tmp_path: Path) -> None:
+    store, east, west = two_sites(tmp_path)
+    text = msgspec.json.encode(RECORD)
+    assert text == read_header("", memoryview(east.load("a").block))[1]
+    for in_east, in_west in (("ba", "a"), ("b", "ba"), ("b", "b")):
+        east.load_as_holder(in_east)
+        block = memoryview(west.load(in_west).block)
+        assert text == decrypt(read_keyring(west.folder), "group.primary", block)
+
+    forger = Site(store, tmp_path / "forger")
+    forger.records.write("group", RECORD.with_lease(20), forger.load("a"))
+
+    assert [None, None] == [site.load("b").record for site in (east, west)]
+
+
+def test_seal_authenticates_only_its_own_text_and_name(tmp_path: Path) -> None:
+    store, east, _ = two_sites(tmp_path)
+    block = east.load_as_holder("ba").block
+    reader = RecordObjects(store, keys(tmp_path / "new", current="b"))
+    assert RECORD == reader.read("group").record
+    store.objects["other.primary"] = [block]
+    assert reader.read("other").problem
+
+    for at in range(len(block)):
+        store.objects["group.primary"] = [block[:at] + bytes([block[at] ^ 1]) + block[at + 1 :]]
+        found = reader.read("group")
+        assert found.problem or RECORD == found.record

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Sequence
 
 from fauna_operator.controllers.cluster.role import replaying, role_status
 from fauna_operator.controllers.cluster.status.effects import effect_of, needs_intervention
+from fauna_operator.controllers.cluster.status.fencing_secrets import fencing_warnings
 from fauna_operator.controllers.cluster.status.operation import current_operation
 from fauna_operator.controllers.cluster.status.redundancy import START_S_MAX, degraded, is_reachable
 from fauna_operator.controllers.cluster.status.root_secret import root_secret_ready
@@ -349,10 +350,13 @@ def _activity(
 def _credentials_ready(
     desired: Desired, observed: Observed, blocked: Iterable[Blocked], now: float
 ) -> ConditionState:
-    """Report whether the certificates and the root secret are usable."""
+    """Report whether the certificates, the root secret and the fencing Secrets are usable."""
     root_secret = root_secret_ready(desired, observed)
     problem = _tls_problem(observed, blocked, now)
-    return combined(("False", *problem), root_secret[1:]) if problem else root_secret
+    warnings = list(fencing_warnings(desired, observed))
+    if warnings and root_secret[0] == "True":
+        problem = problem or warnings[0]
+    return combined(("False", *problem) if problem else root_secret, root_secret[1:], *warnings)
 
 
 def _tls_problem(

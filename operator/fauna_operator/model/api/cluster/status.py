@@ -141,6 +141,10 @@ class FencingStatus(msgspec.Struct, frozen=True, rename="camel", omit_defaults=T
     unreplicated_writes: UnreplicatedWrites | None = None
     """The writes of a fenced cluster that the new primary lacks. It is absent if there are none."""
 
+    keys: tuple[str, ...] = ()
+    """The IDs of the keys that the record lists and that every responding member has. An old key
+    can be removed once its successor is listed here in all sites."""
+
 
 class LeftStore(msgspec.Struct, frozen=True, omit_defaults=True):
     """An earlier backup store, which does not show yet that the cluster has left it."""

@@ -314,3 +314,13 @@ def test_policy_restricts_the_store_of_the_record(env: FencingEnvironment) -> No
 
     assert "s3://record" in restrictions.spec_error(spec, bootstrapped=True)
     assert "s3://record" in restrictions.pod_error(env.objects["Pod", f"{NAME}-1"]["spec"])
+
+
+def test_status_shows_the_keys_and_warns_of_an_unproved_one(env: FencingEnvironment) -> None:
+    env.report = {"key_ids": ("a", "b"), "warning": "the key is wrong"}
+    settle(env)
+
+    condition = find_condition(status(env), ConditionType.CREDENTIALS_READY, "False")
+    assert "FencingCredentialsUnproved" == condition["reason"]
+    assert ["a", "b"] == list(status(env)["fencing"]["keys"])
+    assert "AllMembersReady" == ready(env)[0]

@@ -1,5 +1,7 @@
 """The fencing record and its lease, on in-memory clusters (safety rule 38)."""
 
+from typing import Any
+
 import msgspec
 import pytest
 
@@ -355,3 +357,48 @@ def test_known_demotion_stops_only_an_earlier_primary() -> None:
     assert ReadOnlyStandby is write(east)
     assert "" == east.change(DEMOTE) == east.change(UNDO)
     assert 200 == write(east)
+
+
+def mark_record(world: World, **fields: bool) -> None:
+    """Set fields of every read until the next write."""
+    ((group, found),) = world.bucket.records.items()
+    world.bucket.records[group] = msgspec.structs.replace(found, **fields)
+
+
+def test_holder_writes_the_record_again_once_for_other_keys() -> None:
+    world, east = enrolled(LEASE_S)
+    (before,) = world.bucket.records.values()
+    mark_record(world, has_other_keys=True)
+
+    world.run(LEASE_S + 5)
+
+    (after,) = world.bucket.records.values()
+    assert (before.record, False) == (after.record, after.has_other_keys)
+    assert 200 == write(east)
+
+
+def test_late_write_for_other_keys_does_not_undo_a_failover(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    world, east = enrolled(LEASE_S)
+    west, link, delayed = east.standby("west"), east.links[0], list[Any]()
+    monkeypatch.setattr(link, "write", lambda *request: delayed.append(request))
+    mark_record(world, has_other_keys=True)
+    world.run_until(lambda: delayed)
+    assert "" == west.change(FAILOVER)
+    assert ["west"] == world.writable
+
+    monkeypatch.undo()
+    link.write(*delayed[0])
+    world.run(LEASE_S + 5)
+
+    assert ["west"] == world.writable
+
+
+@pytest.mark.parametrize("lease_s", [0, LEASE_S])
+def test_failover_whose_claim_the_primary_cannot_read_needs_a_lease(lease_s: int) -> None:
+    world, east = enrolled(lease_s)
+    mark_record(world, is_writer_locked_out=True)
+
+    assert bool(lease_s) == (east.standby("west").change(FAILOVER) == "")
+    assert ["west" if lease_s else "east"] == world.writable
