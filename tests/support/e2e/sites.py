@@ -106,6 +106,10 @@ def two_sites(
             server.url("backups")
             secret = cluster.get("secret", SECRET, east.namespace)
             cluster.apply({**secret, "metadata": {"name": SECRET, "namespace": west.namespace}})
+            for namespace in (east.namespace, west.namespace):
+                cluster.apply(
+                    {**secret, "metadata": {"name": "fencing-s3", "namespace": namespace}}
+                )
             sites = Sites(east, west, server, Terminal(east, folder), folder)
             *stores, standby = load_yaml_documents(sites.localized(EXAMPLE))
             spec = standby["spec"]

@@ -252,6 +252,13 @@ class BackupStore(msgspec.Struct, frozen=True, rename="camel", omit_defaults=Tru
         return f"{self.location} at {endpoint}" if endpoint else self.location
 
     @property
+    def confidential_secret_names(self) -> frozenset[str]:
+        """Return the names of the Secrets with the credentials and the keys."""
+        cloud = self.s3 or self.gcs or self.azure
+        sources = (cloud.credentials if cloud else None, self.encryption)
+        return frozenset(each.secret_name for each in sources if each and each.secret_name)
+
+    @property
     def secret_names(self) -> tuple[str, ...]:
         """Return the names of the Secrets that a Job must mount."""
         cloud = self.s3 or self.gcs or self.azure

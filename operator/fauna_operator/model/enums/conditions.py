@@ -148,6 +148,7 @@ class Reason(StrEnum):
     OVERLAP = "Overlap"  # members also accept a previous root secret
     ROTATING = "Rotating"
     FENCING_CREDENTIALS_UNPROVED = "FencingCredentialsUnproved"
+    BACKUP_SECRET_SHARED = "BackupSecretShared"
 
     # VolumesReady
     SIZE_MATCHES_SPEC = "SizeMatchesSpec"

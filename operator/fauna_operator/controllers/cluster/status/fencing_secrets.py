@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from fauna_operator.model import Desired, Observed
+from fauna_operator.model import Desired, Observed, Spec
 from fauna_operator.model.enums import Reason
 
 
@@ -13,3 +13,17 @@ def fencing_warnings(desired: Desired, observed: Observed) -> Iterator[tuple[Rea
             message = f"{desired.member(member_id)}: {response.fencing.warning}"
             yield Reason.FENCING_CREDENTIALS_UNPROVED, message
             break
+    if shared := _shared_with_backups(desired.spec):
+        message = (
+            f"the members mount Secret {' and '.join(shared)} of a backup store, so a compromised "
+            "member could delete or forge backups; give the store in spec.fencing its own Secrets"
+        )
+        yield Reason.BACKUP_SECRET_SHARED, message
+
+
+def _shared_with_backups(spec: Spec) -> list[str]:
+    if spec.fencing is None:
+        return []
+    stores = [each.storage for each in (spec.backup, spec.standby_source) if each and each.storage]
+    names = {name for store in stores for name in store.confidential_secret_names}
+    return sorted(names & spec.fencing.storage.confidential_secret_names)

@@ -324,3 +324,26 @@ def test_status_shows_the_keys_and_warns_of_an_unproved_one(env: FencingEnvironm
     assert "FencingCredentialsUnproved" == condition["reason"]
     assert ["a", "b"] == list(status(env)["fencing"]["keys"])
     assert "AllMembersReady" == ready(env)[0]
+
+
+@pytest.mark.parametrize(
+    ("credentials", "keys", "reason"),
+    [
+        ("s3", "own", "BackupSecretShared"),
+        ("own", "keys", "BackupSecretShared"),
+        ("", "own", "Current"),
+    ],
+)
+def test_secret_that_is_shared_with_the_backups_is_reported_and_stops_nothing(
+    env: FencingEnvironment, credentials: str, keys: str, reason: str
+) -> None:
+    def store(bucket: str, credentials: str, keys: str) -> Manifest:
+        s3 = {"bucket": bucket, "credentials": {"secretName": credentials}}
+        return {"storeRef": store_ref({"s3": s3, "encryption": {"secretName": keys}})}
+
+    resource(env)["spec"]["backup"] = store("backups", "s3", "keys")
+    set_fencing(env, fencing() | store("record", credentials, keys))
+    settle(env)
+
+    assert reason == find_condition(status(env), ConditionType.CREDENTIALS_READY)["reason"]
+    assert "AllMembersReady" == ready(env)[0]
