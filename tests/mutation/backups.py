@@ -26,7 +26,7 @@ MUTATIONS = (
     Mutation(
         name="names in a listing are believed without authentication",
         file="backup/encrypted_store.py",
-        old="listed if self._key_dir is None else self._authenticated(dict(listed))",
+        old="listed if self._keys is None else self._authenticated(dict(listed))",
         new="listed",
         test="tests/unit/faunadb/backup/standby/test_standby_forgeries.py"
         "::test_archiver_ignores_forged_names",

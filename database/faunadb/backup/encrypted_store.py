@@ -42,13 +42,13 @@ from faunadb.backup.manifest import (
 )
 from faunadb.backup.replay import summarize_entries
 from faunadb.backup.stores.encryption import (
+    KeyFolder,
     Keyring,
     Refused,
     decrypt,
     encrypt,
     encrypted_size,
     is_encrypted,
-    read_keyring,
 )
 from faunadb.backup.stores.object_store import (
     REFUSED,
@@ -84,12 +84,12 @@ class EncryptedStore:
         root_name: str = "",
         log: Callable[..., None] | None = None,
     ) -> None:
-        self._objects, self._key_dir, self._log = objects, key_dir, log
+        self._objects, self._log = objects, log
+        self._keys = None if key_dir is None else KeyFolder(key_dir)
         self._copy_prefix = f"{root_name}/" if _COPY_FOLDER.fullmatch(root_name) else ""
         self._authentic: set[tuple[str, frozenset[str]]] = set()  # segments, with the key IDs
         self._logged: set[str] = set()
-        if key_dir is not None:
-            read_keyring(key_dir)
+        self._keyring()
 
     def put(self, key: str, data: bytes | bytearray) -> None:
         self._objects.put(key, self._encrypt(key, data))
@@ -102,7 +102,7 @@ class EncryptedStore:
 
     def list(self, prefix: str, after: str = "") -> Iterator[StoredObject]:
         listed = self._objects.list(prefix, after)
-        return listed if self._key_dir is None else self._authenticated(dict(listed))
+        return listed if self._keys is None else self._authenticated(dict(listed))
 
     def delete(self, key: str) -> None:
         self._objects.delete(self._stored_key(key))
@@ -183,7 +183,7 @@ class EncryptedStore:
             raise StoreFailed(f"{key} is listed, but reading it returned 'not found'")
 
     def _stored_key(self, key: str) -> str:
-        return key if self._key_dir is None else key.removesuffix(REFUSED)
+        return key if self._keys is None else key.removesuffix(REFUSED)
 
     def _bound_name(self, key: str) -> str:
         """Return a name with the folder of a copy, whether that is in the key or in the URL."""
@@ -197,10 +197,12 @@ class EncryptedStore:
 
     def _keyring(self) -> Keyring | None:
         """Read the keys again, so that a running archiver follows a rotation."""
-        try:
-            return None if self._key_dir is None else read_keyring(self._key_dir)
-        except (ValueError, OSError) as error:
-            raise StoreFailed(f"cannot read the encryption keys: {error}") from error
+        if self._keys is None:
+            return None
+        earlier, keyring = self._keys.warning, self._keys.read()
+        if self._log and self._keys.warning not in ("", earlier):
+            self._log("keys_rejected", level="warning", message=self._keys.warning)
+        return keyring
 
 
 def root_name_of(url: str) -> str:

@@ -75,6 +75,24 @@ def read_keyring(folder: Path) -> Keyring:
     return Keyring(ids[CURRENT_KEY_FILE], keys)
 
 
+class KeyFolder:
+    """A folder of keys that may change. `warning` is why its last valid keys are in use, or ""."""
+
+    def __init__(self, path: Path) -> None:
+        self._path, self.warning = path, ""
+        self._last: Keyring | None = None
+
+    def read(self) -> Keyring:
+        """Return the latest valid keys. Raises like `read_keyring` if there never were any."""
+        try:
+            self._last, self.warning = read_keyring(self._path), ""
+        except (OSError, ValueError) as error:
+            if self._last is None:
+                raise
+            self.warning = f"the previous keys are used until a restart: {error}"
+        return self._last
+
+
 def encrypted_size(size_bytes: int) -> int:
     """Return the size of an encrypted object with `size_bytes` of contents and no summary."""
     chunks = size_bytes // _CHUNK_BYTES + 1

@@ -16,7 +16,7 @@ from typing import Protocol
 
 import msgspec
 
-from faunadb.backup.stores.encryption import Keyring, Refused, is_encrypted, read_keyring
+from faunadb.backup.stores.encryption import KeyFolder, Keyring, Refused, is_encrypted, read_keyring
 from faunadb.backup.stores.object_store import (
     CloudObjectStore,
     ConditionUnsupported,
@@ -57,8 +57,7 @@ class RecordObjects:
     """The records in `objects`, one for each group, with the keys in `key_dir`."""
 
     def __init__(self, objects: VersionedStore, key_dir: Path) -> None:
-        self._objects, self._key_dir = objects, key_dir
-        self._configured: Keyring | None = None  # the last valid contents of the folder
+        self._objects, self._keys = objects, KeyFolder(key_dir)
         self._kept: dict[str, bytes] = {}  # the keys that the last record listed or needed
 
     def read(self, group: str) -> RecordRead:
@@ -125,21 +124,11 @@ class RecordObjects:
             return False
         return True
 
-    def _load_keys(self) -> tuple[Keyring, str]:
-        """Return the configured keys and "", or the last valid ones and a warning."""
-        try:
-            self._configured = read_keyring(self._key_dir)
-        except (OSError, ValueError) as error:
-            if self._configured is None:
-                raise
-            return self._configured, f"the previous keys are used until a restart: {error}"
-        return self._configured, ""
-
     def _with_kept(self, configured: Keyring) -> Keyring:
         return Keyring(configured.current_id, {**configured.keys, **self._kept})
 
     def _encode(self, key: str, record: Record, replaced: RecordRead) -> bytearray:
-        (configured, _), text = self._load_keys(), msgspec.json.encode(record)
+        configured, text = self._keys.read(), msgspec.json.encode(record)
         if not replaced.block:
             return seal(configured, key, text, None)
         known = self._with_kept(configured)
@@ -152,7 +141,7 @@ class RecordObjects:
     def _decode(self, key: str, block: memoryview, version: ObjectVersion) -> RecordRead:
         if not is_encrypted(block):
             raise Refused("not_encrypted", f"{key} was not written by a member; delete it")
-        configured, warning = self._load_keys()
+        configured = self._keys.read()
         known = self._with_kept(configured)
         opened = unseal(known, key, block)
         if (found := msgspec.json.decode(opened.text, type=_Format).format) != RECORD_FORMAT:
@@ -168,7 +157,7 @@ class RecordObjects:
             key_ids=tuple(sorted(own_ids & writer_ids)),
             has_other_keys=own_ids != writer_ids and is_proved,
             is_writer_locked_out=not shared_ids,
-            warning=warning or self._objects.warning or _key_warning(configured, opened),
+            warning=self._keys.warning or self._objects.warning or _key_warning(configured, opened),
         )
 
 

@@ -26,7 +26,7 @@ from faunadb.backup.stores.encryption import (
     encrypted_size,
     read_keyring,
 )
-from faunadb.backup.stores.object_store import FolderObjectStore, StoreFailed, Subfolder
+from faunadb.backup.stores.object_store import FolderObjectStore, Subfolder
 from faunadb.cli.main import commands
 from faunadb.model.times import format_micros
 from faunadb.raft.entries import Entry, EntryKind, Index, Term
@@ -304,8 +304,9 @@ def test_archive_of_a_cluster_with_other_keys_is_not_downloaded(
 def test_rotation_keeps_old_objects_readable_until_their_key_is_removed(env: Env) -> None:
     env.fill()
     (env.keys / "current").rename(env.keys / "2026")
-    with pytest.raises(StoreFailed, match="current"):  # never falls back to plaintext
-        env.history.write(5).archive(6, 6)
+    meanwhile = env.history.write(5).archive(6, 6)  # never falls back to plaintext
+    assert bytes.fromhex(key_id(KEY)) in (env.store / meanwhile).read_bytes()
+    (env.store / meanwhile).unlink()
     (env.keys / "current").write_text(NEXT_KEY)
     newest = env.history.archive(6, 6)
 
