@@ -36,7 +36,9 @@ class S3Server:
     data: Path
     credentials: Path
     kill: Callable[[], None]
-    start: Callable[[], None]  # after `kill`, with the same address and data
+    start: Callable[
+        [], None
+    ]  # after `kill`, with the same address and data; it reads `credentials`
 
     @property
     def endpoint(self) -> str:
@@ -63,9 +65,9 @@ def s3_server(
         data, options = read_only_view_of.data, [*options, "--readonly"]
     data.mkdir(parents=True, exist_ok=True)
     credentials.mkdir(parents=True)
-    access, secret = secrets.token_hex(8), secrets.token_hex(16)
-    (credentials / "access-key-id").write_text(access)
-    (credentials / "secret-access-key").write_text(secret)
+    access, secret = credentials / "access-key-id", credentials / "secret-access-key"
+    access.write_text(secrets.token_hex(8))
+    secret.write_text(secrets.token_hex(16))
     port, log = free_port(host), folder / "log"
     command = (
         *DIE_WITH_PARENT,
@@ -78,7 +80,7 @@ def s3_server(
     processes: list[subprocess.Popen[bytes]] = []
 
     def start() -> None:
-        environment = {"ROOT_ACCESS_KEY": access, "ROOT_SECRET_KEY": secret}
+        environment = {"ROOT_ACCESS_KEY": access.read_text(), "ROOT_SECRET_KEY": secret.read_text()}
         with log.open("ab") as output:
             process = subprocess.Popen(
                 command, env=environment, stdin=subprocess.DEVNULL, stdout=output, stderr=output

@@ -5,6 +5,7 @@ import copy
 import itertools
 from base64 import b64decode, b64encode
 from collections.abc import Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from typing import Any
 from unittest.mock import AsyncMock
@@ -314,6 +315,21 @@ def test_rotation_keeps_the_old_key_for_the_overlap(shop: Scenario) -> None:
     shop.spec["keys"][0]["overlap"] = "0s"
     shop.converge()
     assert [401, 200] == [shop.query("1", each).status for each in (old, shop.secret())]
+
+
+def test_rotation_fails_no_query_of_a_client_that_follows_the_secret(shop: Scenario) -> None:
+    old, statuses = shop.secret(), list[int]()
+    shop.spec["keys"][0]["rotationRequestedAt"] = ROTATED
+
+    with ThreadPoolExecutor(1) as operator:
+        rotation = operator.submit(shop.converge)
+        while not rotation.done() or len(statuses) < 5:
+            statuses.append(shop.query("Product.all().count()", shop.secret()).status)
+
+    assert "True" == rotation.result()["status"]
+    assert {200} == set(statuses)
+    assert old != shop.secret()
+    assert 401 == shop.query("1", shop.secret()[:-4] + "typo").status
 
 
 def test_removing_the_rotation_request_keeps_the_key(shop: Scenario) -> None:

@@ -52,11 +52,11 @@ class ArchiveProcess:
             *("--tls-dir", str(source.folder / "tls" / "backup"), *store_options(store)),
             *("--listen", self.listen, "--flush-interval", "2", *options),
         ]
-        self._log = LOGS / source.folder.name / "archive.log"
+        self.log = LOGS / source.folder.name / "archive.log"
         self._process: subprocess.Popen[bytes] | None = None
 
     def start(self) -> None:
-        with self._log.open("ab") as log:
+        with self.log.open("ab") as log:
             self._process = subprocess.Popen(
                 [*DIE_WITH_PARENT, *PROGRAM, *self._args],
                 stdout=log,
