@@ -544,21 +544,19 @@ class FolderObjectStore:
         self._writing = Lock()  # a cancelled put keeps running in its thread
 
     def put(self, key: str, data: bytes | bytearray) -> None:
-        with self._writing, self._translate_errors(key):
-            self._write(key, data).replace(self._root / key)
+        with self._writing, self._translate_errors(key), self._written(key, data) as temporary:
+            temporary.replace(self._root / key)
             self._sync_folders(key)
 
     def put_new(self, key: str, data: bytes | bytearray) -> None:
         target = self._root / key
         if target.exists():
             raise ObjectExists(f"{target} exists")
-        with self._writing, self._translate_errors(key):
-            temporary = self._write(key, data)
+        with self._writing, self._translate_errors(key), self._written(key, data) as temporary:
             try:
                 target.hardlink_to(temporary)
                 temporary.unlink()
             except FileExistsError:
-                temporary.unlink()
                 raise ObjectExists(f"{target} exists") from None
             except OSError:  # the file system does not support hard links
                 temporary.replace(target)
@@ -591,19 +589,23 @@ class FolderObjectStore:
                 if folder == self._root or not _remove_if_empty(folder):
                     break
 
-    def _write(self, key: str, data: bytes | bytearray) -> Path:
-        """Write and sync the data to a temporary file, and return its path."""
+    @contextlib.contextmanager
+    def _written(self, key: str, data: bytes | bytearray) -> Iterator[Path]:
+        """Yield a synced temporary file with the data. No other writer of `key` uses its name."""
         target = self._root / key
         target.parent.mkdir(parents=True, exist_ok=True)
-        temporary = target.with_name(f".{target.name}.tmp")
+        temporary = target.with_name(f".{target.name}.{os.urandom(4).hex()}.tmp")
         flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC
-        with contextlib.closing(DirectoryFile(os.open(temporary, flags, 0o600))) as file:
-            # One sync of a whole part would stall the log of a member on the same disk.
-            for start in range(0, len(data), PACE_BYTES):
-                file.pwrite(memoryview(data)[start : start + PACE_BYTES], start)
-                file.write_out(PACE_BYTES, start)
-            os.fsync(file.fd)
-        return temporary
+        try:
+            with contextlib.closing(DirectoryFile(os.open(temporary, flags, 0o600))) as file:
+                # One sync of a whole part would stall the log of a member on the same disk.
+                for start in range(0, len(data), PACE_BYTES):
+                    file.pwrite(memoryview(data)[start : start + PACE_BYTES], start)
+                    file.write_out(PACE_BYTES, start)
+                os.fsync(file.fd)
+            yield temporary
+        finally:
+            temporary.unlink(missing_ok=True)
 
     def _sync_folders(self, key: str) -> None:
         folder = (self._root / key).parent

@@ -173,7 +173,7 @@ def test_interrupted_put_does_not_create_the_object(tmp_path: Path) -> None:
         objects.get("x", 10)
     assert [".x.tmp"] == [stored.key for stored in objects.list("")]
     objects.put("x", b"whole")
-    assert [("x", 5)] == list(objects.list(""))
+    assert {"x": 5, ".x.tmp": 4} == dict(objects.list("")), "its writer may only be paused"
 
 
 def test_lost_and_found_of_a_volume_is_not_listed(tmp_path: Path) -> None:
@@ -184,3 +184,27 @@ def test_lost_and_found_of_a_volume_is_not_listed(tmp_path: Path) -> None:
     (tmp_path / "lost+found").chmod(0)
 
     assert ["a/b"] == [each.key for each in objects.list("")]
+
+
+def test_two_writers_of_one_file_do_not_mix_their_data(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def overtake(_: int) -> None:
+        monkeypatch.undo()
+        FolderObjectStore(tmp_path).put("key", b"overtaking")
+
+    monkeypatch.setattr("os.fsync", overtake)
+    FolderObjectStore(tmp_path).put("key", b"slow")
+
+    assert {"key": b"slow"} == {path.name: path.read_bytes() for path in tmp_path.iterdir()}
+
+
+def test_failed_write_leaves_no_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def fail(_: int) -> None:
+        raise OSError("no space left")
+
+    monkeypatch.setattr("os.fsync", fail)
+    with pytest.raises(StoreFailed):
+        FolderObjectStore(tmp_path).put("key", b"data")
+
+    assert [] == list(tmp_path.iterdir())
