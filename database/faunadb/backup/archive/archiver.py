@@ -10,7 +10,8 @@ with it. That makes the times after the last transaction recoverable. A read poi
 ceiling entry. Such entries hold no data, so they wait for the next segment instead of causing one.
 
 The store is the only persistent state. After a restart, the archiver lists it and continues. Each
-incarnation has its own folder (see `archive_format.py`).
+incarnation has its own folder (see `archive_format.py`). Two archivers can run at once, such as a
+pod on an unreachable node and its successor. They then store the same entries twice.
 
 Invariants:
 - Each segment is durable before the next is written.
@@ -342,9 +343,15 @@ class Archiver:
         `unconfirmed` is the number of members that might still have the entries.
         """
         now_s = time.monotonic()
-        if self._suspected_gap is None:
+        if is_new := self._suspected_gap is None:
             self._suspected_gap, self._gap_since_s = gap, now_s
-        if unconfirmed and now_s - self._gap_since_s < self._limits.gap_timeout_s:
+        waits = unconfirmed and now_s - self._gap_since_s < self._limits.gap_timeout_s
+        if (is_new or not waits) and (await self._list(self._folder)).last >= gap.first:
+            self._suspected_gap = None  # The members have compacted what another archiver stored.
+            await self._write()
+            await self._switch_incarnation(self._current)
+            return
+        if waits:
             raise MemberFailed(
                 f"entries {gap.first} to {gap.last} are compacted on every reachable member;"
                 f" {unconfirmed} others may have them"
@@ -431,11 +438,14 @@ class Archiver:
         }
         return max((each for each in found if each is not None), default=None)
 
+    async def _list(self, folder: str) -> ArchiveListing:
+        keys = await asyncio.to_thread(lambda: [each.key for each in self._objects.list(folder)])
+        return parse_listing(keys)
+
     async def _switch_incarnation(self, incarnation: Incarnation) -> None:
         """Continue at the end of an incarnation's archive. On failure the position is unchanged."""
         folder = archive_folder(self._status.cluster_id, incarnation)
-        keys = await asyncio.to_thread(lambda: [each.key for each in self._objects.list(folder)])
-        found = parse_listing(keys)
+        found = await self._list(folder)
         gaps = [Gap(each.first, each.last) for each in found.gaps]
         for hole in found.holes():
             why = "no segment was found when the archive started"

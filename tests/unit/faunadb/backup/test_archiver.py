@@ -570,3 +570,21 @@ async def test_catalog_does_not_read_every_segment_of_an_idle_cluster(
 
     assert STARTED_US + max(writes) == read_catalog(objects).timelines[0].last_ts
     assert objects.get.call_count <= 4
+
+
+@pytest.mark.parametrize("has_dead_member", [False, True])
+async def test_entries_that_another_archiver_stored_are_no_gap(
+    make_harness: MakeHarness, has_dead_member: bool
+) -> None:
+    member = Member(10)
+    members = [member, Member(reachable=False)] if has_dead_member else [member]
+    cut_off = make_harness(*members, limits=FAST_LIMITS._replace(gap_timeout_s=1e6))
+    await cut_off.until_archived(10)
+    await cut_off.stop()
+    await make_harness(Member(30)).until_archived(30)
+    member.first, member.commit = 25, 40
+
+    await cut_off.until_archived(40)
+
+    assert () == cut_off.listing().gaps
+    assert [*range(1, 41)] == cut_off.indexes()
