@@ -7,13 +7,13 @@
 5. Write manifest.json, which is the commit point.
 
 A backup that has a manifest is complete and is never rewritten. Repeating the command only verifies
-it. A backup without a manifest is deleted and started again.
+it. A backup without a manifest is started again.
 
 Invariants: only one part is held in memory at a time. This code never runs inside a member.
 
 Note: two runs with the same ID can overlap, such as a pod on a partitioned node and its
-replacement. Until one completes, they may delete each other's parts, but they never overwrite them.
-The first manifest wins, and each run finally checks that all its parts still exist.
+replacement. Each names its parts differently, and the first manifest wins. A run deletes the parts
+of another only after that, because until then any run may still win.
 """
 
 import asyncio
@@ -30,6 +30,7 @@ from msgspec import UNSET
 
 from faunadb.backup.document_counts import DocumentCounts
 from faunadb.backup.manifest import (
+    EXPIRED,
     MANIFEST,
     MANIFEST_BYTES_MAX,
     PART_BYTES,
@@ -46,12 +47,13 @@ from faunadb.backup.restore import RestoreOptions, Restorer
 from faunadb.backup.retention import set_kept
 from faunadb.backup.role_records import record_role
 from faunadb.backup.snapshot_source import FetchedSnapshot
-from faunadb.backup.stores.object_store import ObjectExists, ObjectStore
+from faunadb.backup.stores.object_store import ObjectExists, ObjectMissing, ObjectStore
 from faunadb.backup.verify import (
     base_pairs,
-    discard_unfinished,
+    discard_unused_parts,
     find_manifest,
     missing_part,
+    object_names,
     read_back,
 )
 from faunadb.disk.files import DirectoryFiles
@@ -105,10 +107,10 @@ def make_backup(options: BackupOptions, context: BackupContext) -> Manifest:
 
     Raises `Corrupt`, `StoreFailed`, OSError or an error of `SnapshotSource.fetch`.
     """
-    manifest = find_manifest(context.objects, options.cluster_id, options.backup_id)
-    if manifest is None:
-        manifest = _make(options, context)
-    else:
+    manifest, is_new = _find_or_make(options, context)
+    if removed := discard_unused_parts(context.objects, manifest):
+        context.progress.stage("partial_backup_removed", objects_removed=removed)
+    if not is_new:
         context.progress.stage(
             "backup_exists", backup_id=options.backup_id, created=manifest.created
         )
@@ -130,10 +132,23 @@ def verify_backup(
 # ---------------------------------------------------------------- steps
 
 
+def _find_or_make(options: BackupOptions, context: BackupContext) -> tuple[Manifest, bool]:
+    """Return the manifest of the complete backup, and whether this run wrote it."""
+    if manifest := find_manifest(context.objects, options.cluster_id, options.backup_id):
+        return manifest, False
+    try:
+        return _make(options, context), True
+    except (Corrupt, ObjectMissing):  # A run that completes first deletes the parts of this one.
+        if manifest := find_manifest(context.objects, options.cluster_id, options.backup_id):
+            return manifest, False
+        raise
+
+
 def _make(options: BackupOptions, context: BackupContext) -> Manifest:
     objects, progress = context.objects, context.progress
-    if removed := discard_unfinished(objects, options.cluster_id, options.backup_id):
-        progress.stage("partial_backup_removed", objects_removed=removed)
+    # A deletion that was interrupted leaves this marker, which would hide the new backup.
+    if EXPIRED in object_names(objects, options.cluster_id, options.backup_id):
+        objects.delete(f"{backup_folder(options.cluster_id, options.backup_id)}/{EXPIRED}")
     with _scratch(options.scratch_dir) as folder:
         (folder / "snapshot").mkdir()
         created = dt.datetime.fromtimestamp(time.time(), dt.UTC).isoformat(timespec="seconds")
@@ -253,7 +268,7 @@ class _PartUploader:
 def _commit(manifest: Manifest, objects: ObjectStore) -> None:
     """Write the manifest, read it back, and check that all its parts exist.
 
-    Raises `Corrupt` if another run wrote its manifest first or deleted any of the parts.
+    Raises `Corrupt` if another run wrote its manifest first, or if a part was deleted.
     """
     folder = backup_folder(manifest.cluster_id, manifest.backup_id)
     location = f"{folder}/{MANIFEST}"
@@ -261,12 +276,10 @@ def _commit(manifest: Manifest, objects: ObjectStore) -> None:
     with suppress(ObjectExists):  # a retried request or another run; the read below decides
         objects.put_new(location, block)
     if objects.get(location, MANIFEST_BYTES_MAX) != block:
-        for part in manifest.parts:
-            objects.delete(f"{folder}/{part.name}")
         raise Corrupt("manifest", f"{location} was written by another run of this backup")
     if missing := missing_part(objects, manifest):
         objects.delete(location)
-        raise Corrupt("backup", f"another run of this backup removed {folder}/{missing.name}")
+        raise Corrupt("backup", f"{folder}/{missing.name} was deleted during the backup; repeat it")
 
 
 def _restore_in(folder: Path, manifest: Manifest, context: BackupContext) -> None:

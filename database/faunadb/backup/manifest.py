@@ -34,7 +34,8 @@ LOG = "log"  # folder of the log archive, next to the cluster's backups
 _ZEROS = "0" * 64
 _CLUSTER_ID = re.compile(r"[0-9a-f]{32}")
 _BACKUP_ID = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,126}")
-_PART = re.compile(r"data-[0-9]{5,}-[0-9a-f]{8}([0-9a-f]{8})?\.zst")
+PART_PREFIX = "data-"
+_PART = re.compile(PART_PREFIX + r"[0-9]{5,}-[0-9a-f]{8}([0-9a-f]{8})?\.zst")
 
 
 class Part(msgspec.Struct, frozen=True, kw_only=True):
@@ -138,7 +139,7 @@ def part_name(number: int, run: str) -> str:
 
     `run` is eight hex digits that identify the attempt, so attempts never overwrite each other.
     """
-    return f"data-{number:05d}-{run}.zst"
+    return f"{PART_PREFIX}{number:05d}-{run}.zst"
 
 
 def is_part_name(object_name: str) -> bool:

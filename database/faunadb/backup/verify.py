@@ -19,6 +19,7 @@ from faunadb.backup.manifest import (
     EXPIRED,
     MANIFEST,
     MANIFEST_BYTES_MAX,
+    PART_PREFIX,
     STORED_BYTES_MAX,
     Manifest,
     Part,
@@ -137,6 +138,20 @@ def discard_unfinished(objects: ObjectStore, cluster_id: str, backup_id: str) ->
     for key in listed:
         objects.delete(key)
     return len(listed)
+
+
+def discard_unused_parts(objects: ObjectStore, manifest: Manifest) -> int:
+    """Delete the parts that other runs of a complete backup left, and return their number."""
+    folder = backup_folder(manifest.cluster_id, manifest.backup_id)
+    used = tuple(part.name for part in manifest.parts)  # also the prefixes of their damage records
+    unused = [
+        name
+        for name in object_names(objects, manifest.cluster_id, manifest.backup_id)
+        if PART_PREFIX in name and not name.startswith(used)
+    ]
+    for name in unused:
+        objects.delete(f"{folder}/{name}")
+    return len(unused)
 
 
 def _fetch(objects: ObjectStore, folder: str, part: Part) -> memoryview:

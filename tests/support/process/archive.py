@@ -70,6 +70,10 @@ class ArchiveProcess:
             os.kill(self._process.pid, number)
         return self._process.wait(60)
 
+    def send_signal(self, number: int) -> None:
+        assert self._process is not None
+        self._process.send_signal(number)
+
     def anonymous_bytes(self) -> int:
         """Return the resident memory of the process without mapped files."""
         assert self._process is not None

@@ -40,7 +40,9 @@ def seeded_standby(
 
 
 @contextlib.contextmanager
-def running_replayer(standby: Cluster, store: Store, *options: str) -> Iterator[None]:
+def running_replayer(
+    standby: Cluster, store: Store, *options: str
+) -> Iterator[subprocess.Popen[bytes]]:
     """Run `faunadb standby replay` from `store` to `standby`."""
     members = ",".join(f"{m.address.host}:{m.address.admin_port}" for m in standby.members)
     arguments = [
@@ -51,7 +53,7 @@ def running_replayer(standby: Cluster, store: Store, *options: str) -> Iterator[
         command = [*DIE_WITH_PARENT, *PROGRAM, *arguments, *options]
         process = subprocess.Popen(command, stdout=log, stderr=log, stdin=subprocess.DEVNULL)
     try:
-        yield
+        yield process
     finally:
         process.kill()
         process.wait()

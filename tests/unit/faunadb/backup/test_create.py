@@ -4,12 +4,13 @@ Wherever a run is killed, the backup is either complete or absent. A complete ba
 modified.
 """
 
-import asyncio
 import json
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext
 from pathlib import Path
 from random import Random
-from typing import Any
+from threading import Semaphore
+from typing import Any, cast
 
 import msgspec
 import pytest
@@ -19,7 +20,6 @@ from faunadb.backup.create import BackupContext, BackupOptions, Verify, make_bac
 from faunadb.backup.manifest import Manifest, Retention
 from faunadb.backup.progress import Progress
 from faunadb.backup.restore_point import RestoreQuery, select
-from faunadb.backup.snapshot_source import FetchedSnapshot
 from faunadb.backup.stores.object_store import (
     FolderObjectStore,
     ObjectMissing,
@@ -50,6 +50,7 @@ STATE = MemoryKeyValue()
 RECORD = apply_log(STATE, LOG)
 PAIRS = state_pairs(STATE)
 PART_BYTES = 1  # one part per batch of pairs
+REQUESTS_MAX = 100  # more than any run sends to the store
 FOLDER = f"{CLUSTER_ID}/b1"
 
 
@@ -174,45 +175,63 @@ def test_parts_of_an_earlier_attempt_are_deleted(copy: Path, tmp_path: Path) -> 
     assert 1 + result.parts == len(stored_keys(objects))
 
 
-def test_run_fails_if_a_concurrent_run_deleted_its_parts(copy: Path, tmp_path: Path) -> None:
-    """A pod on a partitioned node can finish just after its replacement has started over."""
-    store = FolderObjectStore(tmp_path / "store")
-
+def test_run_fails_if_its_parts_were_deleted(copy: Path, tmp_path: Path) -> None:
     class LateManifestStore(FolderObjectStore):
-        """A store that writes the manifest only after another run has started deleting parts."""
-
         def put_new(self, key: str, data: bytes | bytearray) -> None:
-            other = options(copy, tmp_path / "b")
-            with pytest.raises(Killed):
-                make_backup(other, context(CrashingObjectStore(tmp_path / "store", 3, after=True)))
+            discard(self, CLUSTER_ID, "b1")
             super().put_new(key, data)
 
-    with pytest.raises(Corrupt, match="another run"):
-        make_backup(options(copy, tmp_path / "a"), context(LateManifestStore(tmp_path / "store")))
+    store = LateManifestStore(tmp_path / "store")
+    with pytest.raises(Corrupt, match="was deleted"):
+        make_backup(options(copy, tmp_path), context(store))
 
     assert find_manifest(store, CLUSTER_ID, "b1") is None
 
 
-def test_overtaken_run_leaves_the_complete_backup_intact(copy: Path, tmp_path: Path) -> None:
-    """The slower run deletes only its own parts."""
+class SteppedRun:
+    """A backup in a thread, which can be paused before each request to the store."""
+
+    def __init__(self, pool: ThreadPoolExecutor, copy: Path, folder: Path, seed: int) -> None:
+        self._store = FolderObjectStore(folder / "store")
+        self._may_go, self._has_paused = Semaphore(0), Semaphore(0)
+        self.outcome = pool.submit(
+            make_backup, options(copy, folder, keep=True), context(cast("ObjectStore", self), seed)
+        )
+        self.outcome.add_done_callback(lambda _: self._has_paused.release())
+        self._has_paused.acquire()
+
+    def __getattr__(self, name: str) -> Any:
+        self._has_paused.release()
+        self._may_go.acquire()
+        return getattr(self._store, name)
+
+    def advance(self, requests: int) -> None:
+        for _ in range(requests):
+            if not self.outcome.done():
+                self._may_go.release()
+                self._has_paused.acquire()
+
+
+@pytest.mark.parametrize("second_requests", [3, 6, REQUESTS_MAX])
+@pytest.mark.parametrize("first_requests", range(2, 14))  # the first two look for a manifest
+def test_overlapping_runs_report_the_same_intact_backup(
+    copy: Path, tmp_path: Path, first_requests: int, second_requests: int
+) -> None:
+    """A pod on an unreachable node can continue at any time after its successor has started."""
+    with ThreadPoolExecutor(2) as pool:
+        first, second = (SteppedRun(pool, copy, tmp_path, seed) for seed in (1, 2))
+        first.advance(first_requests)
+        second.advance(second_requests)
+        first.advance(REQUESTS_MAX)
+        second.advance(REQUESTS_MAX)
+
     store = FolderObjectStore(tmp_path / "store")
-
-    class OvertakenSource(FileSnapshotSource):
-        """A source that lets another run complete while the snapshot is being fetched."""
-
-        async def fetch(self, folder: Path, progress: Progress) -> FetchedSnapshot:
-            other = options(copy, tmp_path / "b", part_bytes=1 << 30)
-            await asyncio.to_thread(make_backup, other, context(store, seed=4))
-            return await super().fetch(folder, progress)
-
-    slow = options(copy, tmp_path / "a", source=OvertakenSource(copy, RECORD))
-    with pytest.raises(Corrupt, match="another run"):
-        make_backup(slow, context(store))
-
     manifest = find_manifest(store, CLUSTER_ID, "b1")
     assert manifest is not None
     read_back(store, manifest, no_progress())
-    assert 1 + len(manifest.parts) == len(stored_keys(store))
+    assert manifest.parts == first.outcome.result().parts == second.outcome.result().parts
+    names = {"manifest.json", "keep", *(part.name for part in manifest.parts)}
+    assert {f"{FOLDER}/{name}" for name in names} == stored_keys(store)
 
 
 def test_listed_manifest_that_is_not_found_fails_the_run(copy: Path, tmp_path: Path) -> None:
