@@ -113,8 +113,13 @@ def test_members_and_archiver_run_with_the_template_and_sidecars(env: BackupEnv)
     path = f"/api/v1/namespaces/{NAMESPACE}/pods?labelSelector=fauna.dev/cluster=orders"
     path += ",!fauna.dev/backup"  # the pod of the base backup
     # The operator reads the archiver's report without waiting for its readiness probe.
+    # The pod that only checked the store may also still be terminating.
     Topology(env.database).await_true(
-        "ready pods", lambda: all(map(is_ready, env.cluster.api.items(path)))
+        "ready pods",
+        lambda: all(
+            is_ready(pod) and "deletionTimestamp" not in pod["metadata"]
+            for pod in env.cluster.api.items(path)
+        ),
     )
     pods = env.cluster.api.items(path)
 

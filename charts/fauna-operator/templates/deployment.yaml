@@ -88,7 +88,12 @@ spec:
         {{- with .Values.extraContainers }}{{ toYaml . | nindent 8 }}{{ end }}
       volumes: {{ toYaml .Values.extraVolumes | nindent 8 }}
       nodeSelector: {{ toYaml .Values.nodeSelector | nindent 8 }}
-      tolerations: {{ toYaml .Values.tolerations | nindent 8 }}
+      tolerations:
+        {{- with .Values.tolerations }}{{ toYaml . | nindent 8 }}{{ end }}
+        {{- /* Leave a failed node early. The Lease keeps a pod that is only cut off from acting. */}}
+        {{- range list "not-ready" "unreachable" }}
+        - {key: node.kubernetes.io/{{ . }}, operator: Exists, effect: NoExecute, tolerationSeconds: 15}
+        {{- end }}
       {{- with .Values.topologySpreadConstraints }}
       topologySpreadConstraints: {{ toYaml . | nindent 8 }}
       {{- end }}

@@ -9,12 +9,14 @@ import time
 from collections.abc import Iterable, Sequence
 
 from fauna_operator.clients.kube import KubernetesReader
+from fauna_operator.clients.lookups import is_exclusive
 from fauna_operator.errors import Refused
+from fauna_operator.model import names
 from fauna_operator.model.api.units import epoch
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.enums import ExternalReason, PodReason, Reason
 from fauna_operator.model.objects import Object, container_status
-from fauna_operator.model.problems import Problem, pod_problem
+from fauna_operator.model.problems import Problem, node_problem, pod_problem
 
 SLOW_START_S = 5.0
 PENDING_S_MAX = 15.0  # a pod that is Pending for longer is reported even without a known cause
@@ -52,7 +54,7 @@ async def diagnose_job(
             return Problem(
                 job["metadata"]["name"], PodReason.FAILED_CREATE, f"({event.get('note', '')})"
             )
-    return await diagnose_pod(kube, newest) if newest is not None else None
+    return await _diagnose_replaceable(kube, newest) if newest is not None else None
 
 
 async def diagnose_deployment(kube: KubernetesReader, deployment: Object) -> Problem | None:
@@ -66,15 +68,46 @@ async def diagnose_deployment(kube: KubernetesReader, deployment: Object) -> Pro
         return None
     labels = deployment["spec"]["selector"]["matchLabels"]
     pods = await kube.find("Pod", metadata["namespace"], labels)
-    return await diagnose_pod(kube, max(pods, key=_created)) if pods else None
+    return await _diagnose_replaceable(kube, max(pods, key=_created)) if pods else None
+
+
+async def _diagnose_replaceable(kube: KubernetesReader, pod: Object) -> Problem | None:
+    """Diagnose a pod of a Job or a Deployment, which a failed node can hold up in two ways."""
+    if problem := node_problem(pod, time.time()):
+        return problem
+    problem = await diagnose_pod(kube, pod)
+    if problem and pod.get("status", {}).get("phase") == "Pending" and _claims(pod):
+        return await _stranded_holder(kube, pod) or problem
+    return problem
+
+
+async def _stranded_holder(kube: KubernetesReader, pod: Object) -> Problem | None:
+    """Return the problem of a pod on a failed node that holds an exclusive volume of `pod`."""
+    namespace = pod["metadata"]["namespace"]
+    for other in await kube.find("Pod", namespace, {names.MANAGED_BY: names.OPERATOR}):
+        if problem := node_problem(other, time.time()):
+            for name in set(_claims(pod)) & set(_claims(other)):
+                if await is_exclusive(kube, namespace, name):
+                    return problem
+    return None
+
+
+def _claims(pod: Object) -> list[str]:
+    """Return the names of a pod's PVCs, including those that Kubernetes creates for it."""
+    return [
+        f"{pod['metadata']['name']}-{volume['name']}"
+        if "ephemeral" in volume
+        else volume["persistentVolumeClaim"]["claimName"]
+        for volume in pod.get("spec", {}).get("volumes", ())
+        if volume.keys() & {"ephemeral", "persistentVolumeClaim"}
+    ]
 
 
 async def _unbound_pvc(kube: KubernetesReader, pod: Object) -> Problem | None:
     """Return the provisioner's report on the first PVC of a pod that is not bound."""
     metadata = pod["metadata"]
-    for volume in pod["spec"].get("volumes", ()):
-        name = volume.get("persistentVolumeClaim", {}).get("claimName")
-        pvc = await kube.get("PersistentVolumeClaim", metadata["namespace"], name) if name else None
+    for name in _claims(pod):
+        pvc = await kube.get("PersistentVolumeClaim", metadata["namespace"], name)
         if pvc is None or pvc.get("status", {}).get("phase") != "Pending":
             continue
         # The WaitFor… events only say that the pod has no node, which has a cause of its own.

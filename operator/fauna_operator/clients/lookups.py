@@ -97,3 +97,9 @@ async def is_terminating(kube: KubernetesReader, namespace: str) -> bool:
     except Refused:
         return False
     return found is not None and "deletionTimestamp" in found["metadata"]
+
+
+async def is_exclusive(kube: KubernetesReader, namespace: str, pvc_name: str) -> bool:
+    """Return whether only one node at a time can write to a PVC. A missing one counts as such."""
+    pvc = await kube.get("PersistentVolumeClaim", namespace, pvc_name)
+    return "ReadWriteMany" not in (pvc or {}).get("spec", {}).get("accessModes", ())

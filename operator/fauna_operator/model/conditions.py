@@ -14,7 +14,9 @@ from fauna_operator.model.objects import Object
 ConditionState = tuple[ConditionStatus, AnyReason, str]  # the last is the message
 ConditionStates = dict[ConditionType, ConditionState]
 # The conditions of pods, Jobs and Deployments that the operator reads, besides Ready.
-KubernetesCondition = Literal["Complete", "Failed", "PodScheduled", "ReplicaFailure"]
+KubernetesCondition = Literal[
+    "Complete", "ContainersReady", "Failed", "PodScheduled", "Ready", "ReplicaFailure"
+]
 
 
 def condition_status(is_true: bool) -> ConditionStatus:  # noqa: FBT001 - a conversion

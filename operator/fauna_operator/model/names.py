@@ -40,6 +40,7 @@ RESTORE = f"{GROUP}/restore"
 PVC_UID = f"{GROUP}/pvc-uid"
 RECORD = f"{GROUP}/record"  # on a finished FaunaBackup: a copy of its status
 RESULT = f"{GROUP}/result"  # on a suspended Job: the termination message of its successful run
+MAY_OVERLAP = f"{GROUP}/may-overlap"  # on a Job whose work two pods can safely do at once
 RESIZE_ERROR = f"{GROUP}/resize-error"
 RESIZE_RETRY_AT = f"{GROUP}/resize-retry-at"
 DELETE_AFTER = f"{GROUP}/delete-after"

@@ -2,8 +2,12 @@
 
 Members, Jobs and the log archiver all report through `Problem`. This module derives it from a pod's
 status. `clients/diagnosis.py` adds the causes that Kubernetes records only in Events.
+
+A failed node is also recognized from its pods, because the operator may have no permission to read
+Nodes. Such a node may only be cut off, so that never proves that a pod has stopped.
 """
 
+import math
 from collections.abc import Mapping
 
 import msgspec
@@ -15,12 +19,20 @@ from fauna_operator.errors import (
     NotAllowed,
     OperatorError,
 )
+from fauna_operator.model.api.units import epoch
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.enums import AnyReason, ExternalReason, PodReason, Reason
-from fauna_operator.model.objects import CONTAINER, STARTING_REASONS, Object, container_status
+from fauna_operator.model.objects import (
+    CONTAINER,
+    STARTING_REASONS,
+    Object,
+    container_status,
+    termination,
+)
 from fauna_operator.model.results.failure import Failure, last_line
 
 DETAIL_CHARS_MAX = 400
+TERMINATION_REPORT_S_MAX = 10.0  # after the grace period, for a kubelet that works
 # Part of the API server's message. This rejection has the same status and reason as any other.
 QUOTA_EXCEEDED = "exceeded quota"
 # These do not clear until something is corrected. A pod that waits for a node or a volume may start
@@ -98,6 +110,39 @@ def pod_problem(pod: Object) -> Problem | None:
     containers.sort(key=lambda container: container.get("name") != CONTAINER)
     problem = next(filter(None, (_container_problem(pod, each) for each in containers)), None)
     return problem or _unready_sidecar(pod, containers)
+
+
+def may_be_running(pod: Object) -> bool:
+    """Return whether Kubernetes has not reported the end of the operator's container."""
+    has_ended = pod.get("status", {}).get("phase") in ("Succeeded", "Failed")
+    return not has_ended and not termination(pod)
+
+
+def stranded_at(pod: Object) -> float:
+    """Return the Unix time at which the end of a terminating pod is overdue, or infinity."""
+    deadline = pod["metadata"].get("deletionTimestamp")  # includes the grace period
+    if deadline and pod.get("spec", {}).get("nodeName") and may_be_running(pod):
+        return epoch(deadline) + TERMINATION_REPORT_S_MAX
+    return math.inf
+
+
+def node_problem(pod: Object, now: float) -> Problem | None:
+    """Return the node and the remedy if an unfinished pod's node has failed, and otherwise None."""
+    spec, status = pod.get("spec", {}), pod.get("status", {})
+    # When a node becomes NotReady, Kubernetes changes only the first of these conditions.
+    is_marked = (
+        find_condition(status, "Ready", "False")
+        and find_condition(status, "ContainersReady", "True")
+        and not spec.get("readinessGates")
+    )
+    if not (is_marked and may_be_running(pod)) and now < stranded_at(pod):
+        return None
+    node = spec["nodeName"]
+    detail = (
+        f"(it may still be running on node {node}; bring the node back, or power it off and run: "
+        f"kubectl taint node {node} node.kubernetes.io/out-of-service=nodeshutdown:NoExecute)"
+    )
+    return Problem(pod["metadata"]["name"], PodReason.NODE_UNREACHABLE, detail)
 
 
 def _unready_sidecar(pod: Object, containers: list[Object]) -> Problem | None:

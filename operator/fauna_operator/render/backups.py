@@ -28,6 +28,7 @@ from fauna_operator.render.workloads import (
     PodSettings,
     command_pod,
     job,
+    with_early_eviction,
 )
 
 SCRATCH = "/scratch"
@@ -36,7 +37,6 @@ FINISHED_JOB_TTL_S = 7 * 86_400  # long enough to read the result after an opera
 DELETE_JOB_S_MAX = 900  # the deadline of one Job; a failed Job is recreated
 EXPIRY_INTERVAL_S = 3_600
 MOVE_RETRY_S = 3_600  # Kubernetes then removes a failed Job, and the operator creates the next
-GRACE_S = 10
 ARCHIVE_CHECK_SHARE = 0.75  # of the timeout; the check ends before the Job's deadline fails it
 PREFER = {"PreferReplica": "follower", "Leader": "leader"}
 
@@ -98,6 +98,7 @@ def backup_job(backup: Backup, cluster: SourceCluster, remaining_s: float) -> Ma
         _metadata(backup, backup.backup_job_name, "backup"),
         pod,
         cluster,
+        may_overlap=True,
         backoff_limit=spec.backoff_limit,
         deadline_s=remaining_s,
     )
@@ -199,7 +200,17 @@ def _folder_job(
         [],
     )
     deadline_s = min(DELETE_JOB_S_MAX, seconds(backup.spec.timeout))
-    return _job(backup, metadata, pod, cluster, backoff_limit=BACKOFF_LIMIT, deadline_s=deadline_s)
+    # A late release would remove the marker of a backup that has been kept again since.
+    may_overlap = verb != "keep" or backup.spec.keep
+    return _job(
+        backup,
+        metadata,
+        pod,
+        cluster,
+        may_overlap=may_overlap,
+        backoff_limit=BACKOFF_LIMIT,
+        deadline_s=deadline_s,
+    )
 
 
 def expiry_job_name(desired: Desired) -> str:
@@ -222,6 +233,7 @@ def expiry_job(desired: Desired, cluster: SourceCluster, spared: Iterable[str]) 
         metadata,
         _store_pod(PodSettings.of_members(desired.spec), cluster.storage, args, [], []),
         cluster.pod_template,
+        may_overlap=True,
         deadline_s=DELETE_JOB_S_MAX,
         finished_ttl_s=EXPIRY_INTERVAL_S,
         permanent_exit_codes=[EX_USAGE],
@@ -242,6 +254,7 @@ def move_job(desired: Desired, identity: ClusterIdentity, storage: BackupStore) 
         metadata,
         _store_pod(settings, folder, args, [], []),
         pod_template(desired.spec, "backup"),
+        may_overlap=True,
         deadline_s=DELETE_JOB_S_MAX,
         finished_ttl_s=MOVE_RETRY_S,
         permanent_exit_codes=[EX_USAGE],
@@ -301,7 +314,7 @@ def _permanent_pod(desired: Desired, storage: BackupStore, args: list[str], role
         kind="archive",
         writes=role == BACKUP,
     )
-    return {**pod, "restartPolicy": "Always"}
+    return {**with_early_eviction(pod), "restartPolicy": "Always"}
 
 
 def _deployment(desired: Desired, name: str, component: str, pod: Manifest) -> Manifest:
@@ -310,7 +323,12 @@ def _deployment(desired: Desired, name: str, component: str, pod: Manifest) -> M
     spec = {
         "replicas": 1,
         "revisionHistoryLimit": 0,  # every change of the members creates a ReplicaSet
-        "strategy": {"type": "Recreate"},  # two archivers would store every entry twice
+        # Like Recreate, this stops the old pod first. It does not wait until that has terminated,
+        # which a pod on a dead node never does.
+        "strategy": {
+            "type": "RollingUpdate",
+            "rollingUpdate": {"maxSurge": 0, "maxUnavailable": 1},
+        },
         "selector": {"matchLabels": selected},
         "template": {"metadata": {"labels": labels}, "spec": pod},
     }
@@ -372,6 +390,7 @@ def _job(
     pod: Manifest,
     cluster: SourceCluster | None,
     *,
+    may_overlap: bool,
     backoff_limit: int,
     deadline_s: float,
 ) -> Manifest:
@@ -379,11 +398,12 @@ def _job(
         metadata,
         pod,
         _template(backup, cluster),
+        may_overlap=may_overlap,
         backoff_limit=backoff_limit,
         deadline_s=max(1, int(deadline_s)),
         finished_ttl_s=FINISHED_JOB_TTL_S,
         permanent_exit_codes=[EX_USAGE],
-        survives_disruption=True,  # also ensures that two pods never write the same backup
+        survives_disruption=True,
     )
 
 
@@ -409,5 +429,4 @@ def _store_pod(
         resources=job_resources(kind),
         volumes=volumes,
         mounts=mounts,
-        grace_s=GRACE_S,
     )

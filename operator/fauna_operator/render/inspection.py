@@ -32,4 +32,4 @@ def inspection_job(desired: Desired, pvc: Pvc) -> Manifest:
         "ownerReferences": [names.owner(desired, controller=True)],
     }
     template = pod_template(desired.spec, "restore")
-    return job(metadata, pod, template, finished_ttl_s=FINISHED_JOB_TTL_S)
+    return job(metadata, pod, template, may_overlap=False, finished_ttl_s=FINISHED_JOB_TTL_S)

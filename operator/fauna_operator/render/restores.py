@@ -263,6 +263,7 @@ def backup_check_job(desired: Desired, finished_ttl_s: int, *, role_only: bool) 
         metadata,
         pod,
         pod_template(spec, "restore"),
+        may_overlap=True,
         backoff_limit=0,  # the whole Job is repeated, so that each failure is reported at once
         deadline_s=whole_seconds(spec.bootstrap.timeout),
         finished_ttl_s=finished_ttl_s,
@@ -294,6 +295,7 @@ def _job(
         metadata,
         _pod(desired, job_spec.source, arguments, volume),
         pod_template(desired.spec, "restore"),
+        may_overlap="persistentVolumeClaim" not in volume,
         deadline_s=whole_seconds(job_spec.timeout),
         finished_ttl_s=job_spec.finished_ttl_s,
         permanent_exit_codes=PERMANENT_EXIT_CODES,

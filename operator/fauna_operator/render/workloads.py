@@ -11,12 +11,15 @@ volumes. A golden test pins every manifest.
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from fauna_operator.model import Spec
+from fauna_operator.model import Spec, names
 from fauna_operator.model.objects import CONTAINER, Manifest, Object
 from fauna_operator.render.customize import customize_workload
 from fauna_operator.render.security import container_security_context, pod_security_context
 
 BACKOFF_LIMIT = 3
+GRACE_S = 10
+NODE_FAILURE_TAINTS = ("node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable")
+NODE_FAILURE_TOLERATED_S = 15  # Kubernetes' default is 300
 
 
 class PodSettings(NamedTuple):
@@ -39,12 +42,9 @@ def command_pod(
     resources: Manifest,
     volumes: Sequence[Manifest],
     mounts: Sequence[Manifest],
-    grace_s: int | None = None,
+    grace_s: int = GRACE_S,
 ) -> Manifest:
-    """Return the `spec` of a pod that runs `faunadb ARGS` once.
-
-    A `grace_s` of None selects the default of Kubernetes.
-    """
+    """Return the `spec` of a pod that runs `faunadb ARGS` once."""
     container = {
         "name": CONTAINER,
         "image": settings.image,
@@ -65,9 +65,18 @@ def command_pod(
     }
     if settings.pull_secrets:
         spec["imagePullSecrets"] = [{"name": name} for name in settings.pull_secrets]
-    if grace_s is not None:
-        spec["terminationGracePeriodSeconds"] = grace_s
+    spec["terminationGracePeriodSeconds"] = grace_s
     return spec
+
+
+def with_early_eviction(pod: Manifest) -> Manifest:
+    """Return the `spec` of a pod that Kubernetes evicts soon after its node has failed.
+
+    The node may only be cut off, so the pod must be safe to run beside its successor.
+    """
+    brief = {"effect": "NoExecute", "tolerationSeconds": NODE_FAILURE_TOLERATED_S}
+    tolerations = [{"key": key, "operator": "Exists", **brief} for key in NODE_FAILURE_TAINTS]
+    return {**pod, "tolerations": tolerations}
 
 
 def job(
@@ -75,6 +84,7 @@ def job(
     pod: Manifest,
     template: Object,
     *,
+    may_overlap: bool,
     backoff_limit: int = BACKOFF_LIMIT,
     deadline_s: int | None = None,
     finished_ttl_s: int | None = None,
@@ -86,7 +96,13 @@ def job(
     The pods get the labels in `metadata`. A duration of None is unlimited. An exit with one of
     `permanent_exit_codes` fails the Job without a retry. If it `survives_disruption`, an evicted
     pod does not count as a failure, and is replaced only after it has terminated.
+
+    `may_overlap` declares that a pod on an unreachable node does no damage if it continues at any
+    later time. The Job controller then deletes the Job, and its owner must create it again.
     """
+    if may_overlap:
+        annotations = {**metadata.get("annotations", {}), names.MAY_OVERLAP: "true"}
+        metadata, pod = {**metadata, "annotations": annotations}, with_early_eviction(pod)
     rules: list[Manifest] = []
     if permanent_exit_codes:
         codes = {"containerName": CONTAINER, "operator": "In", "values": list(permanent_exit_codes)}

@@ -10,11 +10,11 @@ from fauna_operator.controllers.archive.model import Observation
 from fauna_operator.controllers.job.observe import read_job
 from fauna_operator.errors import OperatorError, Refused
 from fauna_operator.model.api.units import epoch
-from fauna_operator.model.enums import BackupPhase
+from fauna_operator.model.enums import BackupPhase, PodReason
 from fauna_operator.render.backups import EXPIRY_INTERVAL_S, expiry_job, expiry_job_name
 from fauna_operator.runtime.writer import ResourceWriter
 
-CHECK_INTERVAL_S = 600.0
+CHECK_INTERVAL_S = 600.0  # An unfinished Job is checked in every reconcile, as it may be stranded.
 
 
 class BackupExpiry:
@@ -35,7 +35,8 @@ class BackupExpiry:
             self._error = ""
         elif _may_run(observed) and not 0 <= now - self._checked_at < CHECK_INTERVAL_S:
             try:
-                await self._ensure_job(writer, observed)
+                if not await self._ensure_job(writer, observed):
+                    return self._error
             except Refused as refused:
                 self._error = str(refused)
             except OperatorError:  # The next reconcile tries again.
@@ -43,8 +44,8 @@ class BackupExpiry:
             self._checked_at = now
         return self._error
 
-    async def _ensure_job(self, writer: ResourceWriter, observed: Observation) -> None:
-        """Create the Job, or record the outcome of an existing one."""
+    async def _ensure_job(self, writer: ResourceWriter, observed: Observation) -> bool:
+        """Create the Job, or record the outcome of an existing one. Return whether it has ended."""
         desired = observed.desired
         job = await read_job(self._kube, desired.namespace, expiry_job_name(desired), desired.name)
         if job is None:
@@ -55,6 +56,9 @@ class BackupExpiry:
             self._error = f"Job {job.name}: {job.message or job.reason}"
         elif job.state == "Complete":
             self._error = ""
+        elif job.cause == PodReason.NODE_UNREACHABLE:
+            self._error = str(job.problem)
+        return job is not None and job.state != "Running"
 
 
 def _may_run(observed: Observation) -> bool:

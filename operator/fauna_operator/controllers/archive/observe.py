@@ -8,6 +8,7 @@ from fauna_operator import pki
 from fauna_operator.clients.archiver_api import ReadReport, find_report
 from fauna_operator.clients.diagnosis import diagnose_deployment
 from fauna_operator.clients.kube import KubernetesReader
+from fauna_operator.clients.lookups import is_exclusive
 from fauna_operator.controllers.archive.model import Observation
 from fauna_operator.errors import Refused, Unreachable
 from fauna_operator.model import Certificate, Desired, names
@@ -91,8 +92,7 @@ async def _is_store_exclusive(
 ) -> bool:
     if source.storage is None or not source.storage.pvc_name:
         return False
-    pvc = await kube.get("PersistentVolumeClaim", namespace, source.storage.pvc_name)
-    return "ReadWriteMany" not in (pvc or {}).get("spec", {}).get("accessModes", ())
+    return await is_exclusive(kube, namespace, source.storage.pvc_name)
 
 
 def _if_owned(deployment: Object | None, desired: Desired) -> Object | None:

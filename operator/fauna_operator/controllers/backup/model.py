@@ -7,6 +7,7 @@ from fauna_operator.model.actions import Blocked, Create, Delete
 from fauna_operator.model.api.backup import Record, RecordedRetention
 from fauna_operator.model.api.stores import BackupStore
 from fauna_operator.model.backups import SourceCluster
+from fauna_operator.model.objects import Object
 
 
 class Observation(msgspec.Struct, frozen=True):
@@ -20,7 +21,7 @@ class Observation(msgspec.Struct, frozen=True):
     retention: RecordedRetention | None = None  # read only until the backup starts
     # Jobs of an earlier FaunaBackup of this name that the garbage collector will never delete.
     orphaned_jobs: tuple[Job, ...] = ()
-    active_pods: int = 0  # unfinished backup pods, even if their Job has been deleted
+    active_pods: tuple[Object, ...] = ()  # unfinished backup pods, even of a deleted Job
     running_backups: tuple[str, ...] = ()  # other running FaunaBackups of this cluster
     restores: tuple[str, ...] = ()  # "Kind name" of the resources that are restoring this backup
     missing: str = ""  # a message if a Secret or PVC that the Jobs need is missing

@@ -34,6 +34,7 @@ from fauna_operator.model.backups import KIND, PENDING, Backup, SourceCluster
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.enums import BackupPhase
 from fauna_operator.model.objects import Object, termination
+from fauna_operator.model.problems import may_be_running
 from fauna_operator.model.restores import BackupInUse, backup_in_use
 from fauna_operator.model.results.failure import Failure
 from fauna_operator.policy import OperatorPolicy
@@ -78,7 +79,11 @@ async def observe(kube: KubernetesReader, resource: Object, policy: OperatorPoli
         orphaned_jobs=_orphaned_jobs(
             backup, backup_job.result(), deletion.result(), keeping.result()
         ),
-        active_pods=_count_active_pods(pods.result()),
+        active_pods=tuple(
+            pod
+            for pod in pods.result()
+            if is_managed(pod, names.COMPONENT, "backup") and may_be_running(pod)
+        ),
         running_backups=running_backups.result(),
         restores=restores.result(),
         missing=missing,
@@ -215,13 +220,3 @@ async def _read_retention(
     with suppress(InvalidSchedule):
         run_time = iso(at) if CronSchedule(spec.schedule, spec.time_zone).last(at) == at else ""
     return RecordedRetention(name, run_time, spec.retention.keep_last, spec.retention.max_age)
-
-
-def _count_active_pods(pods: Sequence[Object]) -> int:
-    """Count the pods that may still be writing backup data."""
-    return sum(
-        is_managed(pod, names.COMPONENT, "backup")
-        and pod.get("status", {}).get("phase") not in ("Succeeded", "Failed")
-        and not termination(pod)
-        for pod in pods
-    )

@@ -47,6 +47,7 @@ from fauna_operator.model.backups import (
 )
 from fauna_operator.model.enums import AnyReason, BackupPhase, Reason
 from fauna_operator.model.limits import truncated
+from fauna_operator.model.problems import node_problem, stranded_at
 from fauna_operator.model.references import store_not_found
 from fauna_operator.model.results.jobs import BackupResult, KeepResult
 from fauna_operator.policy import OperatorPolicy
@@ -168,12 +169,7 @@ def stop_job_when_deleted(view: View) -> RuleResult:
     job = view.observed.job
     if job is not None and not job.deleting and job.state == "Running":
         return (_delete(job, "the backup is being deleted"),)
-    if view.observed.active_pods:
-        return _wait(
-            Reason.DELETING,
-            f"{view.observed.active_pods} pods of {view.backup.backup_job_name} are terminating",
-        )
-    return None
+    return _wait_for_pods(view, Reason.DELETING) if view.observed.active_pods else None
 
 
 def ensure_finalizer(view: View) -> RuleResult:
@@ -434,11 +430,8 @@ def ensure_job(view: View) -> RuleResult:
         return (_failed(view, f"did not finish within {spec.timeout}"),)
     if observed.cluster is None:
         return (_failed(view, f"FaunaCluster {spec.cluster_ref.name} was deleted"),)
-    if observed.active_pods:  # left over from a deleted Job
-        return _wait(
-            BackupPhase.RUNNING,
-            f"{observed.active_pods} pods of {view.backup.backup_job_name} are terminating",
-        )
+    if any(view.now < stranded_at(pod) for pod in observed.active_pods):  # of a deleted Job
+        return _wait_for_pods(view, BackupPhase.RUNNING)
     return (Create(backup_job(view.backup, observed.cluster, view.remaining_s)),)
 
 
@@ -556,6 +549,14 @@ def _wait_for_job(job: Job, reason: AnyReason, activity: str) -> Blocked:
     if job.problem is not None:
         return _wait(job.problem.reason, str(job.problem))
     return _wait(reason, f"Job {job.name} is {activity}")
+
+
+def _wait_for_pods(view: View, reason: AnyReason) -> Blocked:
+    pods = view.observed.active_pods
+    for pod in pods:
+        if problem := node_problem(pod, view.now):
+            return _wait(problem.reason, str(problem))
+    return _wait(reason, f"{len(pods)} pods of {view.backup.backup_job_name} are terminating")
 
 
 def _failed(view: View, why: str) -> PersistRecord:

@@ -12,13 +12,14 @@ such a pod:
 Kubernetes stops native sidecars (init containers with `restartPolicy: Always`) by itself.
 """
 
-from collections.abc import Iterable
+import math
+from collections.abc import Iterable, Sequence
 
 from fauna_operator.model import names
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.objects import CONTAINER, Manifest, Object, container_status, termination
 from fauna_operator.model.observed import JobState
-from fauna_operator.model.problems import Problem, pod_problem
+from fauna_operator.model.problems import Problem, pod_problem, stranded_at
 
 
 def job_pods(job: Object, pods: Iterable[Object]) -> list[Object]:
@@ -84,6 +85,19 @@ def cleanup(job: Object, pods: Iterable[Object]) -> list[Manifest]:
         for pod in held
         if pod["status"].get("phase") != "Failed" and pod["spec"].get("activeDeadlineSeconds") != 1
     ]
+
+
+def replacement_time(job: Object, pods: Sequence[Object]) -> float:
+    """Return the Unix time at which to replace a Job whose pod does not terminate, or infinity.
+
+    Kubernetes replaces the pod of a Job with a failure policy only after its kubelet has reported
+    its end, even if the pod is deleted by force.
+    """
+    metadata = job["metadata"]
+    is_running = job_state(job, pods) == "Running" and "deletionTimestamp" not in metadata
+    if not is_running or names.MAY_OVERLAP not in metadata.get("annotations", {}):
+        return math.inf
+    return min(map(stranded_at, job_pods(job, pods)), default=math.inf)
 
 
 def _has_unfinished_sidecar(pod: Object) -> bool:

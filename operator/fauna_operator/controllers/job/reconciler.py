@@ -1,8 +1,11 @@
 """The reconciler of one of the operator's Jobs. It runs whenever a pod of the Job changes."""
 
 import logging
+import math
+import time
 
-from fauna_operator.controllers.job.outcome import cleanup
+from fauna_operator.controllers.job.observe import parse_job
+from fauna_operator.controllers.job.outcome import cleanup, replacement_time
 from fauna_operator.model import names
 from fauna_operator.render.ownership import has_operator_owner
 from fauna_operator.runtime.reconciler import Reconciler
@@ -11,10 +14,10 @@ log = logging.getLogger(__name__)
 
 
 class JobReconciler(Reconciler):
-    """Ends the pods of a Job in which only sidecars are still running."""
+    """Ends the pods of a Job in which only sidecars are still running, and stranded Jobs."""
 
     async def reconcile(self) -> float | None:
-        """Apply the patches of `cleanup`. Returns None, because only pod events need a response."""
+        """Return the seconds until a terminating pod counts as stranded, or None if none will."""
         job = await self._kube.get("Job", self._namespace, self._name)
         if job is None or not has_operator_owner(job):
             return None
@@ -23,4 +26,8 @@ class JobReconciler(Reconciler):
             target = patch["kind"], self._namespace, patch["metadata"]["name"]
             log.info("%s %s/%s: the work has ended; stopping its sidecars", *target)
             await self._writer_for(job).patch(patch)
-        return None
+        remaining_s = replacement_time(job, pods) - time.time()
+        if remaining_s <= 0:
+            log.warning("Job %s/%s: its pod's node is unreachable; replacing the Job", *self._key)
+            await self._writer_for(job).delete("Job", parse_job(job, pods))
+        return remaining_s if 0 < remaining_s < math.inf else None

@@ -234,6 +234,7 @@ class PodReason(StrEnum):
 
     # From the operator, where Kubernetes gives no reason
     CONTAINER_FAILED = "ContainerFailed"  # exited with an error, and was not restarted
+    NODE_UNREACHABLE = "NodeUnreachable"
     SIDECAR_NOT_READY = "SidecarNotReady"
 
 

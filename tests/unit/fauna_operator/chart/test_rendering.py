@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from devcluster.tool_versions import KUBERNETES_VERSION
+from fauna_operator.render.workloads import with_early_eviction
 from support.chart import (
     CHART,
     MONITORING,
@@ -237,7 +238,9 @@ def test_scheduling_values_and_metadata_reach_the_pod() -> None:
     )
     spec = pod(found)
     assert {"disk": "fast"} == spec["nodeSelector"]
-    assert [{"key": "a", "operator": "Exists"}] == spec["tolerations"]
+    assert [{"key": "a", "operator": "Exists"}, *with_early_eviction({})["tolerations"]] == spec[
+        "tolerations"
+    ]
     assert ["high", [{"name": "registry"}]] == [
         spec["priorityClassName"],
         spec["imagePullSecrets"],

@@ -11,6 +11,7 @@ from fauna_operator.model.objects import container_spec
 from fauna_operator.render import template_hash
 from fauna_operator.render.customize import ID_FIELDS, KINDS, template_error
 from fauna_operator.render.listing import listing_pod
+from fauna_operator.render.workloads import with_early_eviction
 from support.chart import ROOT
 from support.k8s import fake_cluster
 from support.k8s.rendered_pods import cluster, first_step, pods
@@ -81,9 +82,12 @@ def test_every_pod_follows_the_scheduling_settings() -> None:
         "priorityClassName": "high",
     }
     listing = listing_pod(desired_of(cluster(scheduling=scheduling)).spec, [], 60)
+    brief = with_early_eviction({})["tolerations"]
 
     for name, pod in {**pods(scheduling=scheduling), "listing": listing}.items():
-        assert scheduling == {field: pod["spec"].get(field) for field in scheduling}, name
+        own = [] if name in ("member", "restore", "inspect", "listing") else brief
+        expected = {**scheduling, "tolerations": [*own, *scheduling["tolerations"]]}
+        assert expected == {field: pod["spec"].get(field) for field in scheduling}, name
 
 
 def test_null_group_counts_as_no_group() -> None:

@@ -1,11 +1,11 @@
-encrypted: {archive: a4defb364ddc, backup: 7a1c590ba7ac, delete: c744ddc47308, inspect: 7d67a157ff46,
-  listing: a72b1d57994a, restore: f5e529c43c05, validate: c249b14b5d29}
+encrypted: {archive: 019c806fed50, backup: 597317c089a6, delete: e44995db3c43, inspect: a1485c007b3d,
+  listing: a72b1d57994a, restore: dfe1bd61e8f6, validate: 90f7ad29b107}
 minimal:
   archive:
     apiVersion: apps/v1
     kind: Deployment
     metadata:
-      annotations: {fauna.dev/template-hash: f825840b4da9}
+      annotations: {fauna.dev/template-hash: 02afe40b56a6}
       labels: {app.kubernetes.io/managed-by: fauna-operator, fauna.dev/cluster: orders, fauna.dev/component: archive}
       name: orders-archive
       namespace: default
@@ -16,10 +16,12 @@ minimal:
       revisionHistoryLimit: 0
       selector:
         matchLabels: {fauna.dev/cluster: orders, fauna.dev/component: archive}
-      strategy: {type: Recreate}
+      strategy:
+        rollingUpdate: {maxSurge: 0, maxUnavailable: 1}
+        type: RollingUpdate
       template:
         metadata:
-          annotations: {fauna.dev/template-hash: f825840b4da9}
+          annotations: {fauna.dev/template-hash: 02afe40b56a6}
           labels: {app.kubernetes.io/managed-by: fauna-operator, fauna.dev/cluster: orders, fauna.dev/component: archive}
         spec:
           automountServiceAccountToken: false
@@ -58,6 +60,9 @@ minimal:
             runAsUser: 65532
             seccompProfile: {type: RuntimeDefault}
           terminationGracePeriodSeconds: 10
+          tolerations:
+          - {effect: NoExecute, key: node.kubernetes.io/not-ready, operator: Exists, tolerationSeconds: 15}
+          - {effect: NoExecute, key: node.kubernetes.io/unreachable, operator: Exists, tolerationSeconds: 15}
           volumes:
           - name: tls
             secret: {defaultMode: 288, secretName: orders-backup-tls}
@@ -67,7 +72,7 @@ minimal:
     apiVersion: batch/v1
     kind: Job
     metadata:
-      annotations: {fauna.dev/template-hash: 42b20ae62c78}
+      annotations: {fauna.dev/may-overlap: 'true', fauna.dev/template-hash: 9234df8eb02d}
       labels: {app.kubernetes.io/managed-by: fauna-operator, fauna.dev/backup: one, fauna.dev/cluster: orders,
         fauna.dev/component: backup}
       name: one-backup
@@ -139,6 +144,9 @@ minimal:
             runAsUser: 65532
             seccompProfile: {type: RuntimeDefault}
           terminationGracePeriodSeconds: 10
+          tolerations:
+          - {effect: NoExecute, key: node.kubernetes.io/not-ready, operator: Exists, tolerationSeconds: 15}
+          - {effect: NoExecute, key: node.kubernetes.io/unreachable, operator: Exists, tolerationSeconds: 15}
           volumes:
           - name: tls
             secret: {defaultMode: 288, secretName: orders-backup-tls}
@@ -153,7 +161,7 @@ minimal:
     apiVersion: batch/v1
     kind: Job
     metadata:
-      annotations: {fauna.dev/template-hash: ccfbade9fe1a}
+      annotations: {fauna.dev/may-overlap: 'true', fauna.dev/template-hash: 4a72ffe97503}
       labels: {app.kubernetes.io/managed-by: fauna-operator, fauna.dev/backup: one, fauna.dev/cluster: orders,
         fauna.dev/component: delete}
       name: one-delete
@@ -208,6 +216,9 @@ minimal:
             runAsUser: 65532
             seccompProfile: {type: RuntimeDefault}
           terminationGracePeriodSeconds: 10
+          tolerations:
+          - {effect: NoExecute, key: node.kubernetes.io/not-ready, operator: Exists, tolerationSeconds: 15}
+          - {effect: NoExecute, key: node.kubernetes.io/unreachable, operator: Exists, tolerationSeconds: 15}
           volumes:
           - name: store
             secret: {defaultMode: 288, secretName: s3}
@@ -218,7 +229,7 @@ minimal:
     apiVersion: batch/v1
     kind: Job
     metadata:
-      annotations: {fauna.dev/pvc-uid: pvc, fauna.dev/template-hash: 2ddd67d071d6}
+      annotations: {fauna.dev/pvc-uid: pvc, fauna.dev/template-hash: 8154bbb375ac}
       labels: {app.kubernetes.io/managed-by: fauna-operator, fauna.dev/cluster: orders, fauna.dev/component: inspect}
       name: orders-inspect-48c268cd
       namespace: default
@@ -256,6 +267,7 @@ minimal:
             runAsNonRoot: true
             runAsUser: 65532
             seccompProfile: {type: RuntimeDefault}
+          terminationGracePeriodSeconds: 10
           volumes:
           - name: data
             persistentVolumeClaim: {claimName: data-orders-1, readOnly: false}
@@ -299,7 +311,7 @@ minimal:
     apiVersion: batch/v1
     kind: Job
     metadata:
-      annotations: {fauna.dev/pvc-uid: pvc, fauna.dev/template-hash: 43fb65a0936c}
+      annotations: {fauna.dev/pvc-uid: pvc, fauna.dev/template-hash: 38c0e5ac39aa}
       labels: {app.kubernetes.io/managed-by: fauna-operator, fauna.dev/cluster: orders, fauna.dev/component: restore}
       name: r
       namespace: default
@@ -348,6 +360,7 @@ minimal:
             runAsNonRoot: true
             runAsUser: 65532
             seccompProfile: {type: RuntimeDefault}
+          terminationGracePeriodSeconds: 10
           volumes:
           - name: data
             persistentVolumeClaim: {claimName: data-orders-1}
@@ -357,7 +370,7 @@ minimal:
     apiVersion: batch/v1
     kind: Job
     metadata:
-      annotations: {fauna.dev/pvc-uid: pvc, fauna.dev/template-hash: e2a76f26b845}
+      annotations: {fauna.dev/may-overlap: 'true', fauna.dev/pvc-uid: pvc, fauna.dev/template-hash: 6cdd5a6bfe7e}
       labels: {app.kubernetes.io/managed-by: fauna-operator, fauna.dev/cluster: orders, fauna.dev/component: restore}
       name: r
       namespace: default
@@ -406,14 +419,18 @@ minimal:
             runAsNonRoot: true
             runAsUser: 65532
             seccompProfile: {type: RuntimeDefault}
+          terminationGracePeriodSeconds: 10
+          tolerations:
+          - {effect: NoExecute, key: node.kubernetes.io/not-ready, operator: Exists, tolerationSeconds: 15}
+          - {effect: NoExecute, key: node.kubernetes.io/unreachable, operator: Exists, tolerationSeconds: 15}
           volumes:
           - emptyDir: {sizeLimit: 64Mi}
             name: data
           - emptyDir: {sizeLimit: 256Mi}
             name: tmp
-scheduled: {archive: 12efedcc28a3, backup: 78536764d127, delete: 738c59335b83, inspect: 24391f68a4b9,
-  listing: 47bf0e1776b4, restore: 7a16c99362f4, validate: 3fa569884d0b}
-templated: {archive: bbc827899d61, backup: 171b0ad99d27, delete: 8004d6b53c41, inspect: 4bb1e5e5b59a,
-  listing: 09bc72ad3d79, restore: 49bd270e855d, validate: 9f886811fec2}
-volume: {archive: 10743df25ea8, backup: e135709cbe0f, delete: 160b7bf5bbf0, inspect: 7d67a157ff46, listing: ce9c5ed329cf,
-  restore: 693495146cf6, validate: d29ced93b605}
+scheduled: {archive: bf3bb6e63425, backup: 57f5201afd2d, delete: 8941f6d8708b, inspect: 12a1b4e2ba8b,
+  listing: 47bf0e1776b4, restore: 20a4a50d16b1, validate: 3c1abc5bf3df}
+templated: {archive: edb77dbc8c82, backup: d54bfbbfa8f3, delete: 9ada2b803880, inspect: c25679e82985,
+  listing: 09bc72ad3d79, restore: ac18a9dc0ef7, validate: 7ec37f56aaf6}
+volume: {archive: 1947664bfe89, backup: e9f9395c095d, delete: e243d21225f5, inspect: a1485c007b3d, listing: ce9c5ed329cf,
+  restore: 0c6546e71846, validate: c8cc1d18b3fd}

@@ -89,3 +89,13 @@ def test_failure_is_in_the_status_until_a_later_job_succeeds() -> None:
 
     run_job(cluster, fails=False)
     assert "ExpiryFailed" != health()["reason"]
+
+
+def test_unfinished_job_that_is_deleted_is_created_again_at_once() -> None:
+    cluster = an_hour_later()
+    cluster.reconcile()
+    cluster.env.remove(*JOB)
+
+    cluster.reconcile()
+
+    assert JOB in cluster.env.objects

@@ -89,7 +89,7 @@
   actions: [create Job one-backup]
 - name: waits for the running pod of a deleted Job
   started_s: 5
-  observed: {active_pods: 1}
+  observed: {active_pods: [{metadata: {}}]}
   blocked: Running
 - name: fails when the cluster is deleted before the Job exists
   started_s: 5
@@ -145,7 +145,7 @@
 - name: deletion - waits for the backup pod to terminate
   started_s: 5
   deleted_s: 1
-  observed: {active_pods: 1}
+  observed: {active_pods: [{metadata: {}}]}
   blocked: Deleting
 - name: deletion - a Job deletes the data even without the cluster
   started_s: 5
