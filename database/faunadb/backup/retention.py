@@ -63,7 +63,10 @@ def expire(
         folder = backup_folder(cluster_id, backup_id)
         marker = f"{folder}/{EXPIRED}"
         was_interrupted = f"{folder}/{MANIFEST}" not in sizes and backup_id not in spared
-        since_s = _marked_since_s(objects, marker) if marker in sizes else None
+        try:
+            since_s = _marked_since_s(objects, marker) if marker in sizes else None
+        except ObjectMissing:
+            continue  # Another process has deleted or kept the backup since the listing.
         if backup_id not in due and not was_interrupted:
             objects.delete(marker)
         elif since_s is not None and now_s - since_s >= GRACE_S:
@@ -118,6 +121,6 @@ def _marked_backups(keys: Collection[str]) -> Iterator[str]:
 
 def _marked_since_s(objects: ObjectStore, marker: str) -> float | None:
     """Return the Unix time in a marker, or None if it is unreadable and has to be written again."""
-    with suppress(Corrupt, ObjectMissing, ValueError):
+    with suppress(Corrupt, ValueError):
         return parse_time(bytes(objects.get(marker, MARKER_BYTES_MAX)).decode()) / 1e6
     return None
