@@ -71,6 +71,7 @@ nav:
           - how-to/databases.md
           - how-to/limit-tenants.md
           - how-to/declare-database.md
+          - how-to/other-namespaces.md
           - how-to/import.md
           - how-to/export.md
           - how-to/migrate-from-fauna.md

@@ -16,6 +16,7 @@ from devcluster.paths import REPOSITORY
 pytestmark = pytest.mark.e2e
 
 PAGE = (REPOSITORY / "docs/how-to/declare-database.md").read_text()
+COPY_PAGE = (REPOSITORY / "docs/how-to/other-namespaces.md").read_text()
 TIMEOUT_S = 400.0
 # An application that knows only the Secret: its environment and the mounted CA certificate.
 APPLICATION = """
@@ -51,7 +52,9 @@ def run_commands(database: Database, folder: Path, commands: str) -> str:
     return result.stdout
 
 
-def run_application(database: Database, queries: list[tuple[str, str]]) -> list[str]:
+def run_application(
+    database: Database, namespace: str, queries: list[tuple[str, str]]
+) -> list[str]:
     """Run (secret, FQL) pairs in a pod, and return each result or error code.
 
     The secret "" stands for the one in the pod's environment.
@@ -71,9 +74,9 @@ def run_application(database: Database, queries: list[tuple[str, str]]) -> list[
         "volumes": [{"name": "key", "secret": {"secretName": "shop-storefront"}}],
         "securityContext": member["spec"]["securityContext"],
     }
-    metadata = {"name": "application", "namespace": database.namespace}
+    metadata = {"name": "application", "namespace": namespace}
     database.cluster.apply({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec})
-    where = ("pod/application", "-n", database.namespace)
+    where = ("pod/application", "-n", namespace)
     ended = ("--for=jsonpath={.status.containerStatuses[0].state.terminated}", "--timeout=5m")
     database.cluster.kubectl("wait", *where, *ended, seconds_max=TIMEOUT_S)
     return database.cluster.kubectl("logs", *where).splitlines()
@@ -97,9 +100,19 @@ def test_guide_gives_an_application_a_working_key(installed: Database, tmp_path:
     assert first_secret != storefront_secret(installed)
     assert ["tea", "permission_denied", "3"] == run_application(
         installed,
+        installed.namespace,
         [
             ("", 'Product.create({ name: "tea", price: 3 }).name'),
             ("", "Product.all().first()!.delete()"),
             (first_secret, 'Product.byName("tea").first()!.price'),  # valid during the overlap
         ],
     )
+
+    web = f"{installed.namespace}-web"
+    [copy] = re.findall(r"```sh\n(.*?)```", COPY_PAGE, re.DOTALL)
+    installed.cluster.make_namespace(web)
+    try:
+        run_commands(installed, tmp_path, copy.replace("-n web", f"-n {web}"))
+        assert ["1"] == run_application(installed, web, [("", "Product.all().count()")])
+    finally:
+        installed.cluster.kubectl("delete", "namespace", web, "--wait=false")
