@@ -176,6 +176,16 @@ spec:
                     pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                     maxLength: 253
                     minLength: 1
+                  volumeAttributesClassName:
+                    description: >-
+                      The VolumeAttributesClass of the volumes, which sets parameters such as
+                      their IOPS. A change modifies the existing volumes in place. If omitted,
+                      they keep their class. It requires Kubernetes 1.34 and a CSI driver that
+                      can modify volumes.
+                    type: string
+                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                    maxLength: 253
+                    minLength: 1
                   quarantinePeriod:
                     description: >-
                       How long the PVC of a removed member is kept before the operator deletes
@@ -1241,6 +1251,16 @@ spec:
                         type: boolean
                         default: false
                     default: {}
+                  scratchVolume:
+                    description: >-
+                      Where a backup holds its unencrypted copy of the data. `EmptyDir` is the
+                      disk of the node. `StorageClass` is a temporary PVC with the classes in
+                      `spec.storage`.
+                    type: string
+                    enum:
+                    - EmptyDir
+                    - StorageClass
+                    default: EmptyDir
                 x-kubernetes-validations:
                 - rule: >-
                     !has(self.archive) || !self.archive.enabled || has(self.storeRef)

@@ -1,7 +1,8 @@
-"""Volume expansion on a real API server, which enforces the StorageClass's setting."""
+"""Volume expansion, attributes classes and scratch volumes on a real API server."""
 
 import json
 from collections.abc import Callable, Iterator
+from pathlib import Path
 
 import pytest
 
@@ -9,6 +10,8 @@ from devcluster import deploy
 from devcluster.api import Json
 from devcluster.commands import wait_for
 from devcluster.deploy import Database
+from support.e2e.backups import STORE_REF, BackupEnv, backup_store, take_retained_backup
+from support.e2e.topology import Topology, pod_uids
 
 pytestmark = [pytest.mark.e2e, pytest.mark.extended]
 
@@ -66,3 +69,43 @@ def test_volume_expands_only_if_storage_class_allows_it(
     )
     claim = installed.cluster.api.get(f"{claims}/data-{installed.name}-1")
     assert "3Gi" == claim["status"]["capacity"]["storage"]
+
+
+def test_scratch_and_member_volumes_get_the_classes_of_the_spec(
+    installed: Database, tmp_path: Path
+) -> None:
+    """The test cluster has no CSI driver, so an attributes class never takes effect."""
+    cluster, topology = installed.cluster, Topology(installed)
+    claims = f"/api/v1/namespaces/{installed.namespace}/persistentvolumeclaims"
+
+    def scratch(backup: str) -> list[Json]:
+        found = cluster.api.items(f"{claims}?labelSelector=fauna.dev/component=scratch")
+        return [each["spec"] for each in found if each["metadata"]["name"].startswith(backup)]
+
+    with backup_store(cluster, installed.namespace, tmp_path) as server:
+        storage = {"size": "256Mi", "storageClassName": "fauna-local-capped"}  # not the default
+        backup = {**STORE_REF, "scratchVolume": "StorageClass"}
+        installed.create(deploy.manifest(cluster, replicas=1, storage=storage, backup=backup))
+        installed.await_ready()
+        env, pods = BackupEnv(installed, server), pod_uids(topology)
+
+        name = take_retained_backup(env, "first")
+        assert ["fauna-local-capped"] == [each["storageClassName"] for each in scratch(name)]
+        cluster.kubectl("delete", "job", f"{name}-backup", "-n", installed.namespace)
+        topology.await_true("the PVC to go with its Job", lambda: not scratch(name))
+        topology.await_true(
+            "any base backup to end",
+            lambda: all(
+                "completedAt" in each.get("status", {})
+                for each in cluster.api.items(env.path("faunabackups"))
+            ),
+        )
+
+        topology.edit(storage={"volumeAttributesClassName": "gold"})
+        topology.await_true("the change", lambda: volumes_ready(installed)[0] == "Modifying")
+        env.backup("second")
+        topology.await_true("the next PVC", lambda: bool(scratch("second")))
+
+        specs = [cluster.api.get(f"{claims}/data-{installed.name}-1")["spec"], *scratch("second")]
+        assert ["gold", "gold"] == [each["volumeAttributesClassName"] for each in specs]
+        assert pods == pod_uids(topology)

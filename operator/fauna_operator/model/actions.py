@@ -117,6 +117,18 @@ class ResizePvc(msgspec.Struct, frozen=True, tag=True):
         return f"resize {self.name} to {self.size}"
 
 
+class ModifyPvc(msgspec.Struct, frozen=True, tag=True):
+    """Request another VolumeAttributesClass for a PVC."""
+
+    name: str
+    uid: str
+    resource_version: str
+    attributes_class: str
+
+    def __str__(self) -> str:
+        return f"modify {self.name} to {self.attributes_class}"
+
+
 class Delete(msgspec.Struct, frozen=True, tag=True):
     """Delete an object, if its UID and resourceVersion are unchanged."""
 
@@ -311,6 +323,7 @@ Action = (
     | Apply
     | Annotate
     | ResizePvc
+    | ModifyPvc
     | Delete
     | RecordTemplate
     | CreateCa

@@ -17,6 +17,7 @@ import msgspec
 
 from fauna_operator.model import names
 from fauna_operator.model.api.backup import BackupSpec, Record
+from fauna_operator.model.api.cluster.members import Storage
 from fauna_operator.model.api.stores import BackupStore
 from fauna_operator.model.api.units import LAST_S, epoch
 from fauna_operator.model.conditions import find_condition
@@ -231,6 +232,8 @@ class SourceCluster(msgspec.Struct, frozen=True):
     image_pull_secrets: tuple[str, ...] = ()
     pod_template: Mapping[str, Any] = {}  # for the Jobs that take and delete backups
     template_error: str = ""  # why that template is invalid; "" if it is valid
+    scratch: Storage | None = None  # the classes of a backup's scratch PVC; None for an `emptyDir`
+    volume_size: str = ""  # of a member, including automatic growth
 
 
 Micros = Annotated[int, msgspec.Meta(ge=0, le=int(LAST_S) * 1_000_000)]  # since the Unix epoch

@@ -45,6 +45,7 @@ RESIZE_ERROR = f"{GROUP}/resize-error"
 RESIZE_RETRY_AT = f"{GROUP}/resize-retry-at"
 DELETE_AFTER = f"{GROUP}/delete-after"
 TEMPLATE_HASH = f"{GROUP}/template-hash"
+REQUESTED_ATTRIBUTES = f"{GROUP}/requested-attributes-class"
 REQUESTED_CLASS = f"{GROUP}/requested-storage-class"
 CERTIFICATE_REFRESH = f"{GROUP}/certificate-refresh"  # on a pod: "<fingerprint> <Unix time>"
 RESTARTED_AT = "kubectl.kubernetes.io/restartedAt"  # as set by `kubectl rollout restart`

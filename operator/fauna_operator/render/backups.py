@@ -6,6 +6,7 @@ fails the Job without a retry.
 """
 
 import json
+import math
 from collections.abc import Iterable, Mapping
 from typing import Any
 
@@ -21,6 +22,7 @@ from fauna_operator.model.conditions import has_quorum
 from fauna_operator.model.objects import Manifest, Object
 from fauna_operator.model.references import Referents
 from fauna_operator.render.customize import customize_workload, pod_template, template_error
+from fauna_operator.render.identity import claim_spec
 from fauna_operator.render.pods import TLS_DIR, job_resources
 from fauna_operator.render.stores import store_access
 from fauna_operator.render.workloads import (
@@ -34,6 +36,7 @@ from fauna_operator.render.workloads import (
 SCRATCH = "/scratch"
 EX_USAGE = 64
 FINISHED_JOB_TTL_S = 7 * 86_400  # long enough to read the result after an operator outage
+SCRATCH_JOB_TTL_S = 300  # a finished pod keeps its PVC; a result that is lost is produced again
 DELETE_JOB_S_MAX = 900  # the deadline of one Job; a failed Job is recreated
 EXPIRY_INTERVAL_S = 3_600
 MOVE_RETRY_S = 3_600  # Kubernetes then removes a failed Job, and the operator creates the next
@@ -53,7 +56,7 @@ def parse_cluster(
         Desired.from_resource(cluster, default_image, referents),
         cluster_status(cluster),
     )
-    image = desired.spec.image
+    image, volumes = desired.spec.image, desired.spec.storage
     members = status.get("members") or ()
     return SourceCluster(
         name=desired.name,
@@ -73,14 +76,15 @@ def parse_cluster(
         image_pull_secrets=image.pull_secrets,
         pod_template=pod_template(desired.spec, "backup"),
         template_error=template_error(desired.spec, "backup"),
+        scratch=volumes if desired.spec.backup.scratch_volume == "StorageClass" else None,
+        volume_size=status.get("volumeSize") or volumes.size,
     )
 
 
 def backup_job(backup: Backup, cluster: SourceCluster, remaining_s: float) -> Manifest:
     """Return the Job that takes the backup, or verifies an inherited one, within `remaining_s`."""
     spec, record = backup.spec, backup.record
-    # Scratch space on the node's disk for the snapshot, and for a second copy if verify is Restore.
-    volumes: list[Manifest] = [{"name": "scratch", "emptyDir": {}}]
+    volumes = [_scratch_volume(backup, cluster)]
     mounts: list[Manifest] = [{"name": "scratch", "mountPath": SCRATCH}]
     if record.inherited:
         args = ["backup", "verify", *_backup_id_args(backup), f"--scratch-dir={SCRATCH}"]
@@ -102,6 +106,20 @@ def backup_job(backup: Backup, cluster: SourceCluster, remaining_s: float) -> Ma
         backoff_limit=spec.backoff_limit,
         deadline_s=remaining_s,
     )
+
+
+def _scratch_volume(backup: Backup, cluster: SourceCluster) -> Manifest:
+    """Return the space for the snapshot, and for a second copy if the Job restores one.
+
+    The PVC has no cluster label, which would protect it from deletion like that of a member.
+    """
+    if cluster.scratch is None:
+        return {"name": "scratch", "emptyDir": {}}
+    copies = 2 if backup.spec.verify == "Restore" or _checks_archive(backup, cluster) else 1
+    size = f"{math.ceil(copies * quantity(cluster.volume_size) / 2**20)}Mi"
+    metadata = {"labels": {names.COMPONENT: "scratch"}}
+    claim = {"metadata": metadata, "spec": claim_spec(cluster.scratch, size)}
+    return {"name": "scratch", "ephemeral": {"volumeClaimTemplate": claim}}
 
 
 def _backup_args(backup: Backup, cluster: SourceCluster) -> list[str]:
@@ -394,6 +412,7 @@ def _job(
     backoff_limit: int,
     deadline_s: float,
 ) -> Manifest:
+    has_own_pvc = any("ephemeral" in volume for volume in pod["volumes"])
     return job(
         metadata,
         pod,
@@ -401,7 +420,7 @@ def _job(
         may_overlap=may_overlap,
         backoff_limit=backoff_limit,
         deadline_s=max(1, int(deadline_s)),
-        finished_ttl_s=FINISHED_JOB_TTL_S,
+        finished_ttl_s=SCRATCH_JOB_TTL_S if has_own_pvc else FINISHED_JOB_TTL_S,
         permanent_exit_codes=[EX_USAGE],
         survives_disruption=True,
     )

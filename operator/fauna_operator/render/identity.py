@@ -7,6 +7,7 @@ not delete any data.
 import msgspec
 
 from fauna_operator.model import ClusterIdentity, Desired, names
+from fauna_operator.model.api.cluster.members import Storage
 from fauna_operator.model.objects import Manifest
 
 ROLE_ENTRY = "role.json"
@@ -53,13 +54,11 @@ def member_pvc(
     desired: Desired, identity: ClusterIdentity, member_id: int, size: str, *, replaces: int = 0
 ) -> Manifest:
     """Return the manifest of a member's PVC. `replaces` is the ID of a lost member, or 0."""
-    spec: Manifest = {
-        "accessModes": ["ReadWriteOnce"],
-        "resources": {"requests": {"storage": size}},
-    }
-    annotations = pvc_annotations(desired, identity)
-    if (storage_class := desired.spec.storage.storage_class_name) is not None:
-        spec["storageClassName"] = annotations[names.REQUESTED_CLASS] = storage_class
+    annotations, storage = pvc_annotations(desired, identity), desired.spec.storage
+    if storage.storage_class_name is not None:
+        annotations[names.REQUESTED_CLASS] = storage.storage_class_name
+    if storage.volume_attributes_class_name is not None:
+        annotations[names.REQUESTED_ATTRIBUTES] = storage.volume_attributes_class_name
     if replaces:
         annotations[names.REPLACES] = str(replaces)
     return {
@@ -71,5 +70,16 @@ def member_pvc(
             "labels": names.labels(desired, component="member", member_id=member_id),
             "annotations": annotations,
         },
-        "spec": spec,
+        "spec": claim_spec(storage, size),
     }
+
+
+def claim_spec(storage: Storage, size: str) -> Manifest:
+    """Return the `spec` of a PVC with the cluster's classes."""
+    spec = {
+        "accessModes": ["ReadWriteOnce"],
+        "resources": {"requests": {"storage": size}},
+        "storageClassName": storage.storage_class_name,
+        "volumeAttributesClassName": storage.volume_attributes_class_name,
+    }
+    return {field: value for field, value in spec.items() if value is not None}

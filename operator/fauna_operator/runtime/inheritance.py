@@ -54,8 +54,20 @@ def with_inherited(manifest: Manifest, cluster: Object, existing: Object | None 
     result = {**manifest, "metadata": metadata}
     if manifest.get("kind") in ("Job", "Deployment"):
         template = with_inherited(manifest["spec"]["template"], cluster)
+        volumes = [_inheriting_volume(each, cluster) for each in template["spec"]["volumes"]]
+        template = {**template, "spec": {**template["spec"], "volumes": volumes}}
         result["spec"] = {**manifest["spec"], "template": template}
     return result
+
+
+def _inheriting_volume(volume: Manifest, cluster: Object) -> Manifest:
+    """Add the inherited entries to the PVC of a backup's scratch volume."""
+    match volume:
+        case {"ephemeral": {"volumeClaimTemplate": {"metadata": metadata} as claim}}:
+            if metadata == {"labels": {names.COMPONENT: "scratch"}}:  # not one from a template
+                inheriting = with_inherited(dict(claim), cluster)
+                return {**volume, "ephemeral": {"volumeClaimTemplate": inheriting}}
+    return volume
 
 
 async def outdated_patches(kube: KubernetesReader, cluster: Object) -> list[Manifest]:

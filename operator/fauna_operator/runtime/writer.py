@@ -130,10 +130,10 @@ class ResourceWriter:
         with _naming(verb, manifest["kind"], manifest["metadata"]["name"]):
             return await self._kube.patch(manifest, apply=True)
 
-    async def patch(self, patch: Manifest) -> None:
+    async def patch(self, patch: Manifest) -> Object:
         """Send a JSON merge patch. A UID or a resourceVersion in it is a precondition."""
         with _naming("update", patch["kind"], patch["metadata"]["name"]):
-            await self._kube.patch(patch, apply=False)
+            return await self._kube.patch(patch, apply=False)
 
     async def delete(self, kind: str, target: ObservedVersion, *, force: bool = False) -> None:
         """Delete an object. Raises `Stale` if it has changed. `force` skips the grace period."""

@@ -36,6 +36,7 @@ from fauna_operator.model import (
     EnableWrites,
     InitializeCluster,
     IssueCertificate,
+    ModifyPvc,
     Observed,
     PersistIdentity,
     RecordTemplate,
@@ -102,7 +103,7 @@ class Actor:
                 await self._create(action.manifest)
             case Apply() | RecordTemplate():
                 await self._apply(action.manifest)
-            case Annotate() | ResizePvc():
+            case Annotate() | ResizePvc() | ModifyPvc():
                 await self._patch(action)
             case Delete():
                 await self.writer.delete(action.kind, action, force=action.force)
@@ -200,12 +201,15 @@ class Actor:
             target = f"{manifest['kind']} {metadata['name']}"
             raise ChangeRefused(f"cannot update {target}: {why}", code="mutated")
 
-    async def _patch(self, action: Annotate | ResizePvc) -> None:
+    async def _patch(self, action: Annotate | ResizePvc | ModifyPvc) -> None:
         """Patch the observed object. A rejected resize is recorded in an annotation on the PVC."""
         if isinstance(action, Annotate):
             await self.writer.patch(_metadata_patch(self.desired, action))
             return
         target = ("PersistentVolumeClaim", action.name, action.uid, action.resource_version)
+        if isinstance(action, ModifyPvc):
+            await self._modify(action, _metadata_patch(self.desired, Annotate(*target)))
+            return
         spec = {"resources": {"requests": {"storage": action.size}}}
         annotations: dict[str, str | None] = {names.RESIZE_ERROR: None, names.RESIZE_RETRY_AT: None}
         try:
@@ -218,6 +222,17 @@ class Actor:
             }
             manifest = _metadata_patch(self.desired, Annotate(*target, annotations=annotations))
             await self.writer.patch(manifest)
+
+    async def _modify(self, action: ModifyPvc, target: Manifest) -> None:
+        """Set the class. An API server without the feature drops the field and reports success."""
+        field = "volumeAttributesClassName"
+        stored = await self.writer.patch({**target, "spec": {field: action.attributes_class}})
+        if stored["spec"].get(field) != action.attributes_class:
+            raise ChangeRefused(
+                f"cannot update PersistentVolumeClaim {action.name}: Kubernetes did not store "
+                f"{field}; check that it supports the field, or remove spec.storage.{field}",
+                code="mutated",
+            )
 
     async def _initialize(self, action: InitializeCluster) -> None:
         """Initialize the cluster on the bootstrap member, if the FaunaCluster is unchanged.

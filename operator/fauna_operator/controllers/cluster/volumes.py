@@ -96,14 +96,16 @@ def emptied_members(observed: Observed) -> list[int]:
 
 
 def has_wrong_class(desired: Desired, pvc: Pvc) -> bool:
-    """Return whether a PVC conflicts with `spec.storage.storageClassName`.
+    """Return whether a PVC must be replaced to get the classes in `spec.storage`.
 
     A class that an admission webhook has substituted counts as the requested one. Without a class
     in the spec, every existing volume is acceptable.
     """
-    wanted = desired.spec.storage.storage_class_name
-    if wanted is None:
-        return bool(pvc.requested_class) and pvc.phase == "Pending" and not pvc.nonce
+    storage, is_unbound = desired.spec.storage, pvc.phase == "Pending" and not pvc.nonce
+    if is_unbound and pvc.requested_attributes not in ("", storage.volume_attributes_class_name):
+        return True  # Kubernetes modifies only bound PVCs, and a mistyped class never binds.
+    if (wanted := storage.storage_class_name) is None:
+        return bool(pvc.requested_class) and is_unbound
     return wanted not in (pvc.storage_class, pvc.requested_class)
 
 
@@ -149,6 +151,14 @@ def volumes_ready(desired: Desired, observed: Observed) -> ConditionState:
     if too_small := _too_small(desired, observed):
         capacities = ", ".join(f"{pvc.name} has {pvc.capacity}" for pvc in too_small)
         return "False", Reason.RESIZING, f"resizing to {size}: {capacities}"
+    for pvc in in_use(desired, observed):
+        if pvc.modification and desired.spec.storage.volume_attributes_class_name:
+            message = (
+                f"the change of {pvc.name} to VolumeAttributesClass {pvc.attributes_class} is "
+                f"{pvc.modification}; if it does not finish, run: "
+                f"kubectl -n {desired.namespace} describe pvc {pvc.name}"
+            )
+            return "False", Reason.MODIFYING, message
     return "True", Reason.SIZE_MATCHES_SPEC, ""
 
 

@@ -154,6 +154,7 @@ class Reason(StrEnum):
     SIZE_MATCHES_SPEC = "SizeMatchesSpec"
     VOLUME_NEARLY_FULL = "VolumeNearlyFull"
     VOLUME_FULL = "VolumeFull"
+    MODIFYING = "Modifying"
     RESIZING = "Resizing"
     RESIZE_REFUSED = "ResizeRefused"
 

@@ -135,6 +135,9 @@ def pvc(item: Object, nodes: tuple[str, ...] | None) -> Pvc:
         capacity=item.get("status", {}).get("capacity", {}).get("storage", ""),
         storage_class=item["spec"].get("storageClassName") or "",
         requested_class=annotation(item, names.REQUESTED_CLASS),
+        attributes_class=item["spec"].get("volumeAttributesClassName") or "",
+        requested_attributes=annotation(item, names.REQUESTED_ATTRIBUTES),
+        modification=_modification(item),
         resize_error=annotation(item, names.RESIZE_ERROR),
         resize_retry_at=_timestamp(annotation(item, names.RESIZE_RETRY_AT)),
         nonce=annotation(item, names.NONCE),
@@ -145,6 +148,14 @@ def pvc(item: Object, nodes: tuple[str, ...] | None) -> Pvc:
         delete_after=_timestamp(annotation(item, names.DELETE_AFTER)),
         nodes=nodes,
     )
+
+
+def _modification(item: Object) -> str:
+    status, wanted = item.get("status", {}), item["spec"].get("volumeAttributesClassName")
+    is_current = not wanted or wanted == status.get("currentVolumeAttributesClassName")
+    if is_current or status.get("phase") != "Bound":
+        return ""
+    return str(status.get("modifyVolumeStatus", {}).get("status", "Pending"))
 
 
 def _timestamp(text: str) -> float:

@@ -113,6 +113,7 @@ RULES = (
     Rule("delete_broken_pods", resources.delete_broken_pods),
     # Runs without a leader, because a full disk may be the reason that there is none.
     Rule("resize_pvcs", resources.resize_pvcs),
+    Rule("modify_pvcs", resources.modify_pvcs),
     Rule("bootstrap", membership.bootstrap, OperationType.BOOTSTRAP),
     Rule(
         "restore_after_total_loss",

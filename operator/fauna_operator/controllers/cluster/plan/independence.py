@@ -51,6 +51,7 @@ INDEPENDENCE = {
     "ensure_pods": Independence("the start of the member"),
     "delete_broken_pods": Independence("the restart of the failed member"),
     "resize_pvcs": Independence("the expansion of volumes"),
+    "modify_pvcs": Independence("the new attributes of volumes"),
     # A rolling update moves the leader, and the leader Service could not follow.
     "ensure_labels": Independence("the role labels", ("roll_out",)),
     # Until its PVC is marked, only the pod shows that a member has diverged.

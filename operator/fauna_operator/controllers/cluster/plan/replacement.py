@@ -20,7 +20,7 @@ from fauna_operator.model.enums import Reason
 
 # Long enough for the provisioner to report a failure, which then replaces the scheduler's reason.
 NO_NODE_S_MIN = 30.0
-WRONG_CLASS = "spec.storage.storageClassName changed before it had a volume"
+WRONG_CLASS = "a class in spec.storage changed before it had a volume"
 
 
 def recreate_unbound_pvcs(view: View) -> Outcome:

@@ -13,7 +13,12 @@ import msgspec
 from fauna_operator.controllers.cluster.plan.root_secret import ensure_source
 from fauna_operator.controllers.cluster.plan.scheduling import is_new, members_awaiting_node
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
-from fauna_operator.controllers.cluster.volumes import in_use, new_volume_size, target_size
+from fauna_operator.controllers.cluster.volumes import (
+    has_wrong_class,
+    in_use,
+    new_volume_size,
+    target_size,
+)
 from fauna_operator.model import (
     Action,
     Annotate,
@@ -24,6 +29,7 @@ from fauna_operator.model import (
     CreateCa,
     Delete,
     IssueCertificate,
+    ModifyPvc,
     Pod,
     Pvc,
     ResizePvc,
@@ -207,6 +213,20 @@ def resize_pvcs(view: View) -> Outcome:
             and not pvc.deleting
             and quantity(pvc.size) < quantity(size)
             and (pvc.resize_error.partition(":")[0] != size or 0 < pvc.resize_retry_at <= view.now)
+        )
+    )
+
+
+def modify_pvcs(view: View) -> Outcome:
+    """Request the VolumeAttributesClass of the spec for all bound PVCs at once, online."""
+    wanted = view.desired.spec.storage.volume_attributes_class_name
+    return Outcome(
+        tuple(
+            ModifyPvc(pvc.name, pvc.uid, pvc.resource_version, wanted)
+            for pvc in in_use(view.desired, view.observed)
+            if wanted and pvc.attributes_class != wanted
+            if pvc.phase == "Bound" and not pvc.deleting
+            if not has_wrong_class(view.desired, pvc)  # it may belong to another driver
         )
     )
 

@@ -108,6 +108,10 @@ class Backups(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
     auto_restore: AutoRestore = AutoRestore()
     """Automatic recovery from the store after the loss of every member's volume."""
 
+    scratch_volume: Annotated[str, OneOf("EmptyDir", "StorageClass")] = "EmptyDir"
+    """Where a backup holds its unencrypted copy of the data. `EmptyDir` is the disk of the node.
+    `StorageClass` is a temporary PVC with the classes in `spec.storage`."""
+
     storage: Annotated[BackupStore | None, RESOLVED] = None
 
 

@@ -90,6 +90,11 @@ class Storage(msgspec.Struct, frozen=True, rename="camel"):
     class, one at a time. If omitted, new volumes use the default StorageClass and existing volumes
     are kept."""
 
+    volume_attributes_class_name: Annotated[ObjectName, Length(min=1)] | None = None
+    """The VolumeAttributesClass of the volumes, which sets parameters such as their IOPS. A change
+    modifies the existing volumes in place. If omitted, they keep their class. It requires
+    Kubernetes 1.34 and a CSI driver that can modify volumes."""
+
     quarantine_period: Duration = "168h"
     """How long the PVC of a removed member is kept before the operator deletes it. A change affects
     only PVCs that are quarantined afterwards."""

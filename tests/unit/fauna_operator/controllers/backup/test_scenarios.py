@@ -607,3 +607,24 @@ def test_job_that_an_earlier_backup_of_this_name_left_without_an_owner_is_replac
     run(env)
 
     assert "Completed" == env.status("one")["phase"]
+
+
+@pytest.mark.parametrize(("verify", "size"), [("Checksum", "3072Mi"), ("Restore", "6144Mi")])
+def test_scratch_volume_follows_the_volumes_of_the_members(verify: str, size: str) -> None:
+    env = with_backup(new_environment(), verify=verify)
+    cluster = env.objects["FaunaCluster", CLUSTER]
+    classes = {"storageClassName": "encrypted", "volumeAttributesClassName": "gold"}
+    cluster["spec"]["storage"] = {"size": "1Gi", **classes}
+    cluster["spec"]["backup"]["scratchVolume"] = "StorageClass"
+    cluster["spec"]["inheritedMetadata"] = {"labels": {"team": "shop"}}
+    cluster["status"]["volumeSize"] = "3Gi"
+
+    run(env)
+
+    job = env.objects["Job", "one-backup"]["spec"]
+    [scratch] = [each for each in job["template"]["spec"]["volumes"] if each["name"] == "scratch"]
+    claim = scratch["ephemeral"]["volumeClaimTemplate"]
+    assert classes.items() <= claim["spec"].items()
+    assert size == claim["spec"]["resources"]["requests"]["storage"]
+    assert {"fauna.dev/component": "scratch", "team": "shop"} == claim["metadata"]["labels"]
+    assert 300 == job["ttlSecondsAfterFinished"]

@@ -7,14 +7,16 @@ from typing import Any
 import pytest
 
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
+from fauna_operator.controllers.cluster.volumes import has_wrong_class
 from fauna_operator.model.api.cluster.members import DEFAULT_IMAGE
 from fauna_operator.model.conditions import find_condition
-from fauna_operator.model.observed import Disk
+from fauna_operator.model.observed import Disk, Pvc
 from fauna_operator.render.backups import parse_cluster
 from fauna_plugin import output
 from support.k8s.fake_cluster import NAME, NAMESPACE, conditions, converge, new_environment
-from support.k8s.stores import CATALOG
+from support.k8s.stores import CATALOG, desired_of
 
+ATTRIBUTES = "volumeAttributesClassName"
 MIB = 2**20
 PVC = "PersistentVolumeClaim"
 
@@ -205,3 +207,54 @@ def test_lost_quorum_is_reported_at_once_and_lists_members_without_a_volume() ->
     assert ("False", "QuorumLost") == conditions(env)["Available"] == conditions(env)["Ready"]
     members = env.objects["FaunaCluster", NAME]["status"]["members"]
     assert ["Member", "NoVolume", "NoVolume"] == [member["state"] for member in members]
+
+
+def claims(cluster: Cluster) -> list[dict[str, Any]]:
+    return [item for (kind, _), item in cluster.env.objects.items() if kind == PVC]
+
+
+def test_attributes_class_is_set_in_place_and_reported_until_it_applies() -> None:
+    cluster = Cluster(volumeAttributesClassName="silver")
+    uids = [each["metadata"]["uid"] for each in claims(cluster)]
+    assert {"silver"} == {each["spec"][ATTRIBUTES] for each in claims(cluster)}
+
+    cluster.resource["spec"]["storage"][ATTRIBUTES] = "gold"
+    cluster.converge()
+
+    assert uids == [each["metadata"]["uid"] for each in claims(cluster)]
+    assert {"gold"} == {each["spec"][ATTRIBUTES] for each in claims(cluster)}
+    assert ("False", "Modifying") == conditions(cluster.env)["VolumesReady"]
+    for each in claims(cluster):
+        each["status"]["currentVolumeAttributesClassName"] = "gold"
+    cluster.converge()
+    assert "True" == conditions(cluster.env)["VolumesReady"][0]
+
+
+def test_attributes_class_that_kubernetes_drops_stops_no_repair(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    cluster = Cluster()
+    patch = cluster.env.patch
+
+    async def without_the_field(manifest: dict[str, Any], **options: bool) -> dict[str, Any]:
+        if ATTRIBUTES in manifest.get("spec", {}):
+            return cluster.env.objects[PVC, manifest["metadata"]["name"]]
+        return await patch(manifest, **options)
+
+    monkeypatch.setattr(cluster.env, "patch", without_the_field)
+    cluster.resource["spec"]["storage"][ATTRIBUTES] = "gold"
+    cluster.lose(2)
+
+    assert {1, 3, 4} == set(cluster.env.voters)
+    assert f"did not store {ATTRIBUTES}" in cluster.message("Ready")
+
+
+@pytest.mark.parametrize("phase", ["Pending", "Bound"])
+@pytest.mark.parametrize("wanted", ["gold", "mistyped", None])
+def test_only_an_unbound_pvc_is_replaced_for_its_attributes(phase: str, wanted: str | None) -> None:
+    env = new_environment(storage={"size": "1Gi", ATTRIBUTES: wanted})
+    pvc = Pvc(1, "data", "uid", "1", phase=phase, requested_attributes="mistyped")
+
+    is_wrong = has_wrong_class(desired_of(env.objects["FaunaCluster", NAME]), pvc)
+
+    assert (phase == "Pending" and wanted != "mistyped") == is_wrong
