@@ -19,7 +19,7 @@ NAME ?= compare
 export PYTHONDONTWRITEBYTECODE = 1
 export PYTHONPATH = $(CURDIR)/database:$(CURDIR)/clients/python:$(CURDIR)/operator:$(CURDIR)/tools:$(CURDIR)/tests
 
-.PHONY: help run down venv dev lock requirements tools test-fast test test-full slow-tests test-extended \
+.PHONY: help run images down venv dev lock requirements tools test-fast test test-full slow-tests test-extended \
 	test-extended-status check unit process e2e soak endurance release typescript-client docs references sim mutation costs corpus fuzz fuzz-guided bench
 
 help: ## list the commands
@@ -29,7 +29,6 @@ run: requirements venv ## start a local Kubernetes cluster with the operator, a 
 	@$(MAKE) --no-print-directory --jobs=2 dev images
 	@$(BIN)/python -m devcluster up
 
-.PHONY: images
 images: venv
 	@$(BIN)/python -m devcluster build
 
@@ -114,7 +113,7 @@ e2e: tools dev ## two stages: end-to-end tests on a real Kubernetes cluster
 	@$(PYTHON) tools/run_tests.py e2e e2e-alone
 
 soak: tools dev ## run random faults and operations on Kubernetes for MINUTES=120; SEED=n repeats a run
-	@$(BIN)/python -m soak $(if $(MINUTES),--minutes $(MINUTES)) $(if $(SEED),--seed $(SEED))
+	@$(BIN)/python -m soak $(if $(MINUTES),--minutes $(MINUTES)) $(if $(SEED),--seed $(SEED)) $(if $(STEPS),--steps $(STEPS))
 
 endurance: tools dev ## run the workloads on Kubernetes for MINUTES=45, at half of their capacity or RATE=n
 	@$(BIN)/python -m soak.endurance $(if $(MINUTES),--minutes $(MINUTES)) $(if $(RATE),--rate $(RATE))

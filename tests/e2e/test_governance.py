@@ -1,17 +1,13 @@
 """Repairs and updates under a ResourceQuota, a LimitRange and an admission policy."""
 
-from functools import partial
-
 import pytest
 
 from devcluster import deploy
-from devcluster.api import Refused
 from devcluster.deploy import Database
+from support.e2e.policies import refused_service_update
 from support.e2e.topology import FAST_UPDATES, Topology, pod_uids
 
 pytestmark = [pytest.mark.e2e, pytest.mark.extended]
-
-ADMISSION = "/apis/admissionregistration.k8s.io/v1"
 
 
 @pytest.fixture
@@ -82,37 +78,6 @@ def test_pod_is_restarted_only_if_its_successor_is_admitted(topology: Topology) 
     topology.await_stable(1)
 
 
-def test_policy_that_refuses_a_service_stops_no_repair(
-    topology: Topology, request: pytest.FixtureRequest
-) -> None:
-    api, name = topology.database.cluster.api, topology.database.namespace
-    rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["UPDATE"]}
-    match = {
-        "resourceRules": [{**rule, "resources": ["services"]}],
-        "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": name}},
-    }
-    allowed = "!has(object.metadata.annotations) || !('public' in object.metadata.annotations)"
-    policy = {"matchConstraints": match, "validations": [{"expression": allowed}]}
-    binding = {"policyName": name, "validationActions": ["Deny"]}
-    for kind, spec in (("policies", policy), ("policybindings", binding)):
-        collection = f"{ADMISSION}/validatingadmission{kind}"
-        api.create(collection, {"metadata": {"name": name}, "spec": spec})
-        request.addfinalizer(partial(api.delete, f"{collection}/{name}"))
-    public = {"annotations": {"public": "true"}}
-
-    def is_enforced() -> bool:
-        try:
-            service = path(topology, f"services/{topology.database.name}")
-            api.merge(f"{service}?dryRun=All", {"metadata": public})
-        except Refused as refused:
-            return "ValidatingAdmissionPolicy" in str(refused)
-        return False
-
-    topology.await_true("the policy", is_enforced)
-    topology.edit(services={"client": public})
-    await_report(topology, "cannot update Service")
-
-    assert_lost_pod_returns(topology)
-
-    topology.edit(services={"client": {"annotations": None}})
-    topology.await_stable(1)
+def test_policy_that_refuses_a_service_stops_no_repair(topology: Topology) -> None:
+    with refused_service_update(topology):
+        assert_lost_pod_returns(topology)

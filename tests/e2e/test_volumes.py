@@ -83,14 +83,15 @@ def test_scratch_and_member_volumes_get_the_classes_of_the_spec(
         return [each["spec"] for each in found if each["metadata"]["name"].startswith(backup)]
 
     with backup_store(cluster, installed.namespace, tmp_path) as server:
-        storage = {"size": "256Mi", "storageClassName": "fauna-local-capped"}  # not the default
+        storage_class = cluster.capped_storage_class or cluster.storage_class
+        storage = {"size": "256Mi", "storageClassName": storage_class}
         backup = {**STORE_REF, "scratchVolume": "StorageClass"}
         installed.create(deploy.manifest(cluster, replicas=1, storage=storage, backup=backup))
         installed.await_ready()
         env, pods = BackupEnv(installed, server), pod_uids(topology)
 
         name = take_retained_backup(env, "first")
-        assert ["fauna-local-capped"] == [each["storageClassName"] for each in scratch(name)]
+        assert [storage_class] == [each["storageClassName"] for each in scratch(name)]
         cluster.kubectl("delete", "job", f"{name}-backup", "-n", installed.namespace)
         topology.await_true("the PVC to go with its Job", lambda: not scratch(name))
         topology.await_true(

@@ -185,6 +185,16 @@ class Faults:
             yield
 
     @contextlib.contextmanager
+    def without_dns(self) -> Iterator[None]:
+        """Drop the DNS queries that leave any node. The DNS server runs on the control plane."""
+        with contextlib.ExitStack() as stack:
+            for node in self.nodes:
+                for protocol in ("udp", "tcp"):
+                    query = ("-p", protocol, "--dport", "53", "-j", "DROP")
+                    stack.enter_context(self._rule(node, OUTGOING, *query))
+            yield
+
+    @contextlib.contextmanager
     def parted(self, one: str, other: str) -> Iterator[None]:
         """Partition two nodes from each other. Both can still reach all other nodes."""
         with self.deaf(one, to=other), self.deaf(other, to=one):

@@ -10,6 +10,7 @@ import secrets
 import sys
 import tempfile
 import time
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from devcluster.deploy import Database
@@ -17,6 +18,7 @@ from devcluster.paths import run_folder
 from devcluster.progress import say
 from kind_test_helpers.fixture import shared_cluster
 from soak.mix import Mix, faunadb
+from soak.outages import Outages
 from soak.samples import Samples, measure
 from soak.steps import MEGABYTES, MEMBERS, Steps, access
 from support.e2e import sites as guide
@@ -36,7 +38,16 @@ SPEC = {
 }
 
 
-def run_round(steps: Steps, samples: Samples, seed: int) -> None:
+def steps_of_round(
+    steps: Steps, seed: int, only: Sequence[str]
+) -> list[Callable[[Workload], None]]:
+    """Return the steps that `only` names, or else every step once in random order."""
+    rng = random.Random(seed)
+    every = {step.__name__: step for step in (*steps.all(), *Outages(steps, rng).all())}
+    return [every[name] for name in only or rng.sample(list(every), len(every))]
+
+
+def run_round(steps: Steps, samples: Samples, seed: int, only: Sequence[str]) -> None:
     """Run every step once under new workloads, which replace the data of the previous round."""
     endpoints, secret, ca_file = access(steps.primary)
     workload = Workload(endpoints, secret, ca_file=ca_file, clients=4, seed=seed, is_paced=True)
@@ -44,7 +55,7 @@ def run_round(steps: Steps, samples: Samples, seed: int) -> None:
         with workload, steps.mix:
             steps.mix.start(steps.primary)
             workload.run_until(writes=WRITES_PER_STEP)  # The first step may end the mix.
-            for step in steps.shuffled():
+            for step in steps_of_round(steps, seed, only):
                 say(f"soak: {step.__name__}")
                 step(workload)
                 steps.await_healthy()
@@ -60,8 +71,8 @@ def run_round(steps: Steps, samples: Samples, seed: int) -> None:
     faunadb(steps.primary, "workload", "delete")  # The orders would keep the volumes growing.
 
 
-def soak(sites: Sites, minutes: float, rng: random.Random) -> Samples:
-    """Start the standby, and begin new rounds until `minutes` have passed."""
+def soak(sites: Sites, minutes: float, rng: random.Random, only: Sequence[str]) -> Samples:
+    """Start the standby, and begin new rounds until `minutes` have passed, or one for `only`."""
     await_status(sites.east, "a backup", lambda s: "lastSuccessfulName" in s.get("backup", {}))
     sites.run(guide.CREATE)
     fill(sites.east, MEGABYTES)
@@ -70,8 +81,10 @@ def soak(sites: Sites, minutes: float, rng: random.Random) -> Samples:
     steps.await_healthy()
     spared, end_s = steps.spared_containers(), time.monotonic() + 60 * minutes
     while time.monotonic() < end_s:
-        run_round(steps, samples, rng.randrange(10**6))
+        run_round(steps, samples, rng.randrange(10**6), only)
         assert spared == (now := steps.spared_containers()), f"restarts: {spared} became {now}"
+        if only:
+            break
     return samples
 
 
@@ -93,10 +106,14 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="make soak", description=__doc__)
     parser.add_argument("--minutes", type=float, default=120, help="the last round ends later")
     parser.add_argument("--seed", type=int, default=secrets.randbelow(10**6))
+    parser.add_argument("--steps", nargs="+", default=(), help="run one round of only these steps")
     options = parser.parse_args()
+    if unknown := [n for n in options.steps if not hasattr(Steps, n) and not hasattr(Outages, n)]:
+        parser.error(f"no step is named {unknown[0]}; see steps.py and outages.py in tests/soak")
     if options.minutes <= 0:
         parser.error(f"--minutes must be more than 0, not {options.minutes:g}")
-    say(f"soak: {options.minutes:g} minutes with the seed {options.seed}")
+    extent = "one round" if options.steps else f"{options.minutes:g} minutes"
+    say(f"soak: {extent} with the seed {options.seed}")
     with shared_cluster() as cluster, tempfile.TemporaryDirectory() as folder:
         east = Database(cluster, f"soak-{secrets.token_hex(3)}")
         cluster.make_namespace(east.namespace)
@@ -105,7 +122,9 @@ def main() -> int:
                 east, Path(folder), replicas=MEMBERS, standby_replicas=MEMBERS, install=None, **SPEC
             ) as sites:
                 try:
-                    return report(soak(sites, options.minutes, random.Random(options.seed)))
+                    rng = random.Random(options.seed)
+                    samples = soak(sites, options.minutes, rng, options.steps)
+                    return 0 if options.steps else report(samples)  # one round shows no trend
                 except Exception:
                     cluster.collect(failure := run_folder() / "failures" / "soak")
                     say(f"objects, events and logs of the failure: {failure}")

@@ -17,6 +17,7 @@ from soak.mix import Mix, faunadb
 from support.e2e import sites as guide
 from support.e2e.backups import TIMEOUT_S, BackupEnv
 from support.e2e.documents import assert_documents_intact, overflow_log
+from support.e2e.nodes import OPERATOR
 from support.e2e.restores import Restores
 from support.e2e.sessions import connect
 from support.e2e.sites import Sites, await_following, pod_names
@@ -28,7 +29,6 @@ MEGABYTES = 2
 FAULT_S = 5.0  # causes an election, but no restart by the liveness probe
 PEER_PORT = 7500
 BACKUPS_KEPT = 2
-OPERATOR = "app.kubernetes.io/name=fauna-operator"
 
 
 def access(site: Database) -> tuple[list[str], str, str | None]:
@@ -53,15 +53,13 @@ class Steps:
         self.primary, self.standby = sites.east, sites.west
         self._sites, self._rng, self._faults = sites, rng, Faults.of(sites.east.cluster)
 
-    def shuffled(self) -> list[Callable[[Workload], None]]:
-        """Return every step once, in random order."""
-        steps: list[Callable[[Workload], None]] = [
+    def all(self) -> list[Callable[[Workload], None]]:
+        """Return every step once."""
+        return [
             *(self.kill_member, self.delete_pod, self.pause_member, self.partition_member),
             *(self.lose_volume, self.kill_operator, self.scale, self.overwrite_documents),
             *(self.back_up_and_restore, self.switch_over),
         ]
-        self._rng.shuffle(steps)
-        return steps
 
     def await_healthy(self) -> None:
         """Wait until both sites have their members, and the standby follows."""

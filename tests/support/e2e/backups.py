@@ -163,6 +163,8 @@ class BackupEnv:
         labels = f"fauna.dev/cluster={self.database.name},fauna.dev/component=archive"
         pods = f"/api/v1/namespaces/{self.namespace}/pods"
         for pod in self.cluster.api.items(f"{pods}?labelSelector={labels}"):
+            if "deletionTimestamp" in pod["metadata"]:
+                continue
             with contextlib.suppress(Refused):
                 name = pod["metadata"]["name"]
                 found: Json = self.cluster.api.get(f"{pods}/{name}:8080/proxy/status")
