@@ -248,7 +248,8 @@ class LocalReads:
         except OverBudget:
             return None if self._is_read_only_at(read.query, read.ts) else NotReadOnly()
         except (InvalidRequest, NotReadOnly, TooManyPending) as error:
-            return error
+            error.__context__ = None  # The frames refer to the batch, which keeps this outcome.
+            return error.with_traceback(None)
 
     def _read(self, stored: Reader, revision: object, query: Query, ts: int) -> QueryResponse:
         reader = MeteredReader(stored, self._clock.monotonic_s)

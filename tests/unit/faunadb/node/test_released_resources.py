@@ -7,6 +7,7 @@ import pytest
 
 from faunadb.node.requests import Cancel, Outcome
 from support.fql.engine_store import caller_of
+from support.fql.requests import fql_query
 from support.node import Cluster, Host
 from support.node.cluster import query
 from support.node.helpers import SECONDS, run_workers
@@ -87,6 +88,16 @@ def test_query_releases_everything(name: str, ending: str, *, is_leader: bool) -
         del cancel
 
     assert 1 == len(statuses)
+
+
+def test_read_with_an_invalid_argument_releases_everything() -> None:
+    leader, _ = prepare()
+    request = fql_query(b'{"query": "x", "arguments": {"x": {"@mod": "B"}}}', format="tagged")
+
+    with releases_everything(leader.cluster):
+        outcomes = leader.submit(request)
+        leader.cluster.pump()
+        assert 400 == outcomes.pop().http_status
 
 
 def test_long_query_runs_in_a_worker() -> None:
