@@ -239,11 +239,8 @@ class Buffer:
                 for raw in block.raws[first:last]:
                     self._check_visible(raw)
 
-        run_after, last_dead, dead_count = (
-            b"",
-            b"",
-            0,
-        )  # As in `live_pairs`, but not inside a block.
+        # Dead runs are tracked as in `live_pairs`, but not inside a block.
+        run_after, last_dead, dead_count = b"", b"", 0
         for newest in self._stored_blocks(start, end, count):
             block = live_block(newest, self.ts)
             if leading := newest.keys.index(block.keys[0]) if block.keys else len(newest):
