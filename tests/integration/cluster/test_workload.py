@@ -22,6 +22,7 @@ def assert_flawless(members: Cluster, report: Any) -> None:
     assert len(members.members) == len(report["endpoints"])
 
 
+@pytest.mark.gate
 def test_minute_of_the_mix_stops_no_member_and_breaks_no_invariant() -> None:
     with cluster(3) as members, workload(members, "--duration=1m", "--clients=4") as running:
         assert_flawless(members, running.report())
