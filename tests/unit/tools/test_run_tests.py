@@ -80,7 +80,7 @@ def test_each_full_run_has_new_simulator_seeds() -> None:
 
 @pytest.mark.parametrize("speed", [1, 10])
 def test_slow_functions_keep_the_cases_that_fit_on_any_machine(speed: int) -> None:
-    seconds = {"slow": [980.0], "seeds": [0.2] * 50, "table": [0.01] * 1000, "quick": [0.1]}
+    seconds = {"slow": [980.0], "seeds": [0.125] * 80, "table": [0.01] * 1000, "quick": [0.1]}
 
     scaled = {name: [each / speed for each in cases] for name, cases in seconds.items()}
 
