@@ -95,9 +95,10 @@ operations:
     bytecodes_by_package: {api: 1800, cache: 273, disk: 3481, errors: 7, fql: 3782, histogram: 272, model: 136, net: 4527, node: 13879, other: 435, ports: 135, raft: 8893, server: 780, state_machine: 6,
       store: 2655}
   'three members: idle second':
-    reason: Members store entries twice a second, check the size of the state file in each transaction and the versions that a write replaces, and poll for fencing and hash reports. A reconcile lists FaunaRoleChanges.
-    counts: {allocated_bytes: 15510828, bytecodes: 219631, system_calls: 342.1}
-    bytecodes_by_package: {api: 1005, cache: 36, disk: 11753, errors: 158, histogram: 3906, net: 29138, node: 90915, other: 14463, ports: 190, raft: 52291, server: 11688, state_machine: 177, store: 3911}
+    reason: Members poll for changes of leadership, to record them for findings of damage, and for contained failures.
+    counts: {allocated_bytes: 15592947, bytecodes: 228589, system_calls: 349.6}
+    bytecodes_by_package: {api: 1041, cache: 36, disk: 13382, errors: 158, failures: 270, histogram: 3836, net: 29138, node: 94270, other: 17626, ports: 190, raft: 51950, server: 12344, state_machine: 177,
+      store: 4171}
   create with one more index:
     reason: Reads share the check of their caller, values are walked once, and updates reuse the decoded document.
     counts: {allocated_bytes: 111221, bytecodes: 19225, syncs: 1.05, system_calls: 13.7}
@@ -111,6 +112,6 @@ operations:
     counts: {allocated_bytes: 158725, bytecodes: 27804, syncs: 0.2, system_calls: 7.8}
     bytecodes_by_package: {api: 1804, cache: 271, disk: 2144, errors: 5, fql: 11117, histogram: 144, model: 234, net: 14, node: 7233, other: 452, ports: 8, raft: 1300, server: 176, state_machine: 16, store: 2888}
   idle reconcile:
-    reason: Reads share the check of their caller, values are walked once, and updates reuse the decoded document.
-    counts: {allocated_bytes: 1054559, bytecodes: 97656, requests: 18.0, system_calls: 8.0}
-    bytecodes_by_package: {clients: 191, controllers: 26055, model: 31434, other: 21814, pki: 1076, render: 15490, runtime: 1596}
+    reason: The planner checks each rule against the refused writes, and has more rules.
+    counts: {allocated_bytes: 1127071, bytecodes: 104870, requests: 18.0, system_calls: 8.0}
+    bytecodes_by_package: {clients: 191, controllers: 31416, model: 32160, other: 22878, pki: 1076, render: 15512, runtime: 1637}
