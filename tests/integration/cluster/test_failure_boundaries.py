@@ -105,8 +105,22 @@ def test_failed_compaction_reports_the_reason(members: Cluster) -> None:
     run_program(*command)
 
 
-@pytest.mark.injects("query")
-@pytest.mark.parametrize("function", ["reader", "log", "switch"])
+@pytest.mark.injects("query", "compaction")
+@pytest.mark.parametrize(
+    "function",
+    [
+        "reader",
+        "log",
+        "log_write",
+        "log_sync",
+        "state_write",
+        "state_sync",
+        "checkpoint",
+        "scrub",
+        "switch",
+        "cleanup",
+    ],
+)
 def test_failure_outside_the_boundaries_ends_the_member(members: Cluster, function: str) -> None:
     document = members[1].query("A.create({}).id").data
     with broken(members, function) as member:

@@ -1,7 +1,8 @@
 """The `faunadb` command with functions that raise an exception on demand, also in its workers.
 
 A function of `FUNCTIONS` fails while the folder in `FOLDER_VARIABLE` has a file of its name. The
-log is short, as in `short_log.py`, so that a new member needs a snapshot.
+log is short, as in `short_log.py`, so that a new member needs a snapshot. Checkpoints and polls of
+the scrub are frequent.
 """
 
 import os
@@ -12,6 +13,7 @@ from pkgutil import resolve_name
 from typing import Any
 
 from faunadb.server import runtime
+from faunadb.server.storage import checkpoint_thread, scrubber
 
 PROGRAM = (sys.executable, "-P", __file__)
 FOLDER_VARIABLE = "BROKEN_FUNCTIONS"
@@ -23,6 +25,13 @@ FUNCTIONS = {
     "copy": "disk.stream.sender:BlockRead._read_pairs",
     "reader": "node.state.applied:AppliedState.read",
     "log": "disk.wal.writer_thread:WalThread.submit",
+    "log_write": "disk.wal.writer:Wal.write",
+    "log_sync": "disk.wal.writer:Wal.sync",
+    "state_write": "disk.lmdb_engine:LmdbWriter.put_many",
+    "state_sync": "disk.lmdb_engine:LmdbEngine.force_sync",
+    "checkpoint": "disk.checkpoint.write_checkpoint",
+    "scrub": "disk.scrub.batches:Scrub.begin_batch",
+    "cleanup": "server.storage.policy:StoragePolicy.remove_old",
     "switch": "disk.directory:DataDirectory.swap_state",
 }
 
@@ -47,6 +56,7 @@ def _make_breakable(function: str, trigger: Path) -> None:
 if __name__ == "__main__":
     for key, each in FUNCTIONS.items():
         _make_breakable(each, Path(os.environ[FOLDER_VARIABLE], key))
+    vars(checkpoint_thread)["INTERVAL_S"] = scrubber.POLL_S = 0.5
     command = runtime.worker_command
     runtime.worker_command = lambda *args: (*PROGRAM, *command(*args)[4:])
     runpy.run_path(str(Path(__file__).with_name("short_log.py")), run_name="__main__")
