@@ -196,13 +196,12 @@ class MemberDriver:
         try:
             self.member.flush_batch()
             self._flush_peers()
+            self._is_flushing = False
+            self._set_timer()
+            if self.member.has_backlog:
+                self._schedule_flush()
         except Exception as error:  # noqa: BLE001 - every exception is fatal
             self._crash(error)
-            return
-        self._is_flushing = False
-        self._set_timer()
-        if self.member.has_backlog:
-            self._schedule_flush()
 
     def _crash(self, error: BaseException) -> None:
         self._stopped = True

@@ -1,6 +1,9 @@
 """Tests for `MemberDriver` on a real event loop."""
 
 import asyncio
+from unittest.mock import Mock, PropertyMock, patch
+
+import pytest
 
 from faunadb.errors import TooManyPending
 from faunadb.node.driver import MemberDriver
@@ -8,6 +11,7 @@ from faunadb.node.member import TICK_S
 from faunadb.node.requests import Fql, Outcome, Query
 from faunadb.server.process.system import SystemClock
 from support.node.cluster import Cluster, reraise
+from support.process.broken_functions import Injected
 from support.raft.cluster import own_term_committed
 
 
@@ -49,3 +53,35 @@ def test_started_driver_elects_a_sole_voter_and_then_sleeps_between_heartbeats()
     wakeups, ticks = asyncio.run(run())
 
     assert 0 < wakeups < ticks / 2
+
+
+@pytest.mark.parametrize(
+    "step", ["raft.core.Core.ticks_until_due", "node.member.Member.has_backlog"]
+)
+def test_failure_to_schedule_the_next_batch_is_fatal(step: str) -> None:
+    """Otherwise the member would keep running without its timers."""
+    host, fatal, error = Cluster(3).hosts[2], Mock(), Injected()
+
+    async def run() -> None:
+        node = MemberDriver(host.member, host.clock, fatal)
+        node.start()
+        with patch(f"faunadb.{step}", PropertyMock(side_effect=error)):
+            node.act(host.sync)
+            await asyncio.sleep(0)
+
+    asyncio.run(run())
+
+    fatal.assert_called_once_with(error)
+
+
+def test_failure_of_an_event_is_fatal_inside_a_reply() -> None:
+    host, fatal, error = Cluster(3).hosts[2], Mock(), Injected()
+
+    async def run() -> None:
+        node = MemberDriver(host.member, host.clock, fatal)
+        node.submit(Query(Fql(b'{"query": "1"}')), lambda _: node.act(Mock(side_effect=error)))
+        node.act(host.member.router.close)
+
+    asyncio.run(run())
+
+    fatal.assert_called_once_with(error)
