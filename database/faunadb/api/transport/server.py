@@ -122,8 +122,10 @@ class HttpServer:
             await asyncio.sleep(0)
 
     def _sweep(self) -> None:
-        self._sweep_once()
-        self._sweeper = self._loop.call_later(_SWEEP_S, self._sweep)
+        try:
+            self._sweep_once()
+        finally:
+            self._sweeper = self._loop.call_later(_SWEEP_S, self._sweep)
 
     def _sweep_once(self) -> None:
         now_s = self.state.now_s()

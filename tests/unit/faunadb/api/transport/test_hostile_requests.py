@@ -4,6 +4,7 @@ import asyncio
 import base64
 import gc
 import tracemalloc
+from unittest.mock import patch
 
 import h2.connection
 import pytest
@@ -202,3 +203,20 @@ def test_connection_closes_only_after_all_pieces_of_a_large_response(
         wait_until(lambda: bool(server.database.queries))
 
         assert text.encode() in until_closed(sock)
+
+
+def test_failed_sweep_does_not_end_the_timeouts(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("faunadb.api.transport.server._SWEEP_S", 0)
+
+    async def main() -> None:
+        async with memory_server(FakeDatabase()) as server:
+            asyncio.get_running_loop().set_exception_handler(lambda *_: None)
+            with patch.object(server.state.live, "sweep", side_effect=KeyError) as sweep:
+                with pytest.raises(KeyError):
+                    server._sweep()
+                for _ in range(10):
+                    await asyncio.sleep(0)
+
+            assert sweep.call_count > 2
+
+    asyncio.run(main())
