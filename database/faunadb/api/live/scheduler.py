@@ -12,7 +12,6 @@ from typing import Protocol
 from faunadb.api.live.session import HEARTBEAT_S, LiveRequest, LiveStatistics, Session
 from faunadb.api.ports import Database
 from faunadb.errors import TooManyPending
-from faunadb.failures import FAILURES, Boundary
 from faunadb.node.requests import Cancel, Fql, LiveQuery, Outcome, Query, Reply
 from faunadb.node.tenants.budget import SMALL_BYTES, MemoryBudget, Refusal
 from faunadb.node.tenants.fair_queue import FairQueue
@@ -96,8 +95,8 @@ class LiveQueries:
         """Start the heartbeats and handle the expiries that are due. Called once a second."""
         if self._sessions:
             now_s, now_us = self.now_s(), self.database.now_us()
-            for session in self._sessions:
-                self._contain(session, session.tick, now_s, now_us)
+            for session in list(self._sessions):
+                session.contain(session.tick, now_s, now_us)
 
     def wake_all(self) -> None:
         """Schedule every session, so that those with a revoked root secret end."""
@@ -164,17 +163,8 @@ class LiveQueries:
                 tenant, session = self._turns.pop()
                 if session in self._sessions:
                     self._sessions[session] = False
-                    self._contain(session, session.advance)
+                    session.contain(session.advance)
                 self._turns.charge(tenant, self.now_s() - began_s)
         finally:
             self._is_scheduled = False
             self._schedule()
-
-    @staticmethod
-    def _contain(session: Session, step: Callable[..., None], *arguments: float) -> None:
-        """Call `step`. After a failure the session ends, so that it never sends only heartbeats."""
-        try:
-            step(*arguments)
-        except Exception as error:  # noqa: BLE001 - a failure boundary
-            FAILURES.contain(Boundary.SUBSCRIPTION, error)
-            session.fail()

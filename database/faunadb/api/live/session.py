@@ -32,6 +32,7 @@ from faunadb.api.live import messages
 from faunadb.api.ports import Database
 from faunadb.api.responses import Sink
 from faunadb.errors import FaunaError, RateLimited, TooManyPending
+from faunadb.failures import FAILURES, Boundary
 from faunadb.fql.auth.database_scope import unauthorized
 from faunadb.model.codec import QueryResponse
 from faunadb.node.requests import Cancel, Fql, LiveQuery, LiveResult, Outcome, Query, Reply
@@ -212,6 +213,18 @@ class Session:
         self._error = self._error or error
         self.wake()
 
+    def contain(self, step: Callable[..., None], *arguments: object) -> None:
+        """Call `step`. After a failure the session ends, so that it never sends only heartbeats."""
+        try:
+            step(*arguments)
+        except Exception as error:  # noqa: BLE001 - a failure boundary
+            FAILURES.contain(Boundary.SUBSCRIPTION, error)
+            if self._sink is None or (self._error is None and not self._has_ended):
+                self.fail()
+            else:  # The session was already ending, and another attempt could fail forever.
+                self.lost()
+                self._sink.abort()
+
     def fail(self) -> None:
         """End the response after a contained failure."""
         self.close(TooManyPending("The live queries ended with an internal error. Reconnect."))
@@ -330,7 +343,8 @@ class Session:
             self._is_waiting = True
             self._scheduler.statistics.evaluations_total += 1
             query = msgspec.structs.replace(self._request.query, kind=kind)
-            self._cancel = self._scheduler.database.submit(query, self._on_outcome)
+            reply = partial(self.contain, self._on_outcome)
+            self._cancel = self._scheduler.database.submit(query, reply)
 
     def _record(self, round_: _Round, outcome: Outcome) -> None:
         """Handle the outcome for the first subscription in the queue."""

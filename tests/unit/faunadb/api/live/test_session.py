@@ -568,7 +568,9 @@ def test_invalid_json_is_refused(body: bytes) -> None:
 
 
 @pytest.mark.injects("subscription")
-@pytest.mark.parametrize("step", ["_Subscription.on_written", "Session._begin_round"])
+@pytest.mark.parametrize(
+    "step", ["_Subscription.on_written", "Session._begin_round", "Session._on_outcome"]
+)
 def test_failed_session_ends_alone(world: World, step: str) -> None:
     failing, other = world.watch(count=COUNT), world.watch(count="User.all().count()")
     with patch(f"{session.__name__}.{step}", side_effect=KeyError):
@@ -585,3 +587,13 @@ def test_failed_search_for_watchers_ends_every_session(world: World) -> None:
         world.write("Todo.create({})")
 
     assert client.has_ended
+
+
+@pytest.mark.injects("subscription")
+def test_session_that_cannot_report_its_failure_is_aborted(world: World) -> None:
+    client = world.watch(count=COUNT)
+    with patch.object(session.Session, "advance", side_effect=[KeyError] * 9 + [None]) as advance:
+        world.write("Todo.create({})")
+
+    assert (2, True) == (advance.call_count, client.has_ended)
+    assert not world.leader.state.watches.clients
