@@ -37,7 +37,7 @@ from faunadb.node.query.engine import QueryEngine
 from faunadb.node.query.internal_error import INTERNAL_ERROR_RESPONSE
 from faunadb.node.query.sliced_reader import SlicedReader
 from faunadb.node.routing.error_codec import encode_refusal
-from faunadb.node.workers.jobs import evaluate_job
+from faunadb.node.workers.jobs import WORKER_FAILED, evaluate_job
 from faunadb.node.workers.protocol import (
     LENGTH,
     READY,
@@ -65,7 +65,6 @@ _RUN_SLICE_S = 0.015  # run time between two sleeps
 _SLEEP_RATIO = 1 / 3  # sleep time as a fraction of CPU time
 _SLEEP_PER_MEMBER_CPU = 4  # a member that uses a twelfth of a CPU gets the full sleep
 _SLEEP_S_MAX = 0.01
-_WRITE_FAILED = "The query's worker had an internal error. Nothing was applied. Retry the query."
 
 
 def run_worker(
@@ -188,7 +187,7 @@ class _Worker:
             FAILURES.contain(Boundary.QUERY, error)
             done = JobResult(INTERNAL_ERROR_RESPONSE, is_exhausted=True)
             if job.term:  # The leader accepts a response only with the state that it was based on.
-                done = _error_result(TooManyPending(_WRITE_FAILED), is_exhausted=True)
+                done = _error_result(TooManyPending(WORKER_FAILED), is_exhausted=True)
         return encode(done)
 
     def _evaluate(self, job: Job) -> JobResult:

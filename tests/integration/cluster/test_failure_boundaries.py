@@ -51,6 +51,9 @@ def count(member: MemberProcess, boundary: str) -> float:
         ("read", "1", 500, "query"),
         ("worker", LONG, 500, "query"),
         ("worker", f"A.create({{n: {LONG}}})", 429, "query"),
+        ("job", LONG, 429, "query"),
+        ("result", f"A.create({{n: {LONG}}})", 429, "query"),
+        ("completion", LONG, 500, "query"),
         ("response", "A.create({})", 500, "request"),
     ],
 )

@@ -20,6 +20,9 @@ FOLDER_VARIABLE = "BROKEN_FUNCTIONS"
 FUNCTIONS = {
     "read": "node.query.engine:QueryEngine.read",
     "worker": "server.worker_main:_Worker._open",
+    "job": "node.workers.pool.encode_frame",
+    "result": "node.workers.pool.decode_result",
+    "completion": "node.workers.jobs.fill_txn_time",
     "response": "api.endpoints.query.query_response",
     "admin": "server.admin_service:AdminService.ready",
     "copy": "disk.stream.sender:BlockRead._read_pairs",
@@ -50,6 +53,8 @@ def _make_breakable(function: str, trigger: Path) -> None:
             raise Injected(trigger.name)
         return original(*args, **options)
 
+    # The log omits repeated failures at one source location.
+    call.__code__ = call.__code__.replace(co_filename=function)
     setattr(owner, name, call)
 
 

@@ -11,6 +11,7 @@ from functools import partial
 import msgspec
 
 from faunadb.errors import DeadlineExceeded, FaunaError, InvalidRequest, QueryError, TooManyPending
+from faunadb.failures import FAILURES, Boundary
 from faunadb.fql.runtime.budget import (
     LOG_LINES_MAX,
     STEPS_IN_WORKER,
@@ -38,6 +39,7 @@ from faunadb.store.transaction import QueryView
 from faunadb.store.writes.dead_ranges import DeadRanges, StoredDeadRanges
 from faunadb.store.writes.effects import Effects, ReadSet
 
+WORKER_FAILED = "The query's worker had an internal error. Nothing was applied. Retry the query."
 RESULT_BYTES_MAX = 32 * 1024 * 1024  # of a read; the member copies it several times
 RESPONSE_BYTES_MAX = 16 * 1024 * 1024  # of a write; it must fit in one peer message
 RESPONSE_TOO_LARGE = (
@@ -106,7 +108,12 @@ class Workers(ABC):
                 if dead_ranges is not None:
                     dead_ranges.add(outcome.dead_ranges, ts)
                 response = outcome.response
-                done(fill_txn_time(response, ts) if query.kind.has_txn_time else response)
+                try:
+                    response = fill_txn_time(response, ts) if query.kind.has_txn_time else response
+                except Exception as error:  # noqa: BLE001 - a failure boundary
+                    FAILURES.contain(Boundary.QUERY, error)
+                    response = INTERNAL_ERROR_RESPONSE
+                done(response)
 
         known_dead = None if dead_ranges is None else dead_ranges.copy_at(ts)
         self.submit(query, ts, 0, deadline_s, on_result, known_dead=known_dead)

@@ -50,7 +50,14 @@ from faunadb.failures import FAILURES, Boundary
 from faunadb.node.requests import CANCELLED, Query
 from faunadb.node.routing.error_codec import decode_refusal
 from faunadb.node.tenants.budget import SMALL_BYTES, WRITE_BYTES_MAX, MemoryBudget, Refusal
-from faunadb.node.workers.jobs import RESULT_BYTES_MAX, JobDone, JobTooSlow, WorkerDied, Workers
+from faunadb.node.workers.jobs import (
+    RESULT_BYTES_MAX,
+    WORKER_FAILED,
+    JobDone,
+    JobTooSlow,
+    WorkerDied,
+    Workers,
+)
 from faunadb.node.workers.protocol import (
     JOB_BYTES_MAX,
     READY,
@@ -354,7 +361,11 @@ class WorkerPool(Workers):
         except TimeoutError:
             return DeadlineExceeded(_deadline_message(task.query))
         except (asyncio.IncompleteReadError, OSError, Malformed):
-            return WorkerDied(_WORKER_DIED_MESSAGE)
+            message = _WORKER_DIED_MESSAGE
+        except Exception as error:  # noqa: BLE001 - a failure boundary
+            FAILURES.contain(Boundary.QUERY, error)
+            message = WORKER_FAILED
+        return WorkerDied(message)
 
     async def _wait_for_memory(self, task: _Task, size: _Size) -> Refusal | None:
         """Wait until a result fits. Return the refusal if that takes too long."""
