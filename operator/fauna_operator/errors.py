@@ -52,6 +52,13 @@ class Unreachable(OperatorError):
     """The request timed out or failed in transit or on the server, so its outcome is unknown."""
 
 
+class WebhookDown(Unreachable):
+    """A write had no effect, because the API server could not call an admission webhook.
+
+    It holds up work like a refusal, but is no evidence of a fault in the object.
+    """
+
+
 class TooLarge(Unreachable):
     """A response was not decoded because of its size. Some callers take `Refused` to mean absent.
 

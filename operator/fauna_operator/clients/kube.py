@@ -41,7 +41,15 @@ from fauna_operator.clients.decoding import (
 from fauna_operator.clients.holdings import FREE_WEIGHT, Holdings
 from fauna_operator.clients.responses import read_body
 from fauna_operator.clients.slots import CallSlots
-from fauna_operator.errors import InvalidName, Refused, Stale, TooLarge, Unreachable, error_message
+from fauna_operator.errors import (
+    InvalidName,
+    Refused,
+    Stale,
+    TooLarge,
+    Unreachable,
+    WebhookDown,
+    error_message,
+)
 from fauna_operator.model.objects import ANY_LABELS, Labels, Manifest, Object
 
 TIMEOUT_S = 10.0
@@ -448,6 +456,8 @@ def _to_operator_error(error: Any) -> Exception:
     message = _message(error.body) or f"{error.status} {error.reason}"
     if error.status in (404, 409, 410, 412):
         return Stale(message)
+    if error.status == 500 and "failed calling webhook" in message:
+        return WebhookDown(message)
     if error.status == 429 or error.status >= 500:
         return Unreachable(message)
     return Refused(message, code=str(error.status))

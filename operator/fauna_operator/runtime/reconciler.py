@@ -13,7 +13,7 @@ from functools import partial
 from typing import TypeVar
 
 from fauna_operator.clients.kube import Kubernetes, KubernetesReader
-from fauna_operator.errors import Refused, TooLarge
+from fauna_operator.errors import Refused, TooLarge, WebhookDown
 from fauna_operator.model import Blocked
 from fauna_operator.model.api.common import has_foreign_status
 from fauna_operator.model.conditions import (
@@ -117,12 +117,12 @@ class Reconciler(ABC):
 
         An action follows a refused one only if `is_independent(action, refused)` is true.
         """
-        refused: list[tuple[Step, Refused]] = []
+        refused: list[tuple[Step, Refused | WebhookDown]] = []
         for action in actions:
             if all(is_independent(action, earlier) for earlier, _ in refused):
                 try:
                     await perform(action)
-                except Refused as error:
+                except (Refused, WebhookDown) as error:
                     self._refusals.record(action, error, now_s)
                     refused.append((action, error))
                 else:

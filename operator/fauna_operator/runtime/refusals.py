@@ -2,7 +2,7 @@
 
 from typing import NamedTuple
 
-from fauna_operator.errors import Refused
+from fauna_operator.errors import Refused, WebhookDown
 from fauna_operator.model.actions import Create, action_key, template_of
 from fauna_operator.model.problems import Refusal, Refusals, error_reason
 
@@ -25,12 +25,15 @@ class RefusalLog:
     def __contains__(self, action: object) -> bool:
         return action_key(action) in self._entries
 
-    def record(self, action: object, error: Refused, now_s: float) -> None:
+    def record(self, action: object, error: Refused | WebhookDown, now_s: float) -> None:
         """Record a refusal. One of the operator's own costs no write, so it is due at once."""
         self._expire(now_s)
-        created = action.manifest["metadata"]["name"] if isinstance(action, Create) else ""
-        refusal = Refusal(error_reason(error), str(error), created, template_of(action))
-        retry_at_s = now_s + (RETRY_S if error.code else 0.0)
+        if isinstance(error, WebhookDown):  # No rule may blame the object or its template.
+            refusal, retry_at_s = Refusal(error_reason(error), str(error)), now_s + RETRY_S
+        else:
+            created = action.manifest["metadata"]["name"] if isinstance(action, Create) else ""
+            refusal = Refusal(error_reason(error), str(error), created, template_of(action))
+            retry_at_s = now_s + (RETRY_S if error.code else 0.0)
         self._entries[action_key(action)] = _Entry(refusal, retry_at_s, now_s + TTL_S)
 
     def forget(self, action: object) -> None:

@@ -190,8 +190,8 @@ def _naming(verb: str, kind: str, name: str) -> Iterator[None]:
         raise error_type(f"{failure}: {refused}", code=refused.code) from refused
     except TooLarge:  # it names the object, and callers need its outline
         raise
-    except Unreachable as error:  # for example, an admission webhook is down
-        raise Unreachable(f"{failure}: {error}") from error
+    except Unreachable as error:
+        raise type(error)(f"{failure}: {error}") from error
 
 
 def _event_manifest(

@@ -48,7 +48,7 @@ from fauna_operator.controllers.cluster.plan import plan
 from fauna_operator.controllers.cluster.plan.independence import has_independent_actions
 from fauna_operator.controllers.cluster.status.root_secret import unconfirmed_members
 from fauna_operator.controllers.cluster.status.status import status, unobserved_status
-from fauna_operator.errors import OperatorError, Refused, Stale, Unreachable
+from fauna_operator.errors import OperatorError, Refused, Stale, Unreachable, WebhookDown
 from fauna_operator.model import (
     Action,
     CallLeader,
@@ -292,7 +292,7 @@ class ClusterReconciler(Reconciler):
     async def _retry(self, actor: Actor, decision: Plan) -> bool:
         """Retry refused work. Returns whether any succeeded, which makes the plan out of date."""
         for steps in self._due_retries(decision):
-            with suppress(Refused):  # the status reports it
+            with suppress(Refused, WebhookDown):  # the status reports it
                 await self._act(actor, steps, "retry")
                 return True
         return False

@@ -39,7 +39,7 @@ from fauna_operator.controllers.database.model import (
     UpdateSecret,
     WriteDatabase,
 )
-from fauna_operator.errors import Refused, Stale
+from fauna_operator.errors import Refused, Stale, WebhookDown
 from fauna_operator.model import names
 from fauna_operator.model.objects import Manifest
 from fauna_operator.runtime.writer import ResourceWriter
@@ -125,7 +125,7 @@ class Actor:
         try:
             await self._record({created["id"]: KeyRecord(key.name)})
             await self._write_secret(name, action.existing, entries, annotations)
-        except (Refused, Stale):  # not written, so each retry would otherwise leave a key behind
+        except (Refused, Stale, WebhookDown):  # not written, so each retry would leave a key behind
             await self._query(database, DELETE_KEY, id=created["id"])
             raise
 

@@ -12,7 +12,7 @@ from kubernetes.aio.client import ApiClient, Configuration
 
 from fauna_operator.clients import kube
 from fauna_operator.clients.kube import CALLS_MAX, Kube
-from fauna_operator.errors import OperatorError, Refused, Stale, Unreachable
+from fauna_operator.errors import OperatorError, Refused, Stale, Unreachable, WebhookDown
 from fauna_operator.model.objects import Object
 
 HOUR_S = 3_600.0
@@ -101,6 +101,13 @@ def test_http_status_maps_to_error_class(status: int, kind: type[OperatorError])
         return
     with pytest.raises(kind, match="no"):
         asyncio.run(get_with_response(status, {}, {"message": "no"}))
+
+
+def test_failed_call_of_a_webhook_is_recognized() -> None:
+    body = {"message": 'Internal error occurred: failed calling webhook "policy": EOF'}
+
+    with pytest.raises(WebhookDown):
+        asyncio.run(get_with_response(500, {}, body))
 
 
 def test_oversized_response_is_not_mistaken_for_a_refusal(monkeypatch: pytest.MonkeyPatch) -> None:

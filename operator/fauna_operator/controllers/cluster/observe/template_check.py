@@ -7,7 +7,7 @@ fields, invalid values, a missing service account and violations of admission po
 from contextlib import suppress
 
 from fauna_operator.clients.kube import KubernetesReader
-from fauna_operator.errors import Refused, Stale
+from fauna_operator.errors import Refused, Stale, WebhookDown
 from fauna_operator.model import Desired
 from fauna_operator.model.objects import Object
 from fauna_operator.model.problems import QUOTA_EXCEEDED
@@ -26,17 +26,24 @@ class TemplateCheck:
         self._checked: tuple[str, int] | None = None  # the UID and generation of the FaunaCluster
         self._checked_at_s = 0.0
         self._rejections: dict[str, str] = {}
+        self._has_passed = False
 
     async def rejections(self, desired: Desired, resource: Object, now_s: float) -> dict[str, str]:
         """Return the error for each kind of pod that the API server rejects.
 
+        While an admission webhook is down, the previous verdict stands.
+
         Raises `Unreachable` if the API server does not respond.
         """
         version, spec = (desired.uid, desired.generation), desired.spec
-        if version != self._checked or (self._rejections and now_s > self._checked_at_s + RETRY_S):
+        is_retry_due = not self._has_passed and now_s > self._checked_at_s + RETRY_S
+        if version != self._checked or is_retry_due:
             kinds = [k for k in KINDS if is_customized(spec, k) and not template_error(spec, k)]
-            errors = {kind: await self._rejection(desired, resource, kind) for kind in kinds}
-            self._rejections = {kind: error for kind, error in errors.items() if error}
+            self._has_passed = False
+            with suppress(WebhookDown):
+                errors = {kind: await self._rejection(desired, resource, kind) for kind in kinds}
+                self._rejections = {kind: error for kind, error in errors.items() if error}
+                self._has_passed = not self._rejections
             self._checked, self._checked_at_s = version, now_s
         return self._rejections
 

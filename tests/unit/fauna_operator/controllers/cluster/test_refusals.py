@@ -11,7 +11,7 @@ from fauna_operator.controllers.cluster.plan import RULES
 from fauna_operator.controllers.cluster.plan.independence import INDEPENDENCE, HeldWork
 from fauna_operator.controllers.cluster.quotas import is_resolved_by_deleting
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
-from fauna_operator.errors import Refused, Stale
+from fauna_operator.errors import OperatorError, Refused, Stale, WebhookDown
 from fauna_operator.model import Delete, names
 from fauna_operator.model.actions import action_key
 from fauna_operator.model.conditions import find_condition
@@ -44,6 +44,8 @@ def ready_cluster() -> ClusterEnvironment:
 class Governed(ClusterEnvironment):
     """A ready cluster whose API server refuses one verb for one kind."""
 
+    error: OperatorError | None = None  # replaces the policy's denial
+
     def __init__(self, verb: str, kind: str) -> None:
         super().__init__(**deep_copy(vars(ready_cluster())))
         self.denied, self.denials, self.now_s = {(verb, kind)}, 0, 0.0
@@ -52,7 +54,7 @@ class Governed(ClusterEnvironment):
     def admit(self, verb: str, kind: str) -> None:
         if (verb, kind) in self.denied:
             self.denials += 1
-            raise Refused("denied by policy", code="403")
+            raise self.error or Refused("denied by policy", code="403")
 
     async def create(self, manifest: Object) -> Object:
         self.admit("create", manifest["kind"])
@@ -156,6 +158,34 @@ def test_refused_write_is_retried_once_in_each_interval_without_a_status_write()
         env.settle()
 
     assert (11, []) == (env.denials, env.log)
+
+
+@pytest.mark.parametrize("kind", ["Secret", PVC, "Service"])
+def test_lost_pod_returns_while_the_webhook_for_another_kind_is_down(kind: str) -> None:
+    env = Governed("create", kind)
+    env.error = WebhookDown("failed calling webhook")
+    env.require_write("create")
+    env.settle(replicas=4)
+    del env.objects["Pod", f"{NAME}-2"]
+
+    ready = env.settle()
+
+    assert {1, 2, 3} <= env.alive()
+    assert "failed calling webhook. Waiting: " in ready["message"]
+
+
+def test_template_is_rolled_out_when_the_webhook_for_pods_returns() -> None:
+    env = Governed("create", "Pod")
+    env.error = WebhookDown("failed calling webhook")
+    env.settle(podTemplates={"member": {"spec": {"priorityClassName": "high"}}})
+    assert {1, 2, 3} == env.alive()
+    del env.objects["Pod", f"{NAME}-2"]
+    assert "failed calling webhook" in env.settle()["message"]
+
+    env.denied.clear()
+
+    assert "True" == env.settle()["status"]
+    assert "high" == env.objects["Pod", f"{NAME}-1"]["spec"]["priorityClassName"]
 
 
 def test_member_whose_certificate_cannot_be_stored_is_not_restarted() -> None:
