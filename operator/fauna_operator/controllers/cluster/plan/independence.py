@@ -24,6 +24,7 @@ class Independence(msgspec.Struct, frozen=True):
     work: str  # the rule's work, as the status names it
     dependents: tuple[str, ...] = ()
     is_ordered: bool = False  # each action of the rule depends on the one before it
+    is_preparation: bool = False  # its refusal is reported only while a dependent rule is waiting
 
 
 INDEPENDENCE = {
@@ -38,6 +39,7 @@ INDEPENDENCE = {
             "scale_voters",
             "scale_read_replicas",
         ),
+        is_preparation=True,  # An ID stays allocated after its scale-up is reverted.
     ),
     # A member that is stopped needs these Secrets to start again.
     "rotate_root_secret": Independence("the new root secret", ("recover", "roll_out")),
@@ -96,7 +98,9 @@ class HeldWork:
                 blockers.append(self._hold(rule, steps, refusal))
             else:
                 admitted += steps
-        return tuple(admitted), blockers
+        return tuple(admitted), [] if INDEPENDENCE.get(
+            rule, UNDECLARED
+        ).is_preparation else blockers
 
     def explain(self, blocker: Blocked) -> Blocked:
         """Add the work that is waiting to the blocker of a refusal. Others are unchanged."""

@@ -129,6 +129,7 @@ def test_loss_is_repaired_unless_it_needs_the_refused_write(
     ("verb", "kind", "change"),
     [
         *(("create", kind, {"replicas": n}) for kind in ("Pod", PVC, "Secret") for n in (4, 5)),
+        *(("update", kind, {"replicas": n}) for kind in ("ConfigMap", PVC) for n in (4, 5)),
         ("update", "Service", {"services": {"client": {"type": "NodePort"}}}),
         ("update", "Secret", {"tls": {"caRotation": {"requestedAt": "2026-01-01T00:00:00Z"}}}),
         ("update", PVC, {"storage": {"size": "2Gi"}}),
