@@ -14,7 +14,7 @@ from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.controllers.job.observe import parse_job
 from fauna_operator.controllers.restore.reconciler import RestoreReconciler
 from fauna_operator.controllers.schedule.reconciler import ScheduleReconciler
-from fauna_operator.errors import OperatorError, Refused
+from fauna_operator.errors import OperatorError, Refused, WebhookDown
 from fauna_operator.model import Blocked, names
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.enums import Reason
@@ -31,13 +31,19 @@ DENIAL = 'admission webhook "policy" denied the request'  # it does not name the
 ADVICE = LIMITS.format(namespace=NAMESPACE)
 
 
-def refuse(monkeypatch: pytest.MonkeyPatch, env: Any, kind: str, suffix: str = "") -> None:
+def refuse(
+    monkeypatch: pytest.MonkeyPatch,
+    env: Any,
+    kind: str,
+    suffix: str = "",
+    error: Exception | None = None,
+) -> None:
     """Make the API server reject the new objects of a kind whose names end with `suffix`."""
     create = env.create
 
     async def admit(manifest: Object) -> Any:
         if manifest["kind"] == kind and manifest["metadata"]["name"].endswith(suffix):
-            raise Refused(DENIAL, code="400")
+            raise error or Refused(DENIAL, code="400")
         return await create(manifest)
 
     monkeypatch.setattr(env, "create", admit)
@@ -187,6 +193,22 @@ def test_refused_job_stalls_its_restore(job: str, monkeypatch: pytest.MonkeyPatc
         env.restores(),
         stall(env.objects["FaunaRestore", "back"]),
     )
+
+
+def test_restore_waits_for_a_webhook_that_is_down(monkeypatch: pytest.MonkeyPatch) -> None:
+    env, clock = fake_restore.new_environment(replicas=1), itertools.count()
+    cluster = ClusterReconciler(env, env, (NAMESPACE, NAME), clock=lambda: 1.0 * next(clock))
+    restore = RestoreReconciler(env, (NAMESPACE, "back"), lambda *_: None)
+    run(20, cluster, after=env.run_kubelets)
+    env.request_restore(fake_restore.EXTERNAL, "back", safetyBackup=False)
+    refuse(monkeypatch, env, "PersistentVolumeClaim", error=WebhookDown("failed calling webhook"))
+    run(20, restore, cluster, after=env.run_kubelets)
+    assert "failed calling webhook" in str(env.objects[names.KIND, NAME]["status"])
+
+    monkeypatch.undo()
+    run(40, restore, cluster, after=env.run_kubelets)
+
+    assert {"back": "Completed"} == env.restores()
 
 
 def test_backup_conditions_are_removed_with_the_backup_settings() -> None:
