@@ -26,6 +26,7 @@ from fauna_operator.model.enums import (
     RoleChangePhase,
     RoleChangeReason,
 )
+from fauna_operator.model.enums.next_commands import CONFIRM, ROLE, with_command
 from fauna_operator.model.limits import bounded
 from fauna_operator.model.objects import Object
 
@@ -125,7 +126,7 @@ class RoleChange(msgspec.Struct, frozen=True):
     ) -> RoleChangeStatus:
         """Return the status with `changes` applied. `reason` is that of a terminal phase."""
         status = msgspec.structs.replace(self.status, **bounded(changes))
-        phase, message = status.phase, status.message
+        phase, message = status.phase, self._advised_message(status)
         ready = condition_status(phase == RoleChangePhase.COMPLETED), reason or phase, message
         is_stalled = phase in (RoleChangePhase.AWAITING_CONSENT, RoleChangePhase.FAILED)
         states = readiness(ready, stalled=is_stalled)
@@ -142,6 +143,15 @@ class RoleChange(msgspec.Struct, frozen=True):
     def failed(self, now: float, reason: RoleChangeReason, message: str) -> RoleChangeStatus:
         """Return the final status of a request that has failed."""
         return self.updated(now, reason, phase=RoleChangePhase.FAILED, message=message)
+
+    def _advised_message(self, status: RoleChangeStatus) -> str:
+        """Return the message of a status, with the next command if it needs a person."""
+        namespace = self.resource["metadata"]["namespace"]
+        if status.phase == RoleChangePhase.AWAITING_CONSENT:
+            return with_command((KIND, namespace, self.name), CONFIRM, status.message)
+        if status.phase == RoleChangePhase.FAILED:
+            return with_command((names.KIND, namespace, self.cluster), ROLE, status.message)
+        return status.message
 
 
 def _with_last_message(why: str, status: RoleChangeStatus) -> str:

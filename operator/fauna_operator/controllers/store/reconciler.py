@@ -13,6 +13,7 @@ from fauna_operator.model.api.common import as_json, stored_status
 from fauna_operator.model.api.stores import BackupStore, StoreStatus
 from fauna_operator.model.conditions import ConditionState, conditions, readiness
 from fauna_operator.model.enums import Reason
+from fauna_operator.model.enums.next_commands import EDIT, with_command
 from fauna_operator.model.references import STORE_KIND
 from fauna_operator.runtime.reconciler import Reconciler
 
@@ -48,8 +49,10 @@ class StoreReconciler(Reconciler):
         return WAITING_S if ready[1] == Reason.DEPENDENCY_MISSING else IDLE_S
 
     async def _ready(self, store: BackupStore) -> ConditionState:
+        subject = STORE_KIND, self._namespace, self._name
         if forbidden := self._policy.restrictions.store_error(store):
-            return "False", Reason.NOT_ALLOWED, forbidden
+            return "False", Reason.NOT_ALLOWED, with_command(subject, EDIT, forbidden)
         if missing := await missing_mount(self._kube, self._namespace, store):
-            return "False", Reason.DEPENDENCY_MISSING, f"{missing}; create it, or correct the spec"
+            why = f"{missing}; create it, or correct the spec"
+            return "False", Reason.DEPENDENCY_MISSING, with_command(subject, EDIT, why)
         return "True", Reason.CONFIGURED, "the endpoint is allowed, and its Secrets and PVC exist"

@@ -21,6 +21,10 @@ VOLUMES = (
     "To check the volumes, run: kubectl -n {namespace} describe pvc -l fauna.dev/cluster={name}"
 )
 SECRETS = "To check the Secrets, run: kubectl -n {namespace} get secrets"
+CONFIRM = (
+    "Run: kubectl -n {namespace} patch {kind} {name} --type merge -p 'spec: {{confirm: CODE}}'"
+)
+ROLE = "To check the role, run: kubectl fauna -n {namespace} status {name}"
 
 COMMANDS: dict[AnyReason, str] = {
     PodReason.FAILED_CREATE: LIMITS,
@@ -75,9 +79,14 @@ Subject = tuple[str, str, str]  # the kind, the namespace and the name of a reso
 
 def with_next_command(subject: Subject, reason: AnyReason, message: str) -> str:
     """Return a message that ends with the command for its reason, unless it already names one."""
+    commands = CLUSTER_COMMANDS if subject[0] == "FaunaCluster" else COMMANDS
+    return with_command(subject, commands.get(reason, EVENTS), message)
+
+
+def with_command(subject: Subject, template: str, message: str) -> str:
+    """Return a message that ends with the given command, unless it already names one."""
     if "kubectl " in message:
         return message
     kind, namespace, name = subject
-    template = (CLUSTER_COMMANDS if kind == "FaunaCluster" else COMMANDS).get(reason, EVENTS)
     advice = ". " + template.format(kind=kind.lower(), namespace=namespace, name=name)
     return truncated(message.rstrip("."), TEXT_BYTES_MAX - len(advice)) + advice

@@ -17,11 +17,12 @@ from fauna_operator.controllers.schedule.reconciler import ScheduleReconciler
 from fauna_operator.errors import OperatorError, Refused, WebhookDown
 from fauna_operator.model import Blocked, names
 from fauna_operator.model.conditions import find_condition
-from fauna_operator.model.enums import Reason
+from fauna_operator.model.enums import Reason, RoleChangePhase
 from fauna_operator.model.enums.next_commands import CLUSTER_COMMANDS, LIMITS, with_next_command
 from fauna_operator.model.limits import truncated
 from fauna_operator.model.objects import Object
 from fauna_operator.model.problems import error_reason
+from fauna_operator.model.role_changes import RoleChange
 from fauna_operator.runtime.reconciler import Reconciler
 from support.k8s import fake_cluster, fake_jobs, fake_restore
 from support.k8s.fake_archiver import no_report
@@ -137,6 +138,24 @@ def test_next_command_of_every_reason_survives_a_long_message() -> None:
         message = with_next_command((names.KIND, NAMESPACE, NAME), reason, "x" * 5_000)
         assert "kubectl " in message
         assert message == truncated(message)
+
+
+@pytest.mark.parametrize(
+    ("phase", "command"),
+    [
+        (RoleChangePhase.AWAITING_CONSENT, "kubectl -n west patch faunarolechange over "),
+        (RoleChangePhase.FAILED, "kubectl fauna -n west status orders"),
+    ],
+)
+def test_stalled_role_change_names_the_next_command(phase: RoleChangePhase, command: str) -> None:
+    created = "2026-01-01T00:00:00Z"
+    metadata = {"name": "over", "namespace": "west", "uid": "u", "creationTimestamp": created}
+    spec = {"clusterRef": {"name": NAME}, "operation": "Failover"}
+    request = RoleChange.from_resource({"metadata": metadata, "spec": spec})
+
+    status = request.updated(0.0, phase=phase, message="why")
+
+    assert command in stall({"status": {"conditions": status.conditions}})
 
 
 def test_invalid_pod_template_stalls_the_cluster() -> None:

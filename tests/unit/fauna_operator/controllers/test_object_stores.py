@@ -310,6 +310,7 @@ def test_status_of_a_store_reports_what_it_lacks() -> None:
 
     store_status(env)
     assert ready(env, STORE_KIND, "mine")[1].startswith("Secret keys not found")
+    assert ready(env, STORE_KIND, "mine")[1].endswith("edit faunaobjectstore mine")
 
     env.put({"kind": "Secret", "metadata": {"name": "keys"}})
     store_status(env)
@@ -317,6 +318,7 @@ def test_status_of_a_store_reports_what_it_lacks() -> None:
 
     store_status(env, OperatorPolicy(restrictions=Restrictions(endpoints=("s3://other",))))
     assert "NotAllowed" == ready(env, STORE_KIND, "mine")[0]
+    assert ready(env, STORE_KIND, "mine")[1].endswith("edit faunaobjectstore mine")
 
 
 def test_status_of_a_store_lists_where_it_was_before() -> None:
