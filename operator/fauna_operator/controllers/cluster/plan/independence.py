@@ -98,9 +98,8 @@ class HeldWork:
                 blockers.append(self._hold(rule, steps, refusal))
             else:
                 admitted += steps
-        return tuple(admitted), [] if INDEPENDENCE.get(
-            rule, UNDECLARED
-        ).is_preparation else blockers
+        is_preparation = INDEPENDENCE.get(rule, UNDECLARED).is_preparation
+        return tuple(admitted), [] if is_preparation else blockers
 
     def explain(self, blocker: Blocked) -> Blocked:
         """Add the work that is waiting to the blocker of a refusal. Others are unchanged."""
