@@ -187,3 +187,17 @@ def test_plugin_has_the_same_commands(server: DevServer, monkeypatch: pytest.Mon
     assert run("check shop orders")["passed"]
     assert not run("check shop teams")["passed"]  # It has no data.
     assert [{"deleted": True}, {"deleted": False}] == [run("delete shop"), run("delete shop")]
+
+
+def test_workload_that_never_ran_is_not_reported_as_broken(server: DevServer) -> None:
+    command(server, "run orders --name=partial --duration=1s --clients=1")
+
+    result = command(server, "check --name=partial")
+
+    assert 1 == result.returncode
+    assert "has no data" in result.stderr
+    assert "broken" not in result.stderr
+
+
+def test_invalid_name_is_explained(server: DevServer) -> None:
+    assert "Choose a --name" in command(server, "run --name=a/b").stderr

@@ -122,6 +122,11 @@ class Application(ABC):
             expected = Between(least, least + self._unknown[total])
             self.expect("acknowledgedWrites", total, expected, found)
 
+    async def has_data(self) -> bool:
+        """Return whether the first check finds anything to examine."""
+        text = next(iter(self.named_queries("checks.fql").values()))
+        return bool((await self.client.query(text, {}, None))["data"])
+
     async def check_data(self) -> None:
         """Run the queries of `checks.fql`."""
         for invariant, text in self.named_queries("checks.fql").items():

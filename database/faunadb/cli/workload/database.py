@@ -62,6 +62,9 @@ def _query(parent: Connection, name: str, text: str) -> Any:
         try:
             return client.post_json("/query/1", body, dict[str, Any]).get("data")
         except RequestRefused as error:
+            if error.code == "constraint_failure":
+                advice = "Choose a --name of letters, digits and underscores."
+                raise RequestFailed(f"cannot create the database {name!r}. {advice}") from None
             if error.code != "abort":
                 raise
     raise RequestFailed(

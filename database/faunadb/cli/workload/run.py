@@ -149,12 +149,15 @@ def _on_interrupt(stop: Callable[[], None]) -> Iterator[None]:
 
 
 async def _check(applications: Sequence[Application], *, has_run: bool) -> Summary:
-    click.echo("Checking the invariants.")
     check_error = None
     try:
         for application in applications:
+            click.echo(f"Checking the invariants of {application.name}.")
             if has_run:
                 await application.check_run()
+            elif not await application.has_data():
+                check_error = f"{application.name} has no data. Name only a workload that has run."
+                continue
             await application.check_data()
     except QueryFailed as error:
         check_error = str(error)
@@ -190,7 +193,9 @@ def _show_verdict(report: Summary) -> None:
         for name, result in report["checks"].items()
         if result["violations"]
     ]
+    if problems:
+        advice = "the checks did not pass. Keep the database and the members' logs for diagnosis."
+        problems.insert(0, advice)
     if report["check_error"]:
-        problems.append(f"The checks could not be completed: {report['check_error']}")
-    advice = "the checks did not pass. Keep the database and the members' logs for diagnosis."
-    raise click.ClickException("\n  ".join([advice, *problems]))
+        problems.append(f"the checks could not be completed: {report['check_error']}")
+    raise click.ClickException("\n  ".join(problems))
