@@ -52,6 +52,7 @@ from faunadb.backup.stores.encryption import (
 )
 from faunadb.backup.stores.object_store import (
     REFUSED,
+    CloudObjectStore,
     ObjectMissing,
     ObjectStore,
     ObjectTooLarge,
@@ -90,6 +91,12 @@ class EncryptedStore:
         self._authentic: set[tuple[str, frozenset[str]]] = set()  # segments, with the key IDs
         self._logged: set[str] = set()
         self._keyring()
+
+    @property
+    def warning(self) -> str:
+        """The reason why earlier keys or credentials than the configured ones are in use, or ""."""
+        self._keyring()
+        return (self._keys and self._keys.warning) or secrets_warning(self._objects)
 
     def put(self, key: str, data: bytes | bytearray) -> None:
         self._objects.put(key, self._encrypt(key, data))
@@ -203,6 +210,11 @@ class EncryptedStore:
         if self._log and self._keys.warning not in ("", earlier):
             self._log("keys_rejected", level="warning", message=self._keys.warning)
         return keyring
+
+
+def secrets_warning(objects: ObjectStore) -> str:
+    """Return the `warning` of a store, or "" if it needs neither keys nor credentials."""
+    return objects.warning if isinstance(objects, EncryptedStore | CloudObjectStore) else ""
 
 
 def root_name_of(url: str) -> str:

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from faunadb.backup.archive.archiver import ArchiveStatus
 from faunadb.backup.archive_format import Segment, parse_listing
 from faunadb.backup.catalog import Catalog, catalog_of
+from faunadb.backup.encrypted_store import secrets_warning
 from faunadb.backup.manifest import MIB
 from faunadb.backup.monitor.recovery import Recovery, assess, with_progress
 from faunadb.backup.stores.encryption import Refused
@@ -89,6 +90,9 @@ class StoreChecker:
     def _assess(self, status: ArchiveStatus) -> Recovery:
         checked_us = time.time_ns() // 1000
         sizes = dict(self._objects.list(status.cluster_id))
+        # The archiver may still use earlier keys or credentials, but a restore could not.
+        if warning := secrets_warning(self._objects):
+            raise StoreFailed(warning)
         sizes |= {key + DAMAGED: 0 for key in self._find_damage(sizes)}
         catalog = self._with_creation_times(catalog_of(self._objects, sizes.items()))
         catalog = catalog._replace(refused=tuple(sorted(self._refused.union(catalog.refused))))
