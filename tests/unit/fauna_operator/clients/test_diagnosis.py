@@ -170,7 +170,9 @@ def test_member_that_cannot_pull_its_image_stalls_the_cluster_until_it_is_correc
     assert ("True", "ImagePullBackOff") == conditions(env)["Stalled"]
     message = find_condition(resource["status"], "Ready", "False")["message"]
     assert message.startswith("orders-1: ImagePullBackOff faunadb:broken")
-    assert ("MemberCannotStart", message) in env.events
+    cause, command = message.split(". To find the cause, run: ")
+    assert ("MemberCannotStart", cause) in env.events
+    assert command.startswith("kubectl ")
     assert "ImagePullBackOff" == resource["status"]["members"][0]["state"]
 
     resource["spec"]["image"]["tag"] = "next"

@@ -448,6 +448,7 @@ def test_trial_restore_is_synced_while_it_is_loaded(
 ) -> None:
     synced_bytes: list[int] = []
     monkeypatch.setattr("faunadb.disk.ports.PACE_BYTES", 1)
+    monkeypatch.setattr(LmdbEngine, "drop_cache", lambda _: None)  # the sync of the verification
     monkeypatch.setattr(
         LmdbEngine, "force_sync", lambda self: synced_bytes.append(self.written_bytes())
     )

@@ -134,14 +134,22 @@ async def started(*hosts: Host) -> AsyncIterator[asyncio.TaskGroup]:
             await host.start(group)
         connect_all(*hosts)
         yield group
-        # Stop dialing before any port closes. If a dial is cancelled just as its peer disconnects,
-        # uvloop reports an unretrieved exception, which is harmless but fails the test.
-        for host in hosts:
-            host.network.set_peers(Configuration(voters=(host.peer,)))
-        await asyncio.sleep(0.01)
+        ignore_resets_of_cancelled_dials()
         for host in hosts:
             host.network.close()
     await until(lambda: asyncio.all_tasks() <= before)
+
+
+def ignore_resets_of_cancelled_dials() -> None:
+    """If a dial is cancelled just as its peer closes, uvloop reports an unretrieved exception."""
+    handler = asyncio.get_running_loop().get_exception_handler()
+
+    def report(loop: asyncio.AbstractEventLoop, context: dict[str, object]) -> None:
+        is_plain_future = type(context.get("future")) is asyncio.Future  # not one of our tasks
+        if not (is_plain_future and isinstance(context.get("exception"), ConnectionError)):
+            handler(loop, context)
+
+    asyncio.get_running_loop().set_exception_handler(report)
 
 
 def connect_all(*hosts: Host) -> None:
