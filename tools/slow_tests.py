@@ -18,6 +18,7 @@ import pytest
 
 LIST = Path(__file__).parent.parent / "tests/slow_tests.txt"
 HEADER = "# Written by `make slow-tests`. Each number is how many cases `make test` runs."
+NEVER_LISTED = ("tests/lint/", "tests/unit/corpus/")
 # The limits are shares of the time of all unit tests, so that they suit a machine of any speed.
 FUNCTION_SHARE_MAX = 1 / 3000
 TABLE_CASE_SHARE_MAX = 1 / 30_000  # A table of cases that are this quick always runs completely.
@@ -31,6 +32,7 @@ def cases_to_run(durations_s: Mapping[str, Sequence[float]]) -> dict[str, int]:
         for function, cases in durations_s.items()
         if sum(cases) > total_s * FUNCTION_SHARE_MAX
         and fmean(cases) > total_s * TABLE_CASE_SHARE_MAX
+        and not function.startswith(NEVER_LISTED)
     }
 
 

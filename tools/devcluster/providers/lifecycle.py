@@ -21,7 +21,7 @@ from devcluster.tool_versions import COREDNS, HELM, KIND, KUBECTL, KUBERNETES
 from devcluster.tools import ensure, ensure_all
 
 IMAGES = "FAUNA_TEST_IMAGES"  # "faunadb=REFERENCE,fauna-operator=REFERENCE"
-PRIORITY = 8  # about the number of processes that compete with the pods during `make test`
+PRIORITY = 8  # about the number of processes that compete with the pods in `make test-full`
 
 
 def up(folder: Path, nodes: int) -> Cluster:
