@@ -104,6 +104,7 @@ nav:
           - how-to/gitops.md
           - how-to/monitor.md
           - how-to/slow-queries.md
+          - how-to/find-expensive-queries.md
           - how-to/audit.md
           - how-to/troubleshoot.md
       - Back up and recover:

@@ -59,6 +59,12 @@ class ReadOnlyStandby(InvalidRequest):
     code = "read_only_standby"
 
 
+class QueryCancelled(InvalidRequest):
+    """An administrator cancelled the query. Nothing was applied."""
+
+    code = "query_cancelled"
+
+
 class Unauthorized(InvalidRequest):
     """The secret is missing or invalid."""
 
@@ -171,6 +177,13 @@ class ResponseNotStored(Unavailable):
     """
 
     code = "response_not_stored"
+    http_status = 503
+
+
+class CancelledInDoubt(Unavailable):
+    """An administrator cancelled the query, but one of its attempts may have been applied."""
+
+    code = QueryCancelled.code
     http_status = 503
 
 

@@ -13,6 +13,7 @@ from fauna_plugin.client_commands.bulk import bulk
 from fauna_plugin.client_commands.console import console
 from fauna_plugin.client_commands.exporting import export
 from fauna_plugin.client_commands.importing import import_
+from fauna_plugin.client_commands.query import query
 from fauna_plugin.client_commands.schema import schema
 from fauna_plugin.client_commands.shell import shell
 from fauna_plugin.client_commands.workload import workload
@@ -97,7 +98,7 @@ commands.add_section(
 commands.add_section(
     "Maintenance", cluster.commands, member.commands, volume.commands, namespace.commands
 )
-commands.add_section("Troubleshooting", logs, report)
+commands.add_section("Troubleshooting", query, logs, report)
 for _, _command in walk(commands):
     _command.params += SCOPE_OPTIONS
 commands.add_section("Setup", completion)

@@ -20,6 +20,7 @@ from faunadb.fql.wire.event_cursors import encode_position
 from faunadb.fql.wire.request_body import decode_request
 from faunadb.fql.wire.tagged import Format, encode_result
 from faunadb.model.codec import QueryResponse
+from faunadb.node.activity.models import Activity, ActivityRequest
 from faunadb.node.admin.models import ClientCluster, ClientMember, ClusterStatus
 from faunadb.node.query.routes import Route
 from faunadb.node.requests import (
@@ -168,6 +169,11 @@ class FakeDatabase:
 
     def is_root_admin_key(self, caller: Caller) -> bool:
         return False
+
+    def activity(
+        self, caller: Caller, request: ActivityRequest, done: Callable[[Activity], None]
+    ) -> None:
+        done(Activity())
 
     def status(self, done: Callable[[ClusterStatus | None], None]) -> None:
         done(None)

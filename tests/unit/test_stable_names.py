@@ -26,6 +26,7 @@ from faunadb.backup.monitor.metrics import _Collector as ArchiverCollector
 from faunadb.cli.groups import walk
 from faunadb.cli.importer.run import INCOMPLETE
 from faunadb.cli.schema.actions import DIFFERENT
+from faunadb.node.activity.models import Activity
 from faunadb.node.admin import models
 from faunadb.server.metrics import COPY_GAUGES
 from faunadb.server.process import exit_codes
@@ -41,6 +42,7 @@ ADMIN_BODIES = {
     "GET /cluster/1/status": models.ClusterStatus,
     "GET /compaction": models.CompactionReport,
     "GET /read-point": models.ReadPointReport,
+    "POST /activity/1 response": Activity,
     "POST /cluster/demote": models.RoleRequest,
     "POST /cluster/demote response": models.RoleReport,
     "POST /cluster/fencing": models.FencingRequest,

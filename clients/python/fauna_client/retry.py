@@ -2,6 +2,7 @@
 
     not sent              try the next endpoint
     response_not_stored   raise it; an earlier attempt was applied
+    query_cancelled       raise it, or `OutcomeUnknown` if its status is 503
     no response, 502-504  try the next endpoint; the query may have been applied
     409, 429              retry with backoff; nothing was applied
     any other error       raise it
@@ -191,6 +192,8 @@ def _handle_error(
     if isinstance(error, QueryError) and error.code == "response_not_stored":
         raise ResponseNotStored(error.message)
     if response.status in UNKNOWN_OUTCOME_STATUSES:
+        if isinstance(error, QueryError) and error.code == "query_cancelled":
+            raise OutcomeUnknown(error.message)
         state.maybe_applied = True
         state.last_error = OutcomeUnknown(str(error))
         directory.record_failure(endpoint, now)

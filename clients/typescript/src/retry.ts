@@ -2,6 +2,7 @@
 //
 //     not sent              try the next endpoint
 //     response_not_stored   wait for the abandoned attempts, then throw it; the write was applied
+//     query_cancelled       throw it, or `OutcomeUnknown` if its status is 503
 //     no response, 502-504  try the next endpoint; the request may have been applied
 //     429, 409 of a query   retry with backoff; nothing was applied
 //     any other error       throw it
@@ -233,6 +234,9 @@ class Execution<T> {
     const error = errorOf(status, parseErrorBody(text), this.#session.settings.codec);
     if (error instanceof QueryError && error.code === "response_not_stored") {
       throw new ResponseNotStored(error.message);
+    }
+    if (error instanceof QueryError && error.code === "query_cancelled" && status === 503) {
+      throw new OutcomeUnknown(error.message);
     }
     error.certain &&= !this.#maybeApplied;
     this.#lastError = error;

@@ -16,6 +16,7 @@ from typing import Literal, Protocol
 import msgspec
 
 from faunadb.disk.stream.blocks import Position
+from faunadb.node.activity.models import Activity, ActivityRequest
 from faunadb.node.admin.models import (
     ClientCluster,
     ClockReport,
@@ -124,6 +125,12 @@ class Database(Protocol):
 
     def is_root_admin_key(self, caller: Caller) -> bool:
         """Return whether the member's own state has `caller` as a root database admin key."""
+        ...
+
+    def activity(
+        self, caller: Caller, request: ActivityRequest, done: Callable[[Activity], None]
+    ) -> None:
+        """Carry out `request` on all members and call `done` once, or raise `FaunaError`."""
         ...
 
     def status(self, done: Callable[[ClusterStatus | None], None]) -> None:

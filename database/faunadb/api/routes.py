@@ -20,6 +20,7 @@ from faunadb.api.auth.gate import Gate
 from faunadb.api.auth.header import Authenticator
 from faunadb.api.auth.jwt import KeyProvider
 from faunadb.api.cors import BrowserPolicy
+from faunadb.api.endpoints.activity import ActivityEndpoint
 from faunadb.api.endpoints.cluster import ClusterEndpoints
 from faunadb.api.endpoints.console import Console
 from faunadb.api.endpoints.environment import EnvironmentEndpoint, environment_response
@@ -141,6 +142,7 @@ class Routes:
             "/bulk/1": Endpoint(_POST, partial(self.imports.handle, Bulk)),
             "/cluster/1": Endpoint(_GET, cluster.members),
             "/cluster/1/status": Endpoint(_GET, cluster.status),
+            "/activity/1": Endpoint(_POST, ActivityEndpoint(database, audit).handle),
             "/ping": PublicEndpoint(("GET", "HEAD"), cluster.ping),
             "/console": PublicEndpoint(_ANY_METHOD, console.handle),
             "/console/*": PublicEndpoint(_ANY_METHOD, console.handle),

@@ -133,7 +133,7 @@ class ClusterClient:
                 "",
                 f"the server responded with HTTP {response.status_code}.",
             )
-        if response.status_code in self.retried_statuses:
+        if response.status_code in self.retried_statuses and code != "query_cancelled":
             return message
         if response.status_code == HTTPStatus.UNAUTHORIZED:
             message = self._connection.describe_rejection()

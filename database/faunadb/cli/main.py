@@ -12,6 +12,7 @@ from faunadb.cli.dev import dev, dev_ca, dev_member
 from faunadb.cli.export.command import export
 from faunadb.cli.groups import HELP_SETTINGS, Group, examples
 from faunadb.cli.importer.command import import_
+from faunadb.cli.query.command import query
 from faunadb.cli.schema.command import schema
 from faunadb.cli.serve import serve, worker
 from faunadb.cli.shell.command import shell
@@ -58,7 +59,7 @@ def commands() -> None:
 standby.add_command(replay)
 commands.add_section("Getting started", dev, shell)
 commands.add_section("Working with data", schema, import_, export, bulk, workload)
-commands.add_section("Running a cluster", serve, status, cluster, member, volume, dev_ca)
+commands.add_section("Running a cluster", serve, status, query, cluster, member, volume, dev_ca)
 commands.add_section("Backups and disaster recovery", backup, standby, fencing)
 commands.add_section("Setup", completion)
 commands.add_command(worker)

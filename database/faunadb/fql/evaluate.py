@@ -40,7 +40,7 @@ from faunadb.fql.runtime.state import (
 from faunadb.fql.runtime.view import View
 from faunadb.fql.syntax.diagnostics import Diagnostic, InvalidQuery
 from faunadb.fql.typecheck.schema_changes import check_schema_types
-from faunadb.fql.wire.plans import Access, plan_text
+from faunadb.fql.wire.plans import SAMPLE_CHARACTERS_MAX, Access, plan_text
 from faunadb.fql.wire.result import IdResult, Result
 from faunadb.fql.wire.tagged import DocumentArgument, InvalidValue, ModuleArgument
 from faunadb.model.schema import SystemCollection
@@ -100,8 +100,8 @@ def run(
     if explain:
         rt.explained = {}
         rt.exact_stats |= rt.is_explained_to_admin
-    if context.hints or explain:
-        rt.hints = Hints(("*query*", program.span))
+    if context.hints or explain or budget.sample:
+        rt.hints = Hints(("*query*", program.span), is_shown=context.hints or explain)
     try:
         frame = _placeholder_values(rt, program, arguments)
         if program.names:
@@ -122,6 +122,9 @@ def run(
         raise stack_overflow() from None
     finally:
         del rt.planner
+        if budget.sample and rt.plan:
+            budget.sample.plan = plan_text(rt.plan)[:SAMPLE_CHARACTERS_MAX]
+            budget.sample.hint = rt.hints.advice(rt, budget.sample.query)[:SAMPLE_CHARACTERS_MAX]
         budget.spent = budget.steps_max - rt.steps_left
     stats = reported_stats(rt, budget.spent)
     return EvaluationResult(result, _log_lines(rt), stats)

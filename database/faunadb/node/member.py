@@ -18,6 +18,7 @@ from functools import partial
 
 from faunadb.errors import Corrupt, Malformed
 from faunadb.failures import FAILURES, Boundary
+from faunadb.node.activity.running import RunningQueries
 from faunadb.node.audit import audited
 from faunadb.node.cluster.clock import ClusterClock
 from faunadb.node.cluster.disk_admission import DiskAdmission, append_cost
@@ -114,6 +115,7 @@ class Member:
         self.readiness, self.tenant_admission = Readiness(), TenantAdmission(memory)
         self.disk_admission = DiskAdmission(self.own_id, core, snapshots)
         self.callers = callers = Callers(state, engine, clock, cluster_clock)
+        self.running = RunningQueries(engine.totals, clock.monotonic_s)
         self.reads = LocalReads(state, callers, engine, workers, clock, core=core, memory=memory)
         self.leadership = Leadership(
             core=core,
@@ -166,19 +168,21 @@ class Member:
             reply(no_state_error())
             return None
         query = self.callers.with_tenant(query)
+        call = self.running.begin(query)
         tenant, body_bytes = query.tenant, len(query.kind.body)
         if error := self.tenant_admission.admit(tenant, body_bytes, self._clock.monotonic_s()):
-            reply(error)
+            reply(self.running.end(call, error))
             return None
 
         def finish(outcome: Outcome) -> None:
             self.tenant_admission.release(tenant, body_bytes)
             try:
-                reply(outcome)
+                reply(self.running.end(call, outcome))
             except Exception as error:  # noqa: BLE001 - a failure boundary
                 FAILURES.contain(Boundary.REQUEST, error)
 
-        return self.router.submit(query, finish)
+        call.cancel = self.router.submit(query, finish)
+        return call.cancel
 
     def flush_batch(self) -> None:
         """End the current batch: route its queries, propose its writes and confirm its reads.

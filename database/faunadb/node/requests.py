@@ -90,6 +90,8 @@ class RequestKind(msgspec.Struct, frozen=True, array_like=True):
     limits_own_size: ClassVar[bool] = False
     # Whether a write leaves out the keys that others have written since its snapshot.
     yields_to_writes: ClassVar[bool] = False
+    # Its shape in `faunadb query top`, or "" if `body` has an FQL query.
+    label: ClassVar[str] = "(other)"
 
     @property
     def body(self) -> bytes:
@@ -134,6 +136,7 @@ class Fql(RequestKind, frozen=True, tag=1):
     explain: bool = False  # include the plans in the statistics, and hints in the summary
 
     access = Access.UNKNOWN
+    label = ""
     denied_action = ""  # The error of a denied write names its action.
     admin_only = None
     needs_worker = False
@@ -165,6 +168,7 @@ class FeedRequest(RequestKind, frozen=True, tag=2):
     admin_only = None
     has_txn_time = False
     limits_own_size = True
+    label = "(events)"
     needs_worker = False
 
     @property
@@ -177,6 +181,7 @@ class SchemaCall(RequestKind, frozen=True, tag=3):
 
     request: SchemaRequest
 
+    label = "(schema)"
     admin_only = None
 
     @property
@@ -199,6 +204,7 @@ class Export(RequestKind, frozen=True, tag=4):
 
     access = Access.READ
     denied_action = "export"
+    label = "(export)"
     admin_only = "An export contains roles and password hashes, so it requires an admin secret."
     has_txn_time = False
 
@@ -210,6 +216,7 @@ class Import(RequestKind, frozen=True, tag=5):
 
     access = Access.WRITE
     denied_action = "import"
+    label = "(import)"
     admin_only = "An import requires an admin secret."
     unaudited_changes = ("credential.create",)  # The entry of the batch stands for them.
 
@@ -221,6 +228,7 @@ class Bulk(RequestKind, frozen=True, tag=6):
 
     access = Access.WRITE
     denied_action = "bulk_change"
+    label = "(bulk change)"
     admin_only = "A bulk change requires an admin secret."
 
     def slice_s(self, timeout_s: float) -> float:
@@ -235,6 +243,7 @@ class IndexBuild(RequestKind, frozen=True, tag=7):
     access = Access.WRITE
     denied_action = ""
     yields_to_writes = True
+    label = "(index build)"
 
     def slice_s(self, timeout_s: float) -> float:  # noqa: ARG002 - a step has a fixed length
         return BUILD_STEP_S
@@ -253,6 +262,7 @@ class LiveQuery(RequestKind, frozen=True, tag=8):
     digest: bytes = b""
     frozen_us: int = 0
 
+    label = ""
     access = Access.READ
     denied_action = ""
     admin_only = None

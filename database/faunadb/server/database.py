@@ -12,6 +12,7 @@ from functools import partial
 from faunadb.api.query_statistics import QueryStatistics
 from faunadb.errors import TooManyPending
 from faunadb.net.tls import with_port
+from faunadb.node.activity.models import Activity, ActivityRequest
 from faunadb.node.admin.models import ClientCluster, ClientMember, ClusterStatus
 from faunadb.node.driver import MemberDriver
 from faunadb.node.query.routes import Route
@@ -19,10 +20,13 @@ from faunadb.node.requests import Caller, Cancel, Query, Reply
 from faunadb.node.state.read_watches import ReadWatches
 from faunadb.node.state.subscriptions import Subscriber
 from faunadb.node.tenants.tenant import UNVERIFIED, TenantPath
+from faunadb.server.monitoring.activity import ActivityCollector
 from faunadb.server.monitoring.cluster_status import StatusCollector
 from faunadb.server.monitoring.slow_queries import SlowQueryLog
 from faunadb.server.runtime import RunningMember
 from faunadb.store.history.changes import KeyRange
+
+_NOT_JOINED = "This member has not joined a cluster yet. Retry, or use another member."
 
 
 class MemberDatabase:
@@ -32,11 +36,13 @@ class MemberDatabase:
         self._scheme, self._client_port = scheme, client_port
         self.running: RunningMember | None = None
         self.collector: StatusCollector | None = None
+        self.activity_collector: ActivityCollector | None = None
 
     def attach(self, running: RunningMember, queries: QueryStatistics) -> None:
         """Start serving from `running`. `queries` are the statistics of the client port."""
         self.running = running
         self.collector = StatusCollector(running.node.member, running.peers, running.files, queries)
+        self.activity_collector = ActivityCollector(running.node, running.peers)
         queries.slow_s = running.settings.tuning.slow_query_ms / 1000 or math.inf
         log = SlowQueryLog(running.logger.slow_query, running.database_of, time.monotonic)
         queries.on_slow = log.add
@@ -47,12 +53,7 @@ class MemberDatabase:
 
     def submit(self, query: Query, reply: Reply) -> Cancel | None:
         if self.running is None:
-            reply(
-                TooManyPending(
-                    "This member has not joined a cluster yet. Retry, or use another member.",
-                    retry_after_s=1,
-                )
-            )
+            reply(TooManyPending(_NOT_JOINED, retry_after_s=1))
             return None
         return self.running.node.submit(query, reply)
 
@@ -135,6 +136,13 @@ class MemberDatabase:
             return False
         now_us = running.node.member.leadership.now_us()
         return bool(running.node.act(running.node.member.callers.is_root_admin_key, caller, now_us))
+
+    def activity(
+        self, caller: Caller, request: ActivityRequest, done: Callable[[Activity], None]
+    ) -> None:
+        if self.activity_collector is None:
+            raise TooManyPending(_NOT_JOINED, retry_after_s=1)
+        self.activity_collector.collect(caller, request, done)
 
     def status(self, done: Callable[[ClusterStatus | None], None]) -> None:
         if self.collector is None:

@@ -339,8 +339,13 @@ def _tenant_metrics(running: RunningMember) -> Iterator[Metric]:
         ),
         (
             "queries_cancelled",
-            "Long queries stopped because their client disconnected.",
+            "Long queries stopped by an administrator, or because their client disconnected.",
             workers.cancellations_total,
+        ),
+        (
+            "query_shapes_evicted",
+            "Query shapes whose totals were discarded to make room for others.",
+            running.engine.totals.evictions_total,
         ),
         (
             "queries_over_memory",

@@ -13,6 +13,7 @@ from faunadb.node.driver import MemberDriver
 from faunadb.raft.entries import MemberId, SnapshotMeta, Term
 from faunadb.raft.messages import InstallSnapshot, Message
 from faunadb.server.context import MemberContext
+from faunadb.server.monitoring.activity import ACTIVITY_MESSAGE_KIND, ActivityCollector
 from faunadb.server.monitoring.cluster_status import STATUS_MESSAGE_KIND, StatusCollector
 from faunadb.server.process.exit_codes import IDENTITY_OR_CORRUPTION, halt
 from faunadb.server.process.log import Logger
@@ -26,6 +27,7 @@ class PeerInbox:
     ) -> None:
         self._context, self._log, self._on_removed = context, logger, on_removed
         self.collector: StatusCollector | None = None  # set once the member runs
+        self.activity_collector: ActivityCollector | None = None
 
     @property
     def _node(self) -> MemberDriver | None:
@@ -40,6 +42,8 @@ class PeerInbox:
     def on_node_message(self, sender: MemberId, kind: int, body: memoryview) -> None:
         if kind == STATUS_MESSAGE_KIND and self.collector is not None:
             self.collector.received(sender, body)
+        elif kind == ACTIVITY_MESSAGE_KIND and self.activity_collector is not None:
+            self.activity_collector.received(sender, body)
         elif self._node is not None:
             self._node.received_node_message(sender, kind, body)
 

@@ -26,6 +26,7 @@ from faunadb.disk.wal.writer_thread import WalThread
 from faunadb.errors import Corrupt
 from faunadb.failures import FAILURES, Boundary
 from faunadb.fql.executor.cursors import KEY_BYTES
+from faunadb.node.activity.totals import ShapeTotals
 from faunadb.node.driver import MemberDriver
 from faunadb.node.member import TICK_S, Member
 from faunadb.node.query.engine import QueryEngine
@@ -55,7 +56,7 @@ from faunadb.server.process.memory import (
     configure_collector,
     current_plan,
 )
-from faunadb.server.process.system import SystemClock, SystemRandom
+from faunadb.server.process.system import SystemClock, SystemRandom, cpu_time_s
 from faunadb.server.settings import MemberSettings
 from faunadb.server.storage.checkpoint_thread import CheckpointThread
 from faunadb.server.storage.log_retention import LogRetention, default_bytes_max
@@ -180,6 +181,7 @@ class RunningMember:
     async def run(self) -> None:
         """Run the Raft ticker, the worker pool and the snapshot manager until cancelled."""
         FAILURES.on_fatal = self.fatal
+        self.workers.on_job, self.workers.cpu_time_s = self.engine.totals.add_job, cpu_time_s
         configure_collector()
         if (limit_bytes := self.memory_plan.limit_bytes) < LIMIT_BYTES_MIN:
             message = (
@@ -338,6 +340,7 @@ def _create_engine(
         programs_max=settings.tuning.query_cache_entries,
         cache_bytes_max=MEMO.bytes_max,
         typechecked=settings.typechecked,
+        totals=ShapeTotals(time.monotonic, time.thread_time),
     )
 
 

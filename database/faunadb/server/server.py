@@ -238,6 +238,7 @@ class MemberServer:
         self._admin_service.node = running.node
         self._database.attach(running, self._http_server.state.queries)
         inbox.collector = self._database.collector
+        inbox.activity_collector = self._database.activity_collector
         self._admin_service.recovering = False
         await network.start(peer_listen.host, peer_listen.port)
         network_task = group.create_task(network.run())
@@ -303,7 +304,7 @@ class MemberServer:
     def _on_removed(self) -> None:
         """Stop the member and its event streams, and leave the admin API running."""
         self._admin_service.removed = True
-        self._database.collector = None
+        self._database.collector = self._database.activity_collector = None
         if self._context.running is not None:
             self._context.running.node.stop()
         self._http_server.state.streams.abort_all()

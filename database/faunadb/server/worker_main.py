@@ -198,9 +198,8 @@ class _Worker:
             outcome = evaluate_job(
                 job, reader, engine=self._engine, schemas=self._schemas, ids=ids, clock=clock
             )
-            return (
-                _error_result(outcome) if isinstance(outcome, FaunaError) else split_result(outcome)
-            )
+            result = _error_result(outcome) if isinstance(outcome, FaunaError) else outcome
+            return msgspec.structs.replace(split_result(result), keys_read=reader.keys_read)
         finally:
             self._reader = None
             reader.close()

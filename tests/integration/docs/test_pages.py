@@ -361,3 +361,11 @@ def test_shell_guide(tmp_path: Path) -> None:
     assert "title   | author\n--------+--------\nDune    | Herbert\n" in output
     assert "Book | collection |" in output
     assert 3 == len(re.findall(r"^  data: \[$", output, re.MULTILINE))
+
+
+def test_expensive_queries_guide(tmp_path: Path) -> None:
+    output = run_page("how-to/find-expensive-queries.md", tmp_path)
+
+    assert "query: Order.where(.customer == ?).count()" in output
+    assert "terms [.customer]" in output
+    assert "An administrator cancelled the query" in output

@@ -31,7 +31,7 @@ import msgspec
 from faunadb.api.live import messages
 from faunadb.api.ports import Database
 from faunadb.api.responses import Sink
-from faunadb.errors import FaunaError, RateLimited, TooManyPending
+from faunadb.errors import FaunaError, QueryCancelled, RateLimited, TooManyPending
 from faunadb.failures import FAILURES, Boundary
 from faunadb.fql.auth.database_scope import unauthorized
 from faunadb.model.codec import QueryResponse
@@ -365,8 +365,8 @@ class Session:
             return
         if failure.http_status == HTTPStatus.UNAUTHORIZED:
             self._error = unauthorized()
-        elif not round_.frozen_us(subscription):  # Otherwise the real time decides.
-            self._fail(round_, subscription, failure)
+        elif not round_.frozen_us(subscription) or isinstance(failure, QueryCancelled):
+            self._fail(round_, subscription, failure)  # Otherwise the real time decides.
         round_.uses_real_time = True
 
     def _accept(

@@ -5,6 +5,7 @@ from typing import Any
 
 from faunadb.backup.catalog import Backup, Catalog, Timeline
 from faunadb.backup.restore_point import has_name
+from faunadb.cli.output import aligned
 from faunadb.model.times import format_micros
 
 Row = Sequence[str]
@@ -58,10 +59,10 @@ def catalog_lines(listing: dict[str, Any]) -> Iterator[str]:
         windows += [(cluster, each["from"], each["to"], state, ids) for each in ranges]
     if set(key_ids[1:]) - {"-"}:
         backups = [(*row, key_id) for row, key_id in zip(backups, key_ids, strict=True)]
-    yield from _table(backups) if len(backups) > 1 else ["No usable backups found."]
+    yield from aligned(backups) if len(backups) > 1 else ["No usable backups found."]
     if len(windows) > 1:
         yield ""
-        yield from _table(windows)
+        yield from aligned(windows)
     if listing["clusters"]:
         yield ""
         yield from _cluster_table(listing["clusters"])
@@ -84,7 +85,7 @@ def _cluster_table(clusters: Sequence[Mapping[str, Any]]) -> list[str]:
         )
         for each in clusters
     ]
-    return _table([("CLUSTER", "CLUSTER ID", "BACKUPS", "TOTAL SIZE", "STATE"), *sorted(rows)])
+    return aligned([("CLUSTER", "CLUSTER ID", "BACKUPS", "TOTAL SIZE", "STATE"), *sorted(rows)])
 
 
 def _cluster_json(
@@ -134,8 +135,3 @@ def _backup_json(backup: Backup) -> dict[str, Any]:
 def _size(size_bytes: int) -> str:
     power = min(max(size_bytes.bit_length() - 1, 0) // 10, 4)
     return f"{size_bytes / 1024**power:.1f}{'KMGT'[power - 1]}i" if power else f"{size_bytes}B"
-
-
-def _table(rows: Sequence[Row]) -> list[str]:
-    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    return ["  ".join(map(str.ljust, row, widths)).rstrip() for row in rows]

@@ -14,6 +14,7 @@ if the client did not request hints, and within predicates, so they then cost no
 Note: several indexes may return the same document. A field is covered if any of them contains it.
 """
 
+import re
 from collections.abc import Container, Iterator
 from dataclasses import dataclass, replace
 from itertools import islice
@@ -42,6 +43,7 @@ SMALL_TAKE_MAX = 99  # A set that `take` limits to this many elements gets no hi
 LARGE_SCAN_DOCUMENTS = 500
 _EXAMINED_PARTS_MAX = 64
 REFERENCE_FIELDS = frozenset(("id", "coll", "name"))  # Available without reading the document.
+_PLAIN_DEFINITION = re.compile(r"(?: \[|[\w .,(){}\]])+")  # No path has a subscript.
 _GUIDE = 'See "Make queries use indexes" in the manual (docs/how-to/query-plans.md#{code}).'
 _CONCEALED = (
     "plan_concealed - The plans and hints of this query are not shown, because a role predicate "
@@ -70,12 +72,25 @@ class Hints:
     """The hints of one query, in the order in which they occurred. `site` is the whole query."""
 
     __slots__ = (
-        "_filters", "_hints", "_large", "_length", "_of_calls", "_read", "_returned", "_scans",
-        "_sources", "_suggested", "is_concealed", "site",
+        "_filters",
+        "_hints",
+        "_is_shown",
+        "_large",
+        "_length",
+        "_missing",
+        "_of_calls",
+        "_read",
+        "_returned",
+        "_scans",
+        "_sources",
+        "_suggested",
+        "is_concealed",
+        "site",
     )  # fmt: skip
 
-    def __init__(self, site: Site) -> None:
-        self.site = site
+    def __init__(self, site: Site, *, is_shown: bool = True) -> None:
+        self.site, self._is_shown = site, is_shown
+        self._missing = "", ""  # The collection and the definition of the last missing index.
         self.is_concealed = False  # Whether a plan depends on data that the caller may not read.
         self._scans: dict[int, _LargeRead] = {}  # The last scan of each collection.
         self._filters: dict[Site | None, _LargeRead] = {}  # The last function of each `where`.
@@ -93,8 +108,21 @@ class Hints:
         hints = [(_CONCEALED, self.site)] if self.is_concealed else self._hints
         return tuple(
             LogLine(text, span, long=True, source=source, severity="performance_hint")
-            for text, (source, span) in hints
+            for text, (source, span) in (hints if self._is_shown else ())
         )
+
+    def advice(self, rt: Runtime, shape: str) -> str:
+        """Return a hint that contains no values: a missing index, or else the codes of the hints.
+
+        A field can be selected by a value, so each must be written in `shape` or in a function.
+        """
+        coll, definition = self._missing
+        code = [shape, *(function.body for function in rt.schema.functions.values())]
+        fields = re.findall(r"\.\w+", definition)
+        is_written = all(any(field in text for text in code) for field in fields)
+        if is_written and _PLAIN_DEFINITION.fullmatch(definition):
+            return f"Add `{definition}` to collection {coll}."
+        return ", ".join(sorted({text.partition(" ")[0] for text, _ in self._hints}))
 
     def on_call(self, rt: Runtime, this: Any, name: str, site: Site) -> None:
         """Record a call of one of the `HINTED_METHODS` on `this`."""
@@ -140,7 +168,7 @@ class Hints:
     def on_missing_index(self, source: SetValue, coll: str, definition: str, site: Site) -> None:
         """Suggest an index for `source`, unless its sort has already suggested a better one."""
         if source is not self._suggested:
-            self._suggested = source
+            self._suggested, self._missing = source, (coll, definition)
             text = f"This read can use an index if collection {coll} has `{definition}`."
             self._add("missing_index", text, site)
 

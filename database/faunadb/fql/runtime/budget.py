@@ -22,6 +22,8 @@ from collections.abc import Callable
 
 import msgspec
 
+from faunadb.fql.wire.plans import PlanSample
+
 RECURSION_LIMIT_DEEP = 60_000  # 2,048 FQL frames of at most 20 Python frames each, plus a margin.
 STACK_BYTES_DEEP = 512 * 1024 * 1024
 FRAMES_MAX = 2048  # The maximum call depth, as in Fauna.
@@ -121,6 +123,7 @@ class Budget(msgspec.Struct, eq=False, gc=False):
 
     `check_time` is set only on the event loop. It raises `OverBudget` when the time has run out.
     In a worker, `is_late` returns true when a feed page, a build step or a bulk batch should end.
+    A `sample` is filled in at the same time as `spent`.
     """
 
     steps_max: int = STEPS_ON_LOOP
@@ -128,6 +131,7 @@ class Budget(msgspec.Struct, eq=False, gc=False):
     spent: int = 0
     check_time: Callable[[], None] | None = None
     is_late: Callable[[], bool] = _never_late
+    sample: PlanSample | None = None
 
     def check_text(self, pieces: int, size_bytes: int) -> None:
         """Raise `OverBudget` if a text that is built after the evaluation has become too long."""

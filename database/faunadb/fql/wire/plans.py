@@ -5,13 +5,14 @@ same collection and index share one entry, so the record is no larger than the s
 """
 
 from collections.abc import Iterator
-from typing import Any
+from typing import Any, Protocol
 
 import msgspec
 
 from faunadb.model.schema import IndexDefinition
 
 NAMES_MAX = 8  # The reads that the slow-query log names.
+SAMPLE_CHARACTERS_MAX = 300  # Of the plan and of the hint that are kept for a query shape.
 
 
 class Access(msgspec.Struct, omit_defaults=True):
@@ -27,6 +28,14 @@ class Access(msgspec.Struct, omit_defaults=True):
         for element in elements:
             self.documents = (self.documents or 0) + 1
             yield element
+
+
+class PlanSample(Protocol):
+    """The receiver of a plan and a hint, which only admins may see. `query` is a query shape."""
+
+    query: str
+    plan: str
+    hint: str
 
 
 def index_name(index: IndexDefinition | None) -> str:

@@ -1,4 +1,4 @@
-"""The shape of a query: its text with `?` in place of every value, for logs.
+"""The shape of a query: its text with `?` in place of every value, for logs and statistics.
 
     Product.byName("cup").take(10)  // a comment      Product.byName(?).take(?)
 
@@ -9,13 +9,14 @@ template values are never decoded.
 Invariants: the work is bounded, because it runs on the member's event loop.
 """
 
-from collections.abc import Iterator
+from collections.abc import Hashable, Iterator
 
 import msgspec
 
 from faunadb.fql.syntax.lexer import Tokens, placeholder_text
 
 BODY_BYTES_MAX = 1024 * 1024
+TEMPLATE_BYTES_MAX = 8 * 1024
 TEXT_CHARACTERS_MAX = 4000  # of the query; the rest is not read
 SHAPE_CHARACTERS_MAX = 1000
 FRAGMENTS_MAX = 200
@@ -32,12 +33,35 @@ class _Template(msgspec.Struct):
     fql: list[msgspec.Raw] | None = None  # None for a value, an array or an object
 
 
+class _Outline(msgspec.Struct, frozen=True, gc=False):
+    fql: "tuple[str | _Outline, ...] | None" = None
+
+
+class _BodyOutline(msgspec.Struct, frozen=True, gc=False):
+    query: str | _Outline
+
+
+_decode_outline = msgspec.json.Decoder(_BodyOutline).decode
 _decode_body = msgspec.json.Decoder(_Body).decode
 _decode_fragment = msgspec.json.Decoder(str | _Template).decode
 
 
+def template_of(body: bytes) -> Hashable:
+    """Return a cheap key that determines the shape, or None for a large or invalid body."""
+    try:
+        return _decode_outline(body) if len(body) <= TEMPLATE_BYTES_MAX else None
+    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+        return None
+
+
 def query_shape(body: bytes) -> str:
     """Return the shape of the query in a `/query/1` body. It ends in `...` if it is incomplete."""
+    text, is_complete = query_text(body)
+    return text_shape(text, is_complete=is_complete)
+
+
+def query_text(body: bytes) -> tuple[str, bool]:
+    """Return the start of a query's text, with its literals, and whether that is all of it."""
     text, is_complete = "", False
     try:
         if len(body) <= BODY_BYTES_MAX:
@@ -49,7 +73,12 @@ def query_shape(body: bytes) -> str:
                 is_complete = len(text) <= TEXT_CHARACTERS_MAX
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
         pass
-    tokens = Tokens(text[:TEXT_CHARACTERS_MAX], partial=True)
+    return text[:TEXT_CHARACTERS_MAX], is_complete
+
+
+def text_shape(text: str, *, is_complete: bool) -> str:
+    """Return the shape for a result of `query_text`."""
+    tokens = Tokens(text, partial=True)
     shape = "".join(_pieces(tokens)).strip()
     if is_complete and tokens.kinds[-1:] == ["end"] and len(shape) <= SHAPE_CHARACTERS_MAX:
         return shape

@@ -98,9 +98,13 @@ class LeaderTip:
         if is_large(query.kind):
             raise OverBudget
         reader = _metered(self._view().tip, self._clock)
-        response, effects = self._engine.execute_with_effects(
-            query, self._root(reader, ts), reader.budget, self._overlay.last, self._term
-        )
+        counted = self._engine.totals.begin(query, reader.budget)
+        try:
+            response, effects = self._engine.execute_with_effects(
+                query, self._root(reader, ts), reader.budget, self._overlay.last, self._term
+            )
+        finally:
+            self._engine.totals.end(counted, reader.keys_read)
         self._overlay.add_dead_ranges(effects)
         return Evaluated(response, effects)
 

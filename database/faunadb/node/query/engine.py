@@ -27,6 +27,7 @@ from faunadb.fql.runtime.compile_budget import within_budget
 from faunadb.fql.runtime.state import SERVER_ROLES, Context
 from faunadb.model.codec import PasswordCheck, QueryResponse
 from faunadb.model.schema import ROOT, Schema
+from faunadb.node.activity.totals import ShapeTotals
 from faunadb.node.query.audit_record import with_audit_record, with_denial
 from faunadb.node.query.caller_cache import CallerCache, WatchedView
 from faunadb.node.query.feeds import CachedChanges
@@ -71,6 +72,7 @@ class QueryEngine:
         programs_max: int = sys.maxsize,
         cache_bytes_max: int = CACHE_BYTES_DEFAULT,
         typechecked: bool = True,
+        totals: ShapeTotals | None = None,
     ) -> None:
         # Those of the current request. Only workers check passwords, one request at a time.
         self._password_checks: dict[tuple[int, bytes], PasswordCheck] = {}
@@ -88,6 +90,7 @@ class QueryEngine:
         self.on_internal_error = on_internal_error
         self.programs = ProgramCache(on_internal_error, programs_max, cache_bytes_max)
         self.callers = CallerCache(cache_bytes_max)
+        self.totals = totals or ShapeTotals()
 
     @staticmethod
     def view(

@@ -58,18 +58,18 @@ class MeteredReader(Meter, BlockSource):
     """
 
     __slots__ = (
-        "_keys_left",
         "_limit",
         "_memory_left",
         "_now_s",
         "_reader",
         "_unestimated",
         "budget",
+        "keys_read",
     )
 
     def __init__(self, reader: Reader, now_s: Callable[[], float]) -> None:
         self._reader, self._now_s = reader, now_s
-        self._keys_left, self._memory_left = KEYS_ON_LOOP, MEMORY_ON_LOOP_BYTES
+        self.keys_read, self._memory_left = 0, MEMORY_ON_LOOP_BYTES
         self._unestimated: list[bytes] = []
         self._limit = TimeLimit(now_s)
         self.budget = Budget(STEPS_ON_LOOP, check_time=self._limit.check)
@@ -97,7 +97,7 @@ class MeteredReader(Meter, BlockSource):
     ) -> Iterator[Block]:
         bytes_max = min(bytes_max, BLOCK_BYTES_ON_LOOP)
         for block in blocks_of(self._reader, start, end, count, bytes_max):
-            self._keys_left -= len(block.keys) + sum(map(len, block.raws)) // BYTES_PER_KEY - 1
+            self.keys_read += len(block.keys) + sum(map(len, block.raws)) // BYTES_PER_KEY - 1
             self._charge(b"")
             yield block
         self._charge(b"")
@@ -132,8 +132,8 @@ class MeteredReader(Meter, BlockSource):
             raise OverBudget("memory")
 
     def _charge(self, value: bytes) -> None:
-        self._keys_left -= 1 + len(value) // BYTES_PER_KEY
-        if self._keys_left < 0:
+        self.keys_read += 1 + len(value) // BYTES_PER_KEY
+        if self.keys_read > KEYS_ON_LOOP:
             raise OverBudget("keys")
         if (now_s := self._now_s()) >= self._limit.until_s:
             self._limit.overrun(now_s)

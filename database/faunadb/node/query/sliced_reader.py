@@ -36,12 +36,15 @@ class SlicedReader(BlockReader):
         self._context: AbstractContextManager[Reader] | None = None
         self._reader: Reader | None = None
         self._opened_s = 0.0
+        self.keys_read = 0
 
     def get(self, key: bytes) -> bytes | None:
+        self.keys_read += 1
         with self._lock:
             return self._current_reader().get(key)
 
     def first(self, start: bytes, end: bytes) -> tuple[bytes, bytes] | None:
+        self.keys_read += 1
         with self._lock:
             return self._current_reader().first(start, end)
 
@@ -78,8 +81,9 @@ class SlicedReader(BlockReader):
                 block = next(blocks, None)
             if block is None:
                 return
-            yield block
             count = len(block)
+            self.keys_read += count
+            yield block
             if reverse:
                 end = block.keys[-1]
             else:

@@ -4,6 +4,8 @@ That state may be stale, so the answers decide only how a request is admitted, r
 `QueryEngine.enter` authenticates the caller again in the snapshot that the query reads.
 """
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from functools import partial
 
 import msgspec
@@ -66,24 +68,41 @@ class Callers:
         path, key = self.locate(caller, now_us)
         return path == database_path(()) and key is not None and key.data.get("role") == "admin"
 
+    def administered(self, caller: Caller) -> tuple[int, ...] | None:
+        """Return the database numbers down to the caller's, or None if it is not an admin there."""
+        claim, ts = caller.claim, max(self._state.last_ts, self.now_us())
+        role = caller.role if claim is None else caller.requested_role or "admin"
+        if role != "admin" or (claim is not None and claim.kind != "key"):
+            return None
+        with _contained(), self._state.read() as reader:
+            root = self._engine.view(reader, _no_schema, ts, defer_id_to_worker)
+            view, key = select_database(root, claim, caller.path)
+            if key is None or key.data.get("role") == "admin":
+                return tuple(database.id for database in view.ancestors)
+        return None
+
+    def path_of(self, database: int, depth: int) -> str | None:
+        """Return the path of a database from its ancestor at `depth`, or None if it is unknown."""
+        ts = self._state.last_ts
+        with _contained(), self._state.read() as reader:
+            root = self._engine.view(reader, _no_schema, ts, defer_id_to_worker)
+            if (view := root.database(database)) is not None:
+                return database_path(view.ancestors[depth:])
+        return None
+
     def locate(self, caller: Caller, now_us: int = 0) -> tuple[str | None, Document | None]:
         """Return the path of the caller's database and its key or token, by the applied state.
 
         The path is None if the state does not accept the caller. A JWT is not verified.
         """
         ts, claim = max(self._state.last_ts, now_us), caller.claim
-        try:
-            with self._state.read() as reader:
-                root = self._engine.view(reader, _no_schema, ts, defer_id_to_worker)
-                if claim is not None and claim.kind == "jwt":
-                    view, secret = root.database(claim.database), None
-                else:
-                    view, secret = select_database(root, claim, caller.path)
-                return None if view is None else database_path(view.ancestors), secret
-        except Unauthorized:
-            pass
-        except Exception as error:  # noqa: BLE001 - a failure boundary
-            FAILURES.contain(Boundary.QUERY, error)
+        with _contained(), self._state.read() as reader:
+            root = self._engine.view(reader, _no_schema, ts, defer_id_to_worker)
+            if claim is not None and claim.kind == "jwt":
+                view, secret = root.database(claim.database), None
+            else:
+                view, secret = select_database(root, claim, caller.path)
+            return None if view is None else database_path(view.ancestors), secret
         return None, None
 
     def tenant_of(self, caller: Caller) -> Tenant:
@@ -130,6 +149,17 @@ class Callers:
             except INTERNAL_ERRORS as error:
                 self._engine.on_internal_error(error)
                 return None
+
+
+@contextmanager
+def _contained() -> Iterator[None]:
+    """Leave the block if a secret is rejected, or if reading the state fails."""
+    try:
+        yield
+    except Unauthorized:
+        pass
+    except Exception as error:  # noqa: BLE001 - a failure boundary
+        FAILURES.contain(Boundary.QUERY, error)
 
 
 def defer_id_to_leader(_: int) -> int:

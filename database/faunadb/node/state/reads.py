@@ -256,6 +256,7 @@ class LocalReads:
         state, kind = self._state, query.kind
         schema_of = partial(state.schema, reader, ts)
         defer_id = defer_id_to_worker if kind.access is Access.READ else defer_id_to_leader
+        counted = self._engine.totals.begin(query, reader.budget)
         try:
             dead = state.dead_ranges
             root = self._engine.view(reader, schema_of, ts, defer_id, known_dead=dead.at(ts))
@@ -265,4 +266,6 @@ class LocalReads:
         except INTERNAL_ERRORS as error:
             self._engine.on_internal_error(error)
             response = INTERNAL_ERROR_RESPONSE
+        finally:
+            self._engine.totals.end(counted, reader.keys_read)
         return fill_txn_time(response, ts) if kind.has_txn_time else response

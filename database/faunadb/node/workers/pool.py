@@ -149,6 +149,9 @@ class WorkerPool(Workers):
         self._scheduler = WorkerScheduler[_Task](workers_max)
         self._preempted: set[_Task] = set()  # jobs whose workers are about to be stopped
         self.preemptions_total = self.cancellations_total = self.exhaustions_total = 0
+        # `on_job` gets the CPU seconds and the keys of each job, even if its worker is killed.
+        self.on_job: Callable[[Query, float, int], None] = lambda *_: None
+        self.cpu_time_s: Callable[[int], float] = lambda _pid: 0.0
         self._workers_count = 0
         self._busy_count = 0  # workers that run a job
         self._wants_spare = False
@@ -337,6 +340,7 @@ class WorkerPool(Workers):
         job = Job(
             query, task.ts, task.term, *self._job_context(), share, task.is_pinned, task.known_dead
         )
+        cpu_s, keys = self.cpu_time_s(worker.process.pid), 0
         worker.is_exhausted = True  # not reusable unless it responds
         task.timeout, task.grace_s = asyncio.timeout(max(remaining_s, grace_s)), grace_s
         try:
@@ -350,6 +354,7 @@ class WorkerPool(Workers):
                     worker.is_exhausted = False  # an exhausted worker's result is small
                     return self._memory.refuse(refusal)
                 done = await self._read_result(worker, task, size)
+                keys = done.keys_read
                 FAILURES.totals[Boundary.QUERY] += done.failures
                 if done.damage:
                     return self._report_damage(job, done.damage)
@@ -365,6 +370,9 @@ class WorkerPool(Workers):
         except Exception as error:  # noqa: BLE001 - a failure boundary
             FAILURES.contain(Boundary.QUERY, error)
             message = WORKER_FAILED
+        finally:
+            with contextlib.suppress(OSError):  # the worker may have exited
+                self.on_job(query, self.cpu_time_s(worker.process.pid) - cpu_s, keys)
         return WorkerDied(message)
 
     async def _wait_for_memory(self, task: _Task, size: _Size) -> Refusal | None:

@@ -68,6 +68,7 @@ class JobResult(msgspec.Struct, frozen=True, array_like=True):
     dead_ranges: tuple[tuple[bytes, bytes], ...] = ()
     object_bytes: int = 0
     failures: int = 0  # those that the worker has contained and logged during the job
+    keys_read: int = 0
 
 
 class _Part(msgspec.Struct, frozen=True, array_like=True):

@@ -31,6 +31,7 @@ ROUTES = [
     ("GET", "/environment/1"),
     ("GET", "/cluster/1"),
     ("GET", "/cluster/1/status"),
+    ("POST", "/activity/1"),
     ("GET", "/export/1"),
 ]
 

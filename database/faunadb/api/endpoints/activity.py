@@ -1,0 +1,33 @@
+"""The `/activity/1` endpoint, an extension that reports and cancels the queries of all members."""
+
+import msgspec
+
+from faunadb.api.ports import Audit, Database
+from faunadb.api.request import Request
+from faunadb.api.responses import Respond, Response, contained
+from faunadb.errors import InvalidRequest
+from faunadb.node.activity.models import Activity, ActivityRequest, CancelRequest
+from faunadb.node.requests import Caller
+
+BODY_BYTES_MAX = 512
+_decoder: msgspec.json.Decoder[ActivityRequest] = msgspec.json.Decoder(ActivityRequest)
+
+
+class ActivityEndpoint:
+    """Decodes a request, and writes a cancellation that found a query to the audit log."""
+
+    def __init__(self, database: Database, audit: Audit) -> None:
+        self._database, self._audit = database, audit
+
+    def handle(self, request: Request, caller: Caller, respond: Respond) -> None:
+        try:
+            asked, source = _decoder.decode(request.body[:BODY_BYTES_MAX]), request.source
+        except (msgspec.DecodeError, UnicodeDecodeError) as error:
+            raise InvalidRequest(f"Invalid request body: {error}") from None
+
+        def reply(activity: Activity) -> None:
+            if isinstance(asked, CancelRequest) and (count := activity.count):
+                self._audit("query.cancel", {"source": source, "name": asked.id, "count": count})
+            respond(Response(200, msgspec.json.encode(activity)))
+
+        self._database.activity(caller, asked, contained(respond, reply))

@@ -1,0 +1,1 @@
+"""`faunadb query`, which finds and cancels expensive queries."""

@@ -1,0 +1,187 @@
+"""Bounded totals for each query shape, like those of PostgreSQL's `pg_stat_statements`.
+
+The member that received a query counts the call, and a member that evaluates it counts that work.
+The sum over all members therefore has a forwarded write once, and every attempt to evaluate it.
+
+Invariants: no value of a query is kept. Even a refused request needs its shape, so the CPU time for
+finding new shapes is limited for each top-level database.
+"""
+
+from collections import defaultdict
+from collections.abc import Callable, Hashable
+from copy import copy
+from hashlib import blake2b
+from itertools import chain, zip_longest
+
+import msgspec
+
+from faunadb.failures import FAILURES, Boundary
+from faunadb.fql.runtime.budget import Budget
+from faunadb.fql.typecheck.arguments import mask_literals
+from faunadb.fql.wire.query_shape import query_text, template_of, text_shape
+from faunadb.model.schema import ROOT
+from faunadb.node.activity.models import Shape
+from faunadb.node.requests import Cancel, Query
+
+SHAPES_MAX, SHAPES_KEPT = 1000, 900  # before and after an eviction
+ALIASES_MAX = 4096
+LOOKUP_CPU_S_MAX, LOOKUP_WINDOW_S = 0.02, 0.2
+OTHER = "(other)"  # the shape of the queries beyond that limit
+LARGE_KEYS = 200  # a shape that has read this many keys at once gets its plan sampled
+SAMPLE_INTERVAL_S = 10.0
+SPARE_SAMPLES = 2  # in a burst, because an evaluation can run out of time before it has a plan
+
+Scope = tuple[int, ...]  # database numbers from the top down; empty for the root database
+_Alias = tuple[Scope, int]  # has only the hash of a template or a text, which can contain literals
+
+
+class Entry(msgspec.Struct, eq=False, gc=False):
+    """A shape with the state that only this member needs."""
+
+    shape: Shape
+    scope: Scope
+    is_large: bool = False
+    next_sample_s: float = 0.0
+
+    def is_within(self, scope: Scope) -> bool:
+        return self.scope[: len(scope)] == scope
+
+
+class Call(msgspec.Struct, eq=False):
+    """One query in progress. The member sets `cancel` once the router has accepted it."""
+
+    query: Query
+    entry: Entry
+    began_s: float
+    cancel: Cancel | None = None
+    is_cancelled: bool = False
+
+    @property
+    def id(self) -> str:
+        return f"q{hash((id(self), self.began_s)) % (1 << 48):012x}"
+
+
+class ShapeTotals:
+    """The totals of one member. With the default clocks, it measures no time and takes no samples.
+
+    `RunningQueries` keeps the queries in progress in `calls`, by `id(query)` and oldest first.
+    """
+
+    def __init__(
+        self, now_s: Callable[[], float] = float, cpu_time_s: Callable[[], float] = float
+    ) -> None:
+        self._now_s, self._cpu_time_s = now_s, cpu_time_s
+        self._entries: dict[tuple[Scope, str], Entry] = {}
+        self._aliases: dict[_Alias, Entry] = {}
+        self._lookup_s, self._window_end_s = defaultdict[Scope, float](float), 0.0
+        self.calls: dict[int, Call] = {}
+        self.evictions_total = 0
+        self._began_s = 0.0  # the CPU time when the current evaluation began
+
+    def find(self, query: Query) -> Entry:
+        """Return the entry for the shape and the database of `query`."""
+        template = query.kind.label or template_of(query.kind.body)
+        try:
+            return self._aliases[query.tenant.path[:-1], hash(template)]
+        except KeyError:
+            return self._look_up(query, template)
+
+    def begin(self, query: Query, budget: Budget) -> Entry:
+        """Start to measure an evaluation on the event loop. Pass the result to `end`."""
+        try:
+            entry = self.calls[id(query)].entry
+        except KeyError:
+            entry = self.find(query)
+        if entry.is_large and self._now_s() > entry.next_sample_s:
+            due_s = max(entry.next_sample_s, self._now_s() - SPARE_SAMPLES * SAMPLE_INTERVAL_S)
+            entry.next_sample_s, budget.sample = due_s + SAMPLE_INTERVAL_S, entry.shape
+        self._began_s = self._cpu_time_s()
+        return entry
+
+    def end(self, entry: Entry, keys: int) -> None:
+        """Count an evaluation on the event loop, even one that ran out of budget."""
+        entry.shape.cpu_s += self._cpu_time_s() - self._began_s
+        entry.shape.keys += keys
+        if keys >= LARGE_KEYS:
+            entry.is_large = True
+
+    def add_job(self, query: Query, cpu_s: float, keys: int) -> None:
+        """Count an evaluation in a worker."""
+        entry = self.find(query)
+        entry.is_large = True
+        entry.shape.cpu_s += cpu_s
+        entry.shape.keys += keys
+
+    def snapshot(self, scope: Scope) -> dict[Entry, Shape]:
+        """Return copies of the totals of a database and of its descendants."""
+        return {each: copy(each.shape) for each in self._entries.values() if each.is_within(scope)}
+
+    def since(self, scope: Scope, earlier: dict[Entry, Shape]) -> list[Shape]:
+        """Return the increase since the snapshot `earlier`, for the shapes that have one."""
+        current = self.snapshot(scope)
+        for entry in current.keys() & earlier.keys():
+            current[entry].add(earlier[entry], -1)
+        return [shape for shape in current.values() if shape.calls or shape.cpu_s or shape.keys]
+
+    def _look_up(self, query: Query, template: Hashable) -> Entry:
+        scope = () if query.tenant.database == ROOT else query.tenant.path[:-1]
+        if (now_s := self._now_s()) >= self._window_end_s:
+            self._window_end_s = now_s + LOOKUP_WINDOW_S
+            self._lookup_s.clear()
+        if self._lookup_s[scope[:1]] >= LOOKUP_CPU_S_MAX:
+            return self._entry(scope, OTHER)
+        began_s, kind = self._cpu_time_s(), query.kind
+        if len(self._aliases) >= ALIASES_MAX:
+            self._aliases.clear()
+        try:
+            entry = (
+                self._entry(scope, kind.label) if kind.label else self._by_text(scope, kind.body)
+            )
+        except Exception as error:  # noqa: BLE001 - a failure boundary
+            FAILURES.contain(Boundary.QUERY, error)
+            entry = self._entry(scope, OTHER)
+        if template is not None:
+            self._aliases[query.tenant.path[:-1], hash(template)] = entry
+        self._lookup_s[scope[:1]] += self._cpu_time_s() - began_s
+        return entry
+
+    def _by_text(self, scope: Scope, body: bytes) -> Entry:
+        """Return the entry of an FQL query. Other literals in a known text need no lexer."""
+        text, is_complete = query_text(body)
+        alias = scope, hash((mask_literals(text), is_complete))
+        if (entry := self._aliases.get(alias)) is None:
+            entry = self._entry(scope, text_shape(text, is_complete=is_complete))
+            self._aliases[alias] = entry
+        return entry
+
+    def _entry(self, scope: Scope, text: str) -> Entry:
+        if (entry := self._entries.get((scope, text))) is None:
+            if len(self._entries) >= SHAPES_MAX:
+                self._evict()
+            database = str(scope[-1] if scope else ROOT)
+            digest = blake2b(f"{database} {text}".encode(), digest_size=6).hexdigest()
+            entry = self._entries[scope, text] = Entry(Shape(f"s{digest}", database, text), scope)
+        return entry
+
+    def _evict(self) -> None:
+        used = {call.entry for call in self.calls.values()}
+        entries = sorted(
+            self._entries.values(),
+            key=lambda each: (each not in used, -max(each.shape.cpu_s, each.shape.total_s)),
+        )
+        evicted = set(_in_turns(entries, 0)[SHAPES_KEPT:])
+        self.evictions_total += len(evicted)
+        self._entries = {key: each for key, each in self._entries.items() if each not in evicted}
+        self._aliases = {key: each for key, each in self._aliases.items() if each not in evicted}
+
+
+def _in_turns(entries: list[Entry], depth: int) -> list[Entry]:
+    """Reorder entries so that a database at `depth` and each of its children take turns.
+
+    The last entries then belong to the tenant that has the most, however many databases it creates.
+    """
+    groups = defaultdict[Scope, list[Entry]](list)
+    for entry in entries:
+        groups[entry.scope[depth : depth + 1]].append(entry)
+    turns = [_in_turns(group, depth + 1) if child else group for child, group in groups.items()]
+    return list(filter(None, chain.from_iterable(zip_longest(*turns))))
