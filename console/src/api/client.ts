@@ -82,6 +82,14 @@ export class Client {
     return new Client(this.secret, [], "", this);
   }
 
+  /** The database path in the secret itself, such as ["shop"] for key:shop:admin. */
+  get homePath(): string[] {
+    return this.secret
+      .split(":")
+      .slice(1, -1)
+      .flatMap((path) => path.split("/"));
+  }
+
   /** Return whether `text` contains the secret, without its scope. */
   isSecretIn(text: string): boolean {
     return text.includes(this.secret.split(":")[0]!);
@@ -111,7 +119,7 @@ export class Client {
     yield* this.connection.stream<Value>(source, options);
   }
 
-  /** Call an endpoint that changes nothing. The method is POST if there is a body. */
+  /** Call an endpoint that is safe to repeat. The method is POST if there is a body. */
   async get<T>(endpoint: string, options: RequestOptions = {}): Promise<T> {
     return this.connection.request(endpoint, { ...options, isReadOnly: true });
   }

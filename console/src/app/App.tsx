@@ -4,6 +4,7 @@ import { useEffect, useMemo, useState } from "preact/hooks";
 
 import { Client } from "../api/client";
 import { AccessPage } from "../pages/access/AccessPage";
+import { ActivityPage } from "../pages/ActivityPage";
 import { ClusterPage } from "../pages/cluster/ClusterPage";
 import { DataPage } from "../pages/data/DataPage";
 import { DatabasesPage } from "../pages/DatabasesPage";
@@ -24,6 +25,7 @@ const PAGES = [
   { name: "schema", title: "Schema", icon: "schema", Page: SchemaPage },
   { name: "access", title: "Keys and roles", icon: "key", Page: AccessPage },
   { name: "databases", title: "Databases", icon: "database", Page: DatabasesPage },
+  { name: "activity", title: "Activity", icon: "clock", Page: ActivityPage },
   { name: "cluster", title: "Cluster", icon: "pulse", Page: ClusterPage },
   { name: "manual", title: "Manual", icon: "book", Page: ManualPage },
 ] as const;
@@ -66,7 +68,7 @@ function Workspace({ secret, onSignOut }: { secret: string; onSignOut(): void })
         </a>
       </nav>
       <header class="top">
-        <DatabasePath database={database} page={current.name} />
+        <DatabasePath client={client} page={current.name} />
         <Button
           kind="quiet"
           icon="moon"
@@ -84,11 +86,13 @@ function Workspace({ secret, onSignOut }: { secret: string; onSignOut(): void })
   );
 }
 
-function DatabasePath({ database, page }: { database: string[]; page: string }) {
+function DatabasePath({ client, page }: { client: Client; page: string }) {
+  const database = client.path;
+  const home = [location.host, ...client.homePath].join(" / ");
   return (
     <nav class="path" aria-label="Current database">
       <Icon name="database" />
-      {[location.host, ...database].map((name, depth) => (
+      {[home, ...database].map((name, depth) => (
         <a href={link([page], database.slice(0, depth))} aria-current={depth === database.length}>
           {name}
         </a>
