@@ -96,8 +96,8 @@ def test_queries_that_fill_the_workers_are_cancelled_through_another_member(memb
 
 
 def test_command_names_a_member_that_does_not_respond(members):
-    silent, asked = members.followers()
-    options = f"--endpoint={asked.address.endpoint}", f"--secret={SECRET}", "-ojson"
+    silent, other = members.followers()
+    options = f"--endpoint={other.address.endpoint}", f"--secret={SECRET}", "-ojson"
     silent.signal(signal.SIGSTOP)
     try:
         result = run_program("query", "top", *options)

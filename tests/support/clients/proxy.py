@@ -18,6 +18,7 @@ FaultKind = Literal[
     "delay_response",  # The member responds, and the client receives that after `DELAY_S`.
     "status_429",  # The request is refused before it reaches the member.
     "status_503",  # The member responds, but the client receives this status.
+    "cancelled_in_doubt",  # The same, with the code of a cancelled query.
 ]
 DELAY_S = 3.5  # longer than a client needs to leave a frozen member
 _CONTENT_LENGTH = re.compile(rb"^content-length: *(\d+)", re.IGNORECASE | re.MULTILINE)
@@ -136,6 +137,8 @@ class _Link:
                     fault.then()
                     if fault.kind == "status_503":
                         self._client.sendall(_error_response(503, "time_out"))
+                    if fault.kind == "cancelled_in_doubt":
+                        self._client.sendall(_error_response(503, "query_cancelled"))
                     if fault.kind == "delay_response":
                         time.sleep(DELAY_S)
                     elif fault.kind == "withhold_response":

@@ -73,6 +73,7 @@ NOT_RUN = (
     "export",
     "bulk",
     "workload",
+    "query",
 )
 CONDITIONS = [
     {"type": kind, "status": "True", "reason": "AllMembersReady", "observedGeneration": 1}

@@ -21,13 +21,13 @@ class ActivityEndpoint:
 
     def handle(self, request: Request, caller: Caller, respond: Respond) -> None:
         try:
-            asked, source = _decoder.decode(request.body[:BODY_BYTES_MAX]), request.source
+            action, source = _decoder.decode(request.body[:BODY_BYTES_MAX]), request.source
         except (msgspec.DecodeError, UnicodeDecodeError) as error:
             raise InvalidRequest(f"Invalid request body: {error}") from None
 
         def reply(activity: Activity) -> None:
-            if isinstance(asked, CancelRequest) and (count := activity.count):
-                self._audit("query.cancel", {"source": source, "name": asked.id, "count": count})
+            if isinstance(action, CancelRequest) and (count := activity.count):
+                self._audit("query.cancel", {"source": source, "name": action.id, "count": count})
             respond(Response(200, msgspec.json.encode(activity)))
 
-        self._database.activity(caller, asked, contained(respond, reply))
+        self._database.activity(caller, action, contained(respond, reply))

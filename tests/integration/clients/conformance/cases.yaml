@@ -130,6 +130,11 @@
       error: response_not_stored
     - {admin: Item.all().count(), value: 1}
 
+- name: a cancelled write that may have been applied is not retried
+  steps:
+    - {fault: cancelled_in_doubt}
+    - {query: *write, error: outcome_unknown}
+
 - name: a write is applied once if the leader dies before the client has the response
   steps:
     - {fault: lose_response, kill_leader: true}
