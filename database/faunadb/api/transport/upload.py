@@ -15,7 +15,8 @@ from faunadb.api.transport.server_state import ServerState
 from faunadb.errors import FaunaError
 from faunadb.node.requests import Caller
 from faunadb.node.tenants.budget import Refusal
-from faunadb.node.tenants.tenant import UNVERIFIED
+from faunadb.node.tenants.logins import LOGIN_BYTES_MAX
+from faunadb.node.tenants.tenant import ROLE_KEYS, UNVERIFIED, databases_of, group_of
 
 HEADER_OVERHEAD_BYTES = 128  # the memory of a parsed header, apart from its text
 
@@ -155,4 +156,6 @@ class Upload:
                 return False
         elif is_small and tenant == UNVERIFIED.path:
             tenant = ()  # all JWTs have one share, which must not limit their small requests
+        elif group_of(tenant) == ROLE_KEYS and 0 < self.declared_bytes <= LOGIN_BYTES_MAX:
+            tenant = databases_of(tenant)  # It may be a login, which has a share of its own.
         return state.memory.fits(tenant, size_bytes, is_small=is_small)

@@ -32,6 +32,7 @@ class JwtClaims(msgspec.Struct, frozen=True):
     aud: str | list[str]
     exp: float
     nbf: float | None = None
+    sub: msgspec.Raw = msgspec.Raw(b"null")
 
 
 def global_id(number: int, random_bits: int) -> str:

@@ -570,7 +570,9 @@ class Leader:
         self.proposals.close_entry()
         only_deletes, done = evaluated.effects.only_deletes or not evaluated.writes, write.done
         charge = evaluated.effects.audit_charge
-        if refusal := self._audit_budget.refusal(charge, self._clock.monotonic_s()):
+        if refusal := self._audit_budget.refusal(
+            charge, self._clock.monotonic_s(), tenant_path(write)
+        ):
             done(refusal)
             return
         verdict = self._admission.check(cost, only_deletes=only_deletes)

@@ -9,6 +9,9 @@ for another write, and a write that waits holds nothing, so there can be no dead
 that has kept writes waiting is followed by a pause of the same length, so reservations cannot block
 a key for more than half of the time.
 
+A user or a public key reserves only `Effects.reservable`, so that it cannot hold up the writes to
+documents that it may not change itself. Its turn comes after those of the other callers.
+
 Invariants: no clock and no I/O. Times are monotonic seconds. Reservations affect only progress:
 every result from a worker is still validated (safety rule 1 in `docs/internals/safety.md`).
 """
@@ -86,7 +89,7 @@ class Decisions:
     refused: list[tuple[Write, FaunaError]] = field(default_factory=list)
 
 
-class _Request(msgspec.Struct, frozen=True):
+class _Request(msgspec.Struct, frozen=True, eq=False):
     """A long write's request to reserve `reads` for `duration_s`."""
 
     write: Write
@@ -94,6 +97,7 @@ class _Request(msgspec.Struct, frozen=True):
     reads: ReadSet
     duration_s: float
     size_bytes: int
+    reservable: frozenset[int] | None
 
 
 @dataclass(slots=True)
@@ -137,6 +141,8 @@ class Reservations:
         # Resolving a deferred key is slow. A conflict that is missed here only costs an attempt.
         prefixes = [key.prefix_at(ts) for key, _ in effects.deferred[:PART_PAIRS_MAX]]
         prefixes += [prefix for prefix, _ in effects.writes]
+        if (owners := reservation.request.reservable) is not None:
+            prefixes = [each for each in prefixes if int.from_bytes(each[keys.OWNER]) in owners]
         return reservation.covers_any(prefixes) and not _changes_catalog(effects)
 
     def hold(self, write: Write, evaluated: Evaluated, ts: int, now_s: float) -> bool:
@@ -165,12 +171,17 @@ class Reservations:
             is_pinned = write.query.attempt == 1
             self._decided.started.append(msgspec.structs.replace(attempt, is_pinned=is_pinned))
             return
+        if effects.reservable is not None and not effects.reservable:
+            self._decided.started.append(attempt)
+            return
         reads = effects.reads
         if _waiting_bytes(reads) > WAITING_BYTES_MAX // 2:
             reads = _widened(reads)
         size_bytes = _waiting_bytes(reads)
         duration_s = RESERVATION_S_MIN + SLOWDOWN_MAX * conflict.duration_s
-        request = _Request(write, attempt.attempts_left, reads, duration_s, size_bytes)
+        request = _Request(
+            write, attempt.attempts_left, reads, duration_s, size_bytes, effects.reservable
+        )
         database = self._databases.setdefault(effects.database, _Database())
         current = database.reservation
         if current is not None and current.request.write is write:
@@ -218,7 +229,9 @@ class Reservations:
                 self._end(database, database.reservation, now_s)
             if database.reservation is None and now_s >= database.pause_until_s:
                 if database.requests:
-                    database.reservation = self._grant(database.requests.popleft(), now_s)
+                    first = min(database.requests, key=lambda each: each.reservable is not None)
+                    database.requests.remove(first)
+                    database.reservation = self._grant(first, now_s)
                 else:
                     del self._databases[number]
         if not self._databases:

@@ -26,8 +26,8 @@ from faunadb.fql.runtime.budget import STEPS_ON_LOOP, Budget, OverBudget
 from faunadb.fql.runtime.compile_budget import within_budget
 from faunadb.fql.runtime.state import SERVER_ROLES, Context
 from faunadb.model.codec import PasswordCheck, QueryResponse
-from faunadb.model.schema import ROOT, Schema
 from faunadb.node.activity.totals import ShapeTotals
+from faunadb.model.schema import ROOT, CollectionDefinition, Schema
 from faunadb.node.query.audit_record import with_audit_record, with_denial
 from faunadb.node.query.caller_cache import CallerCache, WatchedView
 from faunadb.node.query.feeds import CachedChanges
@@ -42,7 +42,8 @@ from faunadb.node.query.responses import (
     forbidden_response,
     unauthorized_response,
 )
-from faunadb.node.requests import Access, NotReadOnly, Query
+from faunadb.node.requests import Access, Fql, NotReadOnly, Query
+from faunadb.node.tenants.logins import handles_passwords, plain_call
 from faunadb.store.indexes.entries import Compute
 from faunadb.store.keyspace.ports import Reader
 from faunadb.store.transaction import QueryView, SchemaOf
@@ -87,6 +88,7 @@ class QueryEngine:
         self._context_for = lru_cache(CONTEXTS_CACHED_MAX)(
             lambda role, hints: make_context(role=role, hints=hints)
         )
+        self._last_context = make_context()  # that of the current request
         self.on_internal_error = on_internal_error
         self.programs = ProgramCache(on_internal_error, programs_max, cache_bytes_max)
         self.callers = CallerCache(cache_bytes_max)
@@ -231,6 +233,9 @@ class QueryEngine:
                 effects = msgspec.structs.replace(effects, quotas=())
             if query.attempt > 1 and effects.read_only and not self._may_write(query, view, budget):
                 effects = msgspec.structs.replace(effects, may_write=False)
+            if budget.deep and query.caller.claim is not None and not effects.read_only:
+                reservable = _reservable(query, self._last_context, used.schema)
+                effects = msgspec.structs.replace(effects, reservable=reservable)
         except INTERNAL_ERRORS as error:
             self.on_internal_error(error)
             return INTERNAL_ERROR_RESPONSE, Effects(base, term, view.snapshot_ts, ReadSet())
@@ -259,6 +264,7 @@ class QueryEngine:
         if isinstance(entered, QueryResponse):
             return entered, view
         view, context = entered
+        self._last_context = context
         kind = query.kind
         if is_read and kind.access is Access.WRITE:
             raise NotReadOnly
@@ -274,6 +280,31 @@ class QueryEngine:
         if kind.denied_action and response.http_status == Forbidden.http_status:
             response = with_denial(response, query, view, kind.denied_action)
         return response, view
+
+
+def _reservable(query: Query, context: Context, schema: Schema) -> frozenset[int] | None:
+    """Return the IDs of the collections and indexes that a caller may reserve, or None for all.
+
+    A user may reserve the collections in which it may change every document. A key may reserve
+    anything, unless it looks public: it has no such collection, and may log users in. Such a key
+    reserves only for a plain call of a function that is not a login.
+    """
+    if context.role:
+        return None
+    owners, may_log_in = set[int](), False
+    for role in context.roles:
+        for name, privileges in schema.privileges(role).items():
+            found = schema.names.get(name)
+            if not isinstance(found, CollectionDefinition):
+                may_log_in = may_log_in or handles_passwords([name], schema)
+            elif any(True in (each.get("write"), each.get("delete")) for each in privileges):
+                owners.update([found.id], [index.id for index in found.backing_indexes])
+    if context.token is not None or context.payload is not None:
+        return frozenset(owners)
+    kind = query.kind
+    called = plain_call(kind.body, kind.format) if may_log_in and isinstance(kind, Fql) else ""
+    is_backend = owners or not may_log_in or (called and not handles_passwords([called], schema))
+    return None if is_backend else frozenset()
 
 
 def _computer(schema: Schema) -> Compute:

@@ -24,8 +24,19 @@ from faunadb.node.query.internal_error import INTERNAL_ERRORS
 from faunadb.node.query.metered_reader import MeteredReader
 from faunadb.node.requests import Caller, Fql, NotReadOnly, Query
 from faunadb.node.state.applied import AppliedState
-from faunadb.node.tenants.tenant import ROOT_TENANT, UNVERIFIED, Tenant
+from faunadb.node.tenants.logins import LOGIN_BYTES_MAX, is_login
+from faunadb.node.tenants.tenant import (
+    LOGINS,
+    ROOT_TENANT,
+    UNVERIFIED,
+    USERS,
+    Tenant,
+    group_of,
+    in_group,
+)
 from faunadb.ports import Clock
+
+_LOAD_INTERVAL_S = 0.05  # between two loads of a schema for requests that are not admitted yet
 
 
 class Callers:
@@ -36,6 +47,7 @@ class Callers:
     ) -> None:
         self._state, self._engine = state, engine
         self._clock, self._cluster_clock = clock, cluster_clock
+        self._next_load_s = 0.0
 
     def accepts(self, caller: Caller, now_us: int) -> bool:
         """Return whether the applied state, which may be stale, authenticates `caller`."""
@@ -129,9 +141,30 @@ class Callers:
         tenant = UNVERIFIED if query.is_probe else self.tenant_of(query.caller)
         if tenant is ROOT_TENANT:
             return query
+        if self._is_login(query, tenant):
+            tenant = msgspec.structs.replace(tenant, path=in_group(tenant.path, LOGINS))
         if 0 < tenant.timeout_ms < query.timeout_ms:
             return msgspec.structs.replace(query, tenant=tenant, timeout_ms=tenant.timeout_ms)
         return msgspec.structs.replace(query, tenant=tenant)
+
+    def _is_login(self, query: Query, tenant: Tenant) -> bool:
+        kind, group = query.kind, group_of(tenant.path)
+        if group == USERS or not isinstance(kind, Fql) or len(kind.body) > LOGIN_BYTES_MAX:
+            return False
+        if (database := tenant.database) is None:
+            return False
+        try:
+            schema = self._state.schemas.cached_latest(database)
+            if schema is None and self._clock.monotonic_s() >= self._next_load_s:
+                self._next_load_s = self._clock.monotonic_s() + _LOAD_INTERVAL_S
+                schema = self.schema_at(query.caller, self._state.last_ts)
+            if schema is not None:
+                return is_login(kind.body, kind.format, schema, is_trusted=not group)
+        except OverBudget:
+            pass
+        except Exception as error:  # noqa: BLE001 - a failure boundary
+            FAILURES.contain(Boundary.QUERY, error)
+        return False
 
     def schema_at(self, caller: Caller, ts: int) -> Schema | None:
         """Return the schema of the caller's database, or None if the caller cannot access it.

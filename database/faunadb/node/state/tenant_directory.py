@@ -6,19 +6,21 @@ cached until a database or a key changes.
 
 from collections.abc import Callable, Collection
 from contextlib import AbstractContextManager
+from hashlib import blake2b
 from operator import itemgetter
-from zlib import crc32
 
 from faunadb.cache import SizedCache
 from faunadb.errors import Unauthorized
+from faunadb.fql.auth.access_providers import parse_jwt_claims
 from faunadb.fql.auth.database_scope import select_database
 from faunadb.fql.runtime.budget import OverBudget
+from faunadb.fql.runtime.state import SERVER_ROLES
 from faunadb.model.schema import Schema, SystemCollection
 from faunadb.model.values import Ref
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.query.metered_reader import MeteredReader
 from faunadb.node.requests import Caller, caller_bytes
-from faunadb.node.tenants.tenant import UNVERIFIED, Tenant, tenant_of
+from faunadb.node.tenants.tenant import ROLE_KEYS, UNVERIFIED, USERS, Tenant, tenant_of
 from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.blocks import key_of
 from faunadb.store.keyspace.ports import Reader
@@ -76,12 +78,20 @@ def _tenant(reader: Reader, caller: Caller, path: tuple[str, ...], ts: int) -> T
     root = QueryEngine.view(reader, lambda scope: Schema(scope, 0, {}, {}, {}), ts, lambda _: 0)
     claim = caller.claim
     if claim is not None and claim.kind == "jwt":  # its signature has been verified
-        database = root.database(claim.database)
-        return (
-            UNVERIFIED if database is None else tenant_of(database.ancestors, crc32(claim.payload))
-        )
+        database, claims = root.database(claim.database), parse_jwt_claims(claim.payload)
+        if database is None or claims is None:
+            return UNVERIFIED
+        return tenant_of(database.ancestors, _user_id(claims.iss, bytes(claims.sub)), USERS)
     view, secret = select_database(root, claim, path)
     if secret is None:
         return tenant_of(view.ancestors, 0, is_limited=not caller.ignores_limits)
     owner = secret.data.get("document")  # all tokens of one identity have one share
-    return tenant_of(view.ancestors, owner.id if isinstance(owner, Ref) else secret.id)
+    if isinstance(owner, Ref):
+        return tenant_of(view.ancestors, _user_id(owner.coll, owner.id), USERS)
+    group = 0 if secret.data["role"] in SERVER_ROLES else ROLE_KEYS
+    return tenant_of(view.ancestors, secret.id, group)
+
+
+def _user_id(*names: object) -> int:
+    """Return a number for a user, which another user cannot obtain by choosing a name."""
+    return int.from_bytes(blake2b(ascii(names).encode(), digest_size=7).digest())

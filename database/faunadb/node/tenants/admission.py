@@ -29,7 +29,7 @@ class TenantAdmission:
             return TooManyPending(_OVER_SHARE, retry_after_s=1)
         if not self._budget.fits(path, size_bytes, is_small=body_bytes <= SMALL_BYTES):
             return self._budget.refuse(Refusal.REQUEST)
-        if tenant.rates and (exceeded := self.rates.admit(tenant.rates, now_s)):
+        if tenant.rates and (exceeded := self.rates.admit(tenant.rates, now_s, path)):
             self.over_rate_total += 1
             return RateLimited(
                 f"The database exceeded its limit of {exceeded[0]} requests per second. Nothing was"

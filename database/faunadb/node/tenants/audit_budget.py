@@ -1,7 +1,8 @@
 """The budgets that keep one top-level database from displacing the audit log of the others.
 
 A top-level database and its children share one token bucket for each `Account`. The buckets are in
-memory, because they protect the log of the member that holds them.
+memory, because they protect the log of the member that holds them. Limited callers leave half of a
+bucket for logins and sign-ups, and sign-ups leave a quarter for administrators.
 
 Invariants: a change is either refused or recorded. A revocation is never refused. Beyond its
 budget, it is recorded in a summary, whose size does not depend on the number of changes.
@@ -10,8 +11,9 @@ budget, it is recorded in a summary, whose size does not depend on the number of
 from collections import Counter
 from math import ceil
 
-from faunadb.errors import RateLimited
+from faunadb.errors import FaunaError, InvalidRequest, RateLimited
 from faunadb.model.audit import Account, AuditCharge
+from faunadb.node.tenants.tenant import LIMITED, LOGINS, TenantPath, group_of
 
 KIB_PER_MINUTE = 256
 # The size of each bucket. That of revocations can undo all that the others allow at once.
@@ -37,11 +39,24 @@ class AuditBudget:
         self._full_s: dict[tuple[str, Account], float] = {}  # when each bucket is full again
         self._sweep_at = _SWEPT_FROM
 
-    def refusal(self, charge: AuditCharge | None, now_s: float) -> RateLimited | None:
+    def refusal(
+        self, charge: AuditCharge | None, now_s: float, tenant: TenantPath = ()
+    ) -> FaunaError | None:
         """Return the error for a request that its bucket cannot pay for, or None."""
         if charge is None or charge.account == "revocations":
             return None
-        if not (wait_s := self._wait_s(charge, now_s)):
+        group, kept_bytes = group_of(tenant), 0
+        if group == LOGINS and charge.account == "changes":
+            kept_bytes = BURST_BYTES[charge.account] // 4
+        elif group in LIMITED:
+            kept_bytes = BURST_BYTES[charge.account] // 2
+            if charge.size_bytes > kept_bytes:
+                return InvalidRequest(
+                    f"The transaction would write {charge.size_bytes} bytes to the audit log, and "
+                    f"the limit for a user-defined role is {kept_bytes} bytes. Split it into "
+                    "smaller transactions."
+                )
+        if not (wait_s := self._wait_s(charge, now_s, kept_bytes)):
             return None
         self.exceeded_totals[charge.account] += 1
         return RateLimited(
@@ -65,9 +80,11 @@ class AuditBudget:
         self._full_s[key] = max(self._full_s.get(key, now_s), now_s) + owed_s
         return True
 
-    def _wait_s(self, charge: AuditCharge, now_s: float) -> float:
+    def _wait_s(self, charge: AuditCharge, now_s: float, kept_bytes: int = 0) -> float:
         """Return the time until a charge fits. A full bucket pays for any, and goes into debt."""
-        spare_s = self._seconds(max(0, BURST_BYTES[charge.account] - charge.size_bytes))
+        spare_s = self._seconds(
+            max(0, BURST_BYTES[charge.account] - kept_bytes - charge.size_bytes)
+        )
         full_s = self._full_s.get((charge.database, charge.account), now_s)
         return max(0.0, full_s - now_s - spare_s)
 

@@ -4,11 +4,15 @@ A database or key may hold at most `HELD_PER_FREE` times as much as it leaves fr
 A single tenant can therefore use most of the budget, but never all of it, and its limit falls as
 others arrive. This is the dynamic threshold of shared switch buffers (Choudhury and Hahne, 1998),
 applied at each level of the tree of tenants.
+
+A few accounts could use up their database's share in that way. A limited caller that holds more
+than a modest amount therefore cannot use the last part of that share.
 """
 
-from faunadb.node.tenants.tenant import TenantPath, branches
+from faunadb.node.tenants.tenant import LIMITED, TenantPath, branches, group_of
 
 HELD_PER_FREE = 3
+MODEST_PARTS = 1024  # an amount is modest if the capacity holds this many
 
 
 class Shares:
@@ -35,6 +39,13 @@ class Shares:
         if not path or used <= (HELD_PER_FREE - 1) * min(free, capacity - used):
             return free >= 0
         self._apply_changes()
+        if group_of(path) in LIMITED:
+            is_modest = self._held.get(path, 0) + amount <= max(1, capacity // MODEST_PARTS)
+            path = path[:-2]
+            if not is_modest and (total := self._held.get(path[:1])):
+                limit = min((HELD_PER_FREE - 1) * free, capacity * 3 // 4)
+                if total + amount > limit:
+                    return False
         for depth, branch in enumerate(branches(path)):
             held = self._held.get(branch)
             if held is None:

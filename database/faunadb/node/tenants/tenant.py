@@ -12,6 +12,12 @@ from faunadb.model.schema import ROOT, Document
 # the secret. Resources are shared between the children of each node, so a tenant gains nothing by
 # creating more keys or child databases.
 TenantPath = tuple[int, ...]
+# The groups within a database. One of them precedes the last number of a path, except for the
+# ordinary queries of a key with a server role.
+USERS = -(2**63)  # tokens by identity, and JWTs by subject
+ROLE_KEYS = USERS + 1  # keys with a user-defined role, which may be public
+LOGINS = USERS + 2  # the logins of any key (`logins.py`)
+LIMITED = (USERS, ROLE_KEYS)  # the groups in which a stranger can run code
 
 
 class Tenant(msgspec.Struct, frozen=True, gc=False, array_like=True):
@@ -29,7 +35,7 @@ class Tenant(msgspec.Struct, frozen=True, gc=False, array_like=True):
     def database(self) -> int | None:
         """The number of the tenant's database, or None if its secret has not been verified."""
         if len(self.path) > 1:
-            return self.path[-2]
+            return self.path[-2] if self.path[-2] >= 0 else self.path[-3]
         return None if self.path else ROOT
 
 
@@ -37,13 +43,32 @@ ROOT_TENANT = Tenant()
 UNVERIFIED = Tenant((-1,))  # all requests whose secret this member has not verified
 
 
-def tenant_of(databases: Sequence[Document], secret_id: int, *, is_limited: bool = True) -> Tenant:
+def tenant_of(
+    databases: Sequence[Document], secret_id: int, group: int = 0, *, is_limited: bool = True
+) -> Tenant:
     """Return the tenant of a secret. `databases` are the definitions from the top down."""
     path = (*([database.id for database in databases] or [ROOT]), -1 - secret_id)
+    if group:
+        path = in_group(path, group)
     if not is_limited:
         return Tenant(path)
     timeouts = [value for _, value in limits_on_path(databases, QUERY_TIMEOUT_MS)]
     return Tenant(path, limits_on_path(databases, REQUESTS_PER_SECOND), min(timeouts, default=0))
+
+
+def group_of(path: TenantPath) -> int:
+    """Return `USERS`, `ROLE_KEYS` or `LOGINS`, or 0 for a tenant in no group."""
+    return path[-2] if len(path) > 2 and path[-2] < 0 else 0
+
+
+def databases_of(path: TenantPath) -> TenantPath:
+    """Return the part of a path that consists of databases."""
+    return path[: -2 if group_of(path) else -1]
+
+
+def in_group(path: TenantPath, group: int) -> TenantPath:
+    """Return the path of the same secret in another group."""
+    return (*databases_of(path), group, path[-1])
 
 
 @lru_cache(maxsize=1024)

@@ -292,7 +292,7 @@ class WorkerPool(Workers):
     def _end_job(self, task: _Task, outcome: JobResult | FaunaError) -> None:
         """Report the outcome of a job, or queue the job again if it was preempted."""
         task.timeout = None
-        self._scheduler.finish(task)
+        self._scheduler.finish(task, self._clock.monotonic_s())
         was_interrupted = task in self._preempted and isinstance(outcome, DeadlineExceeded)
         self._preempted.discard(task)
         if was_interrupted and task.timer is not None:

@@ -9,23 +9,38 @@ job of another tenant is therefore stopped and queued again, provided that this 
 
 A restart costs CPU time, so the preempted tenant then leaves one worker free for `RESTRAINT_S`.
 
-Invariants: the job that has run longest is never preempted, so every job finishes eventually.
+Within a database, each key and each user is a tenant, and so are the logins of each key. Logins go
+first. All users together get one turn, which goes to the one that has used the least worker time.
+
+Invariants: the job that has run longest is not preempted, so that every job finishes eventually.
+A stranger must not occupy that place, so a limited caller loses it to a job of its own database
+whose caller has used much less time, and to a login that can get no other worker.
 """
 
 from collections import Counter, deque
 from collections.abc import Iterator, Sequence
+from functools import lru_cache
 from itertools import count
 from typing import Generic, TypeVar
 
 import msgspec
 
 from faunadb.node.tenants.shares import Shares
-from faunadb.node.tenants.tenant import TenantPath, branches
+from faunadb.node.tenants.tenant import (
+    LIMITED,
+    LOGINS,
+    USERS,
+    TenantPath,
+    branches,
+    databases_of,
+    group_of,
+)
 
 JOBS_WAITING_MAX = 512
 WAIT_S = 0.2
 LONG_S = 1.0
 RESTRAINT_S = 10.0
+USAGE_HALF_LIFE_S = 600.0
 
 
 class Scheduled(msgspec.Struct, eq=False, kw_only=True):
@@ -49,7 +64,9 @@ class WorkerScheduler(Generic[J]):
         self._running: list[J] = []  # oldest first
         self._turns = count(1)
         self._last_turn: dict[TenantPath, int] = {}
-        self._restrained_until_s: dict[TenantPath, float] = {}
+        self._restrained_until_s: dict[tuple[TenantPath, bool], float] = {}  # with `_is_login`
+        self._used_s: dict[TenantPath, float] = {}  # by finished jobs, for each tenant and party
+        self._halved_s = 0.0
 
     @property
     def waiting_count(self) -> int:
@@ -81,19 +98,7 @@ class WorkerScheduler(Generic[J]):
 
     def next(self, now_s: float) -> J | None:
         """Return the job that should get a free worker, if there is one."""
-        held = self._held()
-        candidates = [
-            jobs[0] for jobs in self._waiting.values() if self._may_start(jobs[0], held, now_s)
-        ]
-        depth = 0
-        while len(candidates) > 1:
-            depth += 1
-            branch = min(
-                (job.tenant[:depth] for job in candidates),
-                key=lambda branch: (held[branch], self._last_turn.get(branch, 0)),
-            )
-            candidates = [job for job in candidates if job.tenant[:depth] == branch]
-        return candidates[0] if candidates else None
+        return self._first([jobs[0] for jobs in self._waiting.values()], now_s)
 
     def start(self, job: J, now_s: float) -> None:
         """Record that a waiting job has been given to a worker."""
@@ -102,47 +107,125 @@ class WorkerScheduler(Generic[J]):
         self._running.append(job)
         if len(self._last_turn) > 16 * JOBS_WAITING_MAX:
             self._last_turn.clear()
-        self._last_turn.update(dict.fromkeys(_nodes(job), next(self._turns)))
+        self._last_turn.update(dict.fromkeys(branches(job.tenant) or [()], next(self._turns)))
 
-    def finish(self, job: J) -> None:
-        if job in self._running:
-            self._running.remove(job)
+    def finish(self, job: J, now_s: float) -> None:
+        """Charge a running job to its tenant. Does nothing if it is not running."""
+        if job not in self._running:
+            return
+        self._running.remove(job)
+        if now_s - self._halved_s >= USAGE_HALF_LIFE_S:
+            self._used_s = {key: s / 2 for key, s in self._used_s.items() if s > WAIT_S}
+            self._halved_s = now_s
+        for key in {job.tenant, _party(job)}:
+            self._used_s[key] = self._used_s.get(key, 0.0) + now_s - job.since_s
 
     def preempt(self, now_s: float) -> J | None:
         """Return a running job that must be stopped and passed to `add` again, if there is one."""
         self._restrained_until_s = {
-            branch: end_s for branch, end_s in self._restrained_until_s.items() if end_s > now_s
+            key: end_s for key, end_s in self._restrained_until_s.items() if end_s > now_s
         }
-        waiting = self.next(now_s) if len(self._running) >= self._workers_max else None
-        if waiting is None or now_s - waiting.since_s < WAIT_S:
+        if len(self._running) < self._workers_max:
             return None
-        held = self._held()
-        for job in reversed(self._running[1:]):
-            if job.tenant == waiting.tenant or now_s - job.since_s < WAIT_S:
-                continue
-            depth = next(n for n in count(1) if job.tenant[:n] != waiting.tenant[:n])
-            theirs, ours = job.tenant[:depth], waiting.tenant[:depth]
-            is_starved = not held[ours] and not waiting.was_preempted
-            if held[theirs] >= held[ours] + 2 or (is_starved and now_s - job.since_s >= LONG_S):
-                self._running.remove(job)
-                self._restrained_until_s[theirs] = now_s + RESTRAINT_S
+        due = [jobs[0] for jobs in self._waiting.values() if now_s - jobs[0].since_s >= WAIT_S]
+        fresh = [job for job in due if not job.was_preempted]
+        for candidates in (due, fresh, list(filter(_is_login, fresh))):
+            waiting = self._first(candidates, now_s)
+            if waiting is not None and (job := self._victim(waiting, now_s)) is not None:
+                self.finish(job, now_s)
+                theirs, _ = _rivals(job, waiting)
+                self._restrained_until_s[theirs, _is_login(job)] = now_s + RESTRAINT_S
                 job.was_preempted, job.since_s = True, now_s
                 return job
         return None
 
+    def _first(self, jobs: list[J], now_s: float) -> J | None:
+        """Return the job whose turn it is. Each of `jobs` has another tenant."""
+        held, depth = self._held(), 0
+
+        def rank(job: J) -> tuple[int, bool, int, float]:
+            branch = _nodes(job.tenant)[depth]
+            if branch != job.tenant:
+                return held[branch], True, self._last_turn.get(branch, 0), 0.0
+            turn = self._last_turn.get(_party(job), 0)
+            return held[branch], not _is_login(job), turn, self._used_s.get(branch, 0.0)
+
+        jobs = [job for job in jobs if self._may_start(job, held, now_s)]
+        while len(jobs) > 1:
+            best = _nodes(min(jobs, key=rank).tenant)[depth]
+            jobs = [job for job in jobs if _nodes(job.tenant)[depth] == best]
+            depth += 1
+        return jobs[0] if jobs else None
+
+    def _victim(self, waiting: J, now_s: float) -> J | None:
+        held, oldest = self._held(), self._running[0]
+
+        def must_yield(job: J) -> bool:
+            if job.tenant == waiting.tenant or now_s - job.since_s < WAIT_S:
+                return False
+            if _is_login(job) and _is_limited_beside(waiting, job):
+                return False
+            theirs, ours = _rivals(job, waiting)
+            is_starved = not held[ours] and not waiting.was_preempted
+            return held[theirs] >= held[ours] + 2 or (is_starved and now_s - job.since_s >= LONG_S)
+
+        jobs = list(filter(must_yield, reversed(self._running)))
+        if not jobs:
+            return None
+        if jobs[0] is not oldest:
+            return next((job for job in jobs if self._has_overused(job, jobs[0], now_s)), jobs[0])
+        is_visitor = group_of(oldest.tenant) == USERS or oldest.tenant[-1:] == waiting.tenant[-1:]
+        is_in_the_way = _is_login(waiting) and _is_limited_beside(oldest, waiting)
+        return oldest if is_visitor and is_in_the_way else None
+
+    def _has_overused(self, job: J, newer: J, now_s: float) -> bool:
+        """Return whether `job` should be preempted in place of `newer`.
+
+        The factor lets two jobs that displace each other run for twice as long each time.
+        """
+        if job.tenant == newer.tenant or not _is_limited_beside(job, newer):
+            return False
+        are_users = _party(job) == _party(newer)
+        used_s, newer_used_s = (
+            self._used_s.get(each.tenant if are_users else _party(each), 0.0) + now_s - each.since_s
+            for each in (job, newer)
+        )
+        return used_s > 2 * newer_used_s and (newer.was_preempted or not job.was_preempted)
+
     def _held(self) -> Counter[TenantPath]:
-        return Counter(branch for job in self._running for branch in _nodes(job))
+        return Counter(branch for job in self._running for branch in _nodes(job.tenant))
 
     def _may_start(self, job: J, held: Counter[TenantPath], now_s: float) -> bool:
         if not self._restrained_until_s or len(self._running) + 1 < self._workers_max:
             return True
         return not any(
-            now_s < self._restrained_until_s.get(branch, 0.0)
+            now_s < self._restrained_until_s.get((branch, _is_login(job)), 0.0)
             and (held[branch] or job.was_preempted)
-            for branch in _nodes(job)
+            for branch in _nodes(job.tenant)
         )
 
 
-def _nodes(job: Scheduled) -> Sequence[TenantPath]:
-    """Return the branches of a job. The root secret is a sibling of the top-level databases."""
-    return branches(job.tenant) or [()]
+@lru_cache(maxsize=1024)
+def _nodes(tenant: TenantPath) -> Sequence[TenantPath]:
+    """Return a tenant's databases and itself. The root secret is a sibling of the top ones."""
+    return (*branches(databases_of(tenant)), tenant)
+
+
+def _rivals(job: Scheduled, other: Scheduled) -> tuple[TenantPath, TenantPath]:
+    """Return the first nodes in which the jobs of two tenants differ."""
+    pairs = zip(_nodes(job.tenant), _nodes(other.tenant), strict=False)
+    return next(pair for pair in pairs if pair[0] != pair[1])
+
+
+def _party(job: Scheduled) -> TenantPath:
+    """Return the tenant of a job, or the group if it is a user, because accounts can be free."""
+    return job.tenant[:-1] if group_of(job.tenant) == USERS else job.tenant
+
+
+def _is_login(job: Scheduled) -> bool:
+    return group_of(job.tenant) == LOGINS
+
+
+def _is_limited_beside(job: Scheduled, other: Scheduled) -> bool:
+    """Return whether `job` is from a limited caller in the database of `other`."""
+    return group_of(job.tenant) in LIMITED and job.tenant[:-2] == databases_of(other.tenant)

@@ -58,6 +58,7 @@ class Effects(msgspec.Struct, frozen=True, array_like=True):
     - `increments` are the positions of the `writes` that are not versions yet (`increments.py`).
     - `growth_bytes` is the most by which their totals can be larger. `stored_bytes` includes it.
     - `later_parts` are the encoded effects that follow in an index build (`build_parts.py`).
+    - `reservable` are the collections and indexes that the caller may reserve. None means all.
     """
 
     base: tuple[int, int]
@@ -80,6 +81,7 @@ class Effects(msgspec.Struct, frozen=True, array_like=True):
     increments: tuple[int, ...] = ()
     growth_bytes: int = 0
     later_parts: tuple[bytes, ...] = ()
+    reservable: frozenset[int] | None = None
 
     @property
     def base_index(self) -> int:

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from faunadb.errors import Contended, DeadlineExceeded, TooManyPending
+from faunadb.fql.auth.credentials import decode_secret
 from faunadb.model.codec import QueryResponse
 from faunadb.node.leader import reservations
 from faunadb.node.leader.reservations import RESERVATION_S_MAX, RESERVATION_S_MIN
@@ -393,3 +394,38 @@ def test_overlapping_long_writes_all_commit_and_lose_no_update(seed: int) -> Non
 
     assert {200} == set(statuses([outcome for (outcome,) in long + short]))
     assert 7 + len(short) == leader.data("Job.byId(1)!.n")
+
+
+KEY, TOKEN = "Key.create({role: 'r'})", "Token.create({document: Job.byId(2)})"
+LOG_IN = "{resource: 'logIn', actions: {call: true}}"
+
+
+@pytest.mark.parametrize(
+    ("secret", "privilege", "text", "reserves"),
+    [
+        (TOKEN, "{resource: 'Job', actions: {write: '(a, b) => true'}}", "work()", False),
+        (TOKEN, "{resource: 'Other', actions: {write: true}}", "work()", False),
+        (TOKEN, "{resource: 'Job', actions: {write: true}}", "work()", True),
+        (KEY, LOG_IN, "work(); 1 + 1", False),
+        (KEY, LOG_IN, "work()", True),
+        (KEY, LOG_IN + ", {resource: 'Other', actions: {write: true}}", "work(); 1 + 1", True),
+        (KEY, "", "work(); 1 + 1", True),
+    ],
+)
+def test_backend_holds_up_writes_and_a_visitor_does_not(
+    leader: Host, secret: str, privilege: str, text: str, reserves: bool
+) -> None:
+    body = json.dumps(f"() => {{ {UPDATE_ALL} }}")
+    leader.data(f"Function.create({{name: 'work', role: 'server', body: {body}}}).name")
+    leader.data("Function.create({name: 'logIn', body: 'p => Credential(1).login(p)'}).name")
+    leader.data(
+        "Role.create({name: 'r', membership: {resource: 'Job'}, "
+        f"privileges: [{{resource: 'work', actions: {{call: true}}}}, {privilege}]}}).name"
+    )
+    caller = Caller("", claim=decode_secret(leader.data(f"{secret}.secret")))
+    long = send(leader, text, caller=caller)
+    finish_job(leader, lambda: leader.data(HOT))
+
+    assert ([] if reserves else [200]) == statuses([*send(leader, HOT)])
+    finish_job(leader)
+    assert [200] == statuses([*long])

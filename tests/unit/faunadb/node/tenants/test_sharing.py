@@ -90,7 +90,7 @@ def busy(*tenants: TenantPath) -> tuple[WorkerScheduler[Scheduled], list[Schedul
 
 def test_free_worker_goes_to_the_database_that_holds_the_fewest() -> None:
     scheduler, jobs = busy(HOSTILE, HOSTILE, (1, -2), (1, 7, -1), VICTIM)
-    scheduler.finish(jobs[0])
+    scheduler.finish(jobs[0], 0.0)
     assert jobs[4] is scheduler.next(0.0)
 
 
@@ -104,7 +104,7 @@ def test_tenant_with_all_workers_is_preempted_and_restrained(other: TenantPath) 
 
     assert jobs[3] is scheduler.next(WAIT_S)
     scheduler.start(jobs[3], WAIT_S)
-    scheduler.finish(jobs[3])
+    scheduler.finish(jobs[3], WAIT_S)
     assert scheduler.next(1.0) is None
     assert jobs[1] is scheduler.next(WAIT_S + RESTRAINT_S)
 
