@@ -66,6 +66,7 @@ nav:
           - how-to/schema.md
           - how-to/generate-types.md
           - how-to/access-control.md
+          - how-to/login-services.md
           - how-to/live-queries.md
           - how-to/streams.md
           - how-to/databases.md

@@ -16,7 +16,8 @@ class Request(msgspec.Struct):
     headers: dict[str, str]
     body: bytes
     caller: Caller | FaunaError | None = None  # the result of `Gate`; None until it is known
-    on_authenticated: Callable[[], None] | None = None  # called if `Routes` accepts the secret
+    # Called with the caller's tenant if `Routes` accepts the secret.
+    on_authenticated: Callable[[tuple[int, ...]], None] | None = None
     cancel: Cancel | None = None  # stops the request's query, once it has been submitted
     source: str = ""  # the IP address of the connection's peer
 

@@ -18,7 +18,7 @@ from functools import partial
 from faunadb.api.auth.failures import FailedAuthentications
 from faunadb.api.auth.gate import Gate
 from faunadb.api.auth.header import Authenticator
-from faunadb.api.auth.jwt import KeyProvider
+from faunadb.api.auth.jwt import KeyProvider, TokenRefused
 from faunadb.api.cors import BrowserPolicy
 from faunadb.api.endpoints.activity import ActivityEndpoint
 from faunadb.api.endpoints.cluster import ClusterEndpoints
@@ -168,7 +168,7 @@ class Routes:
         def on_result(caller: Caller | FaunaError) -> None:
             request.caller = caller
             if isinstance(caller, Caller) and request.on_authenticated is not None:
-                request.on_authenticated()
+                request.on_authenticated(self.tenant(caller))
             contain(send, self._route, endpoint, request, send)
 
         contain(send, self.gate.authenticate, request.headers.get("authorization"), on_result)
@@ -211,6 +211,8 @@ class Routes:
     def _caller(self, request: Request) -> Caller:
         """Return the request's caller. Raises `FaunaError` if its credentials are rejected."""
         assert request.caller is not None, "`handle` authenticates before it routes"
+        if isinstance(request.caller, TokenRefused):
+            self.failures.count_refused_jwt(request.caller.reason, request.source)
         if isinstance(request.caller, FaunaError):
             # Raising the stored error would tie the request and its body into a reference cycle.
             raise copy(request.caller)

@@ -200,6 +200,10 @@ def test_access_control_guide(tmp_path: Path) -> None:
     assert "ada@example.com" in values
 
 
+def test_login_services_guide(tmp_path: Path) -> None:
+    assert "https://db.fauna.com/db/" in str(run_page("how-to/login-services.md", tmp_path))
+
+
 def test_databases_guide(tmp_path: Path) -> None:
     """Each tenant sees only its own data and loses access when its database is deleted."""
     values = printed_values(run_page("how-to/databases.md", tmp_path))

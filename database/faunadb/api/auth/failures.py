@@ -40,7 +40,13 @@ _DISCARDED = (
     "The query ran, but its response was discarded because too many responses to password checks "
     "are being delayed. Check whether it was applied, and return less data from logins."
 )
-_Target = Denial | PasswordCheck | str | None  # a str is the database of summed up failures
+
+
+class _Reason(msgspec.Struct, frozen=True):
+    reason: str
+
+
+_Target = Denial | PasswordCheck | _Reason | str | None  # a str is the database of a sum
 
 
 class _Record(msgspec.Struct):
@@ -132,6 +138,10 @@ class FailedAuthentications:
         if isinstance(outcome, QueryResponse) and outcome.denial is not None:
             self._count("request.deny", source, outcome.denial)
 
+    def count_refused_jwt(self, reason: str, source: str) -> None:
+        """Count the reason for which a JWT was refused, for the next report."""
+        self._count("jwt.reject", source, _Reason(reason))
+
     def report_if_due(self) -> None:
         """Call `report` unless it has written something within `REPORT_INTERVAL_S`."""
         if self._unreported and self._now_s() >= self._next_report_s:
@@ -152,11 +162,11 @@ class FailedAuthentications:
             self._audit(action, {"source": source, **fields, "count": count})
 
     def _count(
-        self, action: str, source: str, target: Denial | PasswordCheck | None = None
+        self, action: str, source: str, target: Denial | PasswordCheck | _Reason | None = None
     ) -> None:
         key: tuple[str, str, _Target] = action, source, target
         if key not in self._unreported:
-            owner = top_level(target.database) if target else ""
+            owner = top_level(target.database) if isinstance(target, Denial | PasswordCheck) else ""
             self._entries[owner] += 1
             if self._entries[owner] > (DATABASE_REPORTED_MAX if owner else REPORTED_MAX):
                 key = action, "other", owner or None

@@ -15,7 +15,7 @@ import math
 from collections import OrderedDict, deque
 from collections.abc import Callable
 from http import HTTPStatus
-from time import monotonic
+from time import monotonic, time
 
 from faunadb.api.auth.header import (
     HEADERS_CACHED_BYTES_MAX,
@@ -23,17 +23,25 @@ from faunadb.api.auth.header import (
     header_bytes,
     is_root_with_built_in_role,
 )
-from faunadb.api.auth.jwt import AuthCallback, JwtAuthenticator, KeyProvider
+from faunadb.api.auth.jwt import AuthCallback, JwtAuthenticator, KeyProvider, claims_refusal
 from faunadb.api.ports import Database
-from faunadb.cache import LookupTable
+from faunadb.cache import LookupTable, SizedCache
 from faunadb.errors import FaunaError, TooManyPending, Unauthorized
 from faunadb.fql.auth.database_scope import unauthorized
-from faunadb.node.requests import HOLD_WITHOUT_LEADER_S, Caller, Fql, Outcome, Query, Reply
+from faunadb.node.requests import (
+    HOLD_WITHOUT_LEADER_S,
+    Caller,
+    Fql,
+    Outcome,
+    Query,
+    Reply,
+)
 
 # An accepted secret passes without another check for this long. The deletion of a key raises the
 # timestamp ceiling by more than that, so its last requests cannot cause a log entry either.
 RECHECK_S = 0.5
 FAMILIAR_S = 300.0  # how long an accepted JWT keeps the budgets of authenticated requests
+SIGNATURE_S = 30.0  # how long the signature of an accepted JWT is not verified again
 ACCEPTED_MAX = 8192
 PENDING_MAX = 4096  # unknown secrets that wait for the leader or for an issuer's keys
 PROBES_MAX = 64  # their queries that the router holds at once, next to those of valid clients
@@ -58,12 +66,15 @@ class Gate:
         self._keys = keys
         self._probes = _ProbeQueue(database, now_s)
         self._accepted_s: OrderedDict[bytes, float] = OrderedDict()  # by digest, oldest first
+        self._jwts = SizedCache[bytes, Caller](HEADERS_CACHED_BYTES_MAX)  # by digest
         self.pending = 0
 
     def recognize(self, authorization: str | None) -> Caller | None:
         """Return the caller if this member's own state accepts the secret, and otherwise None."""
-        if authorization is None or self._authenticator.jwt(authorization) is not None:
+        if authorization is None:
             return None
+        if self._authenticator.jwt(authorization) is not None:
+            return self._recognize_jwt(_digest(authorization))
         try:
             caller = self._authenticator.caller(authorization)
         except Unauthorized:
@@ -75,7 +86,7 @@ class Gate:
             if not self._database.accepts(caller):
                 self._accepted_s.pop(digest, None)
                 return None
-            self._remember(digest)
+            self._remember(digest, caller)
         return caller
 
     def is_familiar(self, authorization: str | None) -> bool:
@@ -110,7 +121,7 @@ class Gate:
     ) -> None:
         def finish(result: Caller | FaunaError) -> None:
             if isinstance(result, Caller):
-                self._remember(_digest(authorization))
+                self._remember(_digest(authorization), result)
             elif isinstance(result, Unauthorized):
                 self._accepted_s.pop(_digest(authorization), None)
             done(result)
@@ -140,7 +151,13 @@ class Gate:
     def _age_s(self, digest: bytes) -> float:
         return self._now_s() - self._accepted_s.get(digest, -math.inf)
 
-    def _remember(self, digest: bytes) -> None:
+    def _recognize_jwt(self, digest: bytes) -> Caller | None:
+        caller = self._jwts.get(digest) if self._age_s(digest) < SIGNATURE_S else None
+        return caller if caller is not None and self._database.accepts(caller) else None
+
+    def _remember(self, digest: bytes, caller: Caller) -> None:
+        if caller.claim is not None and caller.claim.kind == "jwt":
+            self._jwts.put(digest, caller, caller_bytes(caller))
         self._accepted_s[digest] = self._now_s()
         self._accepted_s.move_to_end(digest)
         if len(self._accepted_s) > ACCEPTED_MAX:
@@ -186,7 +203,10 @@ class _ProbeQueue:
 def _probe_result(caller: Caller, outcome: Outcome) -> Caller | FaunaError:
     if isinstance(outcome, FaunaError):
         return outcome
-    return unauthorized() if outcome.http_status == HTTPStatus.UNAUTHORIZED else caller
+    if outcome.http_status != HTTPStatus.UNAUTHORIZED:
+        return caller
+    claim = caller.claim
+    return claims_refusal(claim.payload, time()) if claim and claim.payload else unauthorized()
 
 
 def _hash(authorization: str) -> bytes:

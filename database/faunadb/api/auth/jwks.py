@@ -2,7 +2,8 @@
 
 At most one fetch per URI runs at a time. A key set is cached for an hour. An unknown key ID
 triggers a new fetch, but at most every 30 s, so that forged tokens cannot cause a flood of
-requests.
+requests. Each callback verifies a signature, so the callbacks run in time slices, in which the
+databases take turns.
 
 Note: any user who can write an access provider chooses the URI. To limit server-side request
 forgery, only the addresses in `destinations.py` are contacted, and errors reveal only whether keys
@@ -17,12 +18,13 @@ from collections.abc import Callable
 from typing import Any
 
 import msgspec
-from cryptography.hazmat.primitives.asymmetric.rsa import RSAPublicKey, RSAPublicNumbers
 
 from faunadb.api.auth.destinations import Destinations
+from faunadb.api.auth.jwt import SigningKey, refused
 from faunadb.errors import FaunaError, KeysUnreachable, TooManyPending
+from faunadb.failures import FAILURES, Boundary
 from faunadb.fql.auth.credentials import decode_base64url
-from faunadb.fql.auth.database_scope import unauthorized
+from faunadb.node.tenants.fair_queue import QUANTUM_S, FairQueue
 from faunadb.node.tenants.shares import Shares
 from faunadb.node.tenants.tenant import TenantPath
 
@@ -34,10 +36,17 @@ SETS_MAX = 256
 KEYS_PER_SET_MAX = 64
 KEY_ID_CHARS_MAX = 256
 URI_CHARS_MAX = 2048
-WAITING_MAX = 4096  # lookups that wait for a fetch
+WAITING_MAX = 4096  # lookups that wait for a fetch or for their turn
 FETCH_WEIGHT = 128  # a fetch counts as this many lookups, for its socket and buffers
 _KEY_BITS = range(2048, 4097)  # smaller keys are insecure; larger ones block the event loop
 _EXPONENT_MAX = 2**32
+_ALGORITHMS = {  # by key type and curve
+    ("RSA", ""): ("RS256", "RS384", "RS512", "PS256", "PS384", "PS512"),
+    ("EC", "P-256"): ("ES256",),
+    ("EC", "P-384"): ("ES384",),
+    ("EC", "P-521"): ("ES512",),
+    ("OKP", "Ed25519"): ("EdDSA",),
+}
 _UNREACHABLE = (
     "The public keys of the token's issuer could not be fetched. Check the jwks_uri. "
     "An address that is not public must be allowed with --jwks-allow (spec.server.jwksAllow)."
@@ -46,11 +55,17 @@ _BUSY = (
     "Too many tokens are waiting for the public keys of their issuers. All databases share "
     f"{WAITING_MAX} places in the queue, so retry later."
 )
-KeyCallback = Callable[[RSAPublicKey | FaunaError], None]
+KeyCallback = Callable[[SigningKey | FaunaError], None]
 
 
 class _Key(msgspec.Struct, frozen=True):
+    """The public part of a JSON Web Key. Loading a private part could take seconds."""
+
     kty: str
+    alg: str | None = None
+    crv: str | None = None
+    x: str | None = None
+    y: str | None = None
     kid: str | None = None
     use: str | None = None
     n: str = ""
@@ -64,31 +79,37 @@ class _JwksDocument(msgspec.Struct, frozen=True):
 class KeySet(msgspec.Struct):
     """The cached keys of one URI, with the times of the last success and the last attempt."""
 
-    keys: list[tuple[str | None, RSAPublicKey]]
+    keys: list[tuple[str | None, SigningKey]]
     fetched_s: float
     tried_s: float
 
-    def find(self, kid: str | None) -> RSAPublicKey | None:
+    def find(self, kid: str | None) -> SigningKey | None:
         """Return the unique key with ID `kid`. If `kid` is None, the set must have one key."""
         matching = [key for name, key in self.keys if kid is None or name == kid]
         return matching[0] if len(matching) == 1 else None
 
 
-def parse_keys(body: bytes) -> list[tuple[str | None, RSAPublicKey]]:
-    """Return (key ID, key) for each usable RSA signing key. Raises `msgspec.MsgspecError`."""
-    keys: list[tuple[str | None, RSAPublicKey]] = []
-    for item in msgspec.json.decode(body, type=_JwksDocument).keys:
-        if item.kty != "RSA" or item.use not in (None, "sig"):
-            continue
-        if len(keys) >= KEYS_PER_SET_MAX or len(item.kid or "") > KEY_ID_CHARS_MAX:
-            continue
-        try:
-            n, e = (_number(part) for part in (item.n, item.e))
-            if n.bit_length() in _KEY_BITS and e < _EXPONENT_MAX:
-                keys.append((item.kid, RSAPublicNumbers(e, n).public_key()))
-        except ValueError:
-            continue
-    return keys
+def parse_keys(body: bytes) -> list[tuple[str | None, SigningKey]]:
+    """Return (key ID, key) for each usable signing key. Raises `msgspec.MsgspecError`."""
+    items = msgspec.json.decode(body, type=_JwksDocument).keys
+    items = [i for i in items if i.use in (None, "sig") and len(i.kid or "") <= KEY_ID_CHARS_MAX]
+    return [(item.kid, key) for item in items[:KEYS_PER_SET_MAX] if (key := _signing_key(item))]
+
+
+def _signing_key(item: _Key) -> SigningKey | None:
+    import jwt  # noqa: PLC0415 - most members never need it
+
+    possible = _ALGORITHMS.get((item.kty, item.crv or ""), ())
+    algorithms = tuple(name for name in possible if item.alg in (None, name))
+    try:
+        is_affordable = item.kty != "RSA" or (
+            _number(item.n).bit_length() in _KEY_BITS and _number(item.e) < _EXPONENT_MAX
+        )
+        if algorithms and is_affordable:
+            return SigningKey(jwt.PyJWK(msgspec.to_builtins(item), algorithms[0]).key, algorithms)
+    except (jwt.PyJWTError, ValueError):
+        pass
+    return None
 
 
 def _number(text: str) -> int:
@@ -130,41 +151,61 @@ class KeySets:
         self._shares = Shares(WAITING_MAX)
         self._sets: dict[str, KeySet] = {}
         self._waiting: dict[str, list[tuple[str | None, KeyCallback, TenantPath]]] = {}
+        self._ready = FairQueue[tuple[KeyCallback, SigningKey | FaunaError]]()
+        self._has_ready = asyncio.Event()
         self._group: asyncio.TaskGroup | None = None
 
     async def run(self) -> None:
-        """Run the fetches that `find` starts. Cancellation drops the pending callbacks."""
+        """Run the work that `find` starts. Cancellation drops the pending callbacks."""
         async with asyncio.TaskGroup() as group:
             self._group = group
             try:
-                await asyncio.Event().wait()
+                while await self._has_ready.wait():
+                    self._run_slice()
+                    await asyncio.sleep(0)
             finally:
                 self._group = None
 
     def find(self, uri: str, kid: str | None, done: KeyCallback, tenant: TenantPath = ()) -> None:
-        """Call `done` once with the key or an error, either immediately or after a fetch."""
+        """Call `done` once with the key or an error, either immediately or later."""
         key_set, now_s = self._sets.get(uri), self._now_s()
-        if key_set is not None:
-            is_fresh = now_s - key_set.fetched_s < CACHE_TTL_S and key_set.find(kid) is not None
-            if is_fresh or now_s - key_set.tried_s < REFETCH_INTERVAL_S:
-                done(self._lookup(key_set, kid))
-                return
+        is_cached = key_set is not None and (
+            now_s - key_set.tried_s < REFETCH_INTERVAL_S
+            or (now_s - key_set.fetched_s < CACHE_TTL_S and key_set.find(kid) is not None)
+        )
         if self._group is None or len(uri) > URI_CHARS_MAX:
             done(KeysUnreachable(_UNREACHABLE))
             return
-        weight = 1 if uri in self._waiting else FETCH_WEIGHT
+        weight = 1 if is_cached or uri in self._waiting else FETCH_WEIGHT
         if not self._shares.allows(tenant, weight):
             done(TooManyPending(_BUSY, retry_after_s=1))
             return
         self._shares.take(tenant, weight)
+        if key_set is not None and is_cached:
+            self._ready.push(tenant, (done, self._lookup(key_set, kid)))
+            self._has_ready.set()
+            return
         self._waiting.setdefault(uri, []).append((kid, done, tenant))
         if len(self._waiting[uri]) == 1:
             self._group.create_task(self._fetch(uri))
 
-    def _lookup(self, key_set: KeySet, kid: str | None) -> RSAPublicKey | FaunaError:
+    def _run_slice(self) -> None:
+        until_s = self._now_s() + QUANTUM_S
+        while self._ready and (began_s := self._now_s()) < until_s:
+            tenant, (done, key) = self._ready.pop()
+            self._shares.release(tenant, 1)
+            try:
+                done(key)
+            except Exception as error:  # noqa: BLE001 - a failure boundary
+                FAILURES.contain(Boundary.REQUEST, error)
+            self._ready.charge(tenant, self._now_s() - began_s)
+        if not self._ready:
+            self._has_ready.clear()
+
+    def _lookup(self, key_set: KeySet, kid: str | None) -> SigningKey | FaunaError:
         if self._now_s() - key_set.fetched_s >= CACHE_TTL_S:
             return KeysUnreachable(_UNREACHABLE)
-        return key_set.find(kid) or unauthorized()
+        return key_set.find(kid) or refused("unknown_key")
 
     async def _fetch(self, uri: str) -> None:
         key_set = self._sets.get(uri) or KeySet([], -CACHE_TTL_S, 0.0)
@@ -180,8 +221,9 @@ class KeySets:
             del self._sets[next(iter(self._sets))]
         self._sets[uri] = key_set
         for position, (kid, done, tenant) in enumerate(self._waiting.pop(uri)):
-            self._shares.release(tenant, 1 if position else FETCH_WEIGHT)
-            done(self._lookup(key_set, kid))
+            self._shares.release(tenant, 0 if position else FETCH_WEIGHT - 1)
+            self._ready.push(tenant, (done, self._lookup(key_set, kid)))
+        self._has_ready.set()
 
     async def _download(self, uri: str) -> bytes:
         """Return the response body. Redirects are not followed, as they could leave HTTPS."""

@@ -1,34 +1,61 @@
 """Authentication with JSON Web Tokens (JWTs).
 
-1. Parse the token to get its issuer and database, which are not trusted yet.
-2. Look up the issuer's access provider in that database, with a query that runs as root.
+1. Parse the token to get its issuer and audience, which are not trusted yet.
+2. Look up the issuer's access provider in the database of that audience, with a root query.
 3. Get the provider's public key from its JWKS URI, through a `KeyProvider`.
 4. Verify the signature and produce a claim. The query engine checks it like any other claim
    (`fql/auth/access_providers.py`).
 
-Note: only RS256, RS384 and RS512 are accepted. With `none` or HS256, knowing the public key would
-be enough to forge a token.
+Note: the key decides the algorithm. If a token could choose `none` or HS256, knowing the public key
+would be enough to forge it.
 """
 
 from collections.abc import Callable
 from http import HTTPStatus
-from typing import Literal, Protocol
+from typing import Any, Protocol
 
 import msgspec
-from cryptography.exceptions import InvalidSignature
-from cryptography.hazmat.primitives.asymmetric.padding import PKCS1v15
-from cryptography.hazmat.primitives.asymmetric.rsa import RSAPublicKey
-from cryptography.hazmat.primitives.hashes import SHA256, SHA384, SHA512
 
-from faunadb.errors import FaunaError
-from faunadb.fql.auth.access_providers import audience_database, jwt_secret_claim, parse_jwt_claims
+from faunadb.errors import FaunaError, Unauthorized
+from faunadb.fql.auth.access_providers import jwt_secret_claim, parse_jwt_claims
 from faunadb.fql.auth.credentials import decode_base64url
 from faunadb.fql.auth.database_scope import unauthorized
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.node.requests import Caller, Outcome, Query, Reply, SchemaCall
 
-_HASHES = {"RS256": SHA256(), "RS384": SHA384(), "RS512": SHA512()}
 AuthCallback = Callable[[Caller | FaunaError], None]
+
+
+class TokenRefused(Unauthorized):
+    """The refusal of a JWT. `reason` is only for the audit log, as it reveals the configuration."""
+
+    reason = ""
+
+
+def refused(reason: str) -> TokenRefused:
+    """Return the error for one of the reasons in `docs/how-to/login-services.md`."""
+    error = TokenRefused(str(unauthorized()))
+    error.reason = reason
+    return error
+
+
+class SigningKey(msgspec.Struct, frozen=True):
+    """A public key of the package `cryptography`, and the algorithms that it may verify."""
+
+    public: Any
+    algorithms: tuple[str, ...]
+
+    def refusal(self, text: str) -> TokenRefused | None:
+        """Verify the signature of a token, but none of its claims."""
+        import jwt  # noqa: PLC0415 - most members never need it
+
+        try:
+            jwt.api_jws.decode(text, self.public, self.algorithms)
+        except jwt.InvalidAlgorithmError:
+            return refused("wrong_algorithm")
+        except (jwt.PyJWTError, ValueError, RecursionError):
+            return refused("invalid_signature")
+        return None
 
 
 class KeyProvider(Protocol):
@@ -38,7 +65,7 @@ class KeyProvider(Protocol):
         self,
         uri: str,
         kid: str | None,
-        done: Callable[[RSAPublicKey | FaunaError], None],
+        done: Callable[[SigningKey | FaunaError], None],
         tenant: tuple[int, ...],
     ) -> None:
         """Call `done` once, immediately or later, with the key or an error.
@@ -49,7 +76,6 @@ class KeyProvider(Protocol):
 
 
 class _Header(msgspec.Struct, frozen=True):
-    alg: Literal["RS256", "RS384", "RS512"]
     kid: str | None = None
     crit: None = None  # tokens with critical extensions are rejected
 
@@ -62,36 +88,29 @@ class _ProviderKeys(msgspec.Struct, frozen=True):
 class Token(msgspec.Struct, frozen=True):
     """A parsed but unverified JWT."""
 
-    alg: str
+    text: str
     kid: str | None
-    issuer: str
-    database: int
     payload: bytes
-    signed: bytes
-    signature: bytes
-
-    def is_signed_with(self, key: RSAPublicKey) -> bool:
-        try:
-            key.verify(self.signature, self.signed, PKCS1v15(), _HASHES[self.alg])
-        except InvalidSignature:
-            return False
-        return True
 
 
 def parse_token(text: str) -> Token | None:
-    """Parse a JWT. Return None if it is malformed or does not identify a database."""
-    signed, _, last = text.rpartition(".")
+    """Parse a JWT. Return None if it is malformed or lacks a required claim."""
     try:
-        head, payload = map(decode_base64url, signed.split("."))
+        head, payload, _ = map(decode_base64url, text.split("."))
         header = msgspec.json.decode(head, type=_Header)
-        signature = decode_base64url(last)
+        claims = parse_jwt_claims(payload)
     except (ValueError, msgspec.MsgspecError, RecursionError):
         return None
+    return None if claims is None else Token(text, header.kid, payload)
+
+
+def claims_refusal(payload: bytes, now_s: float) -> TokenRefused:
+    """Return the likely reason that the query engine has refused a correctly signed token."""
     claims = parse_jwt_claims(payload)
-    database = None if claims is None else audience_database(claims)
-    if claims is None or database is None:
-        return None
-    return Token(header.alg, header.kid, claims.iss, database, payload, signed.encode(), signature)
+    assert claims is not None, "`parse_token` has accepted the payload"
+    if claims.exp <= now_s:
+        return refused("expired")
+    return refused("not_yet_valid" if (claims.nbf or 0) >= now_s else "no_role")
 
 
 class JwtAuthenticator:
@@ -104,30 +123,29 @@ class JwtAuthenticator:
         """Verify the token `text`, and call `done` once with the caller or an error."""
         token = parse_token(text)
         if token is None:
-            done(unauthorized())
+            done(refused("malformed"))
             return
 
         def on_provider(outcome: Outcome) -> None:
             if isinstance(outcome, FaunaError):
                 done(outcome)
             elif outcome.http_status != HTTPStatus.OK:
-                done(unauthorized())
+                done(refused(msgspec.json.decode(outcome.data).get("reason", "unknown_issuer")))
             else:
                 provider = msgspec.json.decode(outcome.data, type=_ProviderKeys)
                 self._verify_signature(token, provider, done)
 
-        request = SchemaRequest("keys", name=token.issuer, kind=str(token.database))
+        request = SchemaRequest("keys", name=token.payload.decode(errors="replace"))
         self._submit(Query(SchemaCall(request), is_probe=True), on_provider)
 
     def _verify_signature(self, token: Token, provider: _ProviderKeys, done: AuthCallback) -> None:
         uri = provider.jwks_uri
 
-        def on_key(key: RSAPublicKey | FaunaError) -> None:
+        def on_key(key: SigningKey | FaunaError) -> None:
             if isinstance(key, FaunaError):
                 done(key)
-            elif token.is_signed_with(key):
-                done(Caller("", claim=jwt_secret_claim(token.payload, uri, token.database)))
             else:
-                done(unauthorized())
+                claim = jwt_secret_claim(token.payload, uri, provider.databases[-1])
+                done(key.refusal(token.text) or Caller("", claim=claim))
 
         self._keys.find(uri, token.kid, on_key, provider.databases)

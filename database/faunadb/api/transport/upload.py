@@ -6,7 +6,6 @@ is verified, and a request with an invalid secret is answered without the rest o
 """
 
 from collections.abc import Callable
-from functools import partial
 
 from faunadb.api.request import Request
 from faunadb.api.responses import Response, error_response
@@ -58,7 +57,7 @@ class Upload:
         self.is_trusted = caller is not None or state.gate.is_familiar(authorization)
         self._tenant = UNVERIFIED.path if caller is None else state.tenants[caller]
         if not self.is_trusted:
-            request.on_authenticated = partial(intake.authenticate, self._tenant)
+            request.on_authenticated = intake.authenticate
         elif not intake.is_authenticated:
             intake.authenticate(self._tenant)
 
@@ -84,8 +83,8 @@ class Upload:
             if not self._is_open:
                 return
             self.request.caller, self.is_trusted = result, isinstance(result, Caller)
-            if self.is_trusted:
-                self._intake.authenticate(self._tenant)
+            if isinstance(result, Caller):
+                self._intake.authenticate(self._state.tenants[result])
             else:
                 self.release()
             done(self.is_trusted)
@@ -155,7 +154,7 @@ class Upload:
             if state.bodies_bytes + size_bytes > state.memory.large_bytes // 2:
                 return False
         elif is_small and tenant == UNVERIFIED.path:
-            tenant = ()  # all JWTs have one share, which must not limit their small requests
+            tenant = ()  # unverified JWTs have one share, which must not limit small requests
         elif group_of(tenant) == ROLE_KEYS and 0 < self.declared_bytes <= LOGIN_BYTES_MAX:
             tenant = databases_of(tenant)  # It may be a login, which has a share of its own.
         return state.memory.fits(tenant, size_bytes, is_small=is_small)

@@ -5,6 +5,10 @@ The member that receives the request verifies the signature with a key from the 
 and the provider exist, the provider still has the same JWKS URI, and the token is valid at the
 snapshot time.
 
+A token names its database by the generated audience. For an issuer that chooses its own audience,
+the root database's provider of that issuer maps it to a generated one, in `audiences`. Only a root
+administrator can write there, so no tenant can claim the tokens of another.
+
 Note: a database's global ID is easy to guess. It identifies the audience and is not a secret.
 """
 
@@ -57,9 +61,9 @@ def parse_jwt_claims(payload: bytes) -> JwtClaims | None:
         return None
 
 
-def audience_database(claims: JwtClaims) -> int | None:
-    """Return the number of the database that `aud` names, or None unless it names exactly one."""
-    encoded_id = (_database_audience(claims) or "").removeprefix(AUDIENCE)
+def audience_database(name: str) -> int | None:
+    """Return the number of the database in a generated audience, or None for any other text."""
+    encoded_id = name.removeprefix(AUDIENCE) if name.startswith(AUDIENCE) else ""
     if len(encoded_id) != _GLOBAL_ID_LENGTH or not set(encoded_id) <= set(_ALPHABET):
         return None
     value = 0
@@ -68,10 +72,17 @@ def audience_database(claims: JwtClaims) -> int | None:
     return value >> 33
 
 
-def _database_audience(claims: JwtClaims) -> str | None:
+def token_database(root: V, claims: JwtClaims) -> V | None:
+    """Return the view of the database that `aud` names, or None unless it names exactly one."""
     audiences = [claims.aud] if isinstance(claims.aud, str) else claims.aud
-    matching = [name for name in audiences if name.startswith(AUDIENCE)]
-    return matching[0] if len(matching) == 1 else None
+    names = [name for name in audiences if name.startswith(AUDIENCE)]
+    if not names and (provider := find_provider(root, claims.iss)) is not None:
+        root.get(provider.coll, provider.id)  # A cached caller repeats lookups, but not scans.
+        if isinstance(bound := provider.data.get("audiences"), dict):
+            names = list({str(bound[name]) for name in audiences if name in bound})
+    number = audience_database(names[0]) if len(names) == 1 else None
+    database = None if number is None else root.database(number)
+    return database if database is not None and audience(database) == names[0] else None
 
 
 def jwt_secret_claim(payload: bytes, jwks_uri: str, database: int) -> SecretClaim:
@@ -92,14 +103,15 @@ def authenticate_jwt(view: V, claim: SecretClaim, now_us: int) -> tuple[V, Docum
 
     It must be valid at the snapshot time, or at `now_us` if that is later.
     """
-    claims, database_view = parse_jwt_claims(claim.payload), view.database(claim.database)
-    if claims is None or database_view is None:
+    claims = parse_jwt_claims(claim.payload)
+    database_view = None if claims is None else token_database(view, claims)
+    if claims is None or database_view is None or database_view.schema.scope != claim.database:
         return None
     now_s = max(view.snapshot_ts, now_us) / 1_000_000
     if claims.exp <= now_s or (claims.nbf is not None and claims.nbf >= now_s):
         return None
     provider = find_provider(database_view, claims.iss)
-    if provider is None or audience(database_view) != _database_audience(claims):
+    if provider is None:
         return None
     if secret_hash(str(provider.data["jwks_uri"]).encode()) != claim.digest:
         return None

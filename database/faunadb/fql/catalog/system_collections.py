@@ -107,7 +107,7 @@ DEFINITION_TYPES = {
         membership: {_ONE_OR_MANY.format(_MEMBERSHIP)}, data: {{ *: Any }} | Null }}""",
     SystemCollection.ACCESS_PROVIDER: f"""{{ name: String, issuer: String, jwks_uri: String,
         roles: {_ONE_OR_MANY.format("String | { role: String, predicate: Query | String }")},
-        audience: String | Null, data: {{ *: Any }} | Null }}""",
+        audience: String | Null, audiences: {{ *: String }} | Null, data: {{ *: Any }} | Null }}""",
     SystemCollection.DATABASE: """{ name: String, typechecked: Boolean | Null,
         protected: Boolean | Null, priority: Long | Null, global_id: String | Null,
         limits: { requests_per_second: Long | Null, storage_bytes: Long | Null,

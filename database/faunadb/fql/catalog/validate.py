@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from faunadb.errors import ConstraintFailure
+from faunadb.fql.auth.access_providers import AUDIENCE, audience_database
 from faunadb.fql.auth.database_scope import DATABASE_DEPTH_MAX
 from faunadb.fql.catalog.validate_source import (
     lambda_failure,
@@ -212,6 +213,16 @@ def check_access_provider(
     failures += _provider_role_failures(data.get("roles"))
     if not data["jwks_uri"].lower().startswith("https://"):
         failures.append(((("jwks_uri",),), f"`{data['jwks_uri']}` must be a valid https URI."))
+    bound = data.get("audiences") or {}
+    if bound and rt.view.ancestors:
+        text = "Only the root database can bind audiences. Ask its administrator to do so."
+        failures.append(((("audiences",),), text))
+    elif any(key.startswith(AUDIENCE) or audience_database(bound[key]) is None for key in bound):
+        text = (
+            "Map each audience of the issuer to the `audience` of the access provider that should "
+            f"accept it, which starts with {AUDIENCE}."
+        )
+        failures.append(((("audiences",),), text))
     return failures
 
 

@@ -141,7 +141,7 @@ def _write(rt: Runtime, change: Change) -> None:
         return
     doc = Doc(coll, 0, name=name)
     try:
-        system_collections.update(rt, doc, change.after, replace=True, keep=("data",))
+        system_collections.update(rt, doc, change.after, replace=True, keep=("data", "audiences"))
     except QueryError as error:
         # A new collection was created with only its name, so report this as a failed creation.
         if change.before is None and error.constraint_failures:

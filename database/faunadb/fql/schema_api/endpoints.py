@@ -13,7 +13,7 @@ from typing import Any
 import msgspec
 
 from faunadb.errors import Forbidden, QueryError
-from faunadb.fql.auth.access_providers import find_provider
+from faunadb.fql.auth.access_providers import find_provider, parse_jwt_claims, token_database
 from faunadb.fql.fsl.files import (
     Change,
     Files,
@@ -69,8 +69,8 @@ class SchemaRequest(msgspec.Struct, frozen=True, array_like=True):
     - For one item: item, put and delete, or check and check_delete, which return the diff and
       change nothing. `kind` is a key of `items.KINDS`, and the only entry of `files` is the FSL
       snippet.
-    - keys: return the JWKS URI of the access provider for the issuer `name`, in the database whose
-      number is `kind`. Only members send this request, with root privileges.
+    - keys: return the JWKS URI of the access provider for a JWT, whose claims are the JSON in
+      `name`. Only members send this request, with root privileges.
     - cluster: succeed only if the caller may list the members of the cluster.
 
     `diff` selects the diff format: "", semantic, summary or textual. `version` is the schema
@@ -162,10 +162,12 @@ def _visible(rt: Runtime, files: Files) -> Files:
 
 def _handle_jwks_lookup(view: View, request: SchemaRequest) -> SchemaResponse:
     assert not view.ancestors, "a JWKS lookup runs in the root database"
-    database = view.database(int(request.kind))
-    provider = None if database is None else find_provider(database, request.name)
-    if database is None or provider is None:
-        return SchemaResponse(404, {"message": "Not found"})
+    claims = parse_jwt_claims(request.name.encode())
+    database = None if claims is None else token_database(view, claims)
+    if claims is None or database is None:
+        return SchemaResponse(404, {"reason": "unknown_audience"})
+    if (provider := find_provider(database, claims.iss)) is None:
+        return SchemaResponse(404, {"reason": "unknown_issuer"})
     path = [definition.id for definition in database.ancestors] or [database.schema.scope]
     return SchemaResponse(200, {"jwks_uri": provider.data["jwks_uri"], "databases": path})
 

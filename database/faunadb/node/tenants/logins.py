@@ -29,7 +29,7 @@ _COMMENT_OR_VALUE = re.compile(
 )
 # Each value has been replaced by 0. Generated clients bind the arguments with `let`.
 _PLAIN_CALL = re.compile(
-    r"""(?P<bindings> (?: [\s;({]*+ let\ [\w :<>|?,{}\[\]]++ =\ *+ (?:0|\(0\)) [;\n] )*+ )
+    r"""(?P<bindings> (?: [\s;({]*+ let\ [\w :<>|?,{}\[\]]++ =\ *+ 0 [;\n] )*+ )
     [\s({]*+ (?P<name>\w++) \( [\w\s,:{}\[\]-]*+ \)
     [\w.!?]*+ \s*+ (?: \{ [\w\s,]*+ \} )?+ [\s;)}]*+""",
     re.VERBOSE,

@@ -56,6 +56,7 @@ EXAMPLES: dict[str, dict[str, Any]] = {
     },
     "AccessProvider": {
         **dict.fromkeys(("name", "issuer", "jwks_uri", "audience"), "n"),
+        "audiences": {"n": "n"},
         "roles": ["n", {"role": "n", "predicate": CODE}],
     },
     "Database": {

@@ -9,8 +9,10 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
+import jwt
 import pytest
 from aiohttp import web
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519
 from cryptography.hazmat.primitives.asymmetric.rsa import RSAPublicKey
 
 from faunadb.api.auth import jwks
@@ -22,6 +24,7 @@ from faunadb.api.auth.jwks import (
     KeySets,
     parse_keys,
 )
+from faunadb.api.auth.jwt import SigningKey
 from faunadb.cli.dev_ca import write_dev_ca
 from faunadb.errors import KeysUnreachable, TooManyPending, Unauthorized
 from support.jwt import jwk, private_key, published
@@ -46,7 +49,9 @@ class Issuer:
         future = asyncio.get_running_loop().create_future()
         self.keys.find(self.uri, kid, future.set_result)
         result = await asyncio.wait_for(future, 30)
-        return result if isinstance(result, RSAPublicKey) else type(result)
+        if isinstance(result, SigningKey):
+            return result.public
+        return Unauthorized if isinstance(result, Unauthorized) else type(result)
 
 
 @asynccontextmanager
@@ -230,5 +235,40 @@ def test_one_database_cannot_start_all_fetches(tmp_path: Path) -> None:
             other = asyncio.get_running_loop().create_future()
             issuer.keys.find(issuer.uri, "k1", other.set_result, (2,))
             assert isinstance(await other, RSAPublicKey)
+
+    asyncio.run(scenario())
+
+
+def test_key_decides_the_algorithm() -> None:
+    signers: dict[str, Any] = {
+        **{f"{kind}S{bits}": private_key("k1") for kind in "RP" for bits in (256, 384, 512)},
+        "ES256": ec.generate_private_key(ec.SECP256R1()),
+        "ES384": ec.generate_private_key(ec.SECP384R1()),
+        "ES512": ec.generate_private_key(ec.SECP521R1()),
+        "EdDSA": ed25519.Ed25519PrivateKey.generate(),
+        "HS256": "s" * 32,
+    }
+    tokens = {name: jwt.encode({}, key, name) for name, key in {**signers, "none": None}.items()}
+    for name, signer in signers.items():
+        fields = jwt.get_algorithm_by_name(name).to_jwk(signer, as_dict=True)
+        for declared in (name, None):
+            keys = parse_keys(json.dumps({"keys": [{**fields, "alg": declared}]}).encode())
+            accepted = [alg for _, key in keys for alg in tokens if not key.refusal(tokens[alg])]
+            expected = [name] if declared else [alg for alg in signers if signers[alg] is signer]
+            assert ([] if name == "HS256" else expected) == accepted
+
+
+def test_event_loop_runs_between_slow_verifications(tmp_path: Path) -> None:
+    async def scenario() -> None:
+        async with running_issuer(tmp_path) as issuer:
+
+            def verify(_: object) -> None:
+                issuer.now_s += 1
+
+            for _ in range(10):
+                issuer.keys.find(issuer.uri, "k1", verify)
+            while (before_s := issuer.now_s) < 10:
+                await asyncio.sleep(0)
+                assert issuer.now_s <= before_s + 1
 
     asyncio.run(scenario())

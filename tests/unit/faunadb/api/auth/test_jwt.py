@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from faunadb.api.auth.gate import Gate
 from faunadb.api.auth.header import Authenticator
 from faunadb.api.auth.jwks import parse_keys
 from faunadb.api.auth.jwt import JwtAuthenticator
@@ -195,3 +196,57 @@ def test_authenticated_caller_is_rechecked_on_every_query() -> None:
     assert 1 == host.data("1", caller=caller)
     host.data(f"{provider}.delete(); null")
     assert "unauthorized" == result(host.execute("1", caller=caller))
+
+
+def test_root_database_binds_an_audience_of_the_issuer_to_one_database() -> None:
+    host, shop, rival = Cluster(1).elect(), Caller(path=("shop",)), Caller(path=("rival",))
+    provider, secret = 'AccessProvider.byName("p")!', token({**VALID_CLAIMS, "aud": "app"})
+    host.data('["shop", "rival"].forEach(name => Database.create({ name: name }))')
+    for caller in (Caller(), shop, rival):
+        create_schema(host, caller)
+    host.data("A.create({ id: 1 }).exists()", caller=shop)
+    ours, theirs = (host.data(f"{provider}.audience", caller=each) for each in (shop, rival))
+
+    def bind(audiences: dict[str, Any], **options: Any) -> Any:
+        text = f"{provider}.update({{ audiences: {json.dumps(audiences)} }}).name"
+        return result(host.execute(text, **options))
+
+    assert "constraint_failure" == bind({"app": theirs}, caller=rival)
+    assert "constraint_failure" == bind({"app": "shop"})
+    assert 401 == query_with(host, secret, "1")
+    assert "p" == bind({"app": ours, "other": theirs})
+    assert 401 == query_with(host, token({**VALID_CLAIMS, "aud": ["app", "other"]}), "1")
+    assert 401 == query_with(host, token({**VALID_CLAIMS, "aud": "app", "iss": "x"}), "1")
+    cached = authenticate(host, secret)
+    for revoking in (None, theirs):
+        assert host.data("A(1).exists()", caller=cached)
+        bind({"app": revoking})
+        assert "unauthorized" == result(host.execute("1", caller=cached))
+        bind({"app": ours})
+    host.data('Database.byName("shop")!.delete(); null')
+    host.data('Database.byName("rival")!.update({ name: "shop" }).name')
+    assert 401 == query_with(host, secret, "1")
+
+
+@pytest.mark.parametrize(
+    ("reason", "changes", "header"),
+    [
+        ("malformed", {"exp": None}, {}),
+        ("unknown_audience", {"aud": "x"}, {}),
+        ("unknown_issuer", {"iss": "x"}, {}),
+        ("wrong_algorithm", {}, {"alg": "HS256"}),
+        ("invalid_signature", {}, {"key": "k2", "kid": "k1"}),
+        ("expired", {"exp": 1}, {}),
+        ("not_yet_valid", {"exp": 10**11, "nbf": 10**10}, {}),
+        ("no_role", {"exp": 10**11, "sub": "bob"}, {}),
+    ],
+)
+def test_refusal_has_a_reason_that_its_message_hides(
+    host: Host, reason: str, changes: dict[str, Any], header: dict[str, Any]
+) -> None:
+    errors: list[Any] = []
+    gate = Gate(HostDatabase(host), Authenticator("secret"), FakeKeySets())
+    gate.authenticate(f"Bearer {token({**VALID_CLAIMS, **changes}, **header)}", errors.append)
+    host.cluster.pump()
+
+    assert [(reason, "Access token required")] == [(each.reason, str(each)) for each in errors]
