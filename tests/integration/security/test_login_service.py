@@ -7,7 +7,6 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import httpx
-import oidc_provider_mock
 import pytest
 from werkzeug.serving import make_server
 
@@ -15,12 +14,14 @@ from faunadb.cli.dev_ca import write_dev_ca
 from support.process.cluster import SECRET, TIMEOUT_S
 from support.process.dev_server import dev_server
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.process, pytest.mark.filterwarnings("ignore::DeprecationWarning")]
 
 
 @pytest.fixture
 def service(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[httpx.Client]:
     """Run the provider over HTTPS, and return a client of it."""
+    import oidc_provider_mock  # noqa: PLC0415 - it would slow the collection of every test
+
     write_dev_ca(tmp_path, "0" * 32, {"id": ["127.0.0.1"]}, now=dt.datetime.now(dt.UTC))
     monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "ca.crt"))
     monkeypatch.setenv("no_proxy", "127.0.0.1")

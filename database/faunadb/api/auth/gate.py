@@ -35,6 +35,7 @@ from faunadb.node.requests import (
     Outcome,
     Query,
     Reply,
+    caller_bytes,
 )
 
 # An accepted secret passes without another check for this long. The deletion of a key raises the

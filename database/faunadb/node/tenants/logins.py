@@ -22,16 +22,17 @@ LOGIN_BYTES_MAX = 2048  # of the request's body
 _FUNCTIONS_MAX, _FUNCTION_CHARS_MAX = 16, 8192  # how much stored code is searched
 _PASSWORDS = re.compile(r"\.(?:login|verify)\(|Credentials?\.create\(")
 _CALLED = re.compile(r"(?<![\w.])(\w++)\(")
+# No group is possessive, because Python 3.11.2 matches those incorrectly.
 _COMMENT_OR_VALUE = re.compile(
     r"""(//[^\r\n]*+) | \0\d++\0 | \b\d++\.\d++
-    | (["']) (?: \\[^\n\0] | (?!\2|\#\{) [^\\\n\0] )*+ (?:\2|(?P<unfinished>))""",
+    | (["']) (?: \\[^\n\0] | (?!\2|\#\{) [^\\\n\0] )* (?:\2|(?P<unfinished>))""",
     re.VERBOSE,
 )
 # Each value has been replaced by 0. Generated clients bind the arguments with `let`.
 _PLAIN_CALL = re.compile(
-    r"""(?P<bindings> (?: [\s;({]*+ let\ [\w :<>|?,{}\[\]]++ =\ *+ 0 [;\n] )*+ )
+    r"""(?P<bindings> (?: [\s;({]*+ let\ [\w :<>|?,{}\[\]]++ =\ *+ 0 [;\n] )* )
     [\s({]*+ (?P<name>\w++) \( [\w\s,:{}\[\]-]*+ \)
-    [\w.!?]*+ \s*+ (?: \{ [\w\s,]*+ \} )?+ [\s;)}]*+""",
+    [\w.!?]*+ \s*+ (?: \{ [\w\s,]*+ \} )? [\s;)}]*+""",
     re.VERBOSE,
 )
 

@@ -234,7 +234,7 @@ def test_one_database_cannot_start_all_fetches(tmp_path: Path) -> None:
             assert {TooManyPending} == set(map(type, refused))
             other = asyncio.get_running_loop().create_future()
             issuer.keys.find(issuer.uri, "k1", other.set_result, (2,))
-            assert isinstance(await other, RSAPublicKey)
+            assert isinstance(await other, SigningKey)
 
     asyncio.run(scenario())
 

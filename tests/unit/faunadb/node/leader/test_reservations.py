@@ -427,5 +427,6 @@ def test_backend_holds_up_writes_and_a_visitor_does_not(
     finish_job(leader, lambda: leader.data(HOT))
 
     assert ([] if reserves else [200]) == statuses([*send(leader, HOT)])
-    finish_job(leader)
+    while leader.workers.jobs:
+        finish_job(leader)
     assert [200] == statuses([*long])
