@@ -228,6 +228,7 @@ class WorkerPool(Workers):
                 self.preemptions_total += 1
                 self._preempted.add(task)
                 self._interrupt(task, 0.0)
+                continue  # `_end_job` follows, once it is known whether the worker is lost
             self._changed.set()  # a restraint may have ended
 
     @staticmethod
@@ -269,6 +270,7 @@ class WorkerPool(Workers):
         worker = await self._spawn()
         try:
             await _wait_until_ready(worker)
+            self._scheduler.worker_ready()
             grace_s = self._clock.monotonic_s() - started_s
             while not worker.is_exhausted:
                 was_idle = False
@@ -280,6 +282,7 @@ class WorkerPool(Workers):
                 self._scheduler.start(task, self._clock.monotonic_s())
                 self._busy_count += 1
                 outcome = await self._run_job(worker, task, share, grace_s)
+                self._wants_spare |= worker.is_exhausted and self._scheduler.worker_lost()
                 self._end_job(task, outcome)
                 del task, outcome  # an idle worker must not keep a large query or result in memory
                 while worker.is_lending_memory:

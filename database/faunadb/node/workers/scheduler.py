@@ -12,6 +12,10 @@ A restart costs CPU time, so the preempted tenant then leaves one worker free fo
 Within a database, each key and each user is a tenant, and so are the logins of each key. Logins go
 first. All users together get one turn, which goes to the one that has used the least worker time.
 
+Replacing a worker can take seconds. Once a login has had to wait for visitors, which are the users
+and the login's own key, they are therefore confined: they leave the last worker free, and displace
+each other instead.
+
 Invariants: the job that has run longest is not preempted, so that every job finishes eventually.
 A stranger must not occupy that place, so a limited caller loses it to a job of its own database
 whose caller has used much less time, and to a login that can get no other worker.
@@ -29,6 +33,7 @@ from faunadb.node.tenants.shares import Shares
 from faunadb.node.tenants.tenant import (
     LIMITED,
     LOGINS,
+    ROLE_KEYS,
     USERS,
     TenantPath,
     branches,
@@ -40,6 +45,8 @@ JOBS_WAITING_MAX = 512
 WAIT_S = 0.2
 LONG_S = 1.0
 RESTRAINT_S = 10.0
+CONFINEMENT_S = 60.0
+SHORT_WEIGHT = 0.1  # of a short job in the usage, as it needs no preemption
 USAGE_HALF_LIFE_S = 600.0
 
 
@@ -67,6 +74,8 @@ class WorkerScheduler(Generic[J]):
         self._restrained_until_s: dict[tuple[TenantPath, bool], float] = {}  # with `_is_login`
         self._used_s: dict[TenantPath, float] = {}  # by finished jobs, for each tenant and party
         self._halved_s = 0.0
+        self._confined_until_s: dict[TenantPath, float] = {}  # by the tenant of the login
+        self._is_replacing = False
 
     @property
     def waiting_count(self) -> int:
@@ -103,6 +112,10 @@ class WorkerScheduler(Generic[J]):
     def start(self, job: J, now_s: float) -> None:
         """Record that a waiting job has been given to a worker."""
         self.discard(job)
+        is_confined = now_s < self._confined_until_s.get(job.tenant, 0.0)
+        is_at_risk = _is_login(job) and (is_confined or now_s - job.since_s >= WAIT_S)
+        if is_at_risk and any(_is_visitor(other, job.tenant) for other in self.jobs()):
+            self._confined_until_s[job.tenant] = now_s + CONFINEMENT_S
         job.since_s = now_s
         self._running.append(job)
         if len(self._last_turn) > 16 * JOBS_WAITING_MAX:
@@ -117,26 +130,68 @@ class WorkerScheduler(Generic[J]):
         if now_s - self._halved_s >= USAGE_HALF_LIFE_S:
             self._used_s = {key: s / 2 for key, s in self._used_s.items() if s > WAIT_S}
             self._halved_s = now_s
+        run_s = now_s - job.since_s
+        weight = SHORT_WEIGHT if run_s < LONG_S else 1
         for key in {job.tenant, _party(job)}:
-            self._used_s[key] = self._used_s.get(key, 0.0) + now_s - job.since_s
+            self._used_s[key] = self._used_s.get(key, 0.0) + run_s * weight
+
+    def worker_lost(self) -> bool:
+        """Record that a worker has to exit, and return whether it must be replaced at once."""
+        self._is_replacing = bool(self._confined_until_s)
+        return self._is_replacing
+
+    def worker_ready(self) -> None:
+        self._is_replacing = False
 
     def preempt(self, now_s: float) -> J | None:
         """Return a running job that must be stopped and passed to `add` again, if there is one."""
         self._restrained_until_s = {
             key: end_s for key, end_s in self._restrained_until_s.items() if end_s > now_s
         }
+        self._confined_until_s = {
+            key: end_s for key, end_s in self._confined_until_s.items() if end_s > now_s
+        }
+        due = [jobs[0] for jobs in self._waiting.values() if now_s - jobs[0].since_s >= WAIT_S]
+        found = self._conflict(due, now_s) or self._conflict_of_visitors(due, now_s)
+        if found is None:
+            return None
+        job, waiting = found
+        if _is_login(waiting) and _is_visitor(job, waiting.tenant):
+            self._confined_until_s[waiting.tenant] = now_s + CONFINEMENT_S
+        self.finish(job, now_s)
+        self._restrained_until_s[_rivals(job, waiting)[0], _is_login(job)] = now_s + RESTRAINT_S
+        job.was_preempted, job.since_s = True, now_s
+        return job
+
+    def _conflict(self, due: list[J], now_s: float) -> tuple[J, J] | None:
+        """Return a running job, and the one of `due` to which it must give way."""
         if len(self._running) < self._workers_max:
             return None
-        due = [jobs[0] for jobs in self._waiting.values() if now_s - jobs[0].since_s >= WAIT_S]
         fresh = [job for job in due if not job.was_preempted]
         for candidates in (due, fresh, list(filter(_is_login, fresh))):
             waiting = self._first(candidates, now_s)
             if waiting is not None and (job := self._victim(waiting, now_s)) is not None:
-                self.finish(job, now_s)
-                theirs, _ = _rivals(job, waiting)
-                self._restrained_until_s[theirs, _is_login(job)] = now_s + RESTRAINT_S
-                job.was_preempted, job.since_s = True, now_s
-                return job
+                return job, waiting
+        return None
+
+    def _conflict_of_visitors(self, due: list[J], now_s: float) -> tuple[J, J] | None:
+        def used_s(job: J) -> float:
+            running_s = now_s - job.since_s if job in self._running else 0.0
+            return self._used_s.get(job.tenant, 0.0) + running_s
+
+        if len(self._running) + 1 < self._workers_max:
+            return None
+        long = [job for job in self._running if now_s - job.since_s >= LONG_S]
+        for login in self._confined_until_s:
+            job = max((j for j in long if _is_visitor(j, login)), key=used_s, default=None)
+            waiting = min((j for j in due if _is_visitor(j, login)), key=used_s, default=None)
+            if (
+                job
+                and waiting
+                and job.tenant != waiting.tenant
+                and used_s(job) > 2 * used_s(waiting)
+            ):
+                return job, waiting
         return None
 
     def _first(self, jobs: list[J], now_s: float) -> J | None:
@@ -174,9 +229,7 @@ class WorkerScheduler(Generic[J]):
             return None
         if jobs[0] is not oldest:
             return next((job for job in jobs if self._has_overused(job, jobs[0], now_s)), jobs[0])
-        is_visitor = group_of(oldest.tenant) == USERS or oldest.tenant[-1:] == waiting.tenant[-1:]
-        is_in_the_way = _is_login(waiting) and _is_limited_beside(oldest, waiting)
-        return oldest if is_visitor and is_in_the_way else None
+        return oldest if _is_login(waiting) and _is_visitor(oldest, waiting.tenant) else None
 
     def _has_overused(self, job: J, newer: J, now_s: float) -> bool:
         """Return whether `job` should be preempted in place of `newer`.
@@ -196,6 +249,12 @@ class WorkerScheduler(Generic[J]):
         return Counter(branch for job in self._running for branch in _nodes(job.tenant))
 
     def _may_start(self, job: J, held: Counter[TenantPath], now_s: float) -> bool:
+        if len(self._running) + self._is_replacing + 1 >= self._workers_max and any(
+            self._is_replacing or any(_is_visitor(other, login) for other in self._running)
+            for login in self._confined_until_s
+            if _is_visitor(job, login)
+        ):
+            return False
         if not self._restrained_until_s or len(self._running) + 1 < self._workers_max:
             return True
         return not any(
@@ -224,6 +283,13 @@ def _party(job: Scheduled) -> TenantPath:
 
 def _is_login(job: Scheduled) -> bool:
     return group_of(job.tenant) == LOGINS
+
+
+def _is_visitor(job: Scheduled, login: TenantPath) -> bool:
+    """Return whether `job` is from a user in the database of `login`, or from its limited key."""
+    group = group_of(job.tenant)
+    is_public = group == USERS or (group == ROLE_KEYS and job.tenant[-1] == login[-1])
+    return is_public and job.tenant[:-2] == login[:-2]
 
 
 def _is_limited_beside(job: Scheduled, other: Scheduled) -> bool:

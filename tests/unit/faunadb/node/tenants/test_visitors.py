@@ -177,3 +177,20 @@ def test_users_and_a_backend_finish_their_long_queries(workers: int, accounts: i
     assert longest_s[LOGIN] <= 1.5
     assert longest_s[USER] <= 4
     assert longest_s[BACKEND] <= 40
+
+
+def test_visitors_leave_a_started_worker_to_logins_once_one_has_waited() -> None:
+    scheduler = WorkerScheduler[Scheduled](2)
+    *hostile, login = jobs = [Scheduled(tenant=p, since_s=0.0) for p in (*attackers(4), LOGIN)]
+    for job in jobs:
+        scheduler.add(job)
+    scheduler.start(hostile[0], 0.0)
+    scheduler.start(login, 1.0)
+    scheduler.finish(login, 1.1)
+    assert scheduler.next(2.0) is None
+
+    assert hostile[0] is scheduler.preempt(2.0)
+    assert scheduler.worker_lost()
+    assert scheduler.next(2.0) is None
+    scheduler.worker_ready()
+    assert hostile[1] is scheduler.next(3.0)
