@@ -18,7 +18,7 @@ each other instead.
 
 Invariants: the job that has run longest is not preempted, so that every job finishes eventually.
 A stranger must not occupy that place, so a limited caller loses it to a job of its own database
-whose caller has used much less time, and to a login that can get no other worker.
+whose caller has used much less time. A visitor also loses it to a login that has no other worker.
 """
 
 from collections import Counter, deque
@@ -175,8 +175,10 @@ class WorkerScheduler(Generic[J]):
         return None
 
     def _conflict_of_visitors(self, due: list[J], now_s: float) -> tuple[J, J] | None:
+        """Like `_conflict`, for a confined visitor that has used far more time than another."""
+
         def used_s(job: J) -> float:
-            running_s = now_s - job.since_s if job in self._running else 0.0
+            running_s = sum(now_s - j.since_s for j in self._running if j.tenant == job.tenant)
             return self._used_s.get(job.tenant, 0.0) + running_s
 
         if len(self._running) + 1 < self._workers_max:
