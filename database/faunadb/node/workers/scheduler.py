@@ -200,12 +200,14 @@ class WorkerScheduler(Generic[J]):
         """Return the job whose turn it is. Each of `jobs` has another tenant."""
         held, depth = self._held(), 0
 
-        def rank(job: J) -> tuple[int, bool, int, float]:
+        def rank(job: J) -> tuple[float, ...]:
             branch = _nodes(job.tenant)[depth]
             if branch != job.tenant:
-                return held[branch], True, self._last_turn.get(branch, 0), 0.0
+                return held[branch], True, self._last_turn.get(branch, 0)
             turn = self._last_turn.get(_party(job), 0)
-            return held[branch], not _is_login(job), turn, self._used_s.get(branch, 0.0)
+            # Among new users the latest goes first, so a backlog of free accounts delays it less.
+            used_s = self._used_s.get(branch, 0.0)
+            return held[branch], not _is_login(job), turn, used_s, -job.since_s
 
         jobs = [job for job in jobs if self._may_start(job, held, now_s)]
         while len(jobs) > 1:
