@@ -22,6 +22,7 @@ from faunadb.fql.wire.query_shape import query_text, template_of, text_shape
 from faunadb.model.schema import ROOT
 from faunadb.node.activity.models import Shape
 from faunadb.node.requests import Cancel, Query
+from faunadb.node.tenants.tenant import databases_of
 
 SHAPES_MAX, SHAPES_KEPT = 1000, 900  # before and after an eviction
 ALIASES_MAX = 4096
@@ -124,7 +125,7 @@ class ShapeTotals:
         return [shape for shape in current.values() if shape.calls or shape.cpu_s or shape.keys]
 
     def _look_up(self, query: Query, template: Hashable) -> Entry:
-        scope = () if query.tenant.database == ROOT else query.tenant.path[:-1]
+        scope = () if query.tenant.database == ROOT else databases_of(query.tenant.path)
         if (now_s := self._now_s()) >= self._window_end_s:
             self._window_end_s = now_s + LOOKUP_WINDOW_S
             self._lookup_s.clear()

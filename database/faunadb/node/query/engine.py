@@ -26,8 +26,8 @@ from faunadb.fql.runtime.budget import STEPS_ON_LOOP, Budget, OverBudget
 from faunadb.fql.runtime.compile_budget import within_budget
 from faunadb.fql.runtime.state import SERVER_ROLES, Context
 from faunadb.model.codec import PasswordCheck, QueryResponse
-from faunadb.node.activity.totals import ShapeTotals
 from faunadb.model.schema import ROOT, CollectionDefinition, Schema
+from faunadb.node.activity.totals import ShapeTotals
 from faunadb.node.query.audit_record import with_audit_record, with_denial
 from faunadb.node.query.caller_cache import CallerCache, WatchedView
 from faunadb.node.query.feeds import CachedChanges

@@ -24,7 +24,7 @@ whose caller has used much less time. A visitor also loses it to a login that ha
 from collections import Counter, deque
 from collections.abc import Iterator, Sequence
 from functools import lru_cache
-from itertools import count
+from itertools import chain, count
 from typing import Generic, TypeVar
 
 import msgspec
@@ -114,7 +114,8 @@ class WorkerScheduler(Generic[J]):
         self.discard(job)
         is_confined = now_s < self._confined_until_s.get(job.tenant, 0.0)
         is_at_risk = _is_login(job) and (is_confined or now_s - job.since_s >= WAIT_S)
-        if is_at_risk and any(_is_visitor(other, job.tenant) for other in self.jobs()):
+        others = chain(self._running, (jobs[0] for jobs in self._waiting.values()))
+        if is_at_risk and any(_is_visitor(other, job.tenant) for other in others):
             self._confined_until_s[job.tenant] = now_s + CONFINEMENT_S
         job.since_s = now_s
         self._running.append(job)
