@@ -39,7 +39,7 @@ WITHOUT_RESULT = {
     *("dev", "serve", "backup archive", "standby replay"),
     *("console", "logs", "completion"),
 }
-TOP_LEVEL_COMMANDS_MAX = 18
+TOP_LEVEL_COMMANDS_MAX = 19
 
 
 def run(program: str, line: str) -> Any:
