@@ -120,6 +120,7 @@ def _accessor_path(rt: Runtime, function: Lambda) -> tuple[str | int, ...] | Non
     """Return the field path of an accessor such as `.a.b`, or None for any other function."""
     text = function.code.text()
     rt.compiler.check(text)
+    rt.charge(len(text) // 4)  # Many arguments can refer to one long accessor.
     node = parse_expression(text, short=True)
     while isinstance(node, Tuple):
         (node,) = node.elements

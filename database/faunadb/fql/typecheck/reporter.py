@@ -5,6 +5,8 @@ from collections.abc import Callable, Iterable
 from itertools import islice
 from typing import Any, NamedTuple
 
+from msgspec.structs import replace
+
 from faunadb.fql.syntax import nodes
 from faunadb.fql.syntax.diagnostics import Diagnostic, Hint, Span
 from faunadb.fql.typecheck.compatibility import Mismatch, Problem, Use, find_mismatch
@@ -60,9 +62,11 @@ class Reporter:
 
     def error(self, message: str, span: Span, *hints: Hint) -> Type:
         """Record an error and return `Any`, so that checking can continue."""
+        characters = len(message) + sum(len(hint.message) for hint in hints)
+        hints = tuple(replace(hint, message=MESSAGE.cut(hint.message)) for hint in hints)
         diagnostic = Diagnostic(MESSAGE.cut(message), span, hints=hints)
         self.errors.append(TypeProblem(diagnostic, self.conditions > 0))
-        self._types.work.charge(4 + len(message) // 4)
+        self._types.work.charge(4 + characters // 4)
         return ANY
 
     def suggestion(
@@ -110,7 +114,8 @@ class Reporter:
         for part in (*found.path, found.field) if is_extra else found.path:
             inner = part_node(node, part)
             if inner is None:
-                path = "".join(f"[{p}]" if isinstance(p, int) else f".{p}" for p in found.path)
+                steps = (f"[{p}]" if isinstance(p, int) else f".{p}" for p in found.path)
+                path = MESSAGE.join("", steps)
                 hints = (Hint(f"The value is at `{path}`.", span),) if path else ()
                 break
             node, span = inner, inner.span

@@ -461,6 +461,24 @@ def test_compiling_and_reporting_are_bounded(store: EngineStore, name: str) -> N
         assert "" == excess(lambda: store.engine.execute(query, view, budget))
 
 
+LONG_NAME = "n" * 40_000
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        f"let v = {{ {LONG_NAME}: 1 }}\n"
+        "let f: ({ *: String }) => Any = x => x\n" + "f(v)\n" * 500,
+        f"let f = (.{LONG_NAME})\nC.all().changesOn({times('f', 500)})",
+    ],
+    ids=["hints", "accessors"],
+)
+def test_each_use_of_a_long_name_is_charged(store: EngineStore, text: str) -> None:
+    with on_loop(store) as (view, reader):
+        query = request(text, typecheck=True)
+        assert "" == excess(lambda: store.engine.execute(query, view, reader.budget))
+
+
 def test_evaluation_checks_the_time_without_reading(store: EngineStore) -> None:
     budget = Budget(check_time=TimeLimit(partial(next, count(step=0.002))).check)
     with on_loop(store) as (view, _), contextlib.suppress(OverBudget):
