@@ -159,6 +159,7 @@ nav:
       - runbooks/FaunaMemberDiverged.md
       - runbooks/FaunaMemberInternalErrors.md
       - runbooks/FaunaAuditBudgetExceeded.md
+      - runbooks/FaunaAuditLogBlocked.md
       - runbooks/FaunaMemberNoLeader.md
       - runbooks/FaunaMemberQuarantined.md
       - runbooks/FaunaMemberScrubOverdue.md

@@ -362,6 +362,15 @@ groups:
         annotations:
           summary: 'A database on {{ $labels.namespace }}/{{ $labels.pod }} has used up its audit budget for {{ $labels.budget }}'
           runbook_url: RUNBOOKS/FaunaAuditBudgetExceeded.md
+      - alert: FaunaAuditLogBlocked
+        expr: |-
+          faunadb_log_output_backlog_bytes{kind="audit"} > 0
+          or increase(faunadb_log_lines_dropped_total{kind="audit"}[15m]) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The log of {{ $labels.namespace }}/{{ $labels.pod }} is not read, so audit entries wait or are dropped'
+          runbook_url: RUNBOOKS/FaunaAuditLogBlocked.md
       - alert: FaunaClusterTimeOffset
         expr: |-
           abs(faunadb_cluster_time_offset_seconds) > 10 and faunadb_is_leader == 1

@@ -128,6 +128,7 @@ async def run_dev(settings: MemberSettings, secret: str, on_ready: Callable[[str
         transfer=None,
         memory=memory,
     )
+    running.logger.stop_blocking()
     log_failures(running.logger)
     database = MemberDatabase("http", settings.client_listen.port)
     audit = Logger(settings.log_format, settings.name).audit

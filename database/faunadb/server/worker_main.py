@@ -72,6 +72,7 @@ def run_worker(
 ) -> None:
     """Evaluate jobs until standard input is closed. The input starts with the cursor key."""
     die_with_parent(parent)
+    logger.stop_blocking()
     configure_malloc()  # the limit also counts the heap that a growing buffer has left behind
     bytes_max = current_plan(parent).worker_bytes_max
     data_bytes_max = STACK_BYTES_DEEP + bytes_max

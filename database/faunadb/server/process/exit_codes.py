@@ -13,6 +13,7 @@ from typing import Any, NoReturn
 import msgspec
 
 from faunadb.errors import Corrupt
+from faunadb.server.process.log_output import current_output
 
 USAGE = 64
 IO_ERROR = 74
@@ -64,3 +65,5 @@ def _report(reason: str, detail: str) -> None:
     sys.stderr.write(line + "\n")
     if TERMINATION_MESSAGE.exists():
         TERMINATION_MESSAGE.write_text(line)
+    if output := current_output():
+        output.drain()

@@ -7,16 +7,19 @@ Invariants: an event is exactly one line of at most `LINE_BYTES_MAX`, whatever i
 """
 
 import asyncio
+import atexit
 import json
 import re
 import sys
 import time
 import traceback
 from collections import Counter
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Literal, get_args
 
 from faunadb.failures import FAILURES, Boundary
+from faunadb.server.process.log_output import Kind, LogOutput, current_output
 from faunadb.text import shortened
 
 LINE_BYTES_MAX = 16_000  # Container runtimes split longer lines.
@@ -29,7 +32,7 @@ LEVELS: tuple[Level, ...] = get_args(Level)
 
 
 class Logger:
-    """Writes log events synchronously. `name` is the `logger` field of the JSON format.
+    """Writes log events. `name` is the `logger` field of the JSON format.
 
     Events that are less severe than `level_min` are dropped.
     """
@@ -37,6 +40,17 @@ class Logger:
     def __init__(self, log_format: str, name: str, level_min: Level = "info") -> None:
         self._levels = LEVELS[LEVELS.index(level_min) :]
         self._json, self._name = log_format == "json", name
+
+    def stop_blocking(self) -> None:
+        """Replace this process's standard error with a `LogOutput`, which is drained at exit."""
+        if sys.stderr is sys.__stderr__ and sys.stderr is not None:
+            sys.stderr = output = LogOutput(sys.stderr.fileno(), self._describe_gap)
+            atexit.register(output.drain)
+
+    def _describe_gap(self, counts: Mapping[Kind, int]) -> str:
+        message = "standard error was not read in time; check the log collector"
+        fields = {"ordinary": counts["ordinary"], "audit": counts["audit"], "message": message}
+        return self._line("log_lines_dropped", "error", fields) + "\n"
 
     def event(self, event: str, *, level: Level = "info", **fields: object) -> None:
         """Write one line for `event`, a stable snake_case name that operators can search for."""
@@ -63,7 +77,11 @@ class Logger:
                 break
             short = {key: _shortened(value, characters_max) for key, value in fields.items()}
             line = self._line(event, level, short)
-        sys.stderr.write(line[: LINE_BYTES_MAX - 1] + "\n")
+        line = line[: LINE_BYTES_MAX - 1] + "\n"
+        if event == "audit" and (output := current_output()):
+            output.write(line, "audit")
+        else:
+            sys.stderr.write(line)
 
     def _line(self, event: str, level: str, fields: dict[str, object]) -> str:
         """Return an event in printable ASCII, without the newline."""

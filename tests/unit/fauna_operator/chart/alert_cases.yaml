@@ -541,6 +541,22 @@ FaunaAuditBudgetExceeded:
     series:
       faunadb_audit_budget_exceeded_total{MEMBER, budget="logins"}: 1
 
+FaunaAuditLogBlocked:
+  - name: waiting entries
+    at: 2
+    series:
+      faunadb_log_output_backlog_bytes{MEMBER, kind="audit"}: 500
+    fires: MEMBER
+  - name: dropped entries
+    at: 3
+    series:
+      faunadb_log_lines_dropped_total{MEMBER, kind="audit"}: 0 0 1 1
+    fires: MEMBER
+  - name: dropped ordinary lines
+    at: 3
+    series:
+      faunadb_log_lines_dropped_total{MEMBER, kind="ordinary"}: 0 0 1 1
+
 FaunaDatabaseNewAdminKey:
   - name: a new key
     at: 2
