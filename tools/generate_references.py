@@ -219,6 +219,8 @@ def metrics() -> Iterator[str]:
         "faunadb_cache_lookups": ("cache", "result"),
         "faunadb_certificate_expiry_timestamp_seconds": ("use", "fingerprint"),
         **{f"faunadb_copy_{name}": ("kind",) for name, _, _ in COPY_GAUGES},
+        "faunadb_log_lines_dropped": ("kind",),
+        "faunadb_log_output_backlog_bytes": ("kind",),
         "faunadb_damage_found_timestamp_seconds": ("part", "wrong_writes"),
         "faunadb_database_storage_bytes": ("database",),
         "faunadb_import_records": ("outcome",),

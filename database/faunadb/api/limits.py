@@ -3,8 +3,6 @@
 from dataclasses import dataclass
 
 MIB = 1024 * 1024
-# What a TLS connection keeps after a large message (measured: 512 KiB in all after 100 KiB).
-GROWN_BUFFER_BYTES = 448 * 1024
 
 
 @dataclass(frozen=True)
@@ -17,7 +15,6 @@ class Limits:
     request_bytes_max: int = 8 * MIB  # Fauna's limit for a request body
     header_bytes_max: int = 32 * 1024  # ample for a secret and tracing headers
     connections_max: int = 4096
-    grown_connections_max: int = 4096  # TLS connections that may keep `GROWN_BUFFER_BYTES`
     requests_in_flight_max: int = 8192  # matches the router's limit
     requests_per_connection_max: int = 256  # HTTP/2 streams or pipelined HTTP/1.1 requests
     small_request_bytes: int = 16 * 1024  # such bodies have a reserve and need no verified secret
@@ -37,3 +34,8 @@ class Limits:
     jwks_allowed: tuple[str, ...] = ()  # hosts and networks besides public addresses
     allows_http2: bool = True  # if not, the HTTP/2 library receives no input
     linger_s: float = 2.0  # time for which a rejected upload is read and discarded
+
+    @property
+    def subscribers_max(self) -> int:
+        """The connections that may carry streams or live queries. The rest is kept for queries."""
+        return self.connections_max * 15 // 16

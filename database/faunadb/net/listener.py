@@ -16,11 +16,12 @@ import socket
 import ssl
 from collections.abc import Callable
 from functools import partial
-from typing import Any
+
+from faunadb.net.tls_transport import TlsPort, TlsTransport
 
 BACKLOG = 1024
 HANDSHAKE_S = 10.0
-ACCEPT_BATCH = 8  # per iteration of the event loop; a TLS handshake takes up to 4 ms of it
+ACCEPT_BATCH = 8  # per iteration of the event loop
 ACCEPT_RETRY_S = 0.1  # pause after a failed accept, such as for too many open files
 CLOSING_MAX = 8  # evicted sockets that may exceed the limit until the event loop closes them
 INTERNAL_CONNECTIONS_MAX = 128  # the default limit of the admin port and of the peer port
@@ -36,7 +37,8 @@ class _Socket(socket.socket):
     def __init__(self, fileno: int, host: str, on_closed: "Callable[[_Socket], None]") -> None:
         super().__init__(fileno=fileno)
         self.host, self._on_closed = host, on_closed
-        self.transport: Any = None  # set after the TLS handshake
+        self.transport: asyncio.Transport | None = None
+        self.tls: TlsTransport | None = None
         self.is_disconnected = False
 
     def close(self) -> None:  # called by asyncio
@@ -48,7 +50,7 @@ class _Socket(socket.socket):
         return super().detach()
 
     def _release(self) -> None:
-        self.transport = None
+        self.transport = self.tls = None
         self._on_closed(self)
 
     def disconnect(self) -> None:
@@ -71,21 +73,23 @@ class Listener:
 
     def __init__(
         self,
-        protocol: Callable[[OnAuthenticated], asyncio.BaseProtocol],
+        protocol: Callable[[OnAuthenticated], asyncio.Protocol],
         tls: ServerTls | None,
         connections_max: int,
         *,
         handshake_s: float = HANDSHAKE_S,
         on_refused: Callable[[], None] = lambda: None,
     ) -> None:
-        self._protocol, self._tls, self._connections_max = protocol, tls, connections_max
+        self._protocol, self._connections_max = protocol, connections_max
         self._on_refused = on_refused
-        self._handshake_s = handshake_s if tls is not None else None
+        self._tls: TlsPort | None = None
+        if tls is not None:
+            self._tls = TlsPort(tls if callable(tls) else lambda: tls, handshake_s)
         self._loop = asyncio.get_running_loop()
         self._group = asyncio.TaskGroup()
         self._listening: list[socket.socket] = []
         self._accepted: set[_Socket] = set()
-        self._connecting: set[_Socket] = set()
+        self._connecting: set[_Socket] = set()  # those without a protocol, which have no owner yet
         self._anonymous: dict[str, dict[_Socket, None]] = {}  # by remote host, oldest first
 
     async def start(self, host: str, port: int) -> int:
@@ -121,12 +125,13 @@ class Listener:
         while self._listening:
             self._loop.remove_reader(self._listening[-1].fileno())
             self._listening.pop().close()
-        for accepted in self._connecting:
+        for accepted in list(self._connecting):
             accepted.disconnect()
 
     async def wait_closed(self) -> None:
         """Wait for the handshakes that `close` has ended."""
         await self._group.__aexit__(None, None, None)
+        await asyncio.sleep(0)  # aborted transports close their sockets in the next iteration
 
     def _resume(self, listening: socket.socket) -> None:
         if listening in self._listening:
@@ -170,6 +175,7 @@ class Listener:
 
     def _on_closed(self, accepted: _Socket) -> None:
         self._accepted.discard(accepted)
+        self._connecting.discard(accepted)
         self._exempt_from_eviction(accepted)
 
     def _admit(self, fileno: int, host: str) -> None:
@@ -180,16 +186,24 @@ class Listener:
         self._group.create_task(self._connect(accepted))
 
     async def _connect(self, accepted: _Socket) -> None:
-        protocol = partial(self._protocol, partial(self._exempt_from_eviction, accepted))
+        protocol = partial(self._create_protocol, accepted)
+        if self._tls is not None:
+            accepted.tls = TlsTransport(self._tls, accepted.host, protocol)
         try:
             accepted.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            tls = self._tls() if callable(self._tls) else self._tls
             accepted.transport, _ = await self._loop.connect_accepted_socket(
-                protocol, accepted, ssl=tls, ssl_handshake_timeout=self._handshake_s
+                lambda: accepted.tls or protocol(), accepted
             )
             if accepted.is_disconnected:
                 accepted.disconnect()
-        except OSError:  # failed handshake; includes ssl.SSLError and TimeoutError
+        except OSError:
             accepted.close()
-        finally:
-            self._connecting.discard(accepted)
+
+    def _create_protocol(self, accepted: _Socket) -> asyncio.Protocol:
+        self._connecting.discard(accepted)
+        return self._protocol(partial(self._on_authenticated, accepted))
+
+    def _on_authenticated(self, accepted: _Socket) -> None:
+        self._exempt_from_eviction(accepted)
+        if accepted.tls is not None:
+            accepted.tls.set_authenticated()

@@ -31,6 +31,7 @@ from faunadb.node.member import TICK_S
 from faunadb.node.state.recent_mismatches import RecentMismatches
 from faunadb.node.tenants.audit_budget import BURST_BYTES
 from faunadb.raft.events import Role
+from faunadb.server.process import log_output
 from faunadb.server.root_secrets import RootSecrets
 from faunadb.server.runtime import RunningMember
 from faunadb.text import shortened
@@ -107,6 +108,7 @@ class _Collector:
         yield failures
         yield self._audit_budgets()
         yield _contained_failures()
+        yield from _log_metrics()
         yield _counter(
             "export_documents",
             "Documents and credentials that this member has sent for exports.",
@@ -167,6 +169,24 @@ class _RootSecretCollector:
         )
 
 
+def _log_metrics() -> Iterator[Metric]:
+    backlog = GaugeMetricFamily(
+        "faunadb_log_output_backlog_bytes",
+        "Log lines that wait for the reader of standard error: `audit` or `ordinary`.",
+        labels=["kind"],
+    )
+    dropped = CounterMetricFamily(
+        "faunadb_log_lines_dropped",
+        "Log lines that were dropped because standard error was not read: `audit` or `ordinary`.",
+        labels=["kind"],
+    )
+    output = log_output.current_output()
+    for kind in log_output.BACKLOG_BYTES_MAX:
+        backlog.add_metric([kind], output.backlog_bytes[kind] if output else 0)
+        dropped.add_metric([kind], output.dropped[kind] if output else 0)
+    yield from (backlog, dropped)
+
+
 def _contained_failures() -> Metric:
     failures = CounterMetricFamily(
         "faunadb_contained_failures",
@@ -180,6 +200,11 @@ def _contained_failures() -> Metric:
 
 def _request_metrics(http_state: ServerState) -> Iterator[Metric]:
     yield _gauge("streams", "Open event streams.", http_state.streams.count)
+    yield _counter(
+        "subscriptions_refused",
+        "Requests for streams or live queries that exceeded a share of the connections.",
+        http_state.input.subscriptions_refused_total,
+    )
     yield from _live_query_metrics(http_state.live.statistics)
     yield _gauge(
         "requests_in_flight",

@@ -111,6 +111,8 @@ class MemberServer:
             memory=plan.budget(),
         )
         http_state, tuning = self._http_server.state, settings.tuning
+        if credentials.api_server is not None:
+            http_state.memory.watch(lambda: plan.borrowed_bytes(http_state.input.connections.used))
         self._drainer = Drainer(http_state, tuning.shutdown_delay_s, tuning.shutdown_timeout_s)
         self._admin_service = AdminService(
             startup,
@@ -324,6 +326,7 @@ async def serve_member(settings: MemberSettings) -> None:
             " tls.key matches tls.crt.",
         )
     configure_malloc()
+    Logger(settings.log_format, settings.name).stop_blocking()
     await MemberServer(settings, credentials).run()
 
 
@@ -331,7 +334,6 @@ def _client_limits(settings: MemberSettings, plan: MemoryPlan, connections_max: 
     tuning = settings.tuning
     return Limits(
         connections_max=connections_max,
-        grown_connections_max=plan.grown_connections_max,
         anonymous_bytes_max=plan.anonymous_bytes_max,
         query_s=tuning.query_timeout_s,
         idle_s=tuning.idle_timeout_s,

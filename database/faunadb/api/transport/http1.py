@@ -235,7 +235,7 @@ class Http1:
     def _send_continue(self) -> None:
         if self._wants_continue:
             self._wants_continue = False
-            if not self._queue:
+            if not self._queue and not self._transport.is_closing():
                 self._transport.write(b"HTTP/1.1 100 Continue\r\n\r\n")
 
     def _on_verified(self, is_accepted: bool) -> None:  # noqa: FBT001 - a callback
@@ -372,6 +372,8 @@ class Http1:
         request = upload.request
         self._dispatched = request.cancel = None
         trace = response_traceparent(request.headers.get("traceparent"))
+        if isinstance(response, StreamingResponse):
+            response = upload.admit(response)
         if isinstance(response, Response):
             self._respond(response, request.method, keep_alive=keep_alive, trace=trace)
         elif not self._upgrade_to_http2(response, request):
@@ -434,8 +436,6 @@ class Http1:
 
     def write(self, data: bytes) -> None:
         """Write one chunk, unless the connection is closing."""
-        if len(data) > PIECE_BYTES:
-            self._intake.buffers_grew()
         if not self._transport.is_closing():
             self._transport.write(b"%x\r\n%s\r\n" % (len(data), data))
             self._count_unsent()
@@ -460,8 +460,6 @@ class Http1:
             return
         body = b"" if method == "HEAD" else response.body
         is_large = len(body) > PIECE_BYTES  # then it is not copied to join the head
-        if is_large:
-            self._intake.buffers_grew()
         keep = keep_alive and not response.close and not self._intake.must_reconnect
         keep = keep and not self._state.wants_reconnect(self._connected_s)
         keep = keep and not (self._eof_received and not self._queue)

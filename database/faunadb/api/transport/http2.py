@@ -36,7 +36,6 @@ from faunadb.api.responses import (
 )
 from faunadb.api.transport.frame_scanner import FRAME_BYTES_MAX, FrameScanner
 from faunadb.api.transport.intake import Intake
-from faunadb.api.transport.paced_transport import PIECE_BYTES
 from faunadb.api.transport.server_state import ServerState
 from faunadb.api.transport.tracing import response_traceparent
 from faunadb.api.transport.upload import Upload
@@ -318,6 +317,8 @@ class Http2:
         upload.request.cancel = None
         upload.release()
         if isinstance(response, StreamingResponse):
+            response = upload.admit(response)
+        if isinstance(response, StreamingResponse):
             self._begin_streaming(stream_id, response)
         elif (stream := self._streams.get(stream_id)) is not None:
             self._respond(stream_id, stream, response)
@@ -502,8 +503,6 @@ class Http2:
         """Write the output unless it is held, and account for what the socket has not accepted."""
         if self._output and not self._holding:
             data, self._output = b"".join(self._output), []
-            if len(data) > PIECE_BYTES:
-                self._intake.buffers_grew()
             if not self._transport.is_closing():
                 self._transport.write(data)
         backlog_bytes = self._transport.get_write_buffer_size() + sum(map(len, self._output))

@@ -25,6 +25,14 @@ class LimitResponses:
                 retry_after_s=1,
             )
         )
+        self.too_many_subscribers = error_response(
+            TooManyPending(
+                "Too many connections are open. This database or secret has used up its share of "
+                f"the {limits.subscribers_max} connections that this member allows for streams and "
+                "live queries. Close some, or connect to another member.",
+                retry_after_s=5,
+            )
+        )
         self.headers_too_large = channel_error(
             400,
             f"bad request. The headers exceed the limit of {limits.header_bytes_max} bytes, so "

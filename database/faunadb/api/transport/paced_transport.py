@@ -1,9 +1,8 @@
 """A transport wrapper whose write buffer size is the memory that unread output holds.
 
 The event loop's transports understate that memory after a large write. They keep all of the data
-until its last byte is sent. A TLS transport also omits what it has passed on to the TCP transport,
-and its encryption buffer never shrinks. Large output is therefore passed on in pieces, and only
-while the transport has room. It counts in full until its last piece has been passed on.
+until its last byte is sent. Large output is therefore passed on in pieces, and only while the
+transport has room. It counts in full until its last piece has been passed on.
 
 A client that reads quickly never fills the transport, so one iteration of the event loop also
 passes on only `STEP_BYTES` (safety rule 29 in `docs/internals/safety.md`).

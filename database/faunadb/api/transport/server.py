@@ -9,6 +9,7 @@ requests may still arrive afterwards and must be discarded.
 
 import asyncio
 import ssl
+from collections.abc import Callable
 from typing import cast
 
 from faunadb.api.auth.header import Authenticator
@@ -141,6 +142,21 @@ class HttpServer:
             connection.expire(now_s)
 
 
+class _Undecided:
+    """The first parser of a connection. It defers the cost of creating the real one to a turn."""
+
+    buffered_bytes = 0
+
+    def __init__(self, select: Callable[[bytes], Http1 | Http2]) -> None:
+        self._select = select
+
+    def piece_end(self, data: bytes, start: int) -> int:
+        return self._select(data).piece_end(data, start)
+
+    def feed(self, data: bytes) -> None:
+        """Do nothing, because `piece_end` has replaced this parser."""
+
+
 class _Connection(asyncio.Protocol):
     """Detects the HTTP version of a connection and forwards transport events to its handler."""
 
@@ -172,44 +188,53 @@ class _Connection(asyncio.Protocol):
         self._state.connections = len(self._connections)
 
     def data_received(self, data: bytes) -> None:
-        if self._protocol is None:
+        if self._intake.parser is None:
             data = self._first_bytes = self._first_bytes + data
             if len(data) < len(PREFACE) and PREFACE.startswith(data):
                 return
             self._first_bytes = b""
-            self._select_protocol(data)
+            self._intake.parser = _Undecided(self._select_protocol)
         self._intake.received(data)
 
-    def _select_protocol(self, first_bytes: bytes) -> None:
+    def _select_protocol(self, first_bytes: bytes) -> Http1 | Http2:
         assert self._transport is not None
         if first_bytes.startswith(PREFACE) and self._state.limits.allows_http2:
-            self._switch(Http2(self._state, self._transport, self._intake))
-            return
+            http2 = Http2(self._state, self._transport, self._intake)
+            self._switch(http2)
+            return http2
         http1 = Http1(self._state, self._transport, self._intake, self._switch)
         self._switch(http1)
         if first_bytes.startswith(b"PRI "):
             http1.refuse()
+        return http1
 
     def _switch(self, protocol: Http1 | Http2) -> None:
         self._protocol = self._intake.parser = protocol
 
     def eof_received(self) -> bool:
-        """Keep a half-closed HTTP/1.1 connection open for its responses, except over TLS."""
-        assert self._transport is not None
-        is_tls = self._transport.get_extra_info("sslcontext") is not None
-        if is_tls or not isinstance(self._protocol, Http1):
-            return False
-        self._intake.after_input(self._protocol.eof)
-        return True
+        self._intake.after_input(self._on_eof)
+        return not isinstance(self._protocol, Http2)
+
+    def _on_eof(self) -> None:
+        """Keep a half-closed HTTP/1.1 connection open for its responses, and close any other."""
+        if isinstance(self._protocol, Http1):
+            self._protocol.eof()
+        else:
+            self._paced.close()
 
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - asyncio's name
-        self._connections.discard(self)
-        self._state.connections = len(self._connections)
         self._intake.close()
         self._paced.discard()
+        # All connections of a proxy end at the same time.
+        self._state.input.authenticated_lane.offer(None, self._release)
+
+    def _release(self) -> bool:
+        self._connections.discard(self)
+        self._state.connections = len(self._connections)
         if self._protocol is not None:
             self._protocol.lost()
         self._protocol = None  # free its buffers without waiting for the garbage collector
+        return False
 
     def pause_writing(self) -> None:
         self._paced.pause()

@@ -8,7 +8,7 @@ is verified, and a request with an invalid secret is answered without the rest o
 from collections.abc import Callable
 
 from faunadb.api.request import Request
-from faunadb.api.responses import Response, error_response
+from faunadb.api.responses import Response, StreamingResponse, error_response
 from faunadb.api.transport.intake import Intake
 from faunadb.api.transport.server_state import ServerState
 from faunadb.errors import FaunaError
@@ -121,6 +121,14 @@ class Upload:
     def finish(self) -> None:
         """Move the complete body into `request`. Its memory stays reserved."""
         self.request.body, self._body, self._is_open = bytes(self._body), b"", False
+
+    def admit(self, streaming: StreamingResponse) -> Response | StreamingResponse:
+        """Return `streaming` if the connection may stay open for it, or else end it with 429."""
+        if not isinstance(self.request.caller, Caller) or self._intake.subscribe():
+            return streaming
+        streaming.stream.lost()
+        refusal = self._state.limit_responses.too_many_subscribers
+        return self._state.browsers.with_headers(refusal, self.request.headers)
 
     def release(self) -> None:
         """Release the request's memory. Further calls do nothing."""

@@ -64,7 +64,7 @@ class MemoryBudget:
         return self.clients.used + sum(queued_bytes() for queued_bytes in self._queues)
 
     def watch(self, queued_bytes: Callable[[], int]) -> None:
-        """Subtract a queue of messages for other members from the room for large work."""
+        """Subtract other memory, such as queued messages, from the room for large work."""
         self._queues.append(queued_bytes)
 
     def fits(self, tenant: TenantPath, size_bytes: int, *, is_small: bool) -> bool:

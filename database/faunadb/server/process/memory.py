@@ -18,7 +18,7 @@ import os
 from pathlib import Path
 from typing import NamedTuple
 
-from faunadb.api.limits import GROWN_BUFFER_BYTES, Limits
+from faunadb.api.limits import Limits
 from faunadb.disk.wal.writer import LOG_MEMORY_BYTES
 from faunadb.node.tenants.budget import BACKLOG_BYTES_MAX, BACKLOG_BYTES_MIN, MemoryBudget
 from faunadb.server.process.cgroups import Cgroups
@@ -30,7 +30,9 @@ WORKER_BYTES_MIN, WORKER_BYTES_MAX = 96 * MIB, 768 * MIB  # an idle worker uses 
 EXTRA_WORKER_BYTES = 256 * MIB  # there are more than two workers only if each gets about this much
 WORKERS_COUNT_MAX = 8
 CACHE_BYTES_MAX = 128 * MIB
-TLS_CONNECTION_BYTES = 64 * 1024  # until its buffers grow
+TLS_CONNECTION_BYTES = 64 * 1024  # with HTTP/2, which needs more than HTTP/1.1
+# For each MiB of the share. With 1 GiB, any one secret can then have 2,000 subscribers.
+TLS_CONNECTIONS_PER_MIB = 25
 STREAM_CHANGE_BYTES = 24
 TRIM_INTERVAL_S = 10.0
 MMAP_THRESHOLD_BYTES = 4 * MIB  # larger allocations get their own mapping
@@ -57,8 +59,8 @@ SHARES = {
     "workers": Share(224, 16 / 32, WORKERS_COUNT_MAX * WORKER_BYTES_MAX // MIB),
     "raft": Share(96, 2 / 32, 144),  # the backlog, the log in memory and copies of one entry
     "clients": Share(75, 4 / 32, 384),  # see `MemoryBudget`
-    "caches": Share(20, 4 / 32, 384),
-    "connections": Share(32, 2 / 32, 512),
+    "caches": Share(20, 2 / 32, 384),
+    "connections": Share(32, 6 / 32, 272),
     "recent_writes": Share(16, 2 / 32, 112),  # the conflict window, and changes queued for streams
 }
 
@@ -88,12 +90,18 @@ class MemoryPlan:
         self.backlog_bytes = min(BACKLOG_BYTES_MIN + raft_bytes // 8, BACKLOG_BYTES_MAX)
         self.log_memory_bytes = min(8 * MIB + raft_bytes // 2, LOG_MEMORY_BYTES)
         self.cache_bytes_max = min(shares["caches"] * 2 // 3, CACHE_BYTES_MAX)  # of each one
-        self.tls_connections_max = shares["connections"] // 2 // TLS_CONNECTION_BYTES
-        self.grown_connections_max = shares["connections"] // 4 // GROWN_BUFFER_BYTES
+        self.tls_connections_max = min(
+            shares["connections"] // MIB * TLS_CONNECTIONS_PER_MIB, Limits.connections_max
+        )
         self.anonymous_bytes_max = min(shares["connections"] // 4, Limits.anonymous_bytes_max)
         self.conflict_window_bytes = min(shares["recent_writes"] * 4 // 5, WINDOW_BYTES_MAX)
         stream_bytes = shares["recent_writes"] - self.conflict_window_bytes
         self.stream_changes_max = stream_bytes // STREAM_CHANGE_BYTES
+
+    def borrowed_bytes(self, tls_connections_count: int) -> int:
+        """Return the memory that connections need beyond their share, and take from `clients`."""
+        own_bytes = self.shares["connections"] - self.anonymous_bytes_max
+        return max(0, tls_connections_count * TLS_CONNECTION_BYTES - own_bytes)
 
     def budget(self) -> MemoryBudget:
         """Return a new budget for requests in flight. A member needs exactly one."""

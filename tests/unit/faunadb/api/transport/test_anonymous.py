@@ -18,6 +18,7 @@ from faunadb.api.transport.http1 import Http1
 from faunadb.api.transport.http2 import Http2
 from faunadb.api.transport.upload import Upload
 from faunadb.model.codec import QueryResponse
+from faunadb.net import lane
 from faunadb.node.tenants.budget import MemoryBudget
 from support.http_client import (
     HANG_S,
@@ -219,7 +220,8 @@ def test_http2_flood_is_spread_over_iterations_of_the_event_loop(
 ) -> None:
     """All of it arrives in one read. On the parser's clock, each request takes a millisecond."""
     state, batches = server.http_server.state, [0]
-    monkeypatch.setattr(intake, "monotonic", lambda: state.requests_total / 1000)
+    for module in (intake, lane):
+        monkeypatch.setattr(module, "monotonic", lambda: state.requests_total / 1000)
 
     def ping(_scope: str) -> bool:
         if not batches[-1]:

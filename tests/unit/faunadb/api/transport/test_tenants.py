@@ -6,11 +6,14 @@ The fake database numbers a tenant by the length of its name.
 import asyncio
 import contextlib
 import socket
+from unittest import mock
 
+import h2.connection
 import httpx
 import pytest
 
 from faunadb.api.limits import MIB, Limits
+from faunadb.api.transport import http2
 from faunadb.errors import RateLimited
 from faunadb.node.tenants.budget import MemoryBudget
 from support.http_client import (
@@ -133,3 +136,41 @@ def test_backlogs_of_a_tenants_streams_leave_room_for_another_tenant() -> None:
             assert 0 == streams.backlogs.used
 
     asyncio.run(main())
+
+
+def stream_request(version: int, secret: str) -> bytes:
+    body = b'{"token":"t"}'
+    if version == 1:
+        return http1_head(len(body), secret).replace(b"/query/", b"/stream/") + body
+    client = h2.connection.H2Connection()
+    client.initiate_connection()
+    pseudo = {":method": "POST", ":scheme": "http", ":authority": "x", ":path": "/stream/1"}
+    client.send_headers(1, [*pseudo.items(), ("authorization", f"Bearer {secret}")])
+    client.send_data(1, body, end_stream=True)
+    return client.data_to_send()
+
+
+@pytest.mark.parametrize("version", [1, 2])
+@pytest.mark.parametrize(("secret", "share"), [("secret", 30), (HOSTILE, 20)])
+def test_subscription_beyond_the_share_is_refused_and_leaves_room_for_queries(
+    version: int, secret: str, share: int
+) -> None:
+    async def main() -> None:
+        async with memory_server(FakeDatabase(), Limits(connections_max=32)) as server:
+            budgets = server.state.input
+            for _ in range(share + 1):
+                last = MemoryConnection(server)
+                await last.send(stream_request(version, secret))
+            async with asyncio.timeout(10):
+                while b"used up its share of the 30 connections" not in last.take():  # noqa: ASYNC110
+                    await asyncio.sleep(0)
+            backend = MemoryConnection(server)
+            await backend.send(http1_head(len(query_body("1")), secret) + query_body("1"))
+
+            assert share == server.state.streams.count
+            assert 1 == budgets.subscriptions_refused_total
+            assert backend._protocol._intake.is_authenticated
+        assert 0 == budgets.subscribers.used
+
+    with mock.patch.object(http2, "_HOLD_S", 0):
+        asyncio.run(main())

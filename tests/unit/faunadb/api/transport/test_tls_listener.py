@@ -166,10 +166,10 @@ def test_upload_without_memory_is_429(
 
 
 @pytest.mark.parametrize("is_upload", [False, True])
-def test_connections_with_grown_buffers_are_renewed_beyond_their_allowance(
+def test_connections_stay_open_after_large_messages(
     credentials: Credentials, folder: Path, is_upload: bool
 ) -> None:
-    with running_server(Limits(grown_connections_max=1), credentials.api_server) as server:
+    with running_server(tls=credentials.api_server) as server:
         state, closes = server.http_server.state, []
         server.database.history = [(1001, 0, 1)]
         server.database.padding = 0 if is_upload else MIB
@@ -183,14 +183,11 @@ def test_connections_with_grown_buffers_are_renewed_beyond_their_allowance(
                 assert 200 == response.status_code
                 closes.append("connection" in response.headers)
 
-        assert [False, True, False] == closes
-        wait_until(
-            lambda: (state.memory.client_bytes, state.input.grown_connections_left) == (0, 1)
-        )
+        assert [False, False, False] == closes
+        wait_until(lambda: state.memory.client_bytes == 0)
 
 
 def test_unread_response_counts_toward_the_limit(credentials: Credentials, folder: Path) -> None:
-    """The TLS transport does not report the data that it has passed on to the TCP transport."""
     with (
         running_server(tls=credentials.api_server, memory=MemoryBudget(MIB)) as server,
         connected(server, 4096) as plain,

@@ -9,6 +9,7 @@ import pytest
 from faunadb.api.limits import Limits
 from faunadb.node.leader.leader import UNCOMMITTED_BYTES_MAX
 from faunadb.node.tenants.budget import REQUEST_BYTES, SMALL_BYTES, WRITE_BYTES_MAX
+from faunadb.node.tenants.shares import Shares
 from faunadb.node.workers.jobs import RESULT_BYTES_MAX
 from faunadb.raft.entries import ENTRY_BYTES_MAX
 from faunadb.raft.state import CoreConfig
@@ -104,10 +105,29 @@ def test_every_worker_has_its_own_share_of_document_ids() -> None:
 
 
 @pytest.mark.parametrize(
-    ("mib", "expected"), [(64, 256), (512, 256), (1024, 512), (64 * 1024, 4096)]
+    ("mib", "expected"), [(64, 800), (512, 800), (1024, 3200), (64 * 1024, 4096)]
 )
 def test_tls_connection_limit_scales_with_the_memory_limit(mib: int, expected: int) -> None:
     assert expected == MemoryPlan(mib * MIB, 2).tls_connections_max
+
+
+@pytest.mark.parametrize("depth", range(1, 8))
+def test_default_memory_has_room_for_2000_subscribers_with_one_secret(depth: int) -> None:
+    plan, tenant = MemoryPlan(1024 * MIB, 2), tuple(range(depth))
+    subscribers = Shares(Limits(connections_max=plan.tls_connections_max).subscribers_max)
+    subscribers.take(tenant, 1999)
+    budget = plan.budget()
+    budget.watch(lambda: plan.borrowed_bytes(2000))
+
+    assert subscribers.allows(tenant, 1)
+    assert budget.fits_result(tenant, RESULT_BYTES_MAX)
+
+
+@pytest.mark.parametrize("mib", [512, 768, 1024, 1100, 1200, 1216, 1536, 4096])
+def test_connections_borrow_only_the_memory_for_large_requests(mib: int) -> None:
+    plan = MemoryPlan(mib * MIB, 2)
+
+    assert plan.borrowed_bytes(plan.tls_connections_max) <= plan.budget().large_bytes
 
 
 def supported_plans() -> list[MemoryPlan]:
