@@ -14,11 +14,19 @@ OMITTED = f"{ROUTES}::test_change_that_a_route_omits_has_no_event"
 MUTATIONS = (
     Mutation(
         name="confined caller reads the index that it calls",
-        file="fql/planner/planner.py",
-        old="        if any(one.is_own for one in given):\n            return None\n",
-        new="        if True:\n            return None\n",
+        file="fql/planner/choice.py",
+        old="    return bool(index.terms) and not has_range and not is_foreign\n",
+        new="    return True\n",
         test="tests/unit/faunadb/fql/test_non_interference.py"
         "::test_work_of_a_confined_caller_does_not_depend_on_others[40-owner]",
+    ),
+    Mutation(
+        name="conditions of a query are tested on the document of another caller",
+        file="fql/planner/reading.py",
+        old=" or role.admits(document) else None",
+        new=" or True else None",
+        test="tests/unit/faunadb/fql/test_non_interference.py"
+        "::test_work_of_an_exact_lookup_does_not_depend_on_a_bound",
     ),
     Mutation(
         name="plan ignores irregular documents",

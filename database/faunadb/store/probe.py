@@ -97,6 +97,12 @@ class IndexProbe:
         parts = [part for part in (parts[::-1] if reverse else parts) if part[0] < part[1]]
         return IndexRows(chain.from_iterable(map(read, parts)))
 
+    def sort_key(self, values: Sequence[Value], document_id: int) -> bytes:
+        now = Time.from_micros(self._context.now_us)
+        self._context.meter.charge_sorting(values)
+        key = order_keys([resolved(item, now) for item in values], self._index.descending)
+        return keys.entry_prefix(b"", key, document_id)
+
     def entries_of(
         self, document: Document, terms: Sequence[Value], lower: Bound | None, upper: Bound | None
     ) -> list[tuple[bytes, list[Value]]]:
@@ -111,9 +117,7 @@ class IndexProbe:
         found: dict[bytes, list[Value]] = {}
         for value in values:
             self._charge()
-            context.meter.charge_sorting(value)
-            key = order_keys([resolved(item, now) for item in value], index.descending)
-            if bounds.first <= (position := keys.entry_prefix(b"", key, document.id)) < bounds.last:
+            if bounds.first <= (position := self.sort_key(value, document.id)) < bounds.last:
                 found.setdefault(position, value)
         return list(found.items())
 

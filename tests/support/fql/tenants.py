@@ -28,6 +28,7 @@ collection Note {
   index byOrgStatus { terms [.org, .status]; values [desc(.rank)] }
   index byTeam { terms [.team]; values [.title] }
   index byMember { terms [mva(.members)] }
+  index byStatusRank { terms [.status]; values [.rank] }
   index byRank { values [.rank] }
   index search { text [.body] }
   index ofOwner { terms [.owner]; text [.body] }
@@ -42,19 +43,14 @@ QUERIES = [
         ("Note.all()", "distinct().count()"),
         ("Note.all().order(desc(.rank))", "take(3).toArray()"),
         ("Note.all().order(.title)", "paginate(20)"),
-        ("Note.where(.status == 'open')", "count()"),
-        ("Note.where(.email == 'e2-101')", "count()"),
+        ("Note.all()", "max()"),
+        ("Note.where(.rank == 5)", "count()"),
+        ("Note.byStatusRank('open', { from: 5 })", "toArray()"),
         ("Note.where(.owner == User(2) || .rank > 5)", "count()"),
         ("Note.where(.owner == Query.identity())", "count()"),
         ("Note.where(.title.startsWith('t1'))", "count()"),
-        ("Note.byStatus('open')", "toArray()"),
         ("Note.byRank({ from: 5 }).reverse()", "toArray()"),
         ("Note.byOwner(Query.identity())", "count()"),
-        ("Note.byOwner(User(2))", "count()"),
-        ("Note.byOwnerId('2')", "count()"),
-        ("Note.byOrgStatus('o2', 'open')", "count()"),
-        ("Note.byTeam('a2')", "count()"),
-        ("Note.byMember(User(2))", "count()"),
         ("Note.search('pin2', { prefix: true })", "count()"),
         ("Note.search('invoice pin1')", "toArray()"),
         ("Note.ofOwner('invoice')", "toArray()"),
@@ -63,6 +59,20 @@ QUERIES = [
         ("Note.ofOwner(User(2), 'pin2', { prefix: true })", "count()"),
     ]
 ]
+# Lookups of exact terms that the notes of `User(2)` have, and the field that each one names first.
+EXACT_LOOKUPS = {
+    "Note.where(.status == 'open').count()": "status",
+    "Note.where(.email == 'e2-101').count()": "email",
+    "Note.byStatus('open').map(.rank).toArray()": "status",
+    "Note.byOwner(User(2)).count()": "owner",
+    "Note.where(.owner == User(2)).count()": "owner",
+    "Note.byOwnerId('2').count()": "ownerId",
+    "Note.byOrgStatus('o2', 'open').count()": "org",
+    "Note.byTeam('a2').count()": "team",
+    "Note.where(n => ['a1', 'a2'].includes(n.team)).count()": "team",
+    "Note.byMember(User(2)).count()": "members",
+    "Note.where(.members.includes(User(2))).count()": "members",
+}
 _CREATE = """Set.sequence(first, first + count).forEach(n => Note.create({
   id: n, owner: User(user), ownerId: "#{user}", org: "o#{user}", members: [User(user)],
   team: ["a", "b"][n % 2] + "#{user}", email: "e#{user}-#{n}", status: ["open", "done"][n % 2],
@@ -77,7 +87,8 @@ def database(role: str, others: int) -> tuple[EngineStore, str]:
     ]
     store = EngineStore(typechecked=False)
     response = store.schema(SchemaRequest("update", (("main.fsl", "\n".join([SCHEMA, *roles])),)))
-    assert (200, {}) == (response["status"], response["data"].get("warnings", {})), response
+    assert 200 == response["status"], response
+    assert "that it cannot read" not in str(response["data"])
     secret = store.data("""
         User.create({ id: 1, org: 'o1', teams: ['a1', 'b1'], isAdmin: false })
         User.create({ id: 2 })

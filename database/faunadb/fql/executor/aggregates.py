@@ -131,7 +131,7 @@ class _Minimum(Accumulator):
         for group, value in zip(groups, values, strict=True):
             best, kind = bests.get(group), type(value)
             if kind is type(best) and kind in _ORDERED_TYPES:
-                if beats(best, value) or value == best:
+                if beats(best, value) or (value == best and (kind is not float or value)):
                     continue
                 if beats(value, best):
                     bests[group] = value

@@ -23,7 +23,7 @@ from typing import Any
 import msgspec
 
 from faunadb.fql.executor.search import SearchSet
-from faunadb.fql.executor.sets import AllSet, GroupSet, IndexSet, TakeSet, parts_of
+from faunadb.fql.executor.sets import AllSet, GroupSet, IndexSet, MapSet, TakeSet, parts_of
 from faunadb.fql.runtime.documents import computed_field_names
 from faunadb.fql.runtime.stack_traces import Site
 from faunadb.fql.runtime.state import Collection, Doc, Lambda, LogLine, Module, Runtime, SetValue
@@ -34,8 +34,8 @@ FULL_READ_METHODS = frozenset(
      "groupBy", "includes", "max", "min", "order", "reduce", "reduceRight", "sum", "toArray")
 )  # fmt: skip
 SCAN_METHODS = frozenset(("where", "firstWhere"))
-UNPLANNED_METHODS = frozenset(("any", "lastWhere"))  # Their predicates use no index.
-HINTED_METHODS = FULL_READ_METHODS | SCAN_METHODS | UNPLANNED_METHODS
+UNPLANNED_METHODS = frozenset(("every", "includes"))  # They use no index.
+HINTED_METHODS = FULL_READ_METHODS | SCAN_METHODS
 COLLECTIONS = frozenset(
     ("AccessProvider", "Collection", "Credential", "Database", "Function", "Key", "Role", "Token")
 )
@@ -131,10 +131,11 @@ class Hints:
                 text = f"Using {name}() causes the full set to be read."
                 self._of_calls[name, site] = self._add("full_set_read", text, site)
                 self._read[name, site] = this
-            elif name in UNPLANNED_METHODS and type(this) is AllSet:
-                coll = rt.schema.collections.get(this.coll)
-                if coll is not None and rt.may_explain(this.author):
-                    self.on_scan(this, coll.name, f"`{name}` uses no index, unlike `where`", site)
+            scan = this.source if type(this) is MapSet else this
+            if name in UNPLANNED_METHODS and type(scan) is AllSet:
+                coll = rt.schema.collections.get(scan.coll)
+                if coll is not None and rt.may_explain(scan.author):
+                    self.on_scan(scan, coll.name, f"`{name}` uses no index, unlike `where`", site)
         elif name in SCAN_METHODS and (
             type(this) is Collection or (type(this) is Module and this.name in COLLECTIONS)
         ):

@@ -219,6 +219,7 @@ class IndexSet(SetValue):
     author: Context = field(compare=False)
     origin: Any = field(default=None, compare=False)  # Used only for performance hints.
     # The index that the planner chose, which has no name if it belongs to a unique constraint.
+    # If it is set, the planner has also chosen any bounds.
     backing: IndexDefinition | None = field(default=None, compare=False)
 
     def elements(self, rt: Runtime, after: Any) -> Elements:

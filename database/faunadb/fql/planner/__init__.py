@@ -11,7 +11,8 @@
     merging      the merge of ordered reads into the order of a sort
     routing      the equalities by which the changes of a subscriber are found
     totals       counts, sums and groups from the aggregates that an index declares
-    advice       the index that a hint suggests, and the predicates that no index serves (pure)
+    advice       the index that a hint suggests, and the warnings about a role's indexes (pure)
+    rewrites     equivalent forms of a read that an index can serve
     planner      the entry point, which the sets call each time they are read
 
 Invariants: a plan is never stored. A planned set yields the elements and the positions of the plain

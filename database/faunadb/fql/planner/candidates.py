@@ -68,14 +68,22 @@ def has_strings(rt: Runtime, fields: Fields, plan: Plan) -> bool:
 
 @dataclass(slots=True)
 class Planned(SetValue):
-    """The documents that `choice` finds. `start` returns their reading after a position."""
+    """The documents that `choice` finds. `start` returns their reading after a position.
+
+    `in_blocks` has these documents and others, with the same positions. A long query filters its
+    blocks instead, which is faster than a long race.
+    """
 
     start: Callable[[Any], Reading]
     choice: Race
     with_base: bool
+    in_blocks: SetValue | None = None
 
     def elements(self, rt: Runtime, after: Any) -> Elements:  # noqa: ARG002 - `start` has it
         return self.start(after).elements(self.choice, with_base=self.with_base)
+
+    def block_scan(self, rt: Runtime, after: Any, stages: Sequence[Stage]) -> Any:
+        return None if self.in_blocks is None else self.in_blocks.block_scan(rt, after, stages)
 
 
 @dataclass(slots=True)

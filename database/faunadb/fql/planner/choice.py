@@ -9,9 +9,11 @@ others take turns when they are read (`racing.py`).
 
 import math
 from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 from itertools import islice, product
 from typing import Any, NamedTuple
 
+from faunadb.fql.executor.sets import IndexSet
 from faunadb.fql.planner.constraints import (
     ID,
     Between,
@@ -19,18 +21,21 @@ from faunadb.fql.planner.constraints import (
     Formula,
     Missing,
     OneOf,
+    all_of,
     intersected,
+    members_of,
 )
 from faunadb.model.collation import StringKey
 from faunadb.model.schema import (
     LEADING_TERMS_MAX,
     Bound,
+    CollectionDefinition,
     IndexDefinition,
     IndexStatus,
     IndexValue,
     Path,
 )
-from faunadb.model.values import Ref, Value
+from faunadb.model.values import Date, Ref, Time, Uuid, Value
 
 MERGED_LOOKUPS_MAX = 256  # The lookups that are open at once. More are read one after the other.
 LOOKUPS_MAX = 100_000
@@ -38,6 +43,7 @@ OPTIONS_MAX = 8  # The plans that take turns.
 BY_ID = IndexDefinition(  # It stands for reading documents by their IDs.
     0, "", (ID,), (), IndexStatus.COMPLETE, queryable=True, collation=0, unique=True
 )
+_SCALAR_TERMS = frozenset({str, int, float, bool, bytes, Time, Date, Uuid, Ref})
 _REFERENCES = Ref(0, 0), Ref(2**32 - 1, -1)  # The first and the last one in an index.
 
 
@@ -94,6 +100,11 @@ class Plan:
             self.has_patterns |= bool(one.patterns)
         self.lookup_count, self.is_mergeable = count, is_whole and count <= MERGED_LOOKUPS_MAX
 
+    @property
+    def is_own(self) -> bool:
+        """Whether it reads only index entries with values that a role takes from the caller."""
+        return self.index is BY_ID or any(map(_is_own, self.used))
+
     def lookups(self) -> Iterator[Lookup]:
         is_whole = len(self.terms) == len(self.index.terms)
         for number, one in enumerate(self.terms) if self.has_patterns else ():
@@ -149,6 +160,12 @@ class Race(NamedTuple):
         first = self.options[0]
         return first if len(self.options) == 1 and isinstance(first, Plan) else None
 
+    @property
+    def finds_one_document(self) -> bool:
+        """Whether it finds at most one, so that no rival could be much cheaper."""
+        plan = self.only_plan
+        return self is EMPTY or (plan is not None and _finds_one_document(plan))
+
 
 EMPTY = Race((Union(()),))
 
@@ -157,14 +174,28 @@ class Chooser(NamedTuple):
     """The `indexes` that can serve one read.
 
     `is_ordered` tests whether a plan yields the documents in the order that the read needs. With
-    `is_confined`, every plan must stay within a constraint that `is_own`. With `allows_whole`, an
-    ordered plan can read a whole index.
+    `is_confined`, every plan must be `is_own`. If `role` is set too, a plan may instead look up
+    exact terms, unless one is another caller's value in a field of that role. With `allows_whole`,
+    an ordered plan can read a whole index.
     """
 
     indexes: Sequence[IndexDefinition]
     is_ordered: Callable[[Plan], bool]
     is_confined: bool = False
     allows_whole: bool = False
+    role: Formula | None = None
+
+    def confine(
+        self, role: Formula, formula: Formula, given: Sequence[Constraint] = ()
+    ) -> Race | None:
+        """Return the caller's own lookups and their rivals, or None if the caller is not confined.
+
+        `formula` includes `role`. The rivals are lookups of exact terms.
+        """
+        own = self._replace(is_confined=True).choose(formula, given)
+        if own is None or own.finds_one_document or all(map(_is_own, formula.walk())):
+            return own
+        return self._replace(is_confined=True, role=role).choose(formula, given)
 
     def choose(self, formula: Formula, given: Sequence[Constraint] = ()) -> Race | None:
         """Return the ways to find the documents of `formula`, or None if no index narrows them.
@@ -179,8 +210,8 @@ class Chooser(NamedTuple):
             plan
             for index in (BY_ID, *self.indexes)
             if index.paths[0].parts in paths or (self.allows_whole and not index.terms)
-            for plan in plans_for(index, constraints)
-            if self._is_useful(plan, given)
+            for plan in map(self._permitted, plans_for(index, constraints))
+            if plan is not None and self._is_useful(plan, given)
         ]
         for plan in plans:
             if _finds_one_document(plan):
@@ -195,10 +226,18 @@ class Chooser(NamedTuple):
                 options += found[0].options if len(found) == 1 else [Union(found)]
         return Race(tuple(options)) if options else None
 
+    def _permitted(self, plan: Plan) -> Plan | None:
+        """Return `plan`, or only its terms if the caller may not bound its values, or None."""
+        if not self.is_confined or plan.is_own:
+            return plan
+        if self.role is None or not plan.terms:
+            return None
+        own = self.role.own_constraints()
+        is_foreign = any(_is_foreign(term, own) for term in plan.terms)
+        return None if is_foreign else Plan(plan.index, plan.terms)
+
     def _is_useful(self, plan: Plan, given: Sequence[Constraint]) -> bool:
         used = plan.used
-        if self.is_confined and plan.index is not BY_ID and not any(map(_is_own, used)):
-            return False
         if plan.index.text is not None and (plan.has_patterns or not self.is_ordered(plan)):
             return False
         if not used:
@@ -303,6 +342,14 @@ def names_a_term(formula: Formula, index: IndexDefinition) -> bool:
     return any(one.path.parts == path.parts for one in formula.walk() for path in index.terms)
 
 
+def has_order_of(index: IndexDefinition, plan: Plan) -> bool:
+    """Return whether calls could make the lookups of `plan`, and have the order of `index`."""
+    if plan.terms and all(None in one.members.values() for one in plan.terms):
+        return False
+    is_alike = plan.index.values == index.values and plan.index is not BY_ID
+    return is_alike and plan.is_mergeable and not plan.prefix
+
+
 def is_in_id_order(plan: Plan) -> bool:
     return len(plan.prefix) == len(plan.index.values) and plan.is_mergeable
 
@@ -319,6 +366,13 @@ def _fixing(path: Path, constraints: Sequence[Constraint]) -> list[OneOf]:
 
 def _is_own(constraint: Constraint) -> bool:
     return type(constraint) is OneOf and constraint.is_own
+
+
+def _is_foreign(term: OneOf, own: Sequence[OneOf]) -> bool:
+    """Return whether `term` is in a field of `own`, and may have a value of another caller."""
+    same = [one for one in own if one.path.parts == term.path.parts]
+    is_listed = any(term.members.keys() <= one.members.keys() for one in same)
+    return bool(same) and (bool(term.patterns) or not is_listed)
 
 
 def _suits_a_value(constraint: OneOf) -> bool:
@@ -350,3 +404,74 @@ def _by_sort_key(constraint: OneOf) -> list[Value]:
         for key, value in constraint.members.items()
     }
     return list(found.values())
+
+
+# ---------------------------------------------------------------- calls of an index
+
+
+def terms_of(
+    coll: CollectionDefinition, index: IndexDefinition, terms: Sequence[Any], role: Formula
+) -> list[OneOf]:
+    """Return the terms of a call as constraints. One is own if an own one of `role` admits it.
+
+    Computed fields are omitted, because an index that begins with one has no code unit copies.
+    """
+    own = role.own_constraints()
+    return [
+        OneOf(
+            path,
+            members_of([term]),
+            is_own=any(one.path.parts == path.parts and one.admits(term) for one in own),
+        )
+        for path, term in zip(index.terms, terms, strict=False)
+        if type(term) in _SCALAR_TERMS and path != ID
+        if path.parts[0] not in coll.computed_field_names
+    ]
+
+
+def beyond(index: IndexDefinition, formula: Formula) -> Formula:
+    """Return `formula` without the constraints that bounds on a call of `index` serve."""
+    served = [value.path for value in index.values[:1] if not value.path.mva]
+    rest = [one for one in formula.constraints if one.path not in served]
+    return Formula(tuple(rest), formula.choices)
+
+
+def choose_for_call(
+    call: IndexSet,
+    index: IndexDefinition,
+    given: Sequence[OneOf],
+    *,
+    indexes: Sequence[IndexDefinition],
+    role: Formula,
+    formula: Formula,
+) -> tuple[Race | None, bool]:
+    """Return the ways to read a call, or None for the call alone, and whether they are confined.
+
+    `given` are its `terms_of`, and `formula` comes from its filters.
+    """
+    chooser = Chooser(indexes, partial(has_order_of, index))
+    is_own, choice = any(one.is_own for one in given), None
+    if is_own:
+        choice = chooser._replace(is_confined=True, role=role).choose(formula, given)
+    elif not role.is_open:
+        choice = chooser.confine(role, all_of([role, formula]), given)
+    is_confined = is_own or choice is not None
+    if not is_confined:
+        choice = chooser.choose(formula, given)
+    if choice is None or choice.finds_one_document:
+        return choice, is_confined
+    if is_confined and not is_own and not _is_exact_lookup(call, index, role):
+        return choice, True
+    pairs = zip(index.terms, call.terms, strict=True)
+    called = Plan(index, tuple([OneOf(path, {0: term}, is_own=is_own) for path, term in pairs]))
+    return Race((called, *choice.options)), is_confined
+
+
+def _is_exact_lookup(call: IndexSet, index: IndexDefinition, role: Formula) -> bool:
+    """Return whether a call has terms, none in a field of `role`, and no bounds on its values.
+
+    With `backing`, the bounds are the planner's, and `ByIndex` reads the index without them.
+    """
+    has_range = index.values and (call.lower or call.upper) and call.backing is None
+    is_foreign = names_a_term(Formula(tuple(role.own_constraints())), index)
+    return bool(index.terms) and not has_range and not is_foreign

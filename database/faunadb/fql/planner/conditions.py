@@ -24,6 +24,7 @@ from faunadb.fql.syntax.simple import (
     FieldPath,
     Junction,
     MethodCall,
+    Not,
     Opaque,
     Operation,
     Term,
@@ -133,6 +134,8 @@ class _Scope:
             case Junction("&&" | "||" as operator, operands):
                 parts = tuple(map(self.condition, operands[: PARTS_MAX + 1]))
                 return AllOf(parts) if operator == "&&" else AnyOf(parts)
+            case Not(Operation("!=", left, right)):
+                term = Operation("==", left, right)
             case Opaque(nodes.If(test, then, otherwise)):
                 return self._branches(test, then, otherwise)
             case Opaque(nodes.Block((*lets, last))) if not isinstance(last, nodes.Let):

@@ -86,6 +86,10 @@ class Formula(msgspec.Struct, frozen=True, eq=False):
             for one in alternatives:
                 yield from one.walk()
 
+    def own_constraints(self) -> list[OneOf]:
+        """Return the constraints at any depth that are specific to the caller."""
+        return [one for one in self.walk() if type(one) is OneOf and one.is_own]
+
     def admits(self, document: Document) -> bool:
         """Return whether a version satisfies the formula, or could if it is irregular."""
         return all(_admits(one, document) for one in self.constraints) and all(

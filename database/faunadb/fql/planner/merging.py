@@ -7,7 +7,7 @@ such entries is sorted in memory.
 """
 
 import heapq
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from itertools import groupby, islice
 from typing import Any, NamedTuple
 
@@ -23,6 +23,8 @@ from faunadb.model.collation import COLLATED_CHARS_MAX, StringKey, string_key
 from faunadb.model.values import Date, Time, TransactionTime, Value
 
 RUN_MAX = 4_000  # After a longer run in a call of an index, the ordinary sort takes over.
+# A sort key between that of null and those of all other stored values. It starts a descending read.
+BELOW_NULL = (17,)
 _ORDERED_ALIKE = frozenset({int, float, Time, Date, bool, type(None)})
 _BEFORE_STRINGS = frozenset({int, float, bytes})
 _Row = tuple[tuple[Any, ...], Doc, Any]  # The sort keys, the document and its source position.
@@ -119,30 +121,50 @@ class _RunTooLong(Exception):
 
 
 class Merge:
-    """One read of a set that is sorted by `orderings`, which have the time `at`."""
+    """One read of `parts`, sorted by `orderings`, which have the time `at`."""
 
     def __init__(
-        self, rt: Runtime, order: Sequence[Ordering], orderings: Orderings, at: int | None
+        self,
+        rt: Runtime,
+        order: Sequence[Ordering],
+        orderings: Orderings,
+        at: int | None,
+        parts: Sequence[Part],
     ) -> None:
         self._rt, self._keys, self._at = rt, SortKeys(rt, order, is_written=False), at
-        self._count = len(order)
+        self._count, self._parts, self._descending = len(order), parts, order[0].descending
         self._collated = [(n, orderings[n][0]) for n, one in enumerate(order) if one.is_collated]
 
-    def elements(self, parts: Sequence[Part], after: Any) -> SortedPrefix:
-        merged = [self._rows(part) for part in parts]
-        rows = merged[0] if len(merged) == 1 else iter(heapq.merge(*merged, key=self._directed))
+    def first_value(self, function: Any, scan: Callable[[], Any]) -> Any:
+        """Return the first result of the sort's `function` except null. `scan` is the fallback."""
+        try:
+            for _, doc, _ in self._merged():
+                value = call_set_callback(self._rt, function, (doc,), self._at)
+                if value is not None or not self._descending:
+                    return value
+        except _RunTooLong:
+            return scan()
+        return None
+
+    def elements(self, after: Any, mapper: Any) -> SortedPrefix:
+        """Yield the documents after a position, or the results of `mapper` if it is not None."""
+        rt, rows = self._rt, self._merged()
         try:
             if after is not None and not self._skip_to(rows, after):
                 return False, after
             for offset, (keys, doc, position) in enumerate(rows, after[0] + 1 if after else 1):
                 for number, function in self._collated:
                     if keys[number][0] != 1:  # The field is not a string, so this may fail.
-                        call_set_callback(self._rt, function, (doc,), self._at)
+                        call_set_callback(rt, function, (doc,), self._at)
                 after = [offset, keys, position]
-                yield doc, after
+                yield call_set_callback(rt, mapper, (doc,), self._at) if mapper else doc, after
         except _RunTooLong:
             return False, after
         return True, after
+
+    def _merged(self) -> Iterator[_Row]:
+        merged = [self._rows(part) for part in self._parts]
+        return merged[0] if len(merged) == 1 else iter(heapq.merge(*merged, key=self._directed))
 
     def _skip_to(self, rows: Iterator[_Row], after: Any) -> bool:
         """Consume the rows up to the one at `after`. Return False if it is no longer there."""

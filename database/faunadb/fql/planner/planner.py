@@ -4,8 +4,9 @@ A filter narrows a read only if its function would see each document as the inde
 time and with the same privileges. The read predicates of the caller's roles narrow it too.
 
 A caller is confined if indexes find its documents by values that a role takes from the caller, such
-as its identity. Its reads then use only those lookups, even if it calls another index, so that
-their cost does not depend on other documents. See safety rule 31 in `docs/internals/safety.md`.
+as its identity. Its reads then use those lookups, even if it calls another index. Only a lookup of
+exact terms may take turns with them, because the cost of a range or a search would let the caller
+spell out hidden values. See safety rule 31 in `docs/internals/safety.md`.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -27,7 +28,7 @@ from faunadb.fql.executor.sets import (
     WhereSet,
     read_time,
 )
-from faunadb.fql.executor.sorting import as_tuples
+from faunadb.fql.executor.sorting import BY_VALUE, as_tuples
 from faunadb.fql.planner import totals
 from faunadb.fql.planner.advice import field_list, missing_index
 from faunadb.fql.planner.candidates import (
@@ -47,23 +48,24 @@ from faunadb.fql.planner.choice import (
     Ordering,
     Plan,
     Race,
+    beyond,
+    choose_for_call,
     direction,
     is_in_id_order,
     names_a_term,
+    terms_of,
     with_values,
 )
 from faunadb.fql.planner.constraints import (
     EVERYTHING,
-    ID,
     Constraint,
     Formula,
     OneOf,
     all_of,
     as_own,
-    members_of,
 )
 from faunadb.fql.planner.fields import Fields
-from faunadb.fql.planner.merging import IndexRead, Merge, Part, SortKeys, seek_value
+from faunadb.fql.planner.merging import BELOW_NULL, IndexRead, Merge, Part, SortKeys, seek_value
 from faunadb.fql.planner.operands import filter_formula, role_formula
 from faunadb.fql.planner.reading import ByIndex, ByScore, BySortKey, Source
 from faunadb.fql.runtime.authorization import read_grant
@@ -78,13 +80,11 @@ from faunadb.fql.runtime.state import (
 )
 from faunadb.fql.syntax.simple import FieldPath, MethodCall
 from faunadb.model.schema import Bound, IndexDefinition, Path, are_all_null
-from faunadb.model.values import Date, Ref, Time, Uuid
 
 FILTERS_MAX = 8  # The consecutive calls of `where` that are planned together.
 PLANS_KEPT_MAX = 16
 VALUES_ON_LOOP_MAX = 50_000  # A choice may visit each value for every index and alternative.
 Base = AllSet | IndexSet | SearchSet
-_SCALAR_TERMS = frozenset({str, int, float, bool, bytes, Time, Date, Uuid, Ref})
 
 
 class IndexPlanner(Planner):
@@ -114,8 +114,22 @@ class IndexPlanner(Planner):
 
     def sorted(self, rt: Runtime, source: SetValue, after: Any) -> SortedPrefix:
         assert isinstance(source, OrderSet)
+        (key, descending), *others = source.orderings or BY_VALUE
+        inner, mapper = source.source, None
+        if key is None and not others and type(inner) is MapSet:  # As in `map(.a).order()`.
+            mapper = inner.function
+            source = OrderSet(inner.source, ((mapper, descending),), inner.at, source.size)
+        start = () if after is None else as_tuples(after[1])
+        if (merge := self._merge(rt, source, "order", start, after and after[2])) is None:
+            return False, after
+        return (yield from merge.elements(after, mapper))
+
+    def _merge(
+        self, rt: Runtime, source: OrderSet, method: str, start: tuple[Any, ...], start_id: Any
+    ) -> Merge | None:
+        """Return the read of `source` from indexes for `method`, or None. See `in_order`."""
         order, logged = _order_of(source), len(rt.log)
-        parts = self._ordered_parts(rt, source, order, after) if order else None
+        parts = self._ordered_parts(rt, source, order, start, start_id) if order else None
         if parts is None:
             del rt.log[logged:]  # The sort calls the functions of `flatMap` again.
             if rt.hints is not None and not order and isinstance(source.source, AllSet):
@@ -125,12 +139,26 @@ class IndexPlanner(Planner):
                     "it is not sorted by a field",
                     [source.orderings[0][0]] if source.orderings else [],
                 )
-            return False, after
+            return None
         if rt.hints is not None:
-            rt.hints.on_index_chosen(rt, ("order",), source.orderings[0][0].code.site)
+            rt.hints.on_index_chosen(rt, (method,), source.orderings[0][0].code.site)
         if len(parts) > 1:
             rt.report("merge", function=source.orderings[0][0])
-        return (yield from Merge(rt, order, source.orderings, source.at).elements(parts, after))
+        return Merge(rt, order, source.orderings, source.at, parts)
+
+    def _extreme(
+        self, rt: Runtime, source: SetValue, report: Report, scan: Callable[[], Any]
+    ) -> Any:
+        """Return the result of `min` or `max`, which is the first value in an order except null."""
+        inner, report = _with_selector(source, report)
+        (function,), is_max = report.functions, report.method == "max"
+        ordered = OrderSet(inner, ((function, is_max),), report.at, inner.size)
+        merge = self._merge(rt, ordered, report.method, (BELOW_NULL,) * is_max, None)
+        if merge is None:
+            return scan()
+        if rt.hints is not None:
+            rt.hints.on_totals_chosen(rt, source, report.method)
+        return merge.first_value(function, scan)
 
     def distinct_values(self, rt: Runtime, source: SetValue) -> list[Any] | None:
         if type(source) is not MapSet or (selection := self._selection(rt, source.source)) is None:
@@ -142,6 +170,8 @@ class IndexPlanner(Planner):
     def aggregated(
         self, rt: Runtime, source: SetValue, report: Report, scan: Callable[[], Any]
     ) -> Any:
+        if report.method in ("min", "max"):
+            return self._extreme(rt, source, report, scan)
         base: Any = source
         while type(base) is WhereSet or type(base) is MapSet:
             base = base.source
@@ -168,24 +198,27 @@ class IndexPlanner(Planner):
     def _question(
         self, rt: Runtime, source: SetValue, report: Report
     ) -> "tuple[_Selection, totals.Question] | None":
-        if report.functions == [None] and type(source) is MapSet:  # As in `map(.a).sum()`.
-            aggregates = [(report.method, report.method, source.function)]
-            source, report = source.source, report._replace(aggregates=aggregates, at=source.at)
+        source, report = _with_selector(source, report)
         selection = self._selection(rt, source)
         if selection is None or (question := selection.question(report)) is None:
             return None
         return selection, question
 
     def _ordered_parts(
-        self, rt: Runtime, source: OrderSet, order: Sequence[Ordering], after: Any
+        self,
+        rt: Runtime,
+        source: OrderSet,
+        order: Sequence[Ordering],
+        start: tuple[Any, ...],
+        start_id: Any,
     ) -> list[Part] | None:
         """Return the reads to merge, or None if there are many or one has no index in `order`."""
         parts, count = [], 0
-        start = () if after is None else as_tuples(after[1])
         for inner, outer in _concatenated(rt, source.source, ()):
             selection = self._selection(rt, inner)
-            start_id = after[2] if after is not None and not outer else None
-            found = selection and selection.in_order(source, order, start, start_id)
+            found = selection and selection.in_order(
+                source, order, start, None if outer else start_id
+            )
             if not found or (count := count + found[1]) > MERGED_LOOKUPS_MAX:
                 return None
             parts.append(found[0]._replace(outer=outer))
@@ -215,6 +248,14 @@ class IndexPlanner(Planner):
                 self._roles.clear()
             found = self._roles[key] = role_formula(rt, grant, fields)
         return found
+
+
+def _with_selector(source: SetValue, report: Report) -> tuple[SetValue, Report]:
+    """Return a report such as `map(.a).sum()` as `sum(.a)`, and any other unchanged."""
+    if report.functions != [None] or type(source) is not MapSet:
+        return source, report
+    aggregates = [(report.method, report.method, source.function)]
+    return source.source, report._replace(aggregates=aggregates, at=source.at)
 
 
 def _order_of(source: OrderSet) -> list[Ordering]:
@@ -304,7 +345,11 @@ class _Selection:
             self._report_filters(f"`where` filters the results of the index {index.name}")
         if isinstance(base, SearchSet):
             return self._instead_of_search(base, index)
-        return self._narrowed(base, index) if self._filters else self._instead_of_call(base, index)
+        if not self._filters:
+            return self._instead_of_call(base, index, Source(base, self._fields, EVERYTHING))
+        source = self._source()
+        narrowed = self._narrowed(base, index, source.formula)
+        return narrowed or self._instead_of_call(base, index, source)
 
     def _instead_of_scan(self, scan: AllSet, *, is_unordered: bool) -> SetValue | None:
         if scan.lower is not None and scan.lower == scan.upper:
@@ -325,6 +370,7 @@ class _Selection:
                 return self._filtered(replace(scan, lower=doc_id, upper=doc_id))
         sets = index_sets(scan, plan) if is_free else None
         is_ordered = sets is not None and plan is not None and is_in_id_order(plan)
+        source = self._confined(source) if is_confined else source
         found = Candidates(source, scan, choice, not is_confined, sets, is_ordered, is_unordered)
         if sets is None or plan is None:
             return self._filtered(found)
@@ -332,33 +378,50 @@ class _Selection:
         is_exact = (is_ordered or found.is_unordered) and _is_exact(plan, source.formula)
         return found if is_exact else self._filtered(found)
 
-    def _narrowed(self, call: IndexSet, index: IndexDefinition) -> SetValue | None:
+    def _narrowed(
+        self, call: IndexSet, index: IndexDefinition, formula: Formula
+    ) -> SetValue | None:
         """Return the filters on a range of the index that is called."""
         if not index.values or call.lower or call.upper:
             return None
-        plan = with_values(index, (), self._source().formula.constraints, 1)
+        plan = with_values(index, (), formula.constraints, 1)
         if plan.has_string_range:
             plan = Plan(index, (), plan.prefix)
         if not plan.used or plan.has_patterns:
             return None
         lookup = next(plan.in_values(call.terms))
+        call = self._for_bounds(call, index)
         return self._filtered(replace(call, lower=lookup.lower, upper=lookup.upper))
 
-    def _instead_of_call(self, call: IndexSet, index: IndexDefinition) -> SetValue | None:
-        """Return the entries of a call from the documents of a confined caller, or None."""
-        role = self._role(self._rt, self._fields)
-        if role.is_open or are_all_null(call.terms) or not index.is_complete_at(self._ts()):
+    def _for_bounds(self, call: IndexSet, index: IndexDefinition | None) -> IndexSet:
+        """Return `call` in a form that remains an exact lookup when the planner adds bounds."""
+        is_needed = not (self._fields.is_free or call.lower or call.upper)
+        return replace(call, backing=index) if is_needed else call
+
+    def _instead_of_call(
+        self, call: IndexSet, index: IndexDefinition, source: Source
+    ) -> SetValue | None:
+        """Return the entries of a call with the help of other indexes, or None."""
+        rt, fields, formula = self._rt, self._fields, beyond(index, source.formula)
+        if fields.is_free and (formula.is_open or call.backing):
             return None
-        given = _terms_of(self._fields, index, call.terms, role)
-        if any(one.is_own for one in given):
+        if are_all_null(call.terms) or not index.is_complete_at(self._ts()):
             return None
-        choice = Chooser(self._indexes(), is_in_id_order, is_confined=True).choose(role, given)
+        role = self._role(rt, fields)
+        given = terms_of(fields.coll, index, call.terms, role)
+        is_own = any(one.is_own for one in given)
+        if formula.is_open and (is_own or role.is_open):
+            return None
+        choice, is_confined = choose_for_call(
+            call, index, given, indexes=self._indexes_for(role, formula), role=role, formula=formula
+        )
         if choice is None:
             return None
-        source = self._source()
-        if choice is not EMPTY and self._rt.hints is not None:
+        if is_confined and not is_own and choice is not EMPTY and rt.hints is not None:
             self._suggest(role, given, index.values, [])
-        return Planned(partial(ByIndex, self._rt, source), choice, with_base=False)
+        start = partial(ByIndex, rt, self._confined(source) if is_confined else source)
+        in_blocks = call if fields.is_free and not choice.finds_one_document else None
+        return self._filtered(Planned(start, choice, with_base=False, in_blocks=in_blocks))
 
     def _instead_of_search(self, search: SearchSet, index: IndexDefinition) -> SetValue | None:
         if not index.is_complete_at(self._ts()) or are_all_null(search.terms or ()):
@@ -366,7 +429,7 @@ class _Selection:
         source, role = self._source(), self._role(self._rt, self._fields)
         if names_a_term(role, index):
             role = as_own(role)  # A prefix search would spell out the words of hidden documents.
-        given = _terms_of(self._fields, index, search.terms or (), role)
+        given = terms_of(self._fields.coll, index, search.terms or (), role)
         indexes = [index, *self._indexes()] if search.terms is None else self._indexes()
         chooser = Chooser(
             indexes, lambda plan: plan.index is index and plan.is_mergeable, is_confined=True
@@ -405,11 +468,13 @@ class _Selection:
             index = base.definition(rt)
             if (backward := None if index is None else direction(index.values, order)) is None:
                 return None
-            return self._index_part(replace(base, backward=backward), order, start, None), 1
+            call = replace(self._for_bounds(base, index) if start else base, backward=backward)
+            return self._index_part(call, order, start, None), 1
         if base.lower is not None or base.upper is not None:
             return None
         source, columns = self._source(), OrderColumns(order)
-        choice, _ = self._choose(source, columns.is_ordered, allows_whole=True)
+        choice, is_confined = self._choose(source, columns.is_ordered, allows_whole=True)
+        source = self._confined(source) if is_confined else source
         plans = [] if choice is None else [*filter(columns.is_ordered, choice.plans())]
         if choice is None or not plans:
             only = choice and choice.only_plan
@@ -452,9 +517,13 @@ class _Selection:
         keys = SortKeys(self._rt, order, is_written=self._fields.is_written)
         value = seek_value(start[0], order[0], by_code_unit=False) if start else ()
         first = lookup.upper if lookup.backward else lookup.lower
+        prefix, bound = first.values[:column] if first else (), None
         # The range of a plan may widen, because the filters also apply it. That of a call may not.
         if value and not keys.is_late(value[0]) and (first is None or column is not None):
-            bound = Bound((*(first.values[:column] if first else ()), *value))
+            bound = Bound((*prefix, *value))
+        elif start == (BELOW_NULL,) and (first is None or len(first.values) == column):
+            bound = Bound((*prefix, None), exclusive=True)
+        if bound is not None:
             lookup = (
                 replace(lookup, upper=bound) if lookup.backward else replace(lookup, lower=bound)
             )
@@ -530,18 +599,26 @@ class _Selection:
         role, formula = self._role(self._rt, self._fields), source.formula
         if role.is_open and formula.is_open and not allows_whole:
             return None, False
-        chooser = Chooser(self._indexes(), is_ordered, allows_whole=allows_whole)
+        chooser = Chooser(self._indexes_for(role, formula), is_ordered, allows_whole=allows_whole)
+        if not role.is_open:
+            formula = all_of([role, formula])
+            if (choice := chooser.confine(role, formula)) is not None:
+                return choice, True
+        return chooser.choose(formula), False
+
+    def _confined(self, source: Source) -> Source:
+        return source._replace(confinement=self._role(self._rt, self._fields))
+
+    def _indexes_for(self, role: Formula, formula: Formula) -> list[IndexDefinition]:
+        """Return `_indexes`, and charge for choosing among them for these formulas."""
+        indexes = self._indexes()
         if formula.choices or role.choices:
             constraints = [*formula.walk(), *role.walk()]
-            self._rt.charge(pairs := len(chooser.indexes) * len(constraints))
+            self._rt.charge(pairs := len(indexes) * len(constraints))
             values = sum([len(one.members) for one in constraints if type(one) is OneOf])
             if pairs * values > VALUES_ON_LOOP_MAX:
                 self._rt.require_worker()
-        if not role.is_open:
-            formula = all_of([role, formula])
-            if (choice := chooser._replace(is_confined=True).choose(formula)) is not None:
-                return choice, True
-        return chooser.choose(formula), False
+        return indexes
 
     def _indexes(self) -> list[IndexDefinition]:
         """Return the indexes without text that are complete at the time of the read."""
@@ -659,23 +736,3 @@ def _is_exact(plan: Plan | None, formula: Formula) -> bool:
     pairs = zip(plan.terms, plan.index.terms, strict=False)
     is_same_path = all(one.path == path for one, path in pairs)
     return is_same_path and all(one in plan.terms for one in formula.constraints)
-
-
-def _terms_of(
-    fields: Fields, index: IndexDefinition, terms: Sequence[Any], role: Formula
-) -> list[OneOf]:
-    """Return the terms of a call as constraints. One is own if an own one of `role` admits it.
-
-    Computed fields are omitted, because an index that begins with one has no code unit copies.
-    """
-    own = [one for one in role.walk() if type(one) is OneOf and one.is_own]
-    return [
-        OneOf(
-            path,
-            members_of([term]),
-            is_own=any(one.path.parts == path.parts and one.admits(term) for one in own),
-        )
-        for path, term in zip(index.terms, terms, strict=False)
-        if type(term) in _SCALAR_TERMS and path != ID
-        if path.parts[0] not in fields.coll.computed_field_names
-    ]

@@ -9,9 +9,10 @@ found them, and its plans name only the preferred lookups. Its response then rev
 """
 
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
+from dataclasses import replace
 from functools import partial
-from itertools import groupby, takewhile
-from operator import length_hint
+from itertools import chain, groupby, repeat, takewhile
+from operator import is_, length_hint
 from typing import Any, NamedTuple
 
 from faunadb.fql.executor.scans import INDEX_ROW_STEPS, CollectionScan, IndexScan, uncovered_scan
@@ -27,11 +28,12 @@ from faunadb.fql.planner.choice import (
     Union,
     begins_with_string,
     direction,
+    has_order_of,
     is_in_id_order,
 )
 from faunadb.fql.planner.constraints import Formula, Missing, stored_value
 from faunadb.fql.planner.fields import Fields
-from faunadb.fql.planner.merging import SortKeys, seek_value
+from faunadb.fql.planner.merging import BELOW_NULL, SortKeys, seek_value
 from faunadb.fql.planner.racing import WON, Descending, Entry, Steps, in_order, race, union
 from faunadb.fql.runtime.authorization import counts_reads, may_read
 from faunadb.fql.runtime.budget import ROW_STEPS, STEP_BYTES
@@ -51,11 +53,15 @@ Ids = Callable[[], Iterator[int | None]]  # Starts to read IDs. None is a lookup
 
 
 class Source(NamedTuple):
-    """The documents of `base` that `formula`, which comes from its filters, admits."""
+    """The documents of `base` that `formula`, which comes from its filters, admits.
+
+    `confinement` is the formula of the reader's roles if the reader is confined.
+    """
 
     base: AllSet | IndexSet | SearchSet
     fields: Fields
     formula: Formula
+    confinement: Formula | None = None
 
 
 class Pace(NamedTuple):
@@ -99,6 +105,7 @@ class Reading:
         self._is_counted = rt.run_as(source.fields.reader, counts_reads, rt)
         self._is_hidden = not (source.fields.is_free or rt.exact_stats)
         self._yielded: set[int] = set()
+        self._has_rivals = False
 
     def elements(self, choice: Race, *, with_base: bool) -> Elements:
         """Yield the readable documents and their positions. The base can take part in the race."""
@@ -114,6 +121,7 @@ class Reading:
 
     def entries(self, choice: Race, *, with_base: bool) -> Iterator[Entry]:
         """Yield the entries of the race once each, without reading their documents."""
+        self._has_rivals = len(choice.options) > 1
         options, last = self._options(choice), None
         may_sort = self.skips_yielded and not all(map(self.is_ordered, choice.plans()))
         for step in self._with_base(options) if with_base else race(options):
@@ -144,6 +152,7 @@ class Reading:
         ordered = [one for one in choice.options if isinstance(one, Plan) and self.is_ordered(one)]
         others = [one for one in choice.options if one not in ordered]
         has_rival = any(plan.used and not plan.has_patterns for plan in ordered)
+        has_rival |= self._source.confinement is not None and self._has_rivals
         shared = ENTRIES_PER_TURN - has_rival  # An ordered rival reads one entry in each turn.
         per_turn = max(shared / max(1, len(others)), ENTRIES_PER_TURN_MIN)
         pace = Pace(per_turn if has_rival else FIRST_ENTRIES, per_turn)
@@ -159,6 +168,9 @@ class Reading:
         reads = [self._stream(option, one) for one in lookups if not one.is_partial]
         if rest := [one for one in lookups if one.is_partial]:
             reads.append(self._sorted(partial(self._ids, option, rest.copy), pace))
+        if self._has_rivals and not self._fields.is_free:
+            # A merge opens a lookup for each membership at once, so its rivals get turns first.
+            return chain(repeat(None, (len(reads) - 1) // 2), union(reads))
         return union(reads)
 
     def _sorted(self, read: Ids, pace: Pace) -> Steps:
@@ -246,7 +258,12 @@ class Reading:
         )
 
     def _version(self, doc: Doc) -> Document | None:
-        return lookup_at(self._rt, doc, self._fields.at)
+        """Return the version of `doc`, or None if it is missing or belongs to another caller.
+
+        The work for another caller's document must not depend on the conditions of the query.
+        """
+        document, role = lookup_at(self._rt, doc, self._fields.at), self._source.confinement
+        return document if document is None or role is None or role.admits(document) else None
 
     def _accepts(self, doc: Doc) -> bool:
         rt, fields, formula = self._rt, self._fields, self._source.formula
@@ -377,8 +394,12 @@ class BySortKey(Reading):
         )
         if self._start and column == len(plan.prefix):
             value = seek_value(self._start[0], order[0], by_code_unit=by_code_unit)
+            bound = None
             if value and not self._keys.is_late(value[0]):
                 bound = Bound((*lookup.prefix, *value))  # This may widen a range.
+            elif self._start[0] is BELOW_NULL and plan.range is None:
+                bound = Bound((*lookup.prefix, None), exclusive=True)
+            if bound is not None:
                 lookup = lookup._replace(upper=bound) if backward else lookup._replace(lower=bound)
         scan, columns = self._scan_of(plan, lookup), slice(column, column + len(order))
 
@@ -410,7 +431,10 @@ class BySortKey(Reading):
 
 
 class ByIndex(Reading):
-    """The order of a call of an index, whose entries are computed from the documents."""
+    """The order of a call of an index.
+
+    The document of an entry in another index shows whether the call has it too.
+    """
 
     def __init__(self, rt: Runtime, source: Source, after: Any) -> None:
         super().__init__(rt, source)
@@ -418,17 +442,42 @@ class ByIndex(Reading):
         assert isinstance(base, IndexSet)
         index = base.definition(rt)
         assert index is not None
-        self._base, self._bounds = base, base.bounds_after(after)
-        self._entries_of = self._probe(index, base.terms).entries_of
+        self._base, self._index, self._called = base, index, self._probe(index, base.terms)
+        self._bounds = self._shared_bounds = base.bounds_after(after)
+        if source.confinement is not None and index.values:
+            self._shared_bounds = replace(base, lower=None, upper=None).bounds_after(after)
+        self._proven: Doc | None = None  # The last document that the call itself has found.
 
-    def is_ordered(self, plan: Plan) -> bool:  # noqa: ARG002 - it overrides a method
-        return False
+    def is_ordered(self, plan: Plan) -> bool:
+        return has_order_of(self._index, plan)
+
+    def _stream(self, plan: Plan, lookup: Lookup) -> Steps:
+        rt, fields, base = self._rt, self._fields, self._base
+        lower, upper = bounds = self._bounds if plan.is_own else self._shared_bounds
+        is_call = plan.index is self._index and all(map(is_, lookup.terms, base.terms))
+        is_call = is_call and bounds == self._bounds
+        scan = self._scan_of(plan, lookup) if is_call else None
+        rt.charge(LOOKUP_STEPS + sum(map(length_hint, lookup.terms)) // STEP_BYTES)
+        rows = rt.view.index_rows(
+            plan.index, fields.coll.id, lookup.terms, lower=lower, upper=upper,
+            reverse=base.backward, at=fields.at, charge=partial(rt.charge, ROW_STEPS),
+        )  # fmt: skip
+        for doc_id, values in self._counted(plan.index, iter(rows)):
+            doc = self._doc(doc_id, scan, None, values)
+            self._proven = doc if is_call else self._proven
+            yield self._entry(self._called.sort_key(values, doc_id), doc, values)
+
+    def _accepts(self, doc: Doc) -> bool:
+        return (doc is self._proven or any(self._locate(doc))) and super()._accepts(doc)
+
+    def _entry(self, key: bytes, doc: Doc, values: list[Value]) -> Entry:
+        return Descending(key) if self._base.backward else key, doc, [values, doc.id]
 
     def _locate(self, doc: Doc) -> Iterator[Entry]:
         self._rt.charge(KEY_STEPS)
         if (document := self._version(doc)) is not None:
-            for key, values in self._entries_of(document, self._base.terms, *self._bounds):
-                yield Descending(key) if self._base.backward else key, doc, [values, doc.id]
+            for key, values in self._called.entries_of(document, self._base.terms, *self._bounds):
+                yield self._entry(key, doc, values)
 
 
 class ByScore(Reading):

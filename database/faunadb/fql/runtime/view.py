@@ -185,6 +185,10 @@ class IndexProbe(Protocol):
         """
         ...
 
+    def sort_key(self, values: Sequence[Value], document_id: int) -> bytes:
+        """Return the key by which an entry sorts among those with the same terms."""
+        ...
+
     def entries_of(
         self, document: Document, terms: Sequence[Value], lower: Bound | None, upper: Bound | None
     ) -> list[tuple[bytes, list[Value]]]:

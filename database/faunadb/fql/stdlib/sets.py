@@ -9,6 +9,7 @@ Note: a derived set inherits the page size of its source, except for the result 
 
 from dataclasses import replace
 from functools import partial
+from itertools import chain
 from typing import Any
 
 from faunadb.errors import QueryError
@@ -43,6 +44,7 @@ from faunadb.fql.executor.sets import (
     read_all,
     reversed_set,
 )
+from faunadb.fql.planner.rewrites import filtering_first, has_match, last_match
 from faunadb.fql.runtime.authorization import past_of
 from faunadb.fql.runtime.calls import call_value, predicate_result, set_predicate_holds
 from faunadb.fql.runtime.comparison import structurally_equal
@@ -285,7 +287,7 @@ def to_array(rt: Runtime, this: SetValue) -> list[Any]:
 
     Book.all().map(.title).toArray() // => ["Emma", "Hamlet", "Ulysses"]
     """
-    return read_all(rt, this)
+    return filtering_first(rt, this, partial(read_all, rt))
 
 
 @method("Set#", "toString", "() => String")
@@ -303,7 +305,7 @@ def first(rt: Runtime, this: SetValue) -> Any:
 
     Book.all().order(.price).first()?.title // => "Hamlet"
     """
-    return next(iterate(rt, head(this, 1)), None)
+    return filtering_first(rt, this, lambda source: next(iterate(rt, head(source, 1)), None))
 
 
 @method("Set#", "last", "() => A | Null", effect=READ)
@@ -312,7 +314,7 @@ def last(rt: Runtime, this: SetValue) -> Any:
 
     Book.all().last()?.title // => "Ulysses"
     """
-    return next(iterate(rt, head(reversed_set(rt, this), 1)), None)
+    return first(rt, reversed_set(rt, this))
 
 
 @method("Set#", "isEmpty", "() => Boolean", effect=READ)
@@ -321,7 +323,7 @@ def is_empty(rt: Runtime, this: SetValue) -> bool:
 
     Book.where(.genre == "poetry").isEmpty() // => true
     """
-    return next(head(this, 1).elements(rt, None), None) is None
+    return filtering_first(rt, this, lambda source: not any(head(source, 1).elements(rt, None)))
 
 
 @method("Set#", "nonEmpty", "() => Boolean", effect=READ)
@@ -339,7 +341,8 @@ def count(rt: Runtime, this: SetValue) -> int:
 
     Book.where(.genre == "novel").count() // => 2
     """
-    found: int = rt.planner.aggregated(rt, this, Report("count"), partial(this.count, rt))
+    scan = partial(filtering_first, rt, this, lambda source: source.count(rt))
+    found: int = rt.planner.aggregated(rt, this, Report("count"), scan)
     return found
 
 
@@ -358,7 +361,7 @@ def first_where(rt: Runtime, this: SetValue, predicate: Any) -> Any:
 
     Book.all().firstWhere(.genre == "novel")?.title // => "Emma"
     """
-    return next(iterate(rt, WhereSet(this, predicate, rt.explicit_at, this.size)), None)
+    return first(rt, where(rt, this, predicate))
 
 
 @method("Set#", "lastWhere", "(predicate/pred: (A => Boolean | Null)) => A | Null", effect=READ)
@@ -367,10 +370,16 @@ def last_where(rt: Runtime, this: SetValue, predicate: Any) -> Any:
 
     Book.all().lastWhere(.price < 10)?.title // => "Hamlet"
     """
-    for item in reversed(read_all(rt, this)):
-        if set_predicate_holds(rt, predicate, item, rt.explicit_at):
-            return item
-    return None
+
+    def scan() -> Any:
+        for item in reversed(read_all(rt, this)):
+            if set_predicate_holds(rt, predicate, item, rt.explicit_at):
+                return item
+            if rt.hints is not None:
+                rt.hints.on_rejection(predicate)
+        return None
+
+    return last_match(rt, this, predicate, scan)
 
 
 @method("Set#", "any", "(predicate: (A => Boolean | Null)) => Boolean", effect=READ)
@@ -379,11 +388,16 @@ def any_(rt: Runtime, this: SetValue, predicate: Any) -> bool:
 
     Book.all().any(.price > 10) // => true
     """
-    return any(
-        predicate_result(call_value(rt, predicate, (item,)))
-        for items in pages(rt, this, 256)
-        for item in items
-    )
+
+    def scan() -> bool:
+        for item in chain.from_iterable(pages(rt, this, 256)):
+            if predicate_result(call_value(rt, predicate, (item,))):
+                return True
+            if rt.hints is not None:
+                rt.hints.on_rejection(predicate)
+        return False
+
+    return has_match(rt, this, predicate, scan)
 
 
 @method("Set#", "every", "(predicate: (A => Boolean | Null)) => Boolean", effect=READ)

@@ -12,6 +12,7 @@ as unique constraints and functions that return hidden data by design.
 """
 
 import random
+import re
 from contextlib import ExitStack
 from typing import Any
 
@@ -224,6 +225,7 @@ class Scenario:
             f"{name}.where(d => log(d.id) == null && d.n == {n} && d.group == 'other')",
             f"{name}.where(d => log(d.id) == null && d.group == 'other').order(.n)",
             f"{name}.where(.link == null)", f"{name}.where(.n == {n} || .group == 'fixed')",
+            f"{name}.byGroup('other').where(.n > {n})", f"{name}.byN({n}).where(.group == 'other')",
             f"{name}.within({n}, 'red')", f"{name}.within('blue').where(.n == {n})",
             f"[0, {self._reference()}].toSet()", f"(at ({self._time()}) {{ {name}.all() }})",
             rng.choice(("Key.all()", "Token.byDocument(U(2))", "Role.all()", "lazy()")),
@@ -249,7 +251,7 @@ class Scenario:
             "collect(v).length", "invoke(s => s.count(), v)", "lower({ toLowerCase: v.count })",
             f"Set.paginate({cursor}!)", f"more({cursor}!)", f"moreText({cursor}!)",
             f"invoke(Set.paginate, {cursor}!)", "refuse(v)", "[A.create({ n: 1 })?.n, v]",
-            "v.sum(.n)", "[plan(), v.min(.text)]",
+            "v.sum(.n)", "v.max(.n)", "v.any(.n == 1)", "[plan(), v.min(.text)]",
         ))  # fmt: skip
 
     def query(self) -> str:
@@ -335,11 +337,39 @@ def test_hidden_documents_do_not_affect_responses_for_more_seeds(seed: int) -> N
 def test_work_of_a_confined_caller_does_not_depend_on_others(role: str, others: int) -> None:
     (few, secret), (many, _) = tenants.database(role, 0), tenants.database(role, others)
 
-    for text in tenants.QUERIES:
+    fields = re.findall(r"\.(\w+)", " ".join(tenants.ROLES[role]).replace(".status !=", ""))
+    foreign = [text for text, field in tenants.EXACT_LOOKUPS.items() if field in fields]
+
+    for text in tenants.EXACT_LOOKUPS:
+        assert few.query(text, secret, explain=True) == many.query(text, secret, explain=True)
+    for text in (*tenants.QUERIES, *foreign):
         for options in ({"hints": False}, {"explain": True}):
             alone, among_many = (measure(store, text, secret, **options) for store in (few, many))
             assert 200 == alone.response["status"], (text, alone.response)
             assert alone == among_many, text
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        "Note.where(.status == 'secret' && .rank > guess)",
+        "Note.where(.status == 'secret' && .rank == guess + 1)",
+        "Note.where(.status == 'secret' && .rank > guess).order(.rank)",
+        "Note.where(.email == 'e2-100' && .rank > guess)",
+        "Note.byStatus('secret').where(.rank > guess)",
+        "Note.byStatusRank('secret').where(.rank > guess)",
+        "Note.byRank({ from: guess }).where(.status == 'secret')",
+    ],
+)
+def test_work_of_an_exact_lookup_does_not_depend_on_a_bound(source: str) -> None:
+    store, secret = tenants.database("owner", 1)
+    store.data("Note(100)!.update({ status: 'secret', rank: 50 }).id")
+    store.data("null", secret)  # The authentication is now cached.
+
+    below, above = (measure(store, f"{source}.count()", secret, guess=n) for n in (49, 51))
+
+    assert 0 == below.response["data"]
+    assert below == above
 
 
 # ---------------------------------------------------------------- roles that change

@@ -56,6 +56,8 @@ EVERYDAY = [
     'Todo.search("invoice").where(.owner == User(7))',
     'Todo.ofOrg("invoice").where(.org == 5)',
     'Todo.ofOrg(5, "invoice")',
+    'Todo.byStatus("open").where(.n == 501)',
+    "Todo.all().order(.title).where(.n == 501)",
 ]
 WRITE = "Todo(3)!.update({ created: TransactionTime(), title: 'A', assignee: null })\n"
 ALTERNATIVES = f".where({' && '.join(['(.c == true || .d == true)'] * 20)})"
@@ -214,6 +216,18 @@ def test_two_long_lists_for_one_field_are_not_matched_pair_by_pair() -> None:
     assert matches.call_count < 10_000
 
 
+def test_any_with_a_function_that_writes_visits_every_document(store: EngineStore) -> None:
+    text = "Todo.all().any(t => t.update({ seen: true }).seen && t.n == 5)"
+    assert 6 == store.query(text, commit=False)["stats"]["write_ops"]
+
+
+def test_filter_after_order_does_not_fail_for_a_document_that_it_would_not_reach() -> None:
+    store = store_with("collection C { index byA { terms [.a] } }")
+    store.data("C.create({ a: 1, n: 1, b: true }); C.create({ a: 1, n: 2, b: 'no Boolean' }).id")
+
+    assert 1 == store.data("C.all().order(.n).where(.a == 1 && .b).first()!.n")
+
+
 def test_call_of_an_index_keeps_its_results(store: EngineStore) -> None:
     assert 0 == store.data("Todo.byAssignee(null).count()")
     assert ["Éa 101 invoice"] == store.data("Todo.byTitle().take(1).map(.title).toArray()")
@@ -236,14 +250,14 @@ def test_documents_without_a_value_do_not_violate_a_unique_constraint() -> None:
         ("Todo.where(.n == [1])", "an index cannot look up that value (`.n`)"),
         ("Todo.where(.n != .org)", "an index cannot answer that form of condition"),
         ("Todo.all().map(.n).where(n => n < 0)", "`where` follows a method"),
-        ("Todo.all().order(.title).where(.n == 1)", "`where` follows a method"),
+        ("Todo.all().order(.title).where(.kind == 9)", "`where` follows a method"),
         ("Todo.byTitle().map(.n).where(n => true).where(n => n < 0)", "`where` follows a method"),
-        ("Todo.byStatus('open').where(.n == 1)", "filters the results of the index byStatus"),
+        ("Todo.byStatus('open').where(.kind == 9)", "filters the results of the index byStatus"),
         ("Todo.search('invoice').where(.kind == 9)", "filters the results of the index search"),
         ("Todo.where(.status == 'open' && .kind == 9)", "no index serves all of its conditions"),
         ("Todo.where(.kind == 9).order(.title)", "no index serves all of its conditions"),
-        ("Set.single(Todo.all().any(.n == 599))", "`any` uses no index"),
-        ("Set.single(Todo.all().lastWhere(.n == 599))", "`lastWhere` uses no index"),
+        ("Set.single(Todo.all().any(.kind == 9))", "its conditions on `.kind`"),
+        ("Set.single(Todo.all().lastWhere(.kind == 9))", "its conditions on `.kind`"),
         ("Todo.all().order(.kind)", "no complete index has its order"),
         ("Todo.all().order(.n + 1)", "it is not sorted by a field"),
     ],
@@ -290,7 +304,11 @@ def test_search_without_its_terms_covers_every_tenant_and_gets_a_hint(store: Eng
 @pytest.mark.parametrize(
     ("indexes", "predicate", "advice"),
     [
-        ("", "d => d.owner == Query.identity()", "Add an index that begins with `.owner`."),
+        (
+            "owner: Int",
+            "d => d.owner == Query.identity()",
+            "Add an index that begins with `.owner`.",
+        ),
         ("index a { terms [.a] }", "d => d.a == 1 || d.b == 1", "and one with `.b`."),
         ("index a { terms [.a] }", "d => d.a != d.b", "Compare a stored, indexed field"),
         ("index a { terms [.a] }; index s { text [.t] }", "d => d.a", "Its searches in `s`"),
@@ -334,7 +352,7 @@ def test_confined_caller_gets_the_results_of_scans(role: str) -> None:
     store, secret = tenants.database(role, 6)
 
     assert 12 == store.data("Note.all().count()", secret)
-    for text in tenants.QUERIES:
+    for text in (*tenants.QUERIES, *tenants.EXACT_LOOKUPS):
         assert scanned(store, text, secret) == store.data(text, secret), text
 
 

@@ -241,6 +241,10 @@ class Scenario:
         reads += [f".map({rng.choice(PATHS)}).distinct().toArray()"] * 2
         reads += [".groupBy(.b, { low: Set.min(.c) }).toArray()", ".isEmpty()"]
         reads += [".take(2).map(.id).paginate().data"]
+        field = rng.choice([path for _, values in self.named for path in values[:1]] or PATHS)
+        reads += [f".max({field})", f".map({field}).min()", f".map({field}).order().toArray()"]
+        late = f"d => {self.indexed_condition()}"
+        reads += [f".any({late})", f".lastWhere({late})?.id", f".where({late}).map(.id).toArray()"]
         update = "d => d.update({ a: v, b: box.v, visits: (d.visits ?? 0) + 1 })"
         read, test = rng.choice(reads), f"d => {self.condition('.a', is_term=True)}"
         forms = [source + read] * 6 + [

@@ -1,0 +1,115 @@
+"""Equivalent forms of a read that an index can serve, for the methods that return no cursor.
+
+A rewritten read may call a function for a document that the written one would not reach. If it
+fails, the read is therefore repeated as it was written, which decides the result or the error.
+"""
+
+from collections.abc import Callable
+from dataclasses import replace
+from typing import Any, TypeVar
+
+from faunadb.errors import QueryError
+from faunadb.fql.executor.columns import paths_of
+from faunadb.fql.executor.sets import (
+    AllSet,
+    DropSet,
+    IndexSet,
+    MapSet,
+    OrderSet,
+    TakeSet,
+    WhereSet,
+    iterate,
+)
+from faunadb.fql.planner.conditions import AllOf, AnyOf, Condition, condition_of
+from faunadb.fql.runtime.state import WRITE, Lambda, Runtime, SetValue
+from faunadb.model.schema import CollectionDefinition
+
+METHODS_MAX = 8  # The last methods of a set that are examined.
+T = TypeVar("T")
+
+
+def filtering_first(rt: Runtime, source: SetValue, read: Callable[[SetValue], T]) -> T:
+    """Return `read(source)`, with each `where` that an index serves moved before `order`."""
+    moved = _filters_first(rt, source, METHODS_MAX)
+    if moved is source:
+        return read(source)
+    return _attempt(rt, lambda: read(moved), lambda: read(source))
+
+
+def has_match(rt: Runtime, source: SetValue, predicate: Any, scan: Callable[[], bool]) -> bool:
+    """Return the result of `any`. `scan` computes it without an index."""
+    if (matches := _indexed_filter(rt, source, predicate)) is None:
+        return scan()
+    if rt.effect_limit == WRITE and not _only_compares(rt, predicate):
+        _report(rt, predicate, "`any` uses no index if its function could write, unlike `where`.")
+        return scan()
+    return _attempt(rt, lambda: next(iterate(rt, matches), None) is not None, scan)
+
+
+def last_match(rt: Runtime, source: SetValue, predicate: Any, scan: Callable[[], Any]) -> Any:
+    """Return the result of `lastWhere`. `scan` computes it without an index."""
+    if (matches := _indexed_filter(rt, source, predicate)) is None:
+        return scan()
+    return _attempt(rt, lambda: next(iterate(rt, _opposite(matches)), None), scan)
+
+
+def _indexed_filter(rt: Runtime, source: SetValue, predicate: Any) -> WhereSet | None:
+    """Return `source.where(predicate)` if it has a plan and is not a search."""
+    if type(predicate) is not Lambda or predicate.code.term is None:
+        return None
+    base: SetValue
+    base = matches = WhereSet(source, predicate, rt.explicit_at, source.size)
+    if rt.planner.filtered(rt, matches) is matches:
+        return None
+    while type(base) is WhereSet:
+        base = base.source
+    return matches if isinstance(base, AllSet | IndexSet) else None
+
+
+def _opposite(source: Any) -> Any:
+    """Reverse filters on a collection or an index. Unlike `reverse`, this undoes an earlier one."""
+    if type(source) is WhereSet:
+        return replace(source, source=_opposite(source.source))
+    return replace(source, backward=not source.backward)
+
+
+def _filters_first(rt: Runtime, source: Any, depth: int) -> Any:
+    if not depth or type(source) not in (WhereSet, MapSet, TakeSet, DropSet):
+        return source
+    inner = _filters_first(rt, source.source, depth - 1)
+    if type(source) is WhereSet and type(inner) is OrderSet and _only_compares(rt, source.function):
+        moved = replace(source, source=inner.source)
+        if rt.planner.filtered(rt, moved) is not moved:
+            return replace(inner, source=moved)
+    return source if inner is source.source else replace(source, source=inner)
+
+
+def _only_compares(rt: Runtime, function: Any) -> bool:
+    """Return whether a predicate is cheap and has no effects, so that its calls do not matter."""
+    if type(function) is not Lambda or (term := function.code.term) is None:
+        return False
+    rt.charge(function.code.steps)
+    return paths_of(term) is not None or _is_known(rt, condition_of(function.code, is_role=False))
+
+
+def _is_known(rt: Runtime, condition: Condition) -> bool:
+    if isinstance(condition, AllOf | AnyOf):
+        return all(_is_known(rt, part) for part in condition.parts)
+    return condition is not None and all(
+        not method and isinstance(rt.schema.names.get(name), CollectionDefinition)
+        for name, method in condition.operand.calls
+    )
+
+
+def _attempt(rt: Runtime, rewritten: Callable[[], T], written: Callable[[], T]) -> T:
+    logged = len(rt.log)
+    try:
+        return rewritten()
+    except QueryError:
+        del rt.log[logged:]
+    return written()
+
+
+def _report(rt: Runtime, function: Lambda, cause: str) -> None:
+    if rt.hints is not None and rt.may_explain(function.author):
+        rt.hints.on_any_scan(cause, function.code.site or rt.hints.site)
