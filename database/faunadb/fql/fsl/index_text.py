@@ -19,10 +19,8 @@ def index_text(index: IndexDefinition, aggregates: str = "") -> str:
     ]
     parts += [f"values {_list(values)}"] if values else []
     if index.text is not None:
-        parts += [
-            f"text {_list(map(path_text, index.text.paths))}",
-            f'language "{index.text.language}"',
-        ]
+        parts += [f"text {_list(map(path_text, index.text.paths))}"]
+        parts += [f'language "{index.text.language}"'] if index.text.language else []
     parts += [aggregates] if aggregates else []
     return f"index {index.name} {{ {'; '.join(parts)} }}"
 

@@ -1,12 +1,12 @@
-"""Advice on indexes: the one that a hint suggests, and the predicates that none serves."""
+"""Advice on indexes: the one that a hint suggests, and the warnings about read predicates."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Iterator, Sequence
 
 from msgspec.structs import replace
 
 from faunadb.fql.fsl.index_text import index_text, path_text
-from faunadb.fql.planner.choice import Chooser, is_in_id_order, names_a_term
-from faunadb.fql.planner.conditions import AllOf, AnyOf, Condition, Guard, condition_of
+from faunadb.fql.planner.choice import BY_ID, Chooser, is_in_id_order, names_a_term
+from faunadb.fql.planner.conditions import AllOf, AnyOf, Comparison, Condition, Guard, condition_of
 from faunadb.fql.planner.constraints import (
     EVERYTHING,
     ID,
@@ -30,6 +30,9 @@ from faunadb.model.schema import (
     Path,
 )
 from faunadb.text import MESSAGE
+
+_GUIDE = "See docs/how-to/query-plans.md#reads-under-a-role."
+_OwnFields = list[tuple[Path, ...]]
 
 
 def missing_index(
@@ -92,9 +95,106 @@ def exposure_warning(coll: CollectionDefinition, predicate: LambdaCode) -> str |
         remedy = f"Add {field_list(formula, ' or ')} to the terms of that index."
     return (
         f"{reads} examine documents that it cannot read, which is slow and lets a caller infer "
-        f"hidden values from response times. {remedy} "
-        "See docs/how-to/query-plans.md#reads-under-a-role."
+        f"hidden values from response times. {remedy} {_GUIDE}"
     )
+
+
+class RoleIndexes:
+    """The indexes of `coll` as the callers of a read predicate that confines them can use them.
+
+    `peers` are all read predicates that such a caller may have, including `predicate`.
+    """
+
+    def __init__(
+        self,
+        coll: CollectionDefinition,
+        predicate: LambdaCode,
+        peers: Sequence[LambdaCode],
+        charge: Callable[[int], object],
+    ) -> None:
+        def own_fields(code: LambdaCode) -> _OwnFields:
+            charge(code.steps)
+            return _own_fields(coll, condition_of(code, is_role=True)) or []
+
+        self._coll, self._charge, self._indexes = coll, charge, [*coll.indexes]
+        self._alternatives = [one for one in own_fields(predicate) if ID not in one]
+        self._of_peers = [one for code in peers for one in own_fields(code)]
+        self._guarded = {path.parts for one in self._of_peers for path in one}
+
+    def warning(self, before: CollectionDefinition | None) -> str | None:
+        """Return each index that a caller cannot use with its replacement, or None if it can.
+
+        `before` is the collection before the change. It is None for a new one.
+        """
+        served = self._served(self._coll)
+        if not served.issuperset(self._alternatives):
+            return None
+        loses_scan = before is not None and not served <= self._served(before)
+        found = (
+            problem
+            for fields in dict.fromkeys(self._alternatives)
+            for problem in self._problems(fields, loses_scan=loses_scan)
+        )
+        text = MESSAGE.join(" ", found)
+        lead = "A read that is confined to the caller's own documents can examine all of them."
+        return f"{lead} {text} {_GUIDE}" if text else None
+
+    def _served(self, coll: CollectionDefinition) -> set[tuple[Path, ...]]:
+        """Return the alternatives of the peers that have a field with which an index begins."""
+        leading = {one.paths[0].parts for one in coll.indexes if one.paths and not one.text}
+        return {one for one in self._of_peers if any(path.parts in leading for path in one)}
+
+    def _problems(self, fields: Sequence[Path], *, loses_scan: bool) -> Iterator[str]:
+        """Describe the indexes that fail the alternative which compares `fields`."""
+        own = {path.parts for path in fields}
+        for index in self._coll.indexes:
+            terms = {path.parts for path in index.terms}
+            if not own.isdisjoint(terms):
+                continue
+            if index.text or (index.values and not terms):
+                use = ""
+            elif not self._guarded.isdisjoint(terms - {ID.parts}):
+                use = " for the terms of other callers"
+            elif index.values:
+                use = " for a range"
+            else:
+                continue
+            if remedy := self._remedy(index, fields):
+                yield f"It cannot use `{index.name or index_text(index)}`{use}: {remedy}."
+        if loses_scan and (remedy := self._remedy(replace(BY_ID, terms=()), fields)):
+            yield f"A list without `order` can no longer stop at the end of its page: {remedy}."
+
+    def _remedy(self, index: IndexDefinition, fields: Sequence[Path]) -> str:
+        """Return how to replace `index`, or "" if the planner already uses a replacement."""
+        self._charge(len(self._indexes) * (len(index.paths) + len(fields)))
+        computed = self._coll.computed_field_names
+        is_planned = not index.text and not any(value.path.mva for value in index.values)
+        is_planned &= not any(path.parts[0] in computed for path in index.terms)
+        for other in self._coll.indexes:
+            is_alike = (other.values, other.text) == (index.values, index.text)
+            if is_alike and {*index.terms} < {*other.terms} <= {*index.terms, *fields}:
+                return "" if is_planned else f"call `{other.name}` instead"
+        wanted = replace(index, terms=(fields[0], *index.terms))
+        wanted = replace(wanted, name=unused_name(wanted.paths, self._indexes))
+        self._indexes.append(wanted)
+        return f"add `{index_text(wanted)}`{'' if is_planned else ' and call it instead'}"
+
+
+def _own_fields(coll: CollectionDefinition, condition: Condition) -> _OwnFields | None:
+    """Return the fields that each alternative compares with the caller, or None if one has none.
+
+    An alternative without such a field is omitted if a caller or a query can rule it out.
+    """
+    if condition is None or isinstance(condition, Comparison):
+        found = [one for one in _outline(coll, condition).constraints if type(one) is OneOf]
+        return [(one.path,) for one in found if one.is_own] if found else None
+    if isinstance(condition, Guard):
+        return []
+    parts = [_own_fields(coll, part) for part in condition.parts]
+    if isinstance(condition, AnyOf):
+        return None if None in parts else [one for part in parts for one in part or ()]
+    common = tuple([path for part in parts if part and len(part) == 1 for path in part[0]])
+    return [common] if common else next(filter(None, parts), [] if [] in parts else None)
 
 
 def _outline(coll: CollectionDefinition, condition: Condition) -> Formula:

@@ -7,14 +7,12 @@ a database without any error.
 
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from itertools import islice
 from typing import Any
 
 from faunadb.fql.catalog.error_locations import invalid_update, visible_files
+from faunadb.fql.catalog.role_warnings import index_warnings, null_warnings
 from faunadb.fql.fsl.files import KINDS, InvalidSchemaFiles, ParsedSchema, parse_files
 from faunadb.fql.fsl.to_definition import split_path
-from faunadb.fql.planner.advice import exposure_warning
-from faunadb.fql.runtime.authorization import as_object_list
 from faunadb.fql.runtime.budget import ROW_STEPS
 from faunadb.fql.runtime.state import LogLine, Runtime
 from faunadb.fql.runtime.view import View
@@ -43,6 +41,7 @@ from faunadb.model.schema import (
     SystemCollection,
     TextFields,
 )
+from faunadb.text import MESSAGE
 
 _STEPS_PER_UNIT = 4
 _WARNINGS_MAX = 20
@@ -54,6 +53,8 @@ def check_schema_types(rt: Runtime) -> None:
     """Raise `invalid_schema` if the query added a type error, or enabled checks that would fail."""
     if findings := _log_warnings(rt, new_type_errors(rt)):
         raise invalid_update(_render(rt, rt.view, findings))
+    if any(coll == SystemCollection.ROLE for coll, _ in rt.redefined):
+        _log_role_warnings(rt, null_warnings)
     inherited = rt.context.typechecked
     for (coll, number), old in rt.previous_definitions.items():
         if coll == SystemCollection.DATABASE and old and not old.get("typechecked", inherited):
@@ -66,32 +67,22 @@ def check_file_types(rt: Runtime, parsed: ParsedSchema, files: Mapping[str, str]
     """Raise `InvalidSchemaFiles` if the push of `files` added a type error."""
     if findings := _log_warnings(rt, new_type_errors(rt)):
         raise InvalidSchemaFiles(render_findings(findings, parsed, files, rt.caller.role))
-    if rt.caller.role == "admin" and rt.redefined:
+    if rt.redefined:
+        _log_role_warnings(rt, null_warnings, index_warnings)
+
+
+def _log_role_warnings(rt: Runtime, *kinds: Callable[..., Iterator[str]]) -> None:
+    """Log the warnings from functions of `role_warnings`, if the caller is an admin."""
+    definitions = _definitions(rt, rt.view) if rt.caller.role == "admin" else []
+    if any(one.coll == SystemCollection.ROLE for one in definitions):
+        schema = declared_schema(rt.schema.scope, definitions, rt.charge)
+        source, span = rt.definition_site or ("*query*", (0, 0))
         rt.log += [
-            LogLine(text, (0, 0), long=True, severity="warning")
-            for text in islice(_exposure_warnings(rt), _WARNINGS_MAX)
+            LogLine(text, span, long=True, source=source, severity="warning")
+            for text in MESSAGE.take(
+                text for kind in kinds for text in kind(rt, schema, definitions)
+            )
         ]
-
-
-def _exposure_warnings(rt: Runtime) -> Iterator[str]:
-    """Describe the read predicates that no index serves, in changed roles and collections."""
-    definitions = _definitions(rt, rt.view)
-    roles = [one for one in definitions if one.coll == SystemCollection.ROLE]
-    names = declared_schema(rt.schema.scope, definitions, rt.charge).names if roles else {}
-    for role in roles:
-        for privilege in as_object_list(role.data.get("privileges")):
-            coll = names.get(privilege.get("resource", ""))
-            text = (privilege.get("actions") or {}).get("read")
-            if not isinstance(coll, CollectionDefinition) or not isinstance(text, str):
-                continue
-            if rt.redefined.keys().isdisjoint(
-                {(role.coll, role.id), (SystemCollection.COLLECTION, coll.id)}
-            ):
-                continue
-            rt.charge(len(text) + ROW_STEPS * len(coll.indexes))
-            if (advice := exposure_warning(coll, rt.compiler.function(text, "*read*"))) is not None:
-                subject = f"`{coll.name}` in role `{role.data['name']!s}`"
-                yield f"Check the read predicate for {subject}: {advice}"
 
 
 def _log_warnings(rt: Runtime, findings: list[Finding]) -> list[Finding]:
@@ -275,7 +266,9 @@ def _indexes(data: Any, charge: _Charge) -> Iterator[IndexDefinition]:
     uniques = [item["unique"] for item in data.get("constraints", ()) if "unique" in item]
     unnamed = [("", {"terms": terms}) for terms in uniques]
     for name, index in (*data.get("indexes", {}).items(), *unnamed):
-        values = tuple(map(IndexValue, paths(index.get("values"))))
+        descending = [one.get("order") == "desc" for one in index.get("values") or ()]
+        values = tuple(map(IndexValue, paths(index.get("values")), descending))
+        language = index.get("language", "")
         yield IndexDefinition(
             0,
             name,
@@ -285,5 +278,5 @@ def _indexes(data: Any, charge: _Charge) -> Iterator[IndexDefinition]:
             queryable=True,
             collation=0,
             unique=not name,
-            text=TextFields(paths(index["text"]), "") if index.get("text") else None,
+            text=TextFields(paths(index["text"]), language) if index.get("text") else None,
         )
