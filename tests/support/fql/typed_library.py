@@ -72,11 +72,11 @@ function motto() {
 role member {
   membership Reader { predicate (reader => reader.tier == "plus") }
   privileges Loan {
-    read { predicate (loan => loan.reader == Query.identity()) }
+    read { predicate (loan => loan.reader == Query.identity()!) }
     write { predicate ((before, after) => before.book == after.book) }
   }
   privileges lend {
-    call { predicate ((reader, book) => reader == Query.identity() && book.pages < 900) }
+    call { predicate ((reader, book) => reader == Query.identity()! && book.pages < 900) }
   }
   privileges total {
     call { predicate (args => args != null) }

@@ -38,6 +38,13 @@ def collection_scan(name: str, coll: str = "Book") -> str:
     )
 
 
+def missing_index(value: str) -> str:
+    return (
+        "missing_index - This read can use an index if collection Book has "
+        f"`index byPages {{ values [{value}] }}`. See {LINK}missing_index)."
+    )
+
+
 def uncovered(detail: str) -> str:
     return f"non_covered_document_read - {detail} See {LINK}non_covered_document_read)."
 
@@ -69,7 +76,10 @@ def _run(database: MemoryDatabase, text: str, context: Context) -> tuple[LogLine
         ("Book.byYear(1990).map(.id).order(desc(x => x)).first()",
          [(full_set_read("order"), "(desc(x => x))")]),
         *((f"Book.all().{name}(.pages)", [(full_set_read(name), "(.pages)")])
-          for name in ("sum", "average", "min", "max", "groupBy")),
+          for name in ("sum", "average", "groupBy")),
+        *((f"Book.all().{name}(.pages)",
+           [(full_set_read(name), "(.pages)"), (missing_index(value), "(.pages)")])
+          for name, value in (("min", ".pages"), ("max", "desc(.pages)"))),
         ("Book.all().take(99).count()", []),
         ("Book.all().take(100).count()", [(full_set_read("count"), "()")]),
         ("[1, 2].toSet().concat(Set.single(3)).count()", []),
