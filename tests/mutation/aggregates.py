@@ -39,8 +39,8 @@ MUTATIONS = (
     Mutation(
         name="totals are used under a read predicate",
         file="fql/planner/planner.py",
-        old="if not (is_additive and self._fields.is_free):",
-        new="if not is_additive:",
+        old="if question is None or self._fields.is_free:",
+        new="if True:",
         test=f"{TOTALS}::test_role_that_hides_documents_gets_a_scan",
     ),
     Mutation(

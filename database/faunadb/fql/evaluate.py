@@ -18,6 +18,7 @@ from faunadb.fql.executor.hints import Hints
 from faunadb.fql.executor.materialize import materialize
 from faunadb.fql.executor.member_access import global_value
 from faunadb.fql.planner.planner import IndexPlanner
+from faunadb.fql.planner.predicates import PredicateCache
 from faunadb.fql.runtime.budget import Budget, OverBudget
 from faunadb.fql.runtime.compile_budget import within_budget
 from faunadb.fql.runtime.documents import MODULES, SYSTEM_BY_NAME, missing_cause, read
@@ -92,6 +93,7 @@ def run(
     """
     compiler = within_budget(program.compiler, budget)
     rt = Runtime(query_view(view), context, compiler, budget.steps_max, IndexPlanner())
+    rt.predicates = PredicateCache()
     rt.is_on_loop = budget.check_time is not None
     if context.live is not None:
         rt.effect_limit, rt.effect_scope = READ, "live queries"

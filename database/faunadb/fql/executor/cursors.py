@@ -140,6 +140,7 @@ def encode_cursor(
     The cursors of a live query contain no current time, so that they change only with the data.
     Their time of issue is that of the last migration.
     """
+    rt.unique_values += 1
     if rt.context.live is not None:
         return Cursor(_encrypt_token(rt, "page", rt.base_at, size, position, source))
     snapshot = (

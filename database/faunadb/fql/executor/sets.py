@@ -93,6 +93,8 @@ def _scan_in_blocks(
 ) -> BlockScan | None:
     """Return the block scan of a set that reads documents, unless a plan replaces that set."""
     role = read_predicates(rt, rt.context_for(source.author), source.coll, read_time(rt, source.at))
+    if role and isinstance(source, IndexSet) and source.is_granted(rt):
+        role = []
     if role is None or (fields := fields_of(rt, source.coll, [*role, *stages])) is None:
         return None
     if role and rt.planner.filtered(rt, source) is not source:
@@ -117,6 +119,11 @@ class AllSet(SetValue):
     author: Context = field(compare=False)
 
     def elements(self, rt: Runtime, after: Any) -> Elements:
+        if rt.in_predicate and rt.predicates:
+            return iter(rt.predicates.elements(rt, self, self._read, after))
+        return self._read(rt, after)
+
+    def _read(self, rt: Runtime, after: Any) -> Elements:
         opened = self._open(rt, after)
         if opened is None:
             return iter(())
@@ -223,8 +230,13 @@ class IndexSet(SetValue):
     backing: IndexDefinition | None = field(default=None, compare=False)
 
     def elements(self, rt: Runtime, after: Any) -> Elements:
+        if rt.in_predicate and rt.predicates:
+            return iter(rt.predicates.elements(rt, self, self._read, after))
+        return self._read(rt, after)
+
+    def _read(self, rt: Runtime, after: Any) -> Elements:
         definition, rows, reader, at = self._open(rt, after)
-        if is_unrestricted(rt, reader, self.coll, at):
+        if is_unrestricted(rt, reader, self.coll, at) or self.is_granted(rt):
             scan = IndexScan(rt, reader, self.coll, at, definition, self.terms)
             found = rt.report("index", self, definition, scan.elements(rt, rows, self.at))
         elif (planned := rt.planner.filtered(rt, self)) is not self:
@@ -237,7 +249,7 @@ class IndexSet(SetValue):
         return found if rt.hints is None else self._with_hints(rt, found, reader)
 
     def leading(self, rt: Runtime, after: Any, count: int) -> list[tuple[Any, Any]]:
-        if count < scans.BATCH_MIN or not self._is_plain(rt):
+        if count < scans.BATCH_MIN or rt.in_predicate or not self._is_plain(rt):
             return SetValue.leading(self, rt, after, count)
         definition, rows, reader, at = self._open(rt, after)
         rt.report("index", self, definition)
@@ -251,10 +263,12 @@ class IndexSet(SetValue):
         self, rt: Runtime, after: Any, fields: Sequence[str], *, has_role: bool = False
     ) -> tuple[IndexScan, Iterator[EntryBlock]] | None:
         """Return a scan and its blocks, as `AllSet.open_blocks` does."""
+        if rt.in_predicate:
+            return None  # Predicates share the results of `elements`.
         definition, rows, reader, at = self._open(rt, after)
         if has_role:  # A read predicate judges the document, and not its entry.
             scan = uncovered_scan(rt, reader, self.coll, at)
-        elif is_unrestricted(rt, reader, self.coll, at):
+        elif is_unrestricted(rt, reader, self.coll, at) or self.is_granted(rt):
             scan = IndexScan(rt, reader, self.coll, at, definition, self.terms)
         else:
             return None
@@ -265,6 +279,11 @@ class IndexSet(SetValue):
         return scan, blocks
 
     def count(self, rt: Runtime) -> int:
+        if rt.in_predicate and rt.predicates:
+            return int(rt.predicates.count(rt, self, partial(self._count, rt)))
+        return self._count(rt)
+
+    def _count(self, rt: Runtime) -> int:
         if not self._is_plain(rt):
             scan = block_scan(rt, self, None)
             return SetValue.count(self, rt) if scan is None else count_blocks(rt, self, scan)
@@ -275,7 +294,17 @@ class IndexSet(SetValue):
     def _is_plain(self, rt: Runtime) -> bool:
         """Return whether neither a read predicate nor a hint needs to see each document."""
         reader, at = rt.context_for(self.author), read_time(rt, self.at)
-        return rt.hints is None and is_unrestricted(rt, reader, self.coll, at)
+        return rt.hints is None and (
+            is_unrestricted(rt, reader, self.coll, at) or self.is_granted(rt)
+        )
+
+    def is_granted(self, rt: Runtime) -> bool:
+        """Return whether the terms prove a read predicate for every document of this lookup."""
+        if rt.hints is not None and not rt.exact_stats:
+            return False  # The plan would reveal whether the predicate accepts guessed terms.
+        if rt.predicates is None or (index := self.definition(rt)) is None:
+            return False
+        return bool(rt.predicates.proves(rt, self, zip(index.terms, self.terms, strict=False)))
 
     def _open(
         self, rt: Runtime, after: Any

@@ -4,12 +4,14 @@
     constraints  what those comparisons require of a stored document (pure)
     fields       the paths for which an index holds what a query would read
     operands     the constraints of a `where`, and those of the caller's roles
+    memberships  the constraints of a role that searches the caller's memberships
     choice       the index lookups that are worth trying for some constraints (pure)
     racing       the combination of lookups that take turns (pure)
     reading      the documents that chosen lookups find, in the order of the set that they replace
     candidates   the set that replaces a scan, with faster ways to read a single index
     merging      the merge of ordered reads into the order of a sort
     routing      the equalities by which the changes of a subscriber are found
+    predicates   the reads and decisions that role predicates share, and the lookups they grant
     totals       counts, sums and groups from the aggregates that an index declares
     advice       the index that a hint suggests, and the warnings about a role's indexes (pure)
     rewrites     equivalent forms of a read that an index can serve

@@ -17,7 +17,7 @@ from faunadb.fql.executor.columns import Unusual
 from faunadb.fql.executor.sets import LOOKUP_STEPS, AllSet, Elements, IndexSet
 from faunadb.fql.planner import reading
 from faunadb.fql.planner.choice import BY_ID, Plan, Race, begins_with_string
-from faunadb.fql.planner.constraints import Between
+from faunadb.fql.planner.constraints import Between, OneOf
 from faunadb.fql.planner.fields import Fields
 from faunadb.fql.planner.reading import ById, Reading, Source
 from faunadb.fql.runtime.authorization import counts_reads
@@ -51,6 +51,13 @@ def index_sets(scan: AllSet, plan: Plan | None) -> list[IndexSet] | None:
         )
         for lookup in plan.lookups()
     ]  # fmt: skip
+
+
+def _plan_key(plan: Plan | None) -> tuple[Any, ...] | None:
+    """Return the paths and values that a plan looks up, or None unless it uses only equalities."""
+    used = () if plan is None else plan.used
+    key = [(one.path, *one.members) for one in used if type(one) is OneOf and not one.patterns]
+    return tuple(key) if len(key) == len(used) else None
 
 
 def has_strings(rt: Runtime, fields: Fields, plan: Plan) -> bool:
@@ -118,6 +125,11 @@ class Candidates(SetValue):
             return _without_repeats(merged) if self.may_repeat else merged
         if self.sets is not None and self.is_unordered and after is None:
             return _with_ids(chain.from_iterable(part.elements(rt, None) for part in self.sets))
+        if rt.in_predicate and rt.predicates and (key := _plan_key(self.choice.only_plan)):
+            return iter(rt.predicates.elements(rt, self.scan, self._race, after, key))
+        return self._race(rt, after)
+
+    def _race(self, rt: Runtime, after: Any) -> Elements:
         return ById(rt, self.source, after).elements(self.choice, with_base=self.with_scan)
 
     def leading(self, rt: Runtime, after: Any, count: int) -> list[tuple[Any, Any]]:
@@ -129,7 +141,11 @@ class Candidates(SetValue):
     def block_scan(self, rt: Runtime, after: Any, stages: Sequence[Stage]) -> BlockScan | None:
         coll = self.scan.coll
         fields = fields_of(rt, coll, stages)
-        if not fields or any(plan.index is BY_ID for plan in self.choice.plans()):
+        if (
+            not fields
+            or rt.in_predicate
+            or any(plan.index is BY_ID for plan in self.choice.plans())
+        ):
             return None
         if self.source.fields.at is not None:
             return None  # A lookup by ID reads the snapshot of the query.

@@ -131,6 +131,24 @@ class _WatchedView:
         return member
 
 
+def concealing(rt: Runtime, evaluate: Callable[..., Any], *args: Any) -> Any:
+    """Evaluate a part of a role on which a plan depends.
+
+    If it reads any document other than the caller's identity and token, the plans and hints of the
+    query are concealed.
+    """
+    if rt.hints is None or rt.exact_stats:
+        return evaluate(*args)
+    view, token = rt.view, rt.caller.token
+    watched = _WatchedView(view, (rt.caller.identity, Ref(TOKENS.id, token) if token else None))
+    rt.view = cast("Any", watched)
+    try:
+        return evaluate(*args)
+    finally:
+        rt.view = view
+        rt.hints.is_concealed |= watched.has_other_reads
+
+
 class Resolver:
     """The translation of the conditions of `function`. `run` calls code as that function runs."""
 
@@ -176,22 +194,8 @@ class Resolver:
         return self._run(_evaluate, self._rt, self._function, operand, operand.term)
 
     def _compared(self, evaluate: Callable[[Operand], Any], operand: Operand) -> Any:
-        """Evaluate the operand of a comparison, whose value a plan can reveal.
-
-        If a role reads it from any document other than the caller's identity and token, the plans
-        and hints of the query are concealed.
-        """
-        rt = self._rt
-        if rt.hints is None or rt.exact_stats or not self._is_role:
-            return evaluate(operand)
-        view, token = rt.view, rt.caller.token
-        watched = _WatchedView(view, (rt.caller.identity, Ref(TOKENS.id, token) if token else None))
-        rt.view = cast("Any", watched)
-        try:
-            return evaluate(operand)
-        finally:
-            rt.view = view
-            rt.hints.is_concealed |= watched.has_other_reads
+        """Evaluate the operand of a comparison, whose value a plan can reveal."""
+        return concealing(self._rt, evaluate, operand) if self._is_role else evaluate(operand)
 
     def _guard(self, guard: Guard) -> Formula:
         value = self._value(guard.operand)

@@ -58,6 +58,8 @@ from faunadb.fql.planner.choice import (
 )
 from faunadb.fql.planner.constraints import (
     EVERYTHING,
+    ID,
+    NOTHING,
     Constraint,
     Formula,
     OneOf,
@@ -65,6 +67,7 @@ from faunadb.fql.planner.constraints import (
     as_own,
 )
 from faunadb.fql.planner.fields import Fields
+from faunadb.fql.planner.memberships import membership_formula
 from faunadb.fql.planner.merging import BELOW_NULL, IndexRead, Merge, Part, SortKeys, seek_value
 from faunadb.fql.planner.operands import filter_formula, role_formula
 from faunadb.fql.planner.reading import ByIndex, ByScore, BySortKey, Source
@@ -237,16 +240,16 @@ class IndexPlanner(Planner):
         fields = Fields(rt, coll, rt.context_for(source.author), read_time(rt, source.at))
         return _Selection(rt, source, filters[::-1], fields, self._role_formula)
 
-    def _role_formula(self, rt: Runtime, fields: Fields) -> Formula:
+    def _role_formula(self, rt: Runtime, fields: Fields, derive: Any = role_formula) -> Formula:
         """Return the formula of the reader's privilege, which is evaluated once between writes."""
         if fields.is_free:
             return EVERYTHING
         grant = rt.run_as(fields.reader, read_grant, rt, fields.coll.id, fields.at)
-        key = id(grant), fields.coll.id, fields.at, rt.base_at, rt.epoch, rt.hints is None
+        key = id(grant), derive, fields.coll.id, fields.at, rt.base_at, rt.epoch, rt.hints is None
         if (found := self._roles.get(key)) is None:
             if len(self._roles) == PLANS_KEPT_MAX:
                 self._roles.clear()
-            found = self._roles[key] = role_formula(rt, grant, fields)
+            found = self._roles[key] = derive(rt, grant, fields)
         return found
 
 
@@ -329,7 +332,7 @@ class _Selection:
         base: Base,
         filters: Sequence[WhereSet],
         fields: Fields,
-        role: Callable[[Runtime, Fields], Formula],
+        role: Callable[..., Formula],
     ) -> None:
         self._rt, self._base, self._filters, self._fields = rt, base, filters, fields
         self._role = role
@@ -556,11 +559,14 @@ class _Selection:
         """Return a report on these documents in the terms of totals, or None if that fails."""
         self._rt.charge(len(report.aggregates))
         is_additive = all(kind in totals.KINDS for _, kind, _ in report.aggregates)
-        if not (is_additive and self._fields.is_free):
+        if not is_additive or not (self._fields.is_free or self._fields.coll.aggregates):
             return None
         if not all(self._sees_index(function, report.at) for function in report.functions):
             return None
-        return totals.question_of(self._rt, self._source(), report)
+        question = totals.question_of(self._rt, self._source(), report)
+        if question is None or self._fields.is_free:
+            return question
+        return totals.authorized(self._rt, question, partial(self._role_for, question.source))
 
     def terms(self, function: Any, at: int | None) -> list[Any] | None:
         """Return the results of `function` for a whole collection, if they are an index's terms."""
@@ -596,7 +602,7 @@ class _Selection:
         self, source: Source, is_ordered: Callable[[Plan], bool], *, allows_whole: bool = False
     ) -> tuple[Race | None, bool]:
         """Return the ways to read `source`, and whether the caller is confined to them."""
-        role, formula = self._role(self._rt, self._fields), source.formula
+        role, formula = self._role_for(source), source.formula
         if role.is_open and formula.is_open and not allows_whole:
             return None, False
         chooser = Chooser(self._indexes_for(role, formula), is_ordered, allows_whole=allows_whole)
@@ -619,6 +625,19 @@ class _Selection:
             if pairs * values > VALUES_ON_LOOP_MAX:
                 self._rt.require_worker()
         return indexes
+
+    def _role_for(self, source: Source) -> Formula:
+        """Return the formula of the reader's privilege. To avoid a scan, follow its memberships."""
+        rt, fields = self._rt, self._fields
+        role, indexed = self._role(rt, fields), fields.coll.indexed_paths
+        if role is EVERYTHING or role is NOTHING or not isinstance(source.base, AllSet):
+            return role
+        known = (*filter(_is_specific, role.walk()), *source.formula.walk())
+        if any(one.path == ID or one.path.parts in indexed for one in known):
+            return role
+        found = self._role(rt, fields, membership_formula)
+        is_narrower = found is NOTHING or any(map(_is_specific, found.walk()))
+        return all_of([role, found]) if is_narrower else role
 
     def _indexes(self) -> list[IndexDefinition]:
         """Return the indexes without text that are complete at the time of the read."""
@@ -727,6 +746,11 @@ class _Selection:
             if (definition := missing_index(coll.indexes, usable, order)) is not None:
                 rt.hints.on_missing_index(self._base, coll.name, definition, site)
                 return
+
+
+def _is_specific(one: Constraint) -> bool:
+    """Return whether a constraint of a role names the caller's own values, or document IDs."""
+    return type(one) is OneOf and (one.is_own or one.path == ID)
 
 
 def _is_exact(plan: Plan | None, formula: Formula) -> bool:

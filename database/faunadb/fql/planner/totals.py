@@ -6,7 +6,7 @@ then shows whether its documents have a value that only a scan can handle, such 
 sum, whose result depends on the order of the additions.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from itertools import islice, product, takewhile
 from math import prod
@@ -18,7 +18,8 @@ from faunadb.fql.executor.scans import is_stored_field
 from faunadb.fql.executor.sets import LOOKUP_STEPS, AllSet, IndexSet
 from faunadb.fql.fsl.index_text import aggregates_text, index_text, path_text
 from faunadb.fql.planner.advice import unused_name
-from faunadb.fql.planner.constraints import OneOf
+from faunadb.fql.planner.constraints import Formula, OneOf
+from faunadb.fql.planner.operands import concealing
 from faunadb.fql.planner.reading import ENTRY_STEPS, Source
 from faunadb.fql.runtime.arithmetic import narrow, to_double
 from faunadb.fql.runtime.authorization import counts_reads
@@ -78,8 +79,8 @@ class Question(NamedTuple):
 def question_of(rt: Runtime, source: Source, report: Report) -> Question | None:
     """Return the question that `report` asks, or None if no totals could answer it.
 
-    The reader must be allowed to read every document, and the functions must be lambdas that see
-    the indexed versions.
+    The functions must be lambdas that see the indexed versions. Unless the reader may read every
+    document, the question must then be `authorized`.
     """
     paths = [_stored_path(rt, source, function) for function in report.functions]
     given, found = _given_terms(rt, source), [path for path in paths if path is not None]
@@ -89,6 +90,36 @@ def question_of(rt: Runtime, source: Source, report: Report) -> Question | None:
     if key is not None and not source.fields.is_stored(key):
         return None
     return Question(source, report, given, key, tuple(found))
+
+
+def authorized(rt: Runtime, question: Question, role: Callable[[], Formula]) -> Question | None:
+    """Return `question` for the documents that its reader may read, or None if no totals have it.
+
+    `role` returns the formula of the read predicates, which can supply terms that the query omits.
+    """
+    if _is_granted(rt, question):
+        return question
+    given = dict(question.given)
+    for one in role().constraints:
+        if type(one) is OneOf and not one.patterns and not one.path.can_be_irregular:
+            rt.charge(len(one.members))
+            if all(map(is_counted_term, one.members.values())):
+                values = {encode_value(value): value for value in one.members.values()}
+                wanted = given.get(one.path, values)
+                given[one.path] = {key: values[key] for key in wanted if key in values}
+    narrowed = question._replace(given=given)
+    return narrowed if _is_granted(rt, narrowed) else None
+
+
+def _is_granted(rt: Runtime, question: Question) -> bool:
+    """Return whether the terms of each lookup in the chosen totals prove a read predicate."""
+    if rt.predicates is None or (totals := choose_totals(rt, question)) is None:
+        return False
+    proofs = (
+        rt.predicates.proves(rt, question.source.base, zip(totals.terms, lookup, strict=False))
+        for lookup in product(*_leading(question, totals))
+    )
+    return bool(concealing(rt, all, proofs))
 
 
 def _stored_path(rt: Runtime, source: Source, function: Any) -> Path | None:

@@ -14,7 +14,8 @@ privilege both now and then (`Runtime.past`), so that a later grant does not rev
 See safety rules 31 and 32 in `docs/internals/safety.md`.
 
 A predicate runs read-only with the `server` role and may call functions. It sees the caller's
-identity and token. Any result other than true, including an error, denies the action.
+identity and token. Any result other than true, including an error, denies the action. The
+predicates of a query share their work, and can grant a whole lookup (`planner/predicates.py`).
 
 Note: predicates consume the query's steps. Running out raises `OverBudget` and is not a denial.
 """
@@ -155,7 +156,7 @@ def _may_read_version(rt: Runtime, doc: Doc, document: Document, at: int | None)
     version = predicate_document(rt, doc, document)
     if at is not None and at != rt.base_at:
         version.at = version.version_at = int(at)  # Its references are followed at the same time.
-    allowed = _grant_allows(rt, grant, (version,))
+    allowed = _allows_version(rt, grant, version)
     if allowed and is_past:
         allowed = _was_readable(rt, doc, document, at)
     doc.read_decision = (context.roles, document, allowed)
@@ -276,6 +277,7 @@ def predicate_document(rt: Runtime, doc: Doc, document: Document) -> Doc:
 def past_of(rt: Runtime, then: View, privileges: Privileges, present: View) -> Past:
     """Return the value of `rt.past` for a caller that had `privileges` in the view `then`."""
     runtime = Runtime(then, rt.caller, rt.compiler, steps_left=0, epoch=_PAST_EPOCH)
+    runtime.predicates = rt.predicates and type(rt.predicates)()
     return Past(privileges, runtime, present)
 
 
@@ -334,7 +336,7 @@ def _was_readable(rt: Runtime, doc: Doc, document: Document, at: int | None) -> 
     history = _collection_grant(rt, "history_read", document.coll)
     version = predicate_document(rt, doc, document)
     version.at = version.version_at = at
-    if _grant_allows(rt, history, (version,)):
+    if _allows_version(rt, history, version):
         return True
     if at is None:
         return False
@@ -352,7 +354,7 @@ def _could_read(then: Runtime, doc: Doc, document: Document, current: Schema) ->
         then.charge(READ_STEPS)
         document = then.view.get(document.coll, document.id) or document
         then.charge_bytes_read()
-    return _grant_allows(then, grant, (predicate_document(then, doc, document),))
+    return _allows_version(then, grant, predicate_document(then, doc, document))
 
 
 def _in_past(rt: Runtime, function: Callable[..., T], *args: Any) -> T:
@@ -444,6 +446,16 @@ def _grant_allows(rt: Runtime, grant: Grant, args: Sequence[Any]) -> bool:
     if grant.always:
         return True
     return any(predicate_holds(rt, code, args) for code in grant.predicates)
+
+
+def _allows_version(rt: Runtime, grant: Grant, doc: Doc) -> bool:
+    """Apply a read privilege to a `predicate_document`, reusing the decisions on similar ones."""
+    cache, version = rt.predicates, doc.version
+    for code in grant.predicates:
+        decision = cache and version and cache.decide(rt, code, doc.coll, doc.at, version.data.get)
+        if predicate_holds(rt, code, (doc,)) if decision is None else decision:
+            return True
+    return grant.always
 
 
 def predicate_holds(rt: Runtime, code: LambdaCode, args: Sequence[Any]) -> bool:

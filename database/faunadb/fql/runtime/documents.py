@@ -9,6 +9,7 @@ Note: use `read` for any document whose content reaches the caller. It checks th
 privileges and the effect limit.
 """
 
+from functools import partial
 from typing import Any
 
 from faunadb.errors import QueryError
@@ -23,6 +24,7 @@ from faunadb.fql.runtime.errors import null_access, query_error
 from faunadb.fql.runtime.staged_view import StagedView
 from faunadb.fql.runtime.state import (
     NAMED_COLLECTIONS,
+    NOT_SCANNED,
     READ,
     Collection,
     Doc,
@@ -157,6 +159,16 @@ def lookup_at(rt: Runtime, doc: Doc, at: int | None) -> Document | None:
         if scan.epoch == rt.epoch and scan.at == at:
             return scan.load(rt, doc)
         doc.scan = None
+    if rt.in_predicate and rt.predicates and not doc.cause:
+        rt.charge(1)
+        doc.version = rt.predicates.read(rt, doc.coll, (doc.id, at), partial(_fetch, rt, doc, at))
+    else:
+        doc.version = _fetch(rt, doc, at)
+    doc.epoch, doc.version_at = rt.epoch, at
+    return doc.version
+
+
+def _fetch(rt: Runtime, doc: Doc, at: int | None) -> Document | None:
     rt.charge(READ_STEPS)
     rt.reads += 1
     document: Document | None
@@ -173,8 +185,6 @@ def lookup_at(rt: Runtime, doc: Doc, at: int | None) -> Document | None:
     else:
         document = rt.view.get(doc.coll, doc.id, at=at)
         rt.charge_bytes_read()
-    doc.version = document
-    doc.epoch, doc.version_at = rt.epoch, at
     return document
 
 
@@ -319,6 +329,8 @@ def compute_field(rt: Runtime, doc: Doc, definition: CollectionDefinition, name:
 
 def document_field(rt: Runtime, doc: Doc, name: str) -> Any:
     """Return the field `name` of `doc`. The caller has already looked for such a method."""
+    if rt.in_predicate and doc.scan and (value := doc.scan.field(rt, doc, name)) is not NOT_SCANNED:
+        return value
     if name not in SPECIAL_FIELDS and doc.coll >= USER_COLLECTION_MIN:
         return user_field(rt, doc, name)
     if name == "id" and doc.name is None:

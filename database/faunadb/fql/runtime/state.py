@@ -569,6 +569,8 @@ class Runtime:
     is_on_loop: bool = False  # True if `OverBudget` moves the query to a worker.
     is_importing: bool = False  # True while an imported schema is written, which may be outdated.
     in_predicate: bool = False  # True while a role predicate runs.
+    predicates: Any = None  # A `PredicateCache`. With None, each predicate is evaluated in full.
+    unique_values: int = 0  # The number of IDs, UUIDs and cursors that expressions have generated.
     # The cache of `documents.field_types`, by collection ID.
     field_plans: dict[int, tuple[CollectionDefinition, Any]] = field(default_factory=dict)
     has_secrets: bool | None = None  # The cache of `identities`.

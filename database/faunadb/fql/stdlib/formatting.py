@@ -210,6 +210,7 @@ def random_uuid(rt: Runtime, this: Any) -> str:
     if rt.context.random_bytes is None:
         raise query_error("invalid_effect", "An indexed computed field cannot call `random`.")
     rt.refuse_if_live("The result of `random`")
+    rt.unique_values += 1
     raw = bytearray(rt.context.random_bytes(16))
     raw[6], raw[8] = raw[6] & 0x0F | 0x40, raw[8] & 0x3F | 0x80  # the version and the variant
     text = raw.hex()

@@ -321,6 +321,7 @@ def new_id(rt: Runtime, this: Any) -> Id:
     newId() == newId() // => false
     """
     rt.refuse_if_live("The result of `newId`")
+    rt.unique_values += 1
     return Id(rt.view.new_id())
 
 

@@ -1,0 +1,298 @@
+"""The work that the role predicates of one query share: their reads and their decisions.
+
+A predicate reads each document and each lookup once, until the query writes to that collection.
+
+A read predicate runs on a stand-in for the document, which records the fields that are used. Its
+result then holds for every document with the same values in those fields, until the query writes.
+If the terms of a lookup supply all these fields, the result holds for the whole lookup. A predicate
+that needs more than such fields, for example the ID, runs on each document.
+
+Invariants: the cache belongs to one `Runtime` and one view, and so to one caller and one read time.
+The read set of that view has everything that the cache holds. See safety rule 31 in
+`docs/internals/safety.md`.
+"""
+
+from collections.abc import Callable, Hashable, Iterable, Mapping
+from dataclasses import dataclass, field
+from typing import Any, NoReturn, TypeVar
+
+from faunadb.cache import code_bytes, memoized
+from faunadb.fql.executor.member_access import global_value
+from faunadb.fql.executor.scans import is_stored_field
+from faunadb.fql.executor.sets import AllSet, Elements, IndexSet, read_time
+from faunadb.fql.runtime.authorization import predicate_holds, read_grant
+from faunadb.fql.runtime.documents import from_stored
+from faunadb.fql.runtime.program import walk_nodes
+from faunadb.fql.runtime.state import READ, SERVER_ROLES, Doc, LambdaCode, Runtime, UserFunction
+from faunadb.fql.syntax import nodes
+from faunadb.fql.syntax.parameter_uses import ParameterUses, parameter_uses
+from faunadb.fql.syntax.parser import parse_lambda
+from faunadb.model.schema import USER_COLLECTION_MIN, Path
+from faunadb.model.values import Date, Ref, Uuid, Value
+
+# The cache is emptied when it has this many entries, or the query has read this much more data.
+ENTRIES_MAX = 20_000
+READ_BYTES_MAX = 4 * 1024 * 1024
+KEY_CHARS_MAX = 256
+# A time is not among them, because an index also holds a pending `TransactionTime` as one.
+_KEY_TYPES = frozenset({type(None), bool, int, float, str, Date, Ref, Uuid})
+_UNKNOWN, _UNEQUAL = object(), object()  # A field with any value, and one that equals nothing.
+T = TypeVar("T")
+
+
+class _Undecided(Exception):
+    """A predicate needs more of a document than its stand-in has."""
+
+
+@dataclass(slots=True)
+class _Branch:
+    """A node of a decision tree. For each value of a field, it has another node or a result."""
+
+    name: str
+    outcomes: dict[Hashable, Any] = field(default_factory=dict)
+
+
+@dataclass(slots=True)
+class _Prefix:
+    """The first documents of a set and their positions."""
+
+    elements: list[tuple[Doc, Any]] = field(default_factory=list)
+    is_whole: bool = False
+
+
+class _StandIn:
+    """A `Scan` that serves the fields of a predicate's argument, and allows no other read of it."""
+
+    at = None
+
+    def __init__(self, value_of: Callable[[str], Any]) -> None:
+        self._value_of = value_of
+        self.used: dict[str, Hashable] = {}  # The key of each field, in the order of their use.
+
+    @property
+    def epoch(self) -> NoReturn:
+        raise _Undecided
+
+    def load(self, rt: Runtime, doc: Doc) -> NoReturn:  # noqa: ARG002 - part of `Scan`
+        raise _Undecided
+
+    def is_current(self, rt: Runtime) -> bool:
+        return rt.at is None and rt.context.role in SERVER_ROLES
+
+    def field(self, rt: Runtime, doc: Doc, name: str) -> Any:
+        if not self.is_current(rt) or not is_stored_field(rt, doc.coll, name):
+            raise _Undecided
+        value = self._value_of(name)
+        if self.used.setdefault(name, _key_of(value)) is _UNKNOWN:
+            raise _Undecided
+        return object() if value is _UNEQUAL else from_stored(value, rt, doc.at)
+
+
+class PredicateCache:
+    """The value of `Runtime.predicates`. It keeps no iterator and no reference to the runtime."""
+
+    __slots__ = ("_bytes_end", "_entries", "_size", "_view")
+
+    def __init__(self) -> None:
+        self._entries: dict[Hashable, Any] = {}
+        self._view: object = None
+        self._size = self._bytes_end = 0
+
+    def _current(self, rt: Runtime) -> dict[Hashable, Any]:
+        view = rt.view
+        if view is not self._view or self._size > ENTRIES_MAX or view.bytes_read > self._bytes_end:
+            self._entries, self._view = {}, view
+            self._size, self._bytes_end = 0, view.bytes_read + READ_BYTES_MAX
+        return self._entries
+
+    def _once(self, rt: Runtime, key: Hashable, compute: Callable[..., T], *args: Any) -> T:
+        entries = self._current(rt)
+        if key not in entries:
+            entries[key] = compute(*args)
+            self._size += 1
+        found: T = entries[key]
+        return found
+
+    # ------------------------------------------------------------ reads
+
+    def read(self, rt: Runtime, coll: int, key: Hashable, read: Callable[[], T]) -> T:
+        """Return the result of `read`, which depends only on `key` and the documents of `coll`."""
+        if coll < USER_COLLECTION_MIN or rt.redefined:
+            return read()
+        epoch = rt.epoch if ("documents", coll) in rt.changed else None
+        return self._once(rt, (coll, epoch, key), read)
+
+    def count(self, rt: Runtime, source: IndexSet, count: Callable[[], int]) -> int:
+        """Return the result of `count`, which is the size of `source`."""
+        key = _set_key(rt, source)
+        return count() if key is None else self.read(rt, source.coll, ("count", key), count)
+
+    def elements(
+        self,
+        rt: Runtime,
+        source: AllSet | IndexSet,
+        read: Callable[[Runtime, Any], Elements],
+        after: Any,
+        plan: Hashable = None,
+    ) -> Elements:
+        """Yield the results of `read`: the documents of `source`, or those that `plan` finds."""
+        if (key := _set_key(rt, source)) is None:
+            yield from read(rt, after)
+            return
+        known = self.read(rt, source.coll, (key, plan, repr(after)), _Prefix)
+        entries, reader, count = self._entries, rt.context_for(source.author), 0
+        for doc, after in known.elements:  # noqa: PLR1704 - the read resumes there
+            rt.charge(1)
+            count += 1
+            if doc.version is None or doc.version_at is not None:
+                doc.version, doc.version_at = rt.view.get(doc.coll, doc.id), None
+                rt.charge_bytes_read()
+            yield Doc(doc.coll, doc.id, author=reader, version=doc.version, epoch=rt.epoch), after
+        if not known.is_whole:
+            for element in read(rt, after):
+                # A nested read of the same set can be ahead of this one.
+                if count == len(known.elements) and self._current(rt) is entries:
+                    known.elements.append(element)
+                    self._size += 1
+                    count += 1
+                else:
+                    count = -1
+                yield element
+            known.is_whole |= count == len(known.elements)
+
+    # ------------------------------------------------------------ decisions
+
+    def decide(
+        self,
+        rt: Runtime,
+        code: LambdaCode,
+        coll: int,
+        at: int | None,
+        value_of: Callable[[str], Any],
+    ) -> bool | None:
+        """Return whether a read predicate accepts the versions at `at` that have certain fields.
+
+        `value_of` returns a stored field. None means that the fields do not determine the result.
+        """
+        if coll < USER_COLLECTION_MIN or rt.effect_limit < READ or rt.computing:
+            return None
+        rt.charge(1)
+        outcomes, tested = self._current(rt), []
+        past = rt.past and rt.past.runtime
+        key: Hashable = code, coll, at, past, rt.epoch, rt.depth
+        while type(found := outcomes.get(key, _UNKNOWN)) is _Branch:
+            tested.append(found.name)
+            outcomes, key = found.outcomes, _key_of(value_of(found.name))
+        result: bool | None = found
+        if found is _UNKNOWN:
+            stand_in: Any = _StandIn(value_of)
+            result = self._evaluate(rt, code, Doc(coll, 0, at, scan=stand_in))
+            for name, value in stand_in.used.items():
+                if name not in tested:
+                    branch = outcomes[key] = _Branch(name)
+                    outcomes, key = branch.outcomes, value
+            outcomes[key] = result
+            self._size += 1 + len(stand_in.used)
+        return result
+
+    def _evaluate(self, rt: Runtime, code: LambdaCode, argument: Doc) -> bool | None:
+        if self._once(rt, code, _document_uses, rt, code) is None:
+            return None
+        before = rt.unique_values
+        try:
+            result = predicate_holds(rt, code, (argument,))
+        except _Undecided:
+            return None
+        return result if rt.unique_values == before else None
+
+    def proves(
+        self, rt: Runtime, source: AllSet | IndexSet, terms: Iterable[tuple[Path, Value]]
+    ) -> bool:
+        """Return whether the reader of `source` may read any document that has the `terms`."""
+        if read_time(rt, source.at) is not None or rt.past or rt.past_snapshot is not None:
+            return False
+        if rt.redefined:
+            return False
+        given = {
+            path.parts[0]: term for path, term in terms if len(path.parts) == 1 and not path.mva
+        }
+        grant = rt.run_as(rt.context_for(source.author), read_grant, rt, source.coll, None)
+        return any(self._accepts_all(rt, code, source.coll, given) for code in grant.predicates)
+
+    def _accepts_all(
+        self, rt: Runtime, code: LambdaCode, coll: int, given: Mapping[Any, Value]
+    ) -> bool:
+        if (uses := self._once(rt, code, _document_uses, rt, code)) is None:
+            return False
+        values = {**dict.fromkeys(uses.optional_fields, _UNEQUAL), **given}
+        return self.decide(rt, code, coll, None, lambda name: values.get(name, _UNKNOWN)) is True
+
+
+def _key_of(value: Any) -> Hashable:
+    """Return a key that only identical stored values share, or `_UNKNOWN`."""
+    kind = type(value)
+    if kind not in _KEY_TYPES or (kind is str and len(value) > KEY_CHARS_MAX):
+        return _UNEQUAL if value is _UNEQUAL else _UNKNOWN
+    return kind, repr(value) if kind is float else value
+
+
+def _set_key(rt: Runtime, source: AllSet | IndexSet) -> Hashable | None:
+    """Return the key of an unrestricted read of the present, or None for any other read."""
+    if read_time(rt, source.at) is not None or rt.effect_limit < READ:
+        return None
+    if source.coll < USER_COLLECTION_MIN or rt.context_for(source.author).role not in SERVER_ROLES:
+        return None
+    if isinstance(source, AllSet):
+        return source.lower, source.upper, source.backward
+    index, terms = source.definition(rt), tuple(map(_key_of, source.terms))
+    bounds = repr((source.lower, source.upper))  # Unlike `==`, it distinguishes 1 from true.
+    if index is None or _UNKNOWN in terms or len(bounds) > KEY_CHARS_MAX:
+        return None
+    return index.id, terms, bounds, source.backward
+
+
+def _document_uses(rt: Runtime, code: LambdaCode) -> ParameterUses | None:
+    """Return how a predicate uses its document, or None unless it only accesses fields.
+
+    It may pass the document to functions that do the same, and that keep its privileges.
+    """
+    pending, found = [(code.text(), 0)], dict[tuple[str, int], ParameterUses]()
+    while pending:
+        rt.charge(1)
+        if (parameter := pending.pop()) in found:
+            continue
+        rt.compiler.check(parameter[0])
+        if (uses := _stored_uses(rt.schema.scope, *parameter)[0]) is None:
+            return None
+        found[parameter] = uses
+        for name, position in sorted(uses.calls):
+            if (text := helper_text(rt, name)) is None:
+                return None
+            pending.append((text, position))
+    return found[code.text(), 0]
+
+
+def helper_text(rt: Runtime, name: str) -> str | None:
+    """Return the body of the function `name`, or None unless it has a predicate's privileges."""
+    if type(function := global_value(rt, name)) is not UserFunction:
+        return None
+    found = function.definition
+    return found.body if found.written_by != "user" and found.role in (None, "server") else None
+
+
+def syntax_of(rt: Runtime, text: str) -> nodes.Lambda | nodes.ShortLambda:
+    """Return the syntax tree of a stored function."""
+    rt.compiler.check(text)
+    return _parsed(rt.schema.scope, text)
+
+
+@memoized(lambda _database, text: code_bytes(text))
+def _parsed(_database: int, text: str) -> nodes.Lambda | nodes.ShortLambda:
+    return parse_lambda(text)
+
+
+@memoized(lambda _database, text, _position: code_bytes(text))
+def _stored_uses(database: int, text: str, position: int) -> tuple[ParameterUses | None]:
+    """Return `parameter_uses` in a tuple, because None itself would not be cached."""
+    function = _parsed(database, text)
+    return (parameter_uses(function, [*walk_nodes(function)], position),)
