@@ -31,6 +31,7 @@ DESCRIBED_FILES_MAX = 3
 _JSON_SUFFIXES = frozenset({"json", "jsonl", "ndjson"})
 _CSV_SUFFIXES = frozenset({"csv", "tsv"})
 _MANIFEST = re.compile(r"manifest\.json|metadata_[0-9]+\.json")
+_CONVEX_METADATA = re.compile(r"(^|/)(_tables/documents|generated_schema)\.jsonl$")
 _DATA_NAME = re.compile(r"\.(jsonl?|ndjson|[ct]sv|zip|tar|tgz|parquet|xlsx?|sql)(\.|$)")
 _NUMBERED_FILE = re.compile(r".+_[0-9]{2}_[0-9]{6}(?=\.)")
 _FILE_NUMBER = re.compile(r"_[0-9]{2}_[0-9]{6}$")
@@ -220,13 +221,26 @@ def _folder_collection(file: SourceFile) -> str | None:
 
 
 def _is_dump_metadata(file: SourceFile) -> bool:
-    return _stem(file).endswith(".metadata")
+    return _stem(file).endswith(".metadata") or _CONVEX_METADATA.search(file.name) is not None
+
+
+def _convex_table(file: SourceFile) -> str | None:
+    """Return the table of a file in a Convex export. Its documents all have a creation time."""
+    match file.name.split("/"):
+        case [*_, table, "documents.jsonl"]:
+            with suppress(*DAMAGE), file.open() as (content, _):
+                first = content.readline(SMALL_FILE_BYTES_MAX)
+                return table if not first or b'"_creationTime"' in first else None
+    return None
 
 
 def _recognized(file: SourceFile) -> list[DataFile]:
     """Return a data file for each collection that has documents in `file`."""
     if file.suffix in _CSV_SUFFIXES or _is_dump_metadata(file):
         return []
+    if table := _convex_table(file):  # As in MongoDB, `_id` is a document's key.
+        key = f"{table}/{file.base_name}"
+        return [DataFile(file, collection_name(table), "snapshot", key, Format("mongodb"))]
     found = detect(file, has_collection=False)
     is_numbered = _FILE_NUMBER.search(_stem(file)) is not None
     name = _FILE_NUMBER.sub("", _stem(file))

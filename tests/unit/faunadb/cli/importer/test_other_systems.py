@@ -293,6 +293,35 @@ def test_summary_shows_types_and_warns_about_unusable_fields(importer, folder, a
     assert lines[-1].endswith("Read the warnings before you use the data.")
 
 
+def test_tables_of_a_convex_export_are_named_after_their_folders(importer, folder):
+    tables = {
+        "_tables": [{"name": "users", "id": 10001}],
+        "_storage": [],
+        "drafts": [],
+        "users": [{"_creationTime": 1.5, "_id": "j57a", "name": "Ada"}],
+        "posts": [{"_creationTime": 2.5, "_id": "k17b", "author": "j57a"}],
+    }
+    with zipfile.ZipFile(folder / "snapshot.zip", "w") as archive:
+        for name, rows in tables.items():
+            archive.writestr(f"{name}/documents.jsonl", "\n".join(map(json.dumps, rows)))
+            archive.writestr(f"{name}/generated_schema.jsonl", '"uniform"')
+
+    result = importer.run(folder / "snapshot.zip", "--type", "posts.author=Ref<users>")
+
+    assert ["Ada"] == importer.store.data("posts.all().map(.author.name).toArray()")
+    assert 0 == importer.store.data("drafts.all().count()")
+    assert "was not imported" not in result.stdout
+
+
+def test_mongodb_collection_called_documents_keeps_its_name(importer, folder):
+    (folder / "office").mkdir()
+    write(folder / "office/documents.jsonl", {"_id": 1})
+
+    importer.run(folder)
+
+    assert 1 == importer.store.data("documents.all().count()")
+
+
 def pack(path, name, content):
     if path.suffix == ".zip":
         with zipfile.ZipFile(path, "w", zipfile.ZIP_DEFLATED) as archive:
