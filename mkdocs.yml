@@ -70,9 +70,11 @@ nav:
           - how-to/live-queries.md
           - how-to/streams.md
           - how-to/databases.md
+          - how-to/test-databases.md
           - how-to/limit-tenants.md
           - how-to/declare-database.md
           - how-to/other-namespaces.md
+          - how-to/scheduled-work.md
           - how-to/import.md
           - how-to/export.md
           - how-to/migrate-from-fauna.md
@@ -81,6 +83,7 @@ nav:
           - how-to/from-sql-and-mongodb.md
           - how-to/relations.md
           - how-to/upsert.md
+          - how-to/string-ids.md
           - how-to/paginate.md
           - how-to/search.md
           - how-to/reports.md

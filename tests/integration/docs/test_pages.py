@@ -16,6 +16,7 @@ import contextlib
 import json
 import os
 import re
+import shlex
 import shutil
 import subprocess
 import sys
@@ -27,6 +28,7 @@ import pytest
 from support.process.cluster import DIE_WITH_PARENT, ROOT
 from support.process.failure_logs import watch_log
 from support.process.markers import needs_root
+from support.yaml_text import load_yaml
 
 pytestmark = [pytest.mark.process, needs_root]
 PAGE_S_MAX = 400.0  # a fresh installation may take a minute
@@ -211,6 +213,30 @@ def test_databases_guide(tmp_path: Path) -> None:
     assert ["north", "south", "Order", 3, 1, 0, "tests", "Order", "west", ["north", "west"]] == [
         value for value in values if value is not None
     ]
+
+
+def test_each_test_gets_its_own_database(tmp_path: Path) -> None:
+    output = run_page("how-to/test-databases.md", tmp_path)
+
+    assert "2 passed" in output
+    assert "databases left: 0" in output
+
+
+def test_command_of_the_cron_job_does_the_work_once(tmp_path: Path) -> None:
+    page = (ROOT / "docs/how-to/scheduled-work.md").read_text()
+    schema, manifest = re.findall(r"(?s)```\w+\n(.*?)```", page)
+    (tmp_path / "main.fsl").write_text(schema)
+    pod = load_yaml(manifest)["spec"]["jobTemplate"]["spec"]["template"]["spec"]
+    command = shlex.join(["faunadb", *pod["containers"][0]["args"]])
+    steps = f"""faunadb schema push .
+    FAUNA_SECRET=$(faunadb shell '
+      [-1, 1].forEach(n => Invoice.create({{ status: "open", due: Time.now().add(n, "days") }}))
+      Key.create({{ role: "scheduler" }}).secret' | tr -d '"')
+    export FAUNA_SECRET
+    echo marked $({command}) $({command})"""
+    blocks = [f"<!-- terminal 1 -->\n```sh\n{block}\n```" for block in ("faunadb dev", steps)]
+
+    assert "marked 1 0" in run_steps("\n".join(blocks), tmp_path)
 
 
 def test_limit_tenants_guide(tmp_path: Path) -> None:

@@ -147,6 +147,7 @@ def runner() -> Iterator[ExampleRunner]:
         "how-to/from-sql-and-mongodb.md",
         "how-to/paginate.md",
         "how-to/relations.md",
+        "how-to/string-ids.md",
     ],
 )
 def test_examples_on_the_sample_data_have_the_shown_results(
