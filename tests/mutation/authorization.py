@@ -18,8 +18,26 @@ SCANS = (
     "tests/unit/faunadb/fql/test_scans.py"
     "::test_scanned_document_is_read_again_when_privileges_time_or_data_change"
 )
+SHARED = (
+    "tests/unit/faunadb/fql/planner/test_predicates.py"
+    "::test_shared_predicates_equal_plain_evaluation"
+)
 
 MUTATIONS = (
+    Mutation(
+        name="decision of a predicate outlives a write",
+        file="fql/planner/predicates.py",
+        old="past, rt.epoch, rt.depth",
+        new="past, rt.depth",
+        test=SHARED,
+    ),
+    Mutation(
+        name="read of a predicate outlives a write",
+        file="fql/planner/predicates.py",
+        old="(coll, epoch, key)",
+        new="(coll, key)",
+        test=SHARED,
+    ),
     Mutation(
         name="scan skips the read predicate",
         file="fql/runtime/authorization.py",
