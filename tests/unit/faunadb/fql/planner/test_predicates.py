@@ -208,7 +208,7 @@ def test_list_of_many_teams_reads_the_memberships_once(
 @pytest.mark.parametrize("rule", [MEMBERSHIP[0], "mayRead(d)"])
 def test_role_supplies_the_terms_of_totals(teams: EngineStore, rule: str) -> None:
     set_rule(teams, rule)
-    work = measure(teams, "Item.all().count()", USER)
+    work = measure(teams, "Item.all().count()", USER, hints=False)
 
     assert 2 * ROWS == work.response["data"]
     assert work.documents <= 3 * MEMBERSHIPS
