@@ -134,7 +134,7 @@ MUTATIONS = (
     Mutation(
         name="read predicate judges the current version instead of the one that is read",
         file="fql/runtime/authorization.py",
-        old="    allowed = _grant_allows(rt, grant, (version,))\n",
+        old="    allowed = _allows_version(rt, grant, version)\n",
         new="    allowed = _grant_allows(rt, grant, (doc,))\n",
         test=f"{CASES}::test_past_version_needs_history_read_and_its_own_predicate",
     ),

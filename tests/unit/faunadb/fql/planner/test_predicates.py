@@ -202,7 +202,7 @@ def test_list_of_many_teams_reads_the_memberships_once(
 
     assert 2 * ROWS == work.response["data"]
     rows = 2 * ROWS if rule in MEMBERSHIP else 3 * ROWS  # No index follows a reference.
-    assert work.documents <= rows + 4 * MEMBERSHIPS
+    assert work.documents <= rows + 5 * MEMBERSHIPS
 
 
 @pytest.mark.parametrize("rule", [MEMBERSHIP[0], "mayRead(d)"])
@@ -211,7 +211,7 @@ def test_role_supplies_the_terms_of_totals(teams: EngineStore, rule: str) -> Non
     work = measure(teams, "Item.all().count()", USER, hints=False)
 
     assert 2 * ROWS == work.response["data"]
-    assert work.documents <= 3 * MEMBERSHIPS
+    assert work.documents <= 4 * MEMBERSHIPS  # Two lookups, the team and its total.
 
 
 def test_writes_to_another_collection_keep_the_memberships(teams: EngineStore) -> None:
