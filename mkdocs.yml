@@ -160,11 +160,14 @@ nav:
       - runbooks/FaunaMemberDamaged.md
       - runbooks/FaunaMemberDiskFull.md
       - runbooks/FaunaMemberDiverged.md
+      - runbooks/FaunaMemberHighLatency.md
       - runbooks/FaunaMemberInternalErrors.md
       - runbooks/FaunaAuditBudgetExceeded.md
       - runbooks/FaunaAuditLogBlocked.md
       - runbooks/FaunaMemberNoLeader.md
+      - runbooks/FaunaMemberOverloaded.md
       - runbooks/FaunaMemberQuarantined.md
+      - runbooks/FaunaMemberQueriesFailing.md
       - runbooks/FaunaMemberScrubOverdue.md
       - runbooks/FaunaOperatorFailing.md
       - runbooks/FaunaOperatorNoLeader.md
@@ -201,6 +204,7 @@ nav:
       - explanation/time.md
       - explanation/authorization.md
       - explanation/failure-handling.md
+      - explanation/overload.md
       - explanation/fencing.md
       - explanation/consent.md
       - explanation/threat-model.md

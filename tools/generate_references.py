@@ -27,6 +27,7 @@ from faunadb.backup.monitor.recovery import Recovery
 from faunadb.cli.main import commands as faunadb_commands
 from faunadb.fql.runtime.registry import DECLARATIONS
 from faunadb.histogram import Histogram
+from faunadb.node.overload.backlog import Backlog
 from faunadb.server.metrics import COPY_GAUGES, render_metrics
 from generate_crds import RESOURCES, root_schema
 
@@ -211,6 +212,7 @@ def metrics() -> Iterator[str]:
     """Yield the metrics of a member, the operator and the archiver, from a scrape of each."""
     member = MagicMock()  # only the names and help texts are used, not the values
     member.durations = member.wal.syncs = member.node.delays = Histogram()
+    member.workers.backlog = member.node.member.state.run_queue.backlog = Backlog("")
     yield "## Member metrics"
     member_labels: dict[str, tuple[str, ...]] = {
         "faunadb_audit_budget_exceeded": ("budget",),
@@ -227,6 +229,9 @@ def metrics() -> Iterator[str]:
         "faunadb_memory_refusals": ("kind",),
         "faunadb_memory_share_bytes": ("share",),
         "faunadb_memory_used_bytes": ("share",),
+        "faunadb_query_failures": ("status",),
+        "faunadb_queue_length": ("queue",),
+        "faunadb_queue_refusals": ("queue", "lane"),
         "faunadb_transaction_mismatch_timestamp_seconds": ("txn_ts", "documents"),
         "faunadb_write_limit_bytes_per_second": ("receiver",),
     }

@@ -149,6 +149,10 @@ class RateLimited(TooManyPending):
     """A database has exceeded its request rate. The request was not started."""
 
 
+class Overloaded(TooManyPending):
+    """The request would wait too long in a queue. Nothing was proposed."""
+
+
 class LeaseExpired(TooManyPending):
     """The cluster cannot prove that it is still the primary. Nothing was proposed."""
 

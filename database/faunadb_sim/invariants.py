@@ -21,7 +21,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 
 from faunadb.model.codec import decode_payload, transactions_in
-from faunadb.node.routing.router import QUERIES_PENDING_MAX
+from faunadb.node.tenants.admission import REQUESTS_IN_FLIGHT_MAX
 from faunadb.raft.core import Core
 from faunadb.raft.entries import Configuration, Entry, EntryKind, Index, MemberId
 from faunadb.raft.events import Role, Write
@@ -148,7 +148,7 @@ class InvariantChecker:
         self._commit_seen[member] = commit
         if self._acknowledged_ts:
             self._check_acknowledged_writes()
-        if pending_count > QUERIES_PENDING_MAX:
+        if pending_count > REQUESTS_IN_FLIGHT_MAX:
             raise Violation(f"member {member} holds {pending_count} queries")
         if core.uncommitted_bytes > _CONFIG.uncommitted_bytes_max + _BATCH_PROPOSAL_BYTES_MAX:
             raise Violation(f"member {member} holds {core.uncommitted_bytes} uncommitted bytes")

@@ -1,6 +1,7 @@
 """Checks that the README and the performance page show one valid run of the benchmark."""
 
 import importlib
+import json
 import re
 import subprocess
 from collections.abc import Callable
@@ -64,8 +65,11 @@ def test_recorded_results_can_be_published(report: ModuleType) -> None:
 
 
 def test_no_performance_figure_is_typed_by_hand(report: ModuleType) -> None:
+    overload = importlib.import_module("bench.overload")
+    results = json.loads(overload.RESULTS.read_text()) if overload.RESULTS.exists() else {}
+    assert overload.page(results) == report.PAGE.read_text()
     for path in report.README, report.PAGE:
-        lines = report.SECTION.sub("", path.read_text()).splitlines()
+        lines = report.SECTION.sub("", overload.SECTION.sub("", path.read_text())).splitlines()
 
         assert [] == list(filter(FIGURE.search, lines))
 

@@ -416,6 +416,14 @@ MUTATIONS = (
         test=f"{TESTS}/routing/test_router.py::test_rejection_by_second_leader_is_unknown_outcome",
     ),
     Mutation(
+        name="refused retry is reported as not applied",
+        file="api/transport/server_state.py",
+        old="response = refusal_for(headers, response)",
+        new="pass",
+        test="tests/unit/faunadb/api/transport/test_server.py"
+        "::test_refused_retry_has_an_unknown_outcome",
+    ),
+    Mutation(
         name="proposed write is reported as not applied",
         file="node/routing/router.py",
         old="if not pending.read_only and (pending.proposed or pending.sent_to):",

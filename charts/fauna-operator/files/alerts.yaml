@@ -348,6 +348,32 @@ groups:
         annotations:
           summary: 'Transaction {{ $labels.txn_ts }} did not fit the data of {{ $labels.namespace }}/{{ $labels.pod }}: {{ $labels.documents }}'
           runbook_url: RUNBOOKS/FaunaTransactionMismatch.md
+      - alert: FaunaMemberOverloaded
+        expr: |-
+          sum without (lane) (rate(faunadb_queue_refusals_total[5m])) > 0.1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.pod }} refuses requests because its {{ $labels.queue }} queue is overloaded'
+          runbook_url: RUNBOOKS/FaunaMemberOverloaded.md
+      - alert: FaunaMemberQueriesFailing
+        expr: |-
+          sum without (status) (rate(faunadb_query_failures_total{status=~"440|5.."}[5m]))
+          / rate(faunadb_queries_total[5m]) > 0.05
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.pod }} ends more than 5% of its queries with a timeout or a server error'
+          runbook_url: RUNBOOKS/FaunaMemberQueriesFailing.md
+      - alert: FaunaMemberHighLatency
+        expr: |-
+          histogram_quantile(0.9, rate(faunadb_request_duration_seconds_bucket[5m])) > 1
+          and rate(faunadb_requests_total[5m]) >= 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.pod }} takes longer than a second for more than 10% of its requests'
+          runbook_url: RUNBOOKS/FaunaMemberHighLatency.md
       - alert: FaunaMemberInternalErrors
         expr: 'increase(faunadb_contained_failures_total[15m]) > 0'
         for: 0m

@@ -1,6 +1,7 @@
 """Counts and durations of the queries that clients have sent to this member."""
 
 import math
+from collections import Counter
 from collections.abc import Callable
 
 import msgspec
@@ -25,10 +26,14 @@ class QueryStatistics:
 
     def __init__(self) -> None:
         self.durations = Histogram()
-        self.failed_total = 0  # responses with a status other than 200
+        self.failures = Counter(dict.fromkeys((429, 440, 500, 503), 0))  # by status, other than 200
         self.slow_total = 0
         self.slow_s = math.inf  # the threshold
         self.on_slow: Callable[[SlowQuery], None] = lambda _: None
+
+    @property
+    def failed_total(self) -> int:
+        return self.failures.total()
 
     def add_slow(self, query: SlowQuery) -> None:
         """Count a query that took at least `slow_s`, and pass it to `on_slow`."""

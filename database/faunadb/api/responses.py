@@ -4,7 +4,7 @@ The response to an evaluated query includes `txn_ts`, `stats` and `summary`. A p
 the request never reached the query engine, includes only `error` and any query tags.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from math import ceil
 from typing import Protocol, TypeVar, TypeVarTuple
 
@@ -14,6 +14,7 @@ from faunadb.errors import (
     DeadlineExceeded,
     FaunaError,
     InvalidRequest,
+    OutcomeUnknown,
     QueryError,
     RateLimited,
     Unauthorized,
@@ -142,6 +143,24 @@ def error_response(error: FaunaError, tags: str = "") -> Response:
         body["query_tags"] = tags
     throttled = isinstance(error, InvalidRequest | RateLimited)
     return Response(error.http_status, _encode(body), headers, throttled=throttled)
+
+
+def refusal_for(headers: Mapping[str, str], refusal: Response) -> Response:
+    """Return a 429 response, or 503 in its place if the request's `headers` mark a retry.
+
+    Status 429 means that nothing was applied, but an earlier attempt may have been (safety rule 43
+    in `docs/internals/safety.md`).
+    """
+    if "x-fauna-request-id" not in headers or headers.get("x-fauna-request-attempt") == "1":
+        return refusal
+    body = msgspec.json.decode(refusal.body)
+    reason = body.get("error", {}).get("message", "")  # The legacy API has another format.
+    body["error"] = {
+        "code": OutcomeUnknown.code,
+        "message": "The outcome is unknown, because an earlier attempt may have been applied. "
+        f'Retry with the same request ID. This attempt was refused with: "{reason}"',
+    }
+    return msgspec.structs.replace(refusal, status=OutcomeUnknown.http_status, body=_encode(body))
 
 
 def error_headers(error: Exception) -> Headers:

@@ -16,7 +16,7 @@ Otherwise they would not get the log indexes that the tip has already assigned t
 from collections.abc import Callable
 from functools import partial
 
-from faunadb.errors import Corrupt, Malformed
+from faunadb.errors import Corrupt, Malformed, TooManyPending
 from faunadb.failures import FAILURES, Boundary
 from faunadb.node.activity.running import RunningQueries
 from faunadb.node.audit import audited
@@ -110,7 +110,7 @@ class Member:
         self.on_audited: Callable[[Entry], None] = lambda _: None  # see `node/audit.py`
         self.identity, self.own_id, self.core, self.state = identity, core.member, core, state
         self._log, self._stored_log, self._snapshots = log, stored_log, snapshots
-        self._clock, self._random = clock, random
+        self._clock, self._random, self._workers = clock, random, workers
         cluster_clock = ClusterClock(core, clock, saved_time)
         self.readiness, self.tenant_admission = Readiness(), TenantAdmission(memory)
         self.disk_admission = DiskAdmission(self.own_id, core, snapshots)
@@ -131,7 +131,7 @@ class Member:
         )
         self.fencing = Enforcer(identity, state, self.leadership, clock, random)
         self._messenger = Messenger(core, peers, clock)
-        self._forwarded = ForwardedWrites(self.leadership, self._messenger, memory)
+        self._forwarded = ForwardedWrites(self.leadership, self._messenger, memory, self._overload)
         self.router = Router(
             leadership=self.leadership,
             reads=self.reads,
@@ -163,14 +163,15 @@ class Member:
     # ------------------------------------------------------------ events from the driver
 
     def submit(self, query: Query, reply: Reply) -> Cancel | None:
-        """Accept a client's query if its tenant's limits allow it. `reply` is called once."""
+        """Accept a client's query if the load and its tenant's limits allow it. Reply once."""
         if not self.core.storage.has_state:
             reply(no_state_error())
             return None
         query = self.callers.with_tenant(query)
         call = self.running.begin(query)
         tenant, body_bytes = query.tenant, len(query.kind.body)
-        if error := self.tenant_admission.admit(tenant, body_bytes, self._clock.monotonic_s()):
+        now_s = self._clock.monotonic_s()
+        if error := self._overload(query) or self.tenant_admission.admit(tenant, body_bytes, now_s):
             reply(self.running.end(call, error))
             return None
 
@@ -251,6 +252,7 @@ class Member:
             self.router.tick(is_behind=self.readiness.is_behind)
             self.reads.pending.drop_expired(self._clock.monotonic_s())
             self.reads.probe()
+            self.state.run_queue.costs.forget_old()
             self.leadership.tick()
 
     def received(self, nonce: bytes, message: Message) -> None:
@@ -367,6 +369,19 @@ class Member:
     @property
     def _is_starting_to_lead(self) -> bool:
         return self.core.role is Role.LEADER and self.leadership.leader is None
+
+    def _overload(self, query: Query) -> TooManyPending | None:
+        """Return the error with which a queue would refuse `query`, before any work is done for it.
+
+        A retry may have a stored response, for which it needs no worker.
+        """
+        run_queue = self.state.run_queue
+        if run_queue.backlog.count and (refusal := run_queue.refusal(query)):
+            return refusal
+        may_wait = self._workers.waiting_count and query.attempt == 1
+        if may_wait and run_queue.costs.expects_worker(query):
+            return self._workers.refusal(query)
+        return None
 
     def _update_readiness(self) -> None:
         core = self.core

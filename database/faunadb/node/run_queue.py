@@ -4,27 +4,43 @@ Each evaluation is short, but thousands can become ready at once: a read point r
 its batch, and a new leader receives all writes that waited for it. Work runs immediately until the
 current batch has used its time slice. The rest waits for later batches, so that ticks and Raft
 messages are handled in between (safety rule 29 in `docs/internals/safety.md`). Waiting tenants get
-equal time, and the work of one tenant runs in order.
+equal time, and the cheap work of one tenant runs in order. A read or write that would wait
+too long is refused (`overload/backlog.py`). Other work is never refused.
 
 Note: anything can happen while work waits, including the loss of leadership. Work must check its
 preconditions when it runs.
 """
 
-from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
-from typing import TypeVar
+from typing import Protocol, TypeVar
 
+from faunadb.errors import Overloaded
+from faunadb.node.overload.backlog import TARGET_S, Backlog, Lane
+from faunadb.node.overload.costs import LoopCosts, lane_of_kind
+from faunadb.node.requests import Query, Read, Write
 from faunadb.node.tenants.fair_queue import QUANTUM_S, FairQueue
 from faunadb.node.tenants.tenant import TenantPath
 
 SLICE_S = 0.01
 Work = Callable[[], None]
-T = TypeVar("T")
+_EVALUATIONS = (Read, Write)
+
+
+class _Call(Protocol):
+    query: Query
+
+
+T = TypeVar("T", bound=_Call)
 
 
 class _Turn(list[T]):
-    """Items of one tenant that have waited in the queue, and whose turn has come."""
+    """Items of one lane and tenant that have waited together."""
+
+    def __init__(self, lane: Lane, tenant: TenantPath, since_s: float) -> None:
+        self.lane, self.tenant, self.since_s = lane, tenant, since_s
+        self.path = tenant if lane is Lane.CHEAP else (lane, *tenant)  # in the `FairQueue`
+        self.rest: Sequence[T] = ()  # those that did not fit into the turn
 
 
 class RunQueue:
@@ -33,6 +49,7 @@ class RunQueue:
     def __init__(self, now_s: Callable[[], float]) -> None:
         self._now_s = now_s
         self._waiting = FairQueue[Work]()
+        self.backlog, self.costs = Backlog("the event loop"), LoopCosts(now_s)
         self._left_s = SLICE_S
         self._until_s: float | None = None  # the end of the slice, while work is running
 
@@ -54,15 +71,15 @@ class RunQueue:
         else:
             self._waiting.push(tenant, work, first=True)
 
-    def in_slice(
-        self,
-        items: Sequence[T],
-        tenant_of: Callable[[T], TenantPath],
-        resume: Callable[[Sequence[T]], None],
-    ) -> Iterator[T]:
+    def refusal(self, query: Query) -> Overloaded | None:
+        """Return the error for a query whose evaluation would wait too long, or None."""
+        return self.backlog.refusal(*self.costs.place(query), query, self._now_s())
+
+    def in_slice(self, items: Sequence[T], resume: Callable[[Sequence[T]], None]) -> Iterator[T]:
         """Yield the items that the caller may process now. The caller must take them all.
 
-        The others wait in one group for each tenant, which is passed to `resume` in its turn.
+        The others wait in one group for each lane and tenant, which `resume` gets in its turn.
+        A `Read` or `Write` can be refused instead, through its `done` in a later slice.
         """
         now_s, outer_until_s, count = self._now_s, self._until_s, 0
         is_continuation = outer_until_s is not None and (len(items) == 1 or type(items) is _Turn)
@@ -81,12 +98,12 @@ class RunQueue:
                 self._until_s = outer_until_s
             if outer_until_s is None:
                 self._left_s -= at_s - started_s
-        if count < len(items):
-            turns: defaultdict[TenantPath, _Turn[T]] = defaultdict(_Turn)
-            for item in items[count:]:
-                turns[tenant_of(item)].append(item)
-            for tenant, turn in turns.items():
-                self._waiting.push(tenant, partial(resume, turn), first=is_continuation)
+        if type(items) is _Turn:
+            items.rest = items[count:]
+        elif count < len(items):
+            for turn in self._admit(items[count:]):
+                work = partial(self._take_turn, turn, resume)
+                self._waiting.push(turn.path, work, first=is_continuation)
 
     def defer(self, work: Work, tenant: TenantPath = ()) -> None:
         """Queue `work` without running it."""
@@ -99,6 +116,46 @@ class RunQueue:
             (tenant, work), before_s = self._waiting.pop(), self._left_s
             self._run(work)
             self._waiting.charge(tenant, before_s - self._left_s)
+
+    def _admit(self, items: Sequence[T]) -> list[_Turn[T]]:
+        turns: dict[tuple[Lane, TenantPath], _Turn[T]] = {}
+        now_s = self._now_s()
+        for item in items:
+            query = item.query
+            if isinstance(item, _EVALUATIONS):
+                lane, tenant = self.costs.place(query)
+                if refusal := self.backlog.refusal(lane, tenant, query, now_s):
+                    self.defer(partial(item.done, refusal), (Lane.RESERVED,))
+                    continue
+            else:
+                lane, tenant = lane_of_kind(query), query.tenant.path
+            if (turn := turns.get((lane, tenant))) is None:
+                turn = turns[lane, tenant] = _Turn(lane, tenant, now_s)
+            turn.append(item)
+            self.backlog.enter(lane, tenant, now_s)
+        return list(turns.values())
+
+    def _take_turn(self, turn: _Turn[T], resume: Callable[[Sequence[T]], None]) -> None:
+        count, waited_s = len(turn), self._now_s() - turn.since_s
+        if waited_s > TARGET_S and self._refuse_first_if_late(turn, waited_s):
+            turn.rest = turn[1:]
+        else:
+            resume(turn)
+            if served := count - len(turn.rest):
+                self.backlog.serve(turn.lane, turn.tenant, self._now_s(), served)
+                self.backlog.waits.add(waited_s)
+        turn[:], turn.rest = turn.rest, ()
+        self.backlog.leave(turn.lane, turn.tenant, count - len(turn))
+        if turn:
+            self._waiting.push(turn.path, partial(self._take_turn, turn, resume), first=True)
+
+    def _refuse_first_if_late(self, turn: _Turn[T], waited_s: float) -> bool:
+        if not isinstance(first := turn[0], _EVALUATIONS):
+            return False
+        spare_s = first.deadline_s - self._now_s()
+        if refusal := self.backlog.late_refusal(turn.lane, first.query, waited_s, spare_s):
+            first.done(refusal)
+        return refusal is not None
 
     def _run(self, work: Work) -> None:
         until_s = self._until_s = self._now_s() + self._left_s

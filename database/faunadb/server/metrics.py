@@ -142,6 +142,7 @@ class _Collector:
             yield from _storage_metrics(self._running)
             yield _damage_metric(self._running)
             yield from _copy_metrics(self._running)
+            yield from _queue_metrics(self._running)
             yield from _tenant_metrics(self._running)
             yield from _background_metrics(self._running)
             yield from _memory_metrics(self._running)
@@ -231,6 +232,13 @@ def _request_metrics(http_state: ServerState) -> Iterator[Metric]:
         "Queries that reached the slow-query threshold, including those that were not logged.",
         http_state.queries.slow_total,
     )
+    yield _counter("queries", "Queries that have ended.", sum(http_state.queries.durations.counts))
+    failures = CounterMetricFamily(
+        "faunadb_query_failures", "Queries that ended with an error.", labels=["status"]
+    )
+    for status, count in http_state.queries.failures.items():
+        failures.add_metric([str(status)], float(count))
+    yield failures
 
 
 def _live_query_metrics(live: LiveStatistics) -> Iterator[Metric]:
@@ -341,6 +349,39 @@ def _memory_metrics(running: RunningMember) -> Iterator[Metric]:
         for label, value in values:
             family.add_metric([str(label)], float(value))
         yield family
+
+
+def _queue_metrics(running: RunningMember) -> Iterator[Metric]:
+    run_queue, workers = running.node.member.state.run_queue, running.workers
+    lengths = GaugeMetricFamily(
+        "faunadb_queue_length",
+        "Requests that wait for the event loop or a worker.",
+        labels=["queue"],
+    )
+    refusals = CounterMetricFamily(
+        "faunadb_queue_refusals",
+        "Requests refused because they would have waited too long.",
+        labels=["queue", "lane"],
+    )
+    for queue, backlog in (("event_loop", run_queue.backlog), ("worker", workers.backlog)):
+        lengths.add_metric([queue], float(backlog.count))
+        for lane, count in backlog.refusals.items():
+            refusals.add_metric([queue, lane.name.lower()], float(count))
+    yield from (lengths, refusals)
+    yield _histogram(
+        "event_loop_queue_wait",
+        "Wait of each group of requests that could not run at once.",
+        run_queue.backlog.waits,
+    )
+    yield _histogram("worker_queue_wait", "Wait of each job for a worker.", workers.backlog.waits)
+    yield _gauge("workers_busy", "Worker processes that run a job.", workers.busy_count)
+    yield _gauge("workers_limit", "Maximum number of worker processes.", workers.workers_max)
+    yield _counter("worker_busy_seconds", "Time that workers spent on jobs.", workers.busy_s_total)
+    yield _counter(
+        "queries_predicted_long",
+        "Queries that were not tried on the event loop, because they were known to need a worker.",
+        run_queue.costs.skips_total,
+    )
 
 
 def _tenant_metrics(running: RunningMember) -> Iterator[Metric]:

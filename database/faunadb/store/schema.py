@@ -103,6 +103,7 @@ class SchemaCache:
         self._schemas = SizedCache[_Key, Schema](SCHEMAS_CACHED_BYTES_MAX)
         self._loads = SizedCache[_Key, _SchemaLoad](SCHEMA_BYTES_MAX)
         self._latest: dict[int, int] = {}  # The newest version of each database.
+        self.interrupted_loads = 0
 
     def at(self, reader: Reader, scope: int, ts: int) -> Schema:
         """Return the schema of database `scope` in the snapshot at `ts` microseconds."""
@@ -144,6 +145,7 @@ class SchemaCache:
             try:
                 schema = load.finish(reader)
             except BaseException:
+                self.interrupted_loads += 1
                 self._loads.put(key, load, load.size_bytes)
                 raise
             objects = 2 + len(schema.collections) + len(schema.functions) + len(schema.roles)

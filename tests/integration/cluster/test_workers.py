@@ -45,7 +45,6 @@ from faunadb.node.workers.protocol import (
     join_result,
     split_result,
 )
-from faunadb.node.workers.scheduler import JOBS_WAITING_MAX
 from faunadb.server.process.system import SystemClock
 from faunadb.store.indexes.entries import DeferredKey
 from faunadb.store.writes.effects import Effects, ReadSet
@@ -544,15 +543,29 @@ def test_other_tenant_preempts_a_worker_and_cancelled_jobs_stop(root: Path) -> N
     asyncio.run(run())
 
 
-def test_full_job_queue_rejects_immediately(root: Path) -> None:
+def test_job_that_would_wait_too_long_is_refused_immediately(root: Path) -> None:
+
+    async def run() -> None:
+        async with running(Pool(root)) as pool:
+            burst = [pool.submit(LONG.replace("20000", "100000"), seconds=600) for _ in range(1000)]
+            assert not any(future.done() for future in burst)
+            await until(lambda: pool.pool.refusal(query(LONG)))
+            error = pool.submit(LONG).result()
+            assert isinstance(error, TooManyPending)
+            assert "wait too long for a worker process" in str(error)
+
+    asyncio.run(run())
+
+
+def test_job_that_cannot_finish_in_time_is_not_started(root: Path) -> None:
 
     async def run() -> None:
         pool = Pool(root)
-        waiting = [pool.submit(LONG) for _ in range(JOBS_WAITING_MAX)]
-        error = await pool.read(LONG)
-        assert isinstance(error, TooManyPending)
-        assert "512 places in the queue, so retry later" in str(error)
-        assert not any(future.done() for future in waiting)
+        pool.pool._costs.record(query(ENDLESS), DEADLINE_S)
+        late, other = pool.submit(ENDLESS, timeout_ms=1000), pool.submit(NEEDS_WORKER)
+        await asyncio.sleep(0.3)
+        async with running(pool):
+            assert [429, 200] == [(await each).http_status for each in (late, other)]
 
     asyncio.run(run())
 

@@ -46,8 +46,8 @@ def memory_limit(limit_bytes: int) -> contextlib.AbstractContextManager[Limit]:
     return _limit(limit_bytes, "memory.max", "memory.limit_in_bytes")
 
 
-def cpu_limit(cpus_count: int) -> contextlib.AbstractContextManager[Limit]:
-    return _limit(cpus_count * CPU_PERIOD_US, "cpu.max", "cpu.cfs_quota_us")
+def cpu_limit(cpus_count: float) -> contextlib.AbstractContextManager[Limit]:
+    return _limit(round(cpus_count * CPU_PERIOD_US), "cpu.max", "cpu.cfs_quota_us")
 
 
 @contextlib.contextmanager

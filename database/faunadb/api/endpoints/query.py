@@ -42,7 +42,7 @@ class QueryEndpoint:
             took_ms = ceil(took_s * 1000)
             self._statistics.durations.add(took_s)
             if outcome.http_status != 200:
-                self._statistics.failed_total += 1
+                self._statistics.failures[outcome.http_status] += 1
                 self._failures.count_denial(outcome, source)
             if took_s >= self._statistics.slow_s:
                 trace = headers.get("traceparent", "")

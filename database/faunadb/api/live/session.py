@@ -31,7 +31,7 @@ import msgspec
 from faunadb.api.live import messages
 from faunadb.api.ports import Database
 from faunadb.api.responses import Sink
-from faunadb.errors import FaunaError, QueryCancelled, RateLimited, TooManyPending
+from faunadb.errors import FaunaError, Overloaded, QueryCancelled, RateLimited, TooManyPending
 from faunadb.failures import FAILURES, Boundary
 from faunadb.fql.auth.database_scope import unauthorized
 from faunadb.model.codec import QueryResponse
@@ -353,8 +353,9 @@ class Session:
         if isinstance(outcome, QueryResponse) and outcome.http_status == HTTPStatus.OK:
             failure = self._accept(round_, subscription, _decode_result(outcome.data))
         if isinstance(failure, TooManyPending) and not isinstance(failure, WorkerDied):
-            round_.retries += not isinstance(failure, RateLimited)
-            if isinstance(failure, RateLimited) or round_.retries <= RETRIES_MAX:
+            must_slow_down = isinstance(failure, RateLimited | Overloaded)
+            round_.retries += not must_slow_down
+            if must_slow_down or round_.retries <= RETRIES_MAX:
                 self._wait(failure.retry_after_s or 1.0)
                 return
             if not failure.lacks_memory:  # The member is the cause, and not the query.

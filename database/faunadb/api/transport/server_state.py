@@ -10,7 +10,7 @@ from collections.abc import Callable
 from faunadb.api.endpoints.streams import Streams
 from faunadb.api.limits import Limits
 from faunadb.api.request import Request
-from faunadb.api.responses import Respond, Response, StreamingResponse
+from faunadb.api.responses import Respond, Response, StreamingResponse, refusal_for
 from faunadb.api.routes import Routes
 from faunadb.api.transport.intake import InputBudgets
 from faunadb.api.transport.known_heads import KnownHeads
@@ -60,11 +60,12 @@ class ServerState:
         """
         self.requests_total += 1
         if self.requests_in_flight - self.gate.pending >= self.limits.requests_in_flight_max:
-            respond(self.browsers.with_headers(self.limit_responses.too_many, request.headers))
+            refusal = refusal_for(request.headers, self.limit_responses.too_many)
+            respond(self.browsers.with_headers(refusal, request.headers))
             return
         self.requests_in_flight += 1
         began_s, source, key, is_done = self.now_s(), request.source, id(request), False
-        self._in_flight[key] = request
+        self._in_flight[key], headers = request, request.headers
 
         def done(response: Response | StreamingResponse) -> None:
             nonlocal is_done
@@ -75,6 +76,8 @@ class ServerState:
             self._in_flight.pop(key, None)
             self.internal_errors_total += response.status == 500
             self.durations.add(self.now_s() - began_s)
+            if response.status == 429 and isinstance(response, Response):
+                response = refusal_for(headers, response)
             delay_s = self.failures.secret_delay_s(source) if response.status == 401 else 0.0
             if delay_s or (isinstance(response, Response) and response.throttled):
                 asyncio.get_running_loop().call_later(THROTTLE_S + delay_s, respond, response)

@@ -8,7 +8,7 @@ is verified, and a request with an invalid secret is answered without the rest o
 from collections.abc import Callable
 
 from faunadb.api.request import Request
-from faunadb.api.responses import Response, StreamingResponse, error_response
+from faunadb.api.responses import Response, StreamingResponse, error_response, refusal_for
 from faunadb.api.transport.intake import Intake
 from faunadb.api.transport.server_state import ServerState
 from faunadb.errors import FaunaError
@@ -148,7 +148,8 @@ class Upload:
             return None
         state = self._state
         if not self._fits(size_bytes):
-            return error_response(state.memory.refuse(Refusal.REQUEST))
+            refusal = error_response(state.memory.refuse(Refusal.REQUEST))
+            return refusal_for(self.request.headers, refusal)
         state.bodies_bytes += size_bytes
         state.memory.clients.take(self._tenant, size_bytes)
         self._reserved_bytes += size_bytes

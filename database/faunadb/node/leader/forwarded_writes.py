@@ -4,9 +4,10 @@ The responses that become ready during one batch return to each member in one me
 """
 
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 
+from faunadb.errors import TooManyPending
 from faunadb.model.codec import QueryResponse
 from faunadb.node.leader.leadership import Leadership
 from faunadb.node.requests import NotLeader, Outcome, Query, Write
@@ -19,9 +20,16 @@ from faunadb.raft.entries import MemberId
 
 
 class ForwardedWrites:
-    """The forwarded writes in progress."""
+    """The forwarded writes in progress. `overload` returns the error for one that must not wait."""
 
-    def __init__(self, leadership: Leadership, messenger: Messenger, memory: MemoryBudget) -> None:
+    def __init__(
+        self,
+        leadership: Leadership,
+        messenger: Messenger,
+        memory: MemoryBudget,
+        overload: Callable[[Query], TooManyPending | None],
+    ) -> None:
+        self._overload = overload
         self._leadership, self._messenger, self._memory = leadership, messenger, memory
         memory.watch(lambda: messenger.replies.queued_bytes)
         self._queries: dict[tuple[MemberId, int], Query] = {}  # by sender and call
@@ -36,7 +44,9 @@ class ForwardedWrites:
         size_bytes = REQUEST_BYTES + 2 * query_bytes  # with the copy for a worker
         for forward in forwards:
             key, query = (sender, forward.call), forward.query
-            if memory.fits(query.tenant.path, size_bytes, is_small=query_bytes <= SMALL_BYTES):
+            if refusal := self._overload(query):
+                self._respond(key, refusal)
+            elif memory.fits(query.tenant.path, size_bytes, is_small=query_bytes <= SMALL_BYTES):
                 memory.clients.take(query.tenant.path, size_bytes)
                 self._queries[key] = query
                 done = partial(self._done, key, query.tenant.path, size_bytes)

@@ -432,7 +432,7 @@ class Leader:
                 write.done(NotLeader())
                 return
             ts = self.timestamps.issue(now_us)
-            evaluated = self._tip.evaluate(query, ts)
+            evaluated = self._tip.evaluate(query, ts, after_conflict=conflict is not None)
         except InvalidRequest as error:
             write.done(error)
         except OverBudget:
@@ -471,6 +471,7 @@ class Leader:
                 write.deadline_s,
                 done,
                 is_pinned=attempt.is_pinned,
+                after_conflict=True,
             )
             self.read_index.join(lambda is_applied: start() if is_applied else done(NotLeader()))
 

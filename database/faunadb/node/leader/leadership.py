@@ -19,7 +19,7 @@ from faunadb.node.leader.standby import StandbyLeader
 from faunadb.node.leader.timestamps import LeaderTimestamps
 from faunadb.node.leader.tip import LeaderTip
 from faunadb.node.query.engine import QueryEngine
-from faunadb.node.requests import NotLeader, Query, Write, tenant_path
+from faunadb.node.requests import NotLeader, Query, Write
 from faunadb.node.routing.error_codec import encode_refusal
 from faunadb.node.routing.messages import ReadPoint, ReadPointRequest
 from faunadb.node.routing.router import PointDone
@@ -94,7 +94,7 @@ class Leadership:
             for write in writes:
                 write.done(NotLeader())
         else:
-            self.leader.write(self._state.run_queue.in_slice(writes, tenant_path, self.write))
+            self.leader.write(self._state.run_queue.in_slice(writes, self.write))
 
     def cancel(self, query: Query) -> None:
         """Stop the write of this very `query` object if it waits for a reservation or a worker."""

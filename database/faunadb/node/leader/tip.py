@@ -93,10 +93,18 @@ class LeaderTip:
         self._claims: deque[tuple[int, int, int]] = deque()  # (log index, database, bytes)
         self._claimed_bytes = Counter[int]()
 
-    def evaluate(self, query: Query, ts: int) -> Evaluated:
-        """Evaluate a query on the event loop. Raises `OverBudget` if that takes too long."""
+    def evaluate(self, query: Query, ts: int, *, after_conflict: bool = False) -> Evaluated:
+        """Evaluate a query on the event loop. Raises `OverBudget` if that takes too long.
+
+        Only `after_conflict` is it tried although it is known to need a worker.
+        """
         if is_large(query.kind):
             raise OverBudget
+        if after_conflict:
+            return self._evaluate(query, ts)
+        return self._state.run_queue.costs.attempt(query, self._schemas, self._evaluate, query, ts)
+
+    def _evaluate(self, query: Query, ts: int) -> Evaluated:
         reader = _metered(self._view().tip, self._clock)
         counted = self._engine.totals.begin(query, reader.budget)
         try:
@@ -110,7 +118,7 @@ class LeaderTip:
 
     def pending_builds(self) -> list[PendingBuild]:
         """Return the next slice of the queue of index builds."""
-        return self._builds.next(self._view().tip, self._is_late(BACKGROUND_STEP_S_MAX))
+        return self._builds.next(self._view().tip, _is_late(self._clock))
 
     def removal_step(self, ts: int) -> Evaluated | RemoveVersions | None:
         """Return the next step that removes expired data, or None if none is due."""
@@ -126,7 +134,7 @@ class LeaderTip:
         """Plan the next slice of the sweep. It pauses between slices unless it is behind."""
         if self._clock.monotonic_s() < self._next_sweep_s:
             return None
-        command = self._removals.next(self._view().tip, ts, self._is_late(BACKGROUND_STEP_S_MAX))
+        command = self._removals.next(self._view().tip, ts, _is_late(self._clock))
         if not self._removals.is_behind:
             self._next_sweep_s = self._clock.monotonic_s() + SWEEP_STEP_PAUSE_S
         return command
@@ -156,6 +164,7 @@ class LeaderTip:
         done: EvaluationDone,
         *,
         is_pinned: bool = False,
+        after_conflict: bool = False,
     ) -> None:
         """Evaluate a long query in a worker process, against the applied state (see `Job`)."""
 
@@ -164,12 +173,16 @@ class LeaderTip:
                 self._overlay.add_dead_ranges(outcome.effects)
             done(outcome)
 
-        # Workers see only what is in the store.
-        self._state.when_stored(
-            lambda: self._workers.write(
-                query, ts, self._term, deadline_s, on_result, is_pinned=is_pinned
-            )
-        )
+        def start() -> None:
+            # A refusal after a conflict would waste the earlier attempts.
+            if not after_conflict and (refusal := self._workers.refusal(query)):
+                done(refusal)
+            else:
+                self._workers.write(
+                    query, ts, self._term, deadline_s, on_result, is_pinned=is_pinned
+                )
+
+        self._state.when_stored(start)  # Workers see only what is in the store.
 
     def when_stored(self, work: Callable[[], None]) -> None:
         """Run `work` from the run queue, once every entry applied so far is in the store."""
@@ -309,17 +322,17 @@ class LeaderTip:
         known_dead = self._overlay.dead_ranges
         return self._engine.view(reader, schema_of, ts, self._generate_id, known_dead=known_dead)
 
-    def _is_late(self, seconds: float) -> Callable[[], bool]:
-        """Return a function that reports whether `seconds` have passed since this call."""
-        now_s = self._clock.monotonic_s
-        until_s = now_s() + seconds
-        return lambda: now_s() >= until_s
-
     def _view(self) -> "_TipView":
         if self._open_view is None:
             self._open_view = _TipView(self._state.kv, self._overlay)
             self._overlay.prune(self._open_view.applied_index)
         return self._open_view
+
+
+def _is_late(clock: Clock) -> Callable[[], bool]:
+    """Return a function that reports whether a background step that begins now should end."""
+    until_s = clock.monotonic_s() + BACKGROUND_STEP_S_MAX
+    return lambda: clock.monotonic_s() >= until_s
 
 
 def _metered(reader: Reader, clock: Clock) -> MeteredReader:

@@ -55,4 +55,7 @@ def decode_refusal(data: bytes) -> FaunaError:
         refusal = msgspec.msgpack.decode(data, type=_Refusal)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
         raise Malformed(f"cannot decode a refusal: {error}") from error
-    return _ERROR_TYPES.get(refusal.name, OutcomeUnknown)(refusal.message)
+    error_type = _ERROR_TYPES.get(refusal.name, OutcomeUnknown)
+    if issubclass(error_type, TooManyPending):  # The delay is not encoded.
+        return error_type(refusal.message, retry_after_s=1)
+    return error_type(refusal.message)

@@ -56,13 +56,11 @@ from faunadb.node.routing.messenger import Messenger
 from faunadb.node.routing.reply_queue import RETRY_FOR_S
 from faunadb.node.routing.staleness import StaleReads
 from faunadb.node.run_queue import RunQueue
-from faunadb.node.tenants.tenant import TenantPath
 from faunadb.ports import Clock, Random
 from faunadb.raft.entries import MemberId
 from faunadb.raft.state import NO_MEMBER
 from faunadb.store.replicated.idempotency import GROUP_NONCE_BYTES, GROUP_REQUESTS_MAX
 
-QUERIES_PENDING_MAX = 8192  # client queries accepted but not yet responded to
 # Size of the random first call ID: large enough that two processes do not collide, and small enough
 # that the 64-bit counter cannot overflow.
 CALL_ID_BYTES = 7
@@ -131,9 +129,6 @@ class _Pending(msgspec.Struct):
     leader_count: int = 0  # the leaders that it was sent to
     leader_number: int = -1  # the `_KnownLeader.number` of the last of them
     is_cancelled: bool = False  # the client has disconnected
-
-    def tenant_path(self) -> TenantPath:
-        return self.query.tenant.path
 
     def cancel(self) -> None:
         self.is_cancelled = True
@@ -206,16 +201,11 @@ class Router:
         """Whether queries are waiting for `tick` to send them again."""
         return bool(self._unsent)
 
-    def submit(self, query: Query, reply: Reply) -> Cancel | None:
+    def submit(self, query: Query, reply: Reply) -> Cancel:
         """Accept a query, and call `reply` exactly once with its outcome.
 
         The result cancels the query. That takes effect when the query is routed, or on a tick.
         """
-        if len(self._pending) >= QUERIES_PENDING_MAX:
-            message = f"This member has {QUERIES_PENDING_MAX} queries in flight. Retry later."
-            reply(TooManyPending(message, retry_after_s=1))
-            return None
-
         now = self._clock.monotonic_s()
         deadline = now + query.timeout_ms / 1000
         hold_until_s = min(deadline, now + HOLD_WITHOUT_LEADER_S)
@@ -249,7 +239,7 @@ class Router:
             self._send_writes([self._pending[call] for call in writes if call in self._pending])
 
     def _classify(self, arrived: Sequence[_Pending]) -> None:
-        for pending in self._run_queue.in_slice(arrived, _Pending.tenant_path, self._classify):
+        for pending in self._run_queue.in_slice(arrived, self._classify):
             if pending.is_cancelled:
                 self._finish(pending.call, DeadlineExceeded(CANCELLED))
             elif pending.call in self._pending:

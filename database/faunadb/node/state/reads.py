@@ -198,7 +198,7 @@ class LocalReads:
                 read.done(no_state_error())
             return
         revision = self._state.revision
-        due = self._state.run_queue.in_slice(reads, tenant_path, self._read_batch)
+        due = self._state.run_queue.in_slice(reads, self._read_batch)
         outcomes: list[tuple[Read, Outcome | NotReadOnly | None]] = []
         try:
             with self._state.read() as stored:
@@ -244,7 +244,10 @@ class LocalReads:
             return DeadlineExceeded("The deadline passed before the query began.")
         try:
             check_snapshot_is_kept(self._state.record, read.ts)
-            return self._read(stored, revision, read.query, read.ts)
+            query, state = read.query, self._state
+            return state.run_queue.costs.attempt(
+                query, state.schemas, self._read, stored, revision, query, read.ts
+            )
         except OverBudget:
             return None if self._is_read_only_at(read.query, read.ts) else NotReadOnly()
         except (InvalidRequest, NotReadOnly, TooManyPending) as error:

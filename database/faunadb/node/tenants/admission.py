@@ -6,7 +6,7 @@ from faunadb.node.tenants.rates import RateLimiter
 from faunadb.node.tenants.shares import Shares
 from faunadb.node.tenants.tenant import Tenant
 
-REQUESTS_IN_FLIGHT_MAX = 8192  # matches the router's limit
+REQUESTS_IN_FLIGHT_MAX = 8192  # including those that wait for a leader or a disk, and in no queue
 _OVER_SHARE = (
     f"This database or key has used up its share of the member's {REQUESTS_IN_FLIGHT_MAX} requests "
     "in flight. Nothing was applied. Retry later, and send fewer requests at once."
@@ -24,7 +24,7 @@ class TenantAdmission:
     def admit(self, tenant: Tenant, body_bytes: int, now_s: float) -> TooManyPending | None:
         """Return the error for a request, or None if it is admitted and needs `release` later."""
         path, size_bytes = tenant.path, REQUEST_BYTES + body_bytes  # with a copy for a worker
-        if path and not self._in_flight.allows(path, 1):
+        if not self._in_flight.allows(path, 1):
             self.over_share_total += 1
             return TooManyPending(_OVER_SHARE, retry_after_s=1)
         if not self._budget.fits(path, size_bytes, is_small=body_bytes <= SMALL_BYTES):

@@ -65,6 +65,15 @@ class Workers(ABC):
     `ts` is in microseconds and `deadline_s` is a monotonic time. Each `done` is called once.
     """
 
+    @property
+    def waiting_count(self) -> int:
+        """The number of jobs that wait for a worker."""
+        return 0
+
+    def refusal(self, query: Query) -> TooManyPending | None:  # noqa: ARG002 - there is no queue
+        """Return the error for a new job that would wait too long, or None."""
+        return None
+
     def write(
         self,
         query: Query,
@@ -99,6 +108,9 @@ class Workers(ABC):
         dead_ranges: StoredDeadRanges | None = None,
     ) -> None:
         """Evaluate a read-only query at `ts`. It skips `dead_ranges`, and adds those it finds."""
+        if refusal := self.refusal(query):
+            done(refusal)
+            return
 
         def on_result(outcome: JobResult | FaunaError) -> None:
             if isinstance(outcome, FaunaError):

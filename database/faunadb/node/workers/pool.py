@@ -47,6 +47,7 @@ import msgspec
 
 from faunadb.errors import Corrupt, DeadlineExceeded, FaunaError, Malformed, TooManyPending
 from faunadb.failures import FAILURES, Boundary
+from faunadb.node.overload.costs import JobCosts
 from faunadb.node.requests import CANCELLED, Query
 from faunadb.node.routing.error_codec import decode_refusal
 from faunadb.node.tenants.budget import SMALL_BYTES, WRITE_BYTES_MAX, MemoryBudget, Refusal
@@ -68,18 +69,15 @@ from faunadb.node.workers.protocol import (
     encode_frame,
     join_result,
 )
-from faunadb.node.workers.scheduler import JOBS_WAITING_MAX, WAIT_S, Scheduled, WorkerScheduler
+from faunadb.node.workers.scheduler import WAIT_S, Scheduled, WorkerScheduler
 from faunadb.ports import Clock
 from faunadb.store.writes.dead_ranges import DeadRanges
 
 START_TIMEOUT_S = 120.0  # a start needs about 0.4 s of CPU time
 RESULT_WAIT_S, RESULT_POLL_S = 2.0, 0.01
+RUN_TIME_MARGIN = 1.5  # A recorded time can be that of a job that was stopped at its deadline.
 READ_BYTES = 256 * 1024  # about as much of a result is buffered before it is admitted
 T = TypeVar("T")
-_QUEUE_FULL_MESSAGE = (
-    f"Too many long queries are waiting for a worker. All clients share {JOBS_WAITING_MAX} places "
-    "in the queue, so retry later."
-)
 _DAMAGE_MESSAGE = "The query read a damaged state file. Nothing was applied. Retry the query."
 _WORKER_DIED_MESSAGE = (
     "The worker process exited while evaluating the query. The query may need too much memory. "
@@ -147,6 +145,9 @@ class WorkerPool(Workers):
         self._on_worker_crash = crashed
         self._workers_max, self._memory = workers_max, memory
         self._scheduler = WorkerScheduler[_Task](workers_max)
+        self.backlog, self._costs = self._scheduler.backlog, JobCosts()
+        self.workers_max, self.busy_s_total = workers_max, 0.0
+        self._tasks: dict[int, _Task] = {}  # those without an outcome, by the identity of the query
         self._preempted: set[_Task] = set()  # jobs whose workers are about to be stopped
         self.preemptions_total = self.cancellations_total = self.exhaustions_total = 0
         # `on_job` gets the CPU seconds and the keys of each job, even if its worker is killed.
@@ -157,6 +158,20 @@ class WorkerPool(Workers):
         self._wants_spare = False
         self._changed = asyncio.Event()  # set when a condition of `_until` may have become true
         self._starter = ThreadPoolExecutor(1, "worker-starter")
+
+    @property
+    def waiting_count(self) -> int:
+        return self.backlog.count
+
+    @property
+    def busy_count(self) -> int:
+        return self._busy_count
+
+    def refusal(self, query: Query) -> TooManyPending | None:
+        lane = self._costs.lane(query)
+        if not self._scheduler.has_room(query.tenant.path):
+            return self.backlog.refuse(lane, query)
+        return self.backlog.refusal(lane, query.tenant.path, query, self._clock.monotonic_s())
 
     def submit(
         self,
@@ -169,9 +184,6 @@ class WorkerPool(Workers):
         is_pinned: bool = False,
         known_dead: DeadRanges | None = None,
     ) -> None:
-        if not self._scheduler.has_room(query.tenant.path):
-            done(TooManyPending(_QUEUE_FULL_MESSAGE, retry_after_s=1))
-            return
         now_s = self._clock.monotonic_s()
         task = _Task(
             query,
@@ -183,15 +195,17 @@ class WorkerPool(Workers):
             known_dead,
             tenant=query.tenant.path,
             since_s=now_s,
+            lane=self._costs.lane(query),
         )
         remaining_s = deadline_s - now_s
         task.timer = asyncio.get_running_loop().call_later(remaining_s, self._expire, task)
         if remaining_s > 0:
+            self._tasks[id(query)] = task
             self._scheduler.add(task)
             self._changed.set()
 
     def cancel(self, query: Query) -> None:
-        task = next((task for task in self._scheduler.jobs() if task.query is query), None)
+        task = self._tasks.get(id(query))
         if task is not None and task.timer is not None:
             self.cancellations_total += 1
             self._interrupt(task, task.since_s + task.grace_s - self._clock.monotonic_s())
@@ -279,6 +293,9 @@ class WorkerPool(Workers):
                     await self._until(self._next_task)
                 if was_idle and worker.process.poll() is not None:
                     return  # it was killed while idle, so the job waits for its replacement
+                if self._refuse_if_late(task):
+                    await asyncio.sleep(0)  # There can be thousands.
+                    continue
                 self._scheduler.start(task, self._clock.monotonic_s())
                 self._busy_count += 1
                 outcome = await self._run_job(worker, task, share, grace_s)
@@ -292,10 +309,23 @@ class WorkerPool(Workers):
         finally:
             await self._stop_worker(worker)
 
+    def _refuse_if_late(self, task: _Task) -> bool:
+        """Refuse a waiting job that would probably not finish in time, and return whether so."""
+        now_s, query = self._clock.monotonic_s(), task.query
+        spare_s = task.deadline_s - now_s - RUN_TIME_MARGIN * self._costs.expected_s(query)
+        if refusal := self.backlog.late_refusal(task.lane, query, now_s - task.since_s, spare_s):
+            self._scheduler.discard(task)
+            self._deliver(task, refusal)
+        return refusal is not None
+
     def _end_job(self, task: _Task, outcome: JobResult | FaunaError) -> None:
         """Report the outcome of a job, or queue the job again if it was preempted."""
         task.timeout = None
         self._scheduler.finish(task, self._clock.monotonic_s())
+        run_s = self._clock.monotonic_s() - task.since_s
+        self.busy_s_total += run_s
+        if task not in self._preempted:
+            self._costs.record(task.query, run_s)
         was_interrupted = task in self._preempted and isinstance(outcome, DeadlineExceeded)
         self._preempted.discard(task)
         if was_interrupted and task.timer is not None:
@@ -425,6 +455,7 @@ class WorkerPool(Workers):
         if task.timer is not None:
             task.timer.cancel()
             task.timer = None
+            self._tasks.pop(id(task.query), None)
             self._act(lambda: task.done(outcome))
 
 

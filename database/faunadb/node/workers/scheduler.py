@@ -21,14 +21,18 @@ A stranger must not occupy that place, so a limited caller loses it to a job of 
 whose caller has used much less time. A visitor also loses it to a login that has no other worker.
 """
 
+from bisect import bisect_left, insort
 from collections import Counter, deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
+from contextlib import suppress
 from functools import lru_cache
 from itertools import chain, count
+from operator import attrgetter
 from typing import Generic, TypeVar
 
 import msgspec
 
+from faunadb.node.overload.backlog import Backlog, Lane
 from faunadb.node.tenants.shares import Shares
 from faunadb.node.tenants.tenant import (
     LIMITED,
@@ -41,7 +45,8 @@ from faunadb.node.tenants.tenant import (
     group_of,
 )
 
-JOBS_WAITING_MAX = 512
+TENANTS_WAITING_MAX = 512  # `next` compares them all
+OVERTAKING_S = 2.0  # for which a costly job lets later jobs of its tenant's other lanes pass
 WAIT_S = 0.2
 LONG_S = 1.0
 RESTRAINT_S = 10.0
@@ -56,6 +61,12 @@ class Scheduled(msgspec.Struct, eq=False, kw_only=True):
     tenant: TenantPath
     since_s: float
     was_preempted: bool = False
+    lane: Lane = Lane.COSTLY
+
+    @property
+    def rank(self) -> tuple[bool, float]:
+        """The key by which the waiting jobs of a tenant are ordered."""
+        return not self.was_preempted, self.since_s + OVERTAKING_S * (self.lane is Lane.COSTLY)
 
 
 J = TypeVar("J", bound=Scheduled)
@@ -66,7 +77,8 @@ class WorkerScheduler(Generic[J]):
 
     def __init__(self, workers_max: int) -> None:
         self._workers_max = workers_max
-        self._shares = Shares(JOBS_WAITING_MAX)
+        self._shares = Shares(TENANTS_WAITING_MAX)
+        self.backlog = Backlog("a worker process")
         self._waiting: dict[TenantPath, deque[J]] = {}
         self._running: list[J] = []  # oldest first
         self._turns = count(1)
@@ -79,31 +91,26 @@ class WorkerScheduler(Generic[J]):
 
     @property
     def waiting_count(self) -> int:
-        return self._shares.used
-
-    def jobs(self) -> Iterator[J]:
-        """Yield the running jobs, then the waiting ones."""
-        yield from self._running
-        for jobs in self._waiting.values():
-            yield from jobs
+        return self.backlog.count
 
     def has_room(self, tenant: TenantPath) -> bool:
-        return self._shares.allows(tenant, 1)
+        return tenant in self._waiting or self._shares.allows(tenant, 1)
 
     def add(self, job: J) -> None:
         """Queue a job. One that was preempted goes before the other jobs of its tenant."""
-        self._shares.take(job.tenant, 1)
-        jobs = self._waiting.setdefault(job.tenant, deque())
-        jobs.insert(0 if job.was_preempted else len(jobs), job)
+        self._shares.take(job.tenant, job.tenant not in self._waiting)
+        self.backlog.enter(job.lane, job.tenant, job.since_s)
+        insort(self._waiting.setdefault(job.tenant, deque()), job, key=attrgetter("rank"))
 
     def discard(self, job: J) -> None:
         """Remove a job from the queue. Does nothing if it is not waiting."""
-        jobs = self._waiting.get(job.tenant)
-        if jobs is not None and job in jobs:
-            jobs.remove(job)
-            self._shares.release(job.tenant, 1)
+        jobs = self._waiting.get(job.tenant, deque())
+        with suppress(ValueError):  # A linear search would be too slow to cancel thousands.
+            del jobs[jobs.index(job, bisect_left(jobs, job.rank, key=attrgetter("rank")))]
+            self.backlog.leave(job.lane, job.tenant)
             if not jobs:
                 del self._waiting[job.tenant]
+                self._shares.release(job.tenant, 1)
 
     def next(self, now_s: float) -> J | None:
         """Return the job that should get a free worker, if there is one."""
@@ -111,6 +118,8 @@ class WorkerScheduler(Generic[J]):
 
     def start(self, job: J, now_s: float) -> None:
         """Record that a waiting job has been given to a worker."""
+        self.backlog.serve(job.lane, job.tenant, now_s)
+        self.backlog.waits.add(now_s - job.since_s)
         self.discard(job)
         is_confined = now_s < self._confined_until_s.get(job.tenant, 0.0)
         is_at_risk = _is_login(job) and (is_confined or now_s - job.since_s >= WAIT_S)
@@ -119,7 +128,7 @@ class WorkerScheduler(Generic[J]):
             self._confined_until_s[job.tenant] = now_s + CONFINEMENT_S
         job.since_s = now_s
         self._running.append(job)
-        if len(self._last_turn) > 16 * JOBS_WAITING_MAX:
+        if len(self._last_turn) > 16 * TENANTS_WAITING_MAX:
             self._last_turn.clear()
         self._last_turn.update(dict.fromkeys(branches(job.tenant) or [()], next(self._turns)))
 

@@ -568,6 +568,55 @@ FaunaDatabaseNewAdminKey:
     series:
       fauna_database_unmanaged_admin_keys{SHOP}: 1
 
+FaunaMemberOverloaded:
+  - name: lasting refusals
+    at: 16
+    series:
+      faunadb_queue_refusals_total{MEMBER, queue="worker", lane="costly"}: 0+60x16
+    fires: MEMBER
+  - name: one burst
+    at: 16
+    series:
+      faunadb_queue_refusals_total{MEMBER, queue="worker", lane="costly"}: 0x12 9000x4
+
+FaunaMemberQueriesFailing:
+  - name: timeouts
+    at: 16
+    series:
+      faunadb_query_failures_total{MEMBER, status="440"}: 0+10x16
+      faunadb_queries_total{MEMBER}: 0+100x16
+    fires: MEMBER
+  - name: errors of the application
+    at: 16
+    series:
+      faunadb_query_failures_total{MEMBER, status="400"}: 0+50x16
+      faunadb_query_failures_total{MEMBER, status="503"}: 0+1x16
+      faunadb_queries_total{MEMBER}: 0+100x16
+
+FaunaMemberHighLatency:
+  - name: a fifth is slow
+    at: 21
+    series:
+      faunadb_request_duration_seconds_bucket{MEMBER, le="1.0"}: 0+80x21
+      faunadb_request_duration_seconds_bucket{MEMBER, le="2.5"}: 0+100x21
+      faunadb_request_duration_seconds_bucket{MEMBER, le="+Inf"}: 0+100x21
+      faunadb_requests_total{MEMBER}: 0+100x21
+    fires: MEMBER
+  - name: a few are slow
+    at: 21
+    series:
+      faunadb_request_duration_seconds_bucket{MEMBER, le="1.0"}: 0+95x21
+      faunadb_request_duration_seconds_bucket{MEMBER, le="2.5"}: 0+100x21
+      faunadb_request_duration_seconds_bucket{MEMBER, le="+Inf"}: 0+100x21
+      faunadb_requests_total{MEMBER}: 0+100x21
+  - name: only occasional reports
+    at: 21
+    series:
+      faunadb_request_duration_seconds_bucket{MEMBER, le="1.0"}: 0+0x21
+      faunadb_request_duration_seconds_bucket{MEMBER, le="2.5"}: 0+5x21
+      faunadb_request_duration_seconds_bucket{MEMBER, le="+Inf"}: 0+5x21
+      faunadb_requests_total{MEMBER}: 0+5x21
+
 FaunaMemberInternalErrors:
   - name: a new error
     at: 2

@@ -77,6 +77,7 @@ def test_alert_has_a_case_that_fires_and_one_that_does_not(alert: str) -> None:
 @pytest.mark.parametrize("alert", CASES)
 def test_cases_use_documented_metrics_and_labels(alert: str) -> None:
     documented = dict(re.findall(r"^\| `(\w+)` \| \w+ \| (.*?) \|", METRICS, re.MULTILINE))
+    documented |= {f"{name}_bucket": "le" for name in re.findall(r"`(\w+)` \| histogram", METRICS)}
     for series in (expanded(each) for case in CASES[alert] for each in case["series"]):
         labels = set(re.findall(r"(\w+)=", series)) - {*ABBREVIATIONS["MEMBER"]}
         assert labels <= set(documented[series.partition("{")[0]].split(", ")), series

@@ -13,7 +13,7 @@ from faunadb.api.auth.jwt import JwtAuthenticator
 from faunadb.api.live import session
 from faunadb.api.live.messages import parse_subscriptions
 from faunadb.api.live.session import HEARTBEAT_S
-from faunadb.errors import InvalidRequest, TooManyPending
+from faunadb.errors import InvalidRequest, Overloaded, TooManyPending
 from faunadb.model.codec import QueryResponse
 from faunadb.node.query import live as live_responses
 from faunadb.node.query import metered_reader
@@ -401,6 +401,20 @@ def test_overloaded_member_ends_the_response_and_no_subscription(
     assert {} == client.errors
     assert ["start", "error"] == types(client)
     assert 429 == client.messages[-1]["status"]
+
+
+def test_evaluation_waits_for_an_overloaded_queue(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(session, "RETRIES_MAX", 0)
+    world.holds_jobs = True
+    client = world.watch(slow=SLOW)
+
+    world.leader.workers.jobs.popleft()[1](Overloaded("The wait is too long."))
+    world.holds_jobs = False
+    world.run(1.1)
+
+    assert ["slow"] == list(client.results)
 
 
 def test_heartbeats_continue_during_a_long_evaluation(world: World) -> None:

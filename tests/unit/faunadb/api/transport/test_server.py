@@ -20,6 +20,7 @@ from fauna.client import Client
 from fauna.errors import AuthenticationError, QueryCheckError
 
 from faunadb.api.limits import Limits
+from faunadb.errors import Overloaded
 from faunadb.model.codec import QueryResponse
 from faunadb.node.tenants.budget import MemoryBudget
 from support.http_client import (
@@ -419,6 +420,20 @@ def test_too_many_requests_in_flight_are_429() -> None:
         assert b"retry-after: 1\r\n" in rejected
         server.release_held()
         assert until_closed(first).startswith(b"HTTP/1.1 200")
+
+
+@pytest.mark.parametrize("requests_max", [0, 1], ids=["transport", "member"])
+def test_refused_retry_has_an_unknown_outcome(requests_max: int) -> None:
+    head = b"connection: close\r\nx-fauna-request-id: 1-" + b"0" * 32 + b"\r\n"
+    attempt = b"x-fauna-request-attempt: %d\r\n"
+    with running_server(Limits(requests_in_flight_max=requests_max)) as server:
+        server.database.outcome = Overloaded("Overloaded.", retry_after_s=1)
+        for header, status in ((attempt % 1, 429), (attempt % 2, 503), (b"", 503)):
+            with connected(server) as sock:
+                sock.sendall(http1_query("1", head + header))
+                response = until_closed(sock)
+            assert response.startswith(b"HTTP/1.1 %d" % status)
+            assert b"retry-after: 1\r\n" in response
 
 
 def test_response_to_a_disconnected_client_is_discarded(server: ServerThread) -> None:

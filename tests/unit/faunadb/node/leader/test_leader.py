@@ -66,7 +66,7 @@ class FakeTip:
         self.removal_steps: list[Evaluated | RemoveVersions] = []
         self.entries: list[tuple[Index, Payload]] = []
 
-    def evaluate(self, query: Query, ts: int) -> Evaluated:
+    def evaluate(self, query: Query, ts: int, *, after_conflict: bool = False) -> Evaluated:
         if self.result is None:
             raise OverBudget
         if isinstance(self.result, FaunaError):
@@ -81,6 +81,7 @@ class FakeTip:
         done: Callable[[Evaluated | FaunaError], None],
         *,
         is_pinned: bool = False,
+        after_conflict: bool = False,
     ) -> None:
         self.workers.append(done)
 

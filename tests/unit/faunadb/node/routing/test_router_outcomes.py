@@ -36,7 +36,7 @@ from faunadb.node.routing.messages import (
     ReadPoint,
     ReadPointRequest,
 )
-from faunadb.node.routing.router import QUERIES_PENDING_MAX, PointDone, Router
+from faunadb.node.routing.router import PointDone, Router
 from faunadb.node.run_queue import RunQueue
 from faunadb.raft.entries import MemberId
 
@@ -413,16 +413,6 @@ def test_queries_rejected_during_outage_are_not_retained() -> None:
         type(a) for responses in member.responses.values() for a in responses
     }
     assert [] == member.router._unsent
-
-
-def test_pending_queries_are_bounded() -> None:
-    member = FakeMember()
-    for _ in range(QUERIES_PENDING_MAX):
-        member.submit(WRITE)
-    member.submit(WRITE, "one more")
-
-    assert [TooManyPending] == member.outcome_types("one more")
-    assert QUERIES_PENDING_MAX == len(member.forwards)
 
 
 def test_queries_wait_while_leader_is_unreachable() -> None:

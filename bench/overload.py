@@ -1,0 +1,244 @@
+"""Benchmark of a three-member cluster that is offered more than it can serve.
+
+    make bench NAME=overload ARGS="[--publish]"
+
+It uses the generator and the client of `faunadb workload`, with a report and a read by ID. For each
+query and CPU limit, it measures the capacity in a closed loop, and then offers multiples of it
+without a pause. Small reads with the same secret run beside that load. A burst of reports, with
+three tries for each call, shows the time to recover. The run takes about five minutes, and the CPU
+limit needs root. `--publish` writes the table and the curves to the performance page.
+
+Note: the generator is one process that shares the CPUs with the members. It cannot offer every
+rate, so the results state the rate that was sent.
+"""
+
+import argparse
+import asyncio
+import contextlib
+import io
+import json
+import re
+import resource
+import statistics
+import time
+from collections.abc import Iterator, Sequence
+from functools import partial
+from typing import Any, NamedTuple
+
+import uvloop
+from bench.compare.charts import COLOURS, STYLE, WIDTH
+from bench.compare.report import NOT_MEASURED, PAGE
+from bench.compare.results import ROOT
+
+from faunadb.cli.connection import Connection
+from faunadb.cli.workload import IN_FLIGHT_DEFAULT
+from faunadb.cli.workload.client import Client, QueryFailed, RetryPolicy, open_client
+from faunadb.cli.workload.generator import Generator, Transaction
+from support.process.cluster import SECRET, Cluster, cluster
+from support.process.memory_limit import cpu_limit
+
+SETUP = (
+    'Collection.create({ name: "Item" }).name',
+    "Set.sequence(1, 6001).forEach(i => Item.create({ id: i.toString(), n: i % 50 }))",
+)
+REPORT, READ = "Item.all().fold(0, (sum, item) => sum + item.n)", 'Item.byId("7")!.n'
+# The text, the clients that measure its capacity, and the multiples of that which are offered.
+QUERIES = {"Report": (REPORT, 12, (0.7, 1, 2, 5, 10)), "Read by ID": (READ, 96, (0.7, 2, 10))}
+TIMEOUT_S, BURST_S, BYSTANDER_RATE = 5, 5, 20
+SECTION = re.compile(r"(<!-- overload -->\n).*?(<!-- end of overload -->)", re.DOTALL)
+RESULTS, CHART = ROOT / "bench/results/overload.json", PAGE.with_name("overload.svg")
+Series = dict[str, Any]
+
+
+class Call(NamedTuple):
+    sent_s: float
+    took_s: float
+    error: str
+
+
+async def offer(
+    client: Client, text: str, rate: float | None, seconds: float, clients: int = IN_FLIGHT_DEFAULT
+) -> list[Call]:
+    """Send a query at a rate, or else in a closed loop. The calls have monotonic times."""
+    calls = []
+
+    async def call() -> None:
+        sent_s, error = time.monotonic(), ""
+        try:
+            await client.query(text, {}, None)
+        except QueryFailed as failure:
+            error = failure.code
+        calls.append(Call(sent_s, time.monotonic() - sent_s, error))
+
+    generator = Generator([Transaction("query", 1, call)], seed=len(text))
+    await generator.run(clients, max(1, round(rate)) if rate else None, seconds, seconds)
+    return calls
+
+
+def successes_per_s(calls: Sequence[Call], start_s: float, seconds: float) -> float:
+    return (
+        sum(not c.error and 0 <= c.sent_s + c.took_s - start_s < seconds for c in calls) / seconds
+    )
+
+
+async def curve(client: Client, query: str, seconds: float) -> Series:
+    """Measure a query's capacity, and the second half of each step of the offered load."""
+    (text, clients, factors), half_s = QUERIES[query], seconds / 2
+    await offer(client, text, None, seconds, clients)  # starts the workers
+    began_s = time.monotonic()
+    calls, _ = await asyncio.gather(
+        offer(client, text, None, half_s, clients), offer(client, READ, BYSTANDER_RATE, half_s)
+    )
+    capacity, steps = successes_per_s(calls, began_s, half_s), []
+    for factor in factors:
+        middle_s = time.monotonic() + half_s
+        load = asyncio.create_task(offer(client, text, factor * capacity, seconds))
+        small = asyncio.create_task(offer(client, READ, BYSTANDER_RATE, seconds))
+        steps.append((factor, middle_s, load, small))
+        await asyncio.sleep(seconds)
+    calls = [call for _, _, load, _ in steps for call in await load]
+    points = [
+        {
+            "factor": factor,
+            "offered": sum(0 <= c.sent_s - middle_s < half_s for c in calls) / half_s,
+            "succeeded": successes_per_s(calls, middle_s, half_s),
+            "refused": sum(c.error == "limit_exceeded" for c in await load),
+            "failed": sum(c.error not in ("", "limit_exceeded") for c in await load),
+            "small_p99_s": percentiles([c.took_s for c in await small])[98],
+            "small_failed": sum(bool(c.error) for c in await small),
+        }
+        for factor, middle_s, load, small in steps
+    ]
+    return {"capacity": capacity, "points": points}
+
+
+percentiles = partial(statistics.quantiles, n=100, method="inclusive")
+
+
+async def recovery_s(client: Client, capacity: float, seconds: float) -> int | None:
+    """Return the time from a burst's end until latency is normal, or None if it never is.
+
+    A second is normal if no call fails, and the median is below the 95th percentile from before.
+    """
+    before = await offer(client, REPORT, 0.6 * capacity, seconds / 2)
+    normal_s, end_s = percentiles([c.took_s for c in before])[94], time.monotonic() + BURST_S
+    calls, _ = await asyncio.gather(
+        offer(client, REPORT, 0.6 * capacity, BURST_S + seconds),
+        offer(client, REPORT, 9.4 * capacity, BURST_S),
+    )
+    for second in range(int(seconds)):
+        sent = [c for c in calls if 0 <= c.sent_s - end_s - second < 1]
+        is_quick = sent and statistics.median(c.took_s for c in sent) <= normal_s
+        if is_quick and not any(c.error for c in sent):
+            return second
+    return None
+
+
+async def measure(members: Cluster, query: str, seconds: float) -> Series:
+    first, *others = (member.address.endpoint for member in members.alive)
+    term = members.leader().status()["term"]
+    async with open_client(Connection(first, SECRET), SECRET) as client:
+        client.endpoints += others
+        client.policy = RetryPolicy(1, TIMEOUT_S)
+        series = await curve(client, query, seconds)
+        if query == "Report":
+            client.policy = RetryPolicy(3, TIMEOUT_S)
+            series["recovery_s"] = await recovery_s(client, series["capacity"], seconds)
+    return series | {"elections": members.leader().status()["term"] - term}
+
+
+@contextlib.contextmanager
+def loaded_cluster(millicores: int) -> Iterator[Cluster]:
+    with contextlib.ExitStack() as stack:
+        programs = {
+            number: stack.enter_context(cpu_limit(millicores / 1000)).program_with_cpu_weight(8)
+            for number in (1, 2, 3)
+            if millicores
+        }
+        members = stack.enter_context(cluster(3, programs=programs))
+        for text in SETUP:
+            response = members.leader().query(text)
+            assert response.status == 200, response
+        yield members
+
+
+def tables(results: dict[str, Series]) -> str:
+    lines = [
+        "| Load | Planned | Offered | Succeeded | 429 | Other errors | Small reads: p99 | Failed |",
+        "|---|--:|--:|--:|--:|--:|--:|--:|",
+    ]
+    lines += [
+        f"| {name} | {p['factor']:.0%} | {p['offered'] / series['capacity']:.0%} "
+        f"| {p['succeeded'] / series['capacity']:.0%} | {p['refused']:,} | {p['failed']:,} "
+        f"| {p['small_p99_s'] * 1000:,.0f} ms | {p['small_failed']} |"
+        for name, series in results.items()
+        for p in series["points"]
+    ]
+    lines += ["", "| Load | Capacity per second | Seconds to recover from a burst | Elections |"]
+    lines.append("|---|--:|--:|--:|")
+    for name, series in results.items():
+        recovery = series.get("recovery_s", "")
+        shown = "did not recover" if recovery is None else recovery
+        lines.append(f"| {name} | {series['capacity']:,.0f} | {shown} | {series['elections']} |")
+    return "\n".join(lines)
+
+
+def chart(results: dict[str, Series]) -> str:
+    """Return the curves of successful against offered requests as SVG."""
+    left, bottom, per_offered, per_succeeded = 60, 310, 58, 170
+    title = "Successful against offered requests, relative to the capacity"
+    shapes = [
+        f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} 345" role="img">',
+        f"<title>{title}</title><style>{STYLE}</style>",
+        f'<rect class="page" width="{WIDTH}" height="345" rx="6"/>',
+        f'<text class="title" x="16" y="26">{title}</text>',
+    ]
+    for share in (0, 0.5, 1):
+        y = bottom - share * per_succeeded
+        shapes.append(f'<path d="M{left} {y}H{WIDTH - 16}" stroke="#8888"/>')
+        shapes.append(f'<text x="16" y="{y + 4}">{share:.0%}</text>')
+    shapes += [f'<text x="{left + n * per_offered - 6}" y="330">{n}x</text>' for n in range(11)]
+    for n, (name, colour) in enumerate(zip(results, COLOURS.values(), strict=False)):
+        capacity, x = results[name]["capacity"], 16 + 175 * n
+        points = " ".join(
+            f"{left + p['offered'] / capacity * per_offered:.0f},"
+            f"{bottom - p['succeeded'] / capacity * per_succeeded:.0f}"
+            for p in results[name]["points"]
+        )
+        line = f"M{x} 46h12M{left},{bottom} {points}"
+        shapes.append(f'<path d="{line}" fill="none" stroke="{colour}" stroke-width="3"/>')
+        shapes.append(f'<text x="{x + 17}" y="50">{name}</text>')
+    return "\n".join([*shapes, "</svg>\n"])
+
+
+def page(results: dict[str, Series]) -> str:
+    """Return the performance page with its section on overload replaced."""
+    text = f"![Successful against offered requests]({CHART.name})\n\n{tables(results)}"
+    text = text if results else NOT_MEASURED
+    return SECTION.sub(lambda m: f"{m[1]}\n{text}\n\n{m[2]}", PAGE.read_text())
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--millicores", type=int, nargs="+", default=[250, 0], help="0 is no limit")
+    parser.add_argument("--seconds", type=float, default=12, help="the length of each step")
+    parser.add_argument("--publish", action="store_true")
+    options, results = parser.parse_args(), {}
+    _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
+    for millicores in options.millicores:
+        with loaded_cluster(millicores) as members:
+            for query in QUERIES:
+                name = f"{query}, {millicores}m CPU" if millicores else f"{query}, no limit"
+                print(f"Measuring: {name}", flush=True)
+                with contextlib.redirect_stdout(io.StringIO()):  # the generator's progress
+                    results[name] = uvloop.run(measure(members, query, options.seconds))
+    print(tables(results))
+    if options.publish:
+        RESULTS.write_text(json.dumps(results, indent=1) + "\n")
+        CHART.write_text(chart(results))
+        PAGE.write_text(page(results))
+
+
+if __name__ == "__main__":
+    main()

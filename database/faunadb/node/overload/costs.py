@@ -1,0 +1,195 @@
+"""The recent costs of query shapes, which select a request's lane and where it is evaluated.
+
+A shape is a query without its values and literals, in one database. It is taken from the undecoded
+request, so that a refusal needs no compilation. A cost is only a prediction: it never changes the
+result of a query.
+"""
+
+import re
+from collections.abc import Callable
+from typing import TypeVar, TypeVarTuple
+
+import msgspec
+
+from faunadb.fql.runtime.budget import OverBudget
+from faunadb.node.overload.backlog import Lane
+from faunadb.node.requests import FeedRequest, Fql, LiveQuery, Query
+from faunadb.node.tenants.tenant import TenantPath
+from faunadb.store.schema import SchemaCache
+
+MODERATE_ON_LOOP_S, COSTLY_ON_LOOP_S, COSTLY_IN_WORKER_S = 0.0004, 0.003, 0.005
+SAME_OVERRUNS = 3  # An earlier one may have been caused by cold caches.
+VARIED_OVERRUNS = 8  # requests with different values, from which all values are assumed to overrun
+SKIPS_MAX = 32  # A shape is then tried on the event loop again.
+REMEMBER_S = 60.0
+SHAPES_MAX, TENANTS_PER_SHAPE_MAX, JOBS_MAX = 256, 16, 4096
+BODY_BYTES_MAX, TEXT_BYTES_MAX = 64 * 1024, 4096  # that are decoded, and that identify a shape
+K = TypeVar("K")
+V = TypeVar("V")
+Arguments = TypeVarTuple("Arguments")
+
+
+class _Template(msgspec.Struct):
+    fql: "tuple[str | _Template, ...]" = ()
+
+
+class _Body(msgspec.Struct):
+    query: str | _Template
+
+
+_decode, _encode = msgspec.json.Decoder(_Body).decode, msgspec.json.Encoder().encode
+_STRING = re.compile(rb"""\\"[^"]*"|'[^']*'""")  # a literal of FQL within JSON
+
+
+def shape_of(query: Query) -> int:
+    """Return a hash of the query's shape. Large and invalid bodies have one shape together."""
+    body = query.kind.body
+    try:
+        text = _encode(_decode(body))[:TEXT_BYTES_MAX] if len(body) <= BODY_BYTES_MAX else b""
+    except (msgspec.MsgspecError, ValueError, RecursionError):
+        text = b""
+    return hash((query.tenant.database, _STRING.sub(b"", text).translate(None, b"0123456789")))
+
+
+def lane_of_kind(query: Query) -> Lane:
+    """Return the lane of a request whose cost is unknown. The text of a query has no influence."""
+    if query.is_probe or query.caller.ignores_limits:
+        return Lane.RESERVED
+    if isinstance(query.kind, Fql):
+        return Lane.CHEAP
+    return Lane.SUBSCRIPTION if isinstance(query.kind, LiveQuery | FeedRequest) else Lane.RESERVED
+
+
+class _Shape(msgspec.Struct):
+    """A shape that was slow on the event loop, or has overrun its budget there."""
+
+    expires_s: float = 0.0
+    times_s: tuple[float, ...] = (0.0, 0.0, 0.0)  # of the last evaluations on the event loop
+    streak: int = 0  # consecutive overruns of all tenants
+    skips: int = 0  # since the last evaluation on the event loop
+    mixed_until_s: float = 0.0  # Some values have fitted the budget, so others may too.
+    # The consecutive overruns of each tenant, by the hash of the request's body.
+    overruns: dict[TenantPath, dict[int, int]] = {}
+
+    @property
+    def lane(self) -> Lane:
+        median_s = sorted(self.times_s)[1]  # One time can include a pause of the process.
+        if median_s < MODERATE_ON_LOOP_S:
+            return Lane.CHEAP
+        return Lane.MODERATE if median_s < COSTLY_ON_LOOP_S else Lane.COSTLY
+
+    def has_overrun(self, query: Query, now_s: float) -> bool:
+        """Return whether the tenant's own requests predict that `query` overruns."""
+        counts = self.overruns.get(query.tenant.path, {})
+        if len(counts) >= VARIED_OVERRUNS and now_s >= self.mixed_until_s:
+            return True
+        return counts.get(hash(query.kind.body), 0) >= SAME_OVERRUNS
+
+    def record(self, query: Query, now_s: float, took_s: float, *, is_overrun: bool) -> None:
+        tenant, body = query.tenant.path, hash(query.kind.body)
+        counts = self.overruns.get(tenant, {})
+        self.times_s = (*self.times_s[1:], took_s)
+        if took_s >= MODERATE_ON_LOOP_S or is_overrun:
+            self.expires_s = now_s + REMEMBER_S
+        if is_overrun:
+            self.streak, self.skips = self.streak + 1, 0
+            _put(counts, body, counts.get(body, 0) + 1, VARIED_OVERRUNS)
+            _put(self.overruns, tenant, counts, TENANTS_PER_SHAPE_MAX)
+        else:
+            self.streak, self.mixed_until_s = 0, now_s + REMEMBER_S
+            counts.pop(body, None)
+
+
+class LoopCosts:
+    """The shapes that are costly on the event loop. `now_s` is a monotonic clock."""
+
+    def __init__(self, now_s: Callable[[], float]) -> None:
+        self._now_s = now_s
+        self._shapes: dict[int, _Shape] = {}
+        self.skips_total = 0
+
+    def place(self, query: Query) -> tuple[Lane, TenantPath]:
+        """Return the lane and the branch in which `query` waits for its evaluation.
+
+        A shape that is not cheap has a branch below its tenant, and does not delay the others.
+        """
+        lane, tenant = lane_of_kind(query), query.tenant.path
+        if lane is Lane.CHEAP and self._shapes:
+            shape = self._shapes.get(key := shape_of(query))
+            if shape is not None and (lane := shape.lane) is not Lane.CHEAP:
+                return lane, (*tenant, lane, key)
+        return lane, tenant
+
+    def expects_worker(self, query: Query) -> bool:
+        """Return whether `query` has needed a worker, or every recent call of its shape has."""
+        shape, now_s = self._shapes.get(shape_of(query)), self._now_s()
+        if shape is None:
+            return False
+        is_uniform = shape.streak >= VARIED_OVERRUNS and now_s >= shape.mixed_until_s
+        return is_uniform or shape.has_overrun(query, now_s)
+
+    def attempt(
+        self,
+        query: Query,
+        schemas: SchemaCache,
+        evaluate: Callable[[*Arguments], V],
+        *arguments: *Arguments,
+    ) -> V:
+        """Call `evaluate` and record its cost. Raises `OverBudget`, at once if it is expected.
+
+        An overrun during a load of `schemas` does not count, because the next attempt continues it.
+        """
+        began_s, is_overrun, loads = self._now_s(), False, schemas.interrupted_loads
+        shape = self._shapes.get(shape_of(query)) if self._shapes else None
+        if shape is not None and shape.skips < SKIPS_MAX and shape.has_overrun(query, began_s):
+            shape.skips += 1
+            self.skips_total += 1
+            raise OverBudget
+        try:
+            return evaluate(*arguments)
+        except OverBudget:
+            is_overrun = loads == schemas.interrupted_loads
+            raise
+        finally:
+            took_s = self._now_s() - began_s
+            if shape is None and (took_s >= MODERATE_ON_LOOP_S or is_overrun) and query.kind.body:
+                _put(self._shapes, shape_of(query), shape := _Shape(), SHAPES_MAX)
+            if shape is not None:
+                shape.record(query, began_s, took_s, is_overrun=is_overrun)
+
+    def forget_old(self) -> None:
+        """Drop the shapes that are no longer costly."""
+        now_s = self._now_s()
+        for key, shape in list(self._shapes.items()):
+            is_cheap = max(shape.times_s) < MODERATE_ON_LOOP_S and not shape.overruns
+            if is_cheap or now_s >= shape.expires_s:
+                del self._shapes[key]
+
+
+class JobCosts:
+    """The time for which each tenant's shapes have held a worker."""
+
+    def __init__(self) -> None:
+        self._runs_s: dict[tuple[TenantPath, int], tuple[float, float]] = {}
+
+    def expected_s(self, query: Query) -> float:
+        """Return the shorter of the last two times, or 0 if the shape has not run."""
+        return min(self._runs_s.get((query.tenant.path, shape_of(query)), (0.0,)))
+
+    def lane(self, query: Query) -> Lane:
+        """Return the lane in which `query` waits for a worker."""
+        lane = lane_of_kind(query)
+        is_costly = lane is Lane.CHEAP and not 0 < self.expected_s(query) < COSTLY_IN_WORKER_S
+        return Lane.COSTLY if is_costly else lane
+
+    def record(self, query: Query, run_s: float) -> None:
+        key = query.tenant.path, shape_of(query)
+        _put(self._runs_s, key, (self._runs_s.get(key, (run_s,))[-1], run_s), JOBS_MAX)
+
+
+def _put(entries: dict[K, V], key: K, value: V, entries_max: int) -> None:
+    """Store a value as the newest entry, and drop the oldest if there are too many."""
+    entries.pop(key, None)
+    entries[key] = value
+    if len(entries) > entries_max:
+        del entries[next(iter(entries))]

@@ -1,0 +1,131 @@
+"""The prediction of a query's cost from earlier queries of its shape."""
+
+import contextlib
+import json
+
+import pytest
+
+from faunadb.fql.runtime.budget import OverBudget
+from faunadb.node.overload.backlog import Lane
+from faunadb.node.overload.costs import (
+    REMEMBER_S,
+    SAME_OVERRUNS,
+    SKIPS_MAX,
+    VARIED_OVERRUNS,
+    JobCosts,
+    LoopCosts,
+    shape_of,
+)
+from faunadb.node.requests import Fql, Query
+from faunadb.node.tenants.tenant import Tenant
+from faunadb.node.workers.scheduler import Scheduled, WorkerScheduler
+from faunadb.store.schema import SchemaCache
+from support.node.cluster import Host, query
+from support.node.helpers import run_workers, value
+
+
+def is_tried(costs: LoopCosts, argument: int, *, secret: int = -2, fits: bool = False) -> bool:
+    tried = []
+
+    def evaluate() -> None:
+        tried.append(True)
+        if not fits:
+            raise OverBudget
+
+    with contextlib.suppress(OverBudget):
+        costs.attempt(query(f"f({argument})", tenant=Tenant((1, secret))), SchemaCache(), evaluate)
+    return bool(tried)
+
+
+def test_shape_ignores_values_and_literals() -> None:
+    def shapes(function: str, text: str) -> set[int]:
+        bodies = [
+            {"query": f"{function}({len(text)}, \"{text}\", '{text}')"},
+            {"query": f"{function}(a)", "arguments": {"a": text}},
+            {"query": {"fql": [{"fql": [function, "("]}, {"value": text}, ")"]}},
+        ]
+        return {shape_of(Query(Fql(json.dumps(body).encode()))) for body in bodies}
+
+    assert shapes("f", "one") == shapes("f", "another")
+    assert 6 == len(shapes("f", "one") | shapes("g", "one"))
+
+
+@pytest.mark.parametrize(
+    "body",
+    [b"[]", b'{"query":"\xff"}', b'{"a":' + b"[" * 60_000, b'{"query":' + b'{"fql":[' * 8000],
+    ids=len,
+)
+def test_invalid_body_has_a_shape(body: bytes) -> None:
+    assert shape_of(Query(Fql(b""))) == shape_of(Query(Fql(body)))
+
+
+@pytest.mark.parametrize(("step", "count"), [(0, SAME_OVERRUNS), (1, VARIED_OVERRUNS)])
+def test_query_that_keeps_overrunning_is_tried_only_occasionally(step: int, count: int) -> None:
+    costs = LoopCosts(lambda: 0.0)
+    expected = [True] * count + [False] * SKIPS_MAX + [True, False]
+
+    assert expected == [is_tried(costs, step * n) for n in range(len(expected))]
+    assert is_tried(costs, 0, secret=-3, fits=True)
+
+
+def test_expensive_values_do_not_move_cheap_ones_to_a_worker() -> None:
+    costs = LoopCosts(lambda: 0.0)
+    for step in (0, 1):
+        for number in range(20):
+            is_tried(costs, step * number)
+        assert is_tried(costs, 100 + step, fits=True)
+
+
+@pytest.mark.parametrize(
+    ("times_s", "lane"),
+    [((0, 0.1, 0), Lane.CHEAP), ((0.001, 0.1), Lane.MODERATE), ((0.01, 0.01, 0), Lane.COSTLY)],
+)
+def test_usual_time_selects_the_lane(times_s: tuple[float, ...], lane: Lane) -> None:
+    spent_s: list[float] = []
+    costs = LoopCosts(lambda: sum(spent_s))
+    for time_s in times_s:
+        costs.attempt(query("f()"), SchemaCache(), spent_s.append, time_s)
+
+    assert lane is costs.place(query("f()"))[0]
+
+
+def test_each_slow_shape_has_its_own_branch() -> None:
+    spent_s: list[float] = []
+    costs = LoopCosts(lambda: sum(spent_s))
+    for text in "fgfg":
+        costs.attempt(query(text), SchemaCache(), spent_s.append, 0.001)
+
+    assert costs.place(query("f")) != costs.place(query("g"))
+
+
+def test_overruns_are_forgotten() -> None:
+    now_s = [0.0]
+    costs = LoopCosts(lambda: now_s[0])
+    assert not all(is_tried(costs, 0) for _ in range(10))
+    now_s[0] = REMEMBER_S
+    costs.forget_old()
+
+    assert is_tried(costs, 0)
+
+
+@pytest.mark.parametrize("prefix", ["", "A.create({}); "])
+def test_member_passes_a_known_long_query_straight_to_a_worker(one: Host, prefix: str) -> None:
+    for _ in range(SAME_OVERRUNS + 1):
+        outcomes = one.submit(query(prefix + "Set.sequence(0, 5000).count()"))
+        one.cluster.pump()
+        run_workers(one)
+        assert 5000 == value(*outcomes)
+
+    assert 1 == one.state.run_queue.costs.skips_total
+
+
+@pytest.mark.parametrize(("arrival_s", "first"), [(1.0, Lane.CHEAP), (3.0, Lane.COSTLY)])
+def test_short_job_overtakes_a_long_one_for_a_while(arrival_s: float, first: Lane) -> None:
+    costs, scheduler = JobCosts(), WorkerScheduler[Scheduled](1)
+    for text, run_s, since_s in (("long", 0.1, 0.0), ("short", 0.001, arrival_s)):
+        costs.record(query(text), run_s)
+        scheduler.add(Scheduled(tenant=(), since_s=since_s, lane=costs.lane(query(text))))
+    job = scheduler.next(arrival_s)
+
+    assert job is not None
+    assert first is job.lane
