@@ -12,6 +12,7 @@ from typing import TypeVar, TypeVarTuple
 import msgspec
 
 from faunadb.fql.runtime.budget import OverBudget
+from faunadb.fql.wire.query_shape import template_of
 from faunadb.node.overload.backlog import Lane
 from faunadb.node.requests import FeedRequest, Fql, LiveQuery, Query
 from faunadb.node.tenants.tenant import TenantPath
@@ -23,31 +24,18 @@ VARIED_OVERRUNS = 8  # requests with different values, from which all values are
 SKIPS_MAX = 32  # A shape is then tried on the event loop again.
 REMEMBER_S = 60.0
 SHAPES_MAX, TENANTS_PER_SHAPE_MAX, JOBS_MAX = 256, 16, 4096
-BODY_BYTES_MAX, TEXT_BYTES_MAX = 64 * 1024, 4096  # that are decoded, and that identify a shape
 K = TypeVar("K")
 V = TypeVar("V")
 Arguments = TypeVarTuple("Arguments")
-
-
-class _Template(msgspec.Struct):
-    fql: "tuple[str | _Template, ...]" = ()
-
-
-class _Body(msgspec.Struct):
-    query: str | _Template
-
-
-_decode, _encode = msgspec.json.Decoder(_Body).decode, msgspec.json.Encoder().encode
 _STRING = re.compile(rb"""\\"[^"]*"|'[^']*'""")  # a literal of FQL within JSON
 
 
 def shape_of(query: Query) -> int:
     """Return a hash of the query's shape. Large and invalid bodies have one shape together."""
-    body = query.kind.body
     try:
-        text = _encode(_decode(body))[:TEXT_BYTES_MAX] if len(body) <= BODY_BYTES_MAX else b""
-    except (msgspec.MsgspecError, ValueError, RecursionError):
-        text = b""
+        text = msgspec.json.encode(template_of(query.kind.body))
+    except RecursionError:
+        text = b"null"
     return hash((query.tenant.database, _STRING.sub(b"", text).translate(None, b"0123456789")))
 
 

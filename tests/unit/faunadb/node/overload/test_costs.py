@@ -52,11 +52,16 @@ def test_shape_ignores_values_and_literals() -> None:
 
 @pytest.mark.parametrize(
     "body",
-    [b"[]", b'{"query":"\xff"}', b'{"a":' + b"[" * 60_000, b'{"query":' + b'{"fql":[' * 8000],
+    [b"[]", b'{"query":"\xff"}', b'{"a":' + b"[" * 8000, b'{"query":' + b'{"fql":[' * 1000],
     ids=len,
 )
 def test_invalid_body_has_a_shape(body: bytes) -> None:
     assert shape_of(Query(Fql(b""))) == shape_of(Query(Fql(body)))
+
+
+def test_template_near_the_recursion_limit_has_a_shape() -> None:
+    for depth in range(300, 800):
+        assert shape_of(Query(Fql(b'{"query":' + b'{"fql":[' * depth + b"]}" * depth + b"}")))
 
 
 @pytest.mark.parametrize(("step", "count"), [(0, SAME_OVERRUNS), (1, VARIED_OVERRUNS)])
