@@ -66,7 +66,7 @@ class OneWorker(SimWorkers):
 
     def _next(self) -> None:
         if self._running:
-            self._jobs.finish(self._running.pop())
+            self._jobs.finish(self._running.pop(), self._clock.monotonic_s())
         if job := self._jobs.next(self._clock.monotonic_s()):
             self._jobs.start(job, self._clock.monotonic_s())
             self._running.append(job)
