@@ -124,7 +124,7 @@ function decodeSet(content: string | { data: unknown[]; after?: string }): Page 
 
 const DECODERS: Record<string, (content: never) => Value> = {
   "@int": Number,
-  "@long": BigInt,
+  "@long": (text: string) => (Number.isSafeInteger(Number(text)) ? Number(text) : BigInt(text)),
   "@double": Number,
   "@time": (text: string) => new Time(text),
   "@date": (text: string) => new CalendarDate(text),

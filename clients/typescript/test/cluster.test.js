@@ -15,7 +15,19 @@ await client.query(fql`Collection.create({ name: "Thing" })`);
 test("every value survives a round trip", async () => {
   const values = [
     ...[null, true, "", "é😀\0", '"}); abort(1); #{abort(1)} \\', 0, -(2 ** 31), 0.1, -0, 1e300],
-    ...[5e-324, NaN, Infinity, -Infinity, 1n, 2n ** 63n - 1n, -(2n ** 63n)],
+    ...[
+      5e-324,
+      NaN,
+      Infinity,
+      -Infinity,
+      Date.now(),
+      2 ** 53 - 1,
+      1 - 2 ** 53,
+      2n ** 53n,
+      -(2n ** 53n),
+      2n ** 63n - 1n,
+      -(2n ** 63n),
+    ],
     Uint8Array.from({ length: 20_000 }, (_, index) => index),
     new Time("2030-01-31T12:00:00.123456789Z"),
     new Time("+999999999-12-31T23:59:59Z"),

@@ -7,6 +7,7 @@ never exclude a value. This module extends the checker's rules where the two dif
 - A field that only a wildcard covers may be null.
 - A document may be missing if it is an argument, or if the code deletes from its collection.
 - Code with a type error returns `Any`.
+- A count or a length is an `Int`, so that its type includes neither `bigint` nor `float`.
 
 In the types of this module, `Record.defaulted` also names the nullable fields of a declared object,
 because those may be absent. An object literal or a projection always has all its fields.
@@ -30,6 +31,7 @@ from faunadb.fql.typecheck.static_types import (
     ANY,
     BOOLEAN,
     ID,
+    INT,
     NEVER,
     NULL,
     STRING,
@@ -241,12 +243,25 @@ class _ResultMembers(Members):
             found = variants(found, NULL)
         elif name == "paginate":
             found = _with_absent_fields(found)
+        elif all(isinstance(widen(one), Container | Tuple | Scalar) for one in options):
+            found = _with_counts(name, found)
         return replace(member, type=found)
 
     def field_type(self, coll: CollectionDefinition, name: str) -> Type | None:
         found = super().field_type(coll, name)
         is_stored = name in self._types.field_signatures(coll)
         return maybe_missing(found) if found and is_stored else found
+
+
+def _with_counts(name: str, found: Type) -> Type:
+    """Narrow the counts in the type of the built-in member `name`."""
+    if name in ("count", "length"):
+        return map_parts(found, lambda _: INT) if isinstance(found, Function) else INT
+    if name != "groupBy":
+        return found
+    if isinstance(found, Record):
+        return record(dict(found.fields) | {"count": INT}, found.rest, found.defaulted)
+    return map_parts(found, lambda part: _with_counts(name, part))
 
 
 def _is_definition(document: Document) -> bool:

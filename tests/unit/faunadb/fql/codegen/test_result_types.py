@@ -57,6 +57,9 @@ CASES = {
     "[1].toSet().map(_ => " * 11 + "1" + ")" * 11: "Page<" * 10 + "SetCursor" + ">" * 10,
     # Numbers and variants
     "Book.byId(1)!.sales": "number | bigint",
+    '[Book.all().count(), [1].length, "a".length]': "[number, number, number]",
+    "Book.all().groupBy(.title)": "Page<{ key: string; count: number; }>",
+    "{ count: Book.byId(1)!.sales }.count": "number | bigint",
     "2147483647 + 1": "number | bigint",
     "[1, 1.5, 3000000000]": "[1, number, number | bigint]",
     "Book.byId(1)!.shape": '{ kind: "round"; size: number; } | { kind: "flat"; size: string; }',
