@@ -72,7 +72,9 @@ class BrowserPolicy:
         origin = headers.get("origin")
         if origin is None or not self._allows_origin(origin, headers):
             return response
-        exposed = ", ".join(name for name, _ in response.headers if name.startswith("x-"))
+        exposed = ", ".join(
+            name for name, _ in response.headers if name.startswith(("x-", "retry-after"))
+        )
         more = (*self._origin_headers(origin), ("access-control-expose-headers", exposed))
         if isinstance(response, StreamingResponse):
             return msgspec.structs.replace(response, more_headers=more)

@@ -91,6 +91,15 @@ def test_allowed_page_can_read_a_rejection_that_precedes_routing(
     assert (origin in policy.origins) == ("access-control-allow-credentials" in response.headers)
 
 
+def test_page_can_read_retry_after() -> None:
+    refusal = Response(429, b"", (("retry-after", "1"),))
+    policy = BrowserPolicy(origins=frozenset({"*"}))
+
+    response = policy.with_headers(refusal, {"origin": "https://app.example"})
+
+    assert "retry-after" == dict(response.headers)["access-control-expose-headers"]
+
+
 def test_request_from_another_origin_is_not_executed(server: ServerThread) -> None:
     """A browser sends a simple POST without a preflight request."""
     headers = AUTH | {"origin": "https://app.example.evil.example"}
