@@ -132,6 +132,7 @@ class Routes:
             "/feed/1": Endpoint(_POST, feed.handle, feed_response),
             "/stream/1": Endpoint(_POST, stream.handle, streams.rejection),
             "/live/1": Endpoint(_POST, live.handle),
+            "/live/1/change": Endpoint(_POST, live.change),
             "/schema/1": Endpoint(_ANY_METHOD, schema.handle, schema_error_response),
             "/schema/1/*": Endpoint(_ANY_METHOD, schema.handle, schema_error_response),
             "/environment/1": Endpoint(_GET, environment.handle, environment_response),

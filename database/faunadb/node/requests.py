@@ -316,7 +316,8 @@ class LiveResult(msgspec.Struct, frozen=True, array_like=True):
     """The result of a `LiveQuery`. `data` is its JSON, or empty if the client already has it.
 
     It holds until a key in `reads` is written, and until the time `valid_before` in microseconds,
-    if there is one. With `has_read_clock`, it can change at any time.
+    if there is one. With `has_read_clock`, it can change at any time. Unless `http_status` is 200,
+    the result is an error, with the fields of a `QueryResponse`.
     """
 
     data: bytes
@@ -324,6 +325,8 @@ class LiveResult(msgspec.Struct, frozen=True, array_like=True):
     reads: ReadSet
     valid_before: int | None
     has_read_clock: bool
+    http_status: int
+    summary: str
 
 
 class Query(msgspec.Struct, frozen=True, array_like=True):

@@ -251,7 +251,7 @@ def _live_query_metrics(live: LiveStatistics) -> Iterator[Metric]:
         live.evaluations_total,
     )
     yield _counter("live_results", "Results sent to live queries.", live.results_total)
-    yield _counter("live_failures", "Live queries that ended with an error.", live.failures_total)
+    yield _counter("live_failures", "Errors sent to live queries.", live.failures_total)
 
 
 def _storage_metrics(running: RunningMember) -> Iterator[Metric]:

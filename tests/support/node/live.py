@@ -21,7 +21,8 @@ from support.node.cluster import Cluster, Host, HostDatabase
 class Client:
     """The receiver of one response. `results` has the last data or error entry of each query."""
 
-    def __init__(self) -> None:
+    def __init__(self, host: Host | None = None) -> None:
+        self.host, self.revision = host, 0
         self.messages: list[dict[str, Any]] = []
         self.results: dict[str, Any] = {}
         self.errors: dict[str, dict[str, Any]] = {}
@@ -50,10 +51,12 @@ class Client:
         for entry in message.get("results", ()):
             if "data" in entry:
                 self.results[entry["id"]] = entry["data"]
+                self.errors.pop(entry["id"], None)
             else:
                 self.results.pop(entry["id"], None)
                 self.errors[entry["id"]] = entry
         if message["type"] == "update":
+            self.revision = message.get("revision", 0)
             self.on_update(message["txn_ts"])
 
     def end(self) -> None:
@@ -76,11 +79,12 @@ class Client:
 class LiveCluster:
     """The live queries of each member of `cluster`, and the event loop that they run on.
 
-    Worker jobs are evaluated at once, unless `holds_jobs` is set.
+    Worker jobs are evaluated at once, unless `holds_jobs` is set. `recovers` is sent as `recover`.
     """
 
     def __init__(self, cluster: Cluster) -> None:
         self.cluster, self.holds_jobs = cluster, False
+        self.recovers = False
         self.authenticator = Authenticator("secret")
         self.failures = FailedAuthentications(no_audit, self.time)
         self._soon = deque[Callable[[], None]]()
@@ -105,14 +109,34 @@ class LiveCluster:
         self, host: Host, queries: dict[str, str], secret: str = "secret", last_txn_ts: int = 0
     ) -> Client:
         """Send a request, without running the cluster."""
-        body = {"subscriptions": [{"id": name, "query": text} for name, text in queries.items()]}
+        body = {"subscriptions": _listed(queries), "recover": self.recovers}
+        return self._send(LiveEndpoint.handle, host, body, secret, last_txn_ts)
+
+    def change(
+        self, client: Client, add: dict[str, str], remove: list[str], secret: str = "secret"
+    ) -> int:
+        """Send the next change for a response, without running the cluster. Return its status."""
+        body = {
+            "session": client.messages[0]["session"],
+            "revision": client.revision + 1,
+            "add": _listed(add),
+            "remove": remove,
+        }
+        assert client.host is not None
+        response = self._send(LiveEndpoint.change, client.host, body, secret, 0).refusal
+        assert response is not None
+        return response.status
+
+    def _send(
+        self, handle: Callable[..., None], host: Host, body: object, secret: str, last_txn_ts: int
+    ) -> Client:
         headers = {"authorization": f"Bearer {secret}", "x-last-txn-ts": str(last_txn_ts)}
         request = Request(
             "POST", "/live/1", headers | {"x-typecheck": "false"}, json.dumps(body).encode()
         )
         endpoint = LiveEndpoint(self.live[host], self.authenticator, self.failures, 60_000)
-        client = Client()
-        endpoint.handle(request, self.authenticator.caller(f"Bearer {secret}"), client.respond)
+        client = Client(host)
+        handle(endpoint, request, self.authenticator.caller(f"Bearer {secret}"), client.respond)
         return client
 
     def subscribe(self, host: Host, secret: str = "secret", **queries: str) -> Client:
@@ -147,3 +171,7 @@ class LiveCluster:
             self.step()
             while self._soon:
                 self.step()
+
+
+def _listed(queries: dict[str, str]) -> list[dict[str, str]]:
+    return [{"id": name, "query": text} for name, text in queries.items()]

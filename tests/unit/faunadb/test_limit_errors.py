@@ -114,7 +114,8 @@ CASES: dict[str, tuple[Trigger, str, str, str]] = {
         post("/live/1", content=b" " * (2**20 + 1)), INVALID, "is 1048576", "several requests",
     ),
     "live subscriptions": (
-        post("/live/1", json={"subscriptions": [{}] * 101}), INVALID, "is 100", "several requests",
+        post("/live/1", json={"subscriptions": [{}] * 1001}), INVALID, "is 1000",
+        "several requests",
     ),
     "parts of a schema push": (
         post("/schema/1/update?force=true", files={f"{n}.fsl": b"" for n in range(1101)}),

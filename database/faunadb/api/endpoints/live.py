@@ -1,15 +1,25 @@
-"""The `/live/1` endpoint, which opens a session of live queries (see `api/live/`)."""
+"""The `/live/1` endpoints, which open and change a session of live queries (see `api/live/`)."""
 
 from functools import partial
+
+import msgspec
 
 from faunadb.api.auth.failures import FailedAuthentications
 from faunadb.api.auth.header import Authenticator
 from faunadb.api.headers import TIMEOUT_MS_DEFAULT, read_options
-from faunadb.api.live.messages import parse_subscriptions
+from faunadb.api.live.messages import Change, Opening, parse, parse_subscriptions
 from faunadb.api.live.scheduler import NULL_QUERY, LiveQueries
 from faunadb.api.live.session import LiveRequest, Session
 from faunadb.api.request import Request
-from faunadb.api.responses import Respond, StreamingResponse, contained, query_response
+from faunadb.api.responses import (
+    JSON,
+    Respond,
+    Response,
+    StreamingResponse,
+    contained,
+    protocol_error,
+    query_response,
+)
 from faunadb.node.requests import Caller, Fql, Outcome, Query
 
 
@@ -28,16 +38,14 @@ class LiveEndpoint:
 
     def handle(self, request: Request, caller: Caller, respond: Respond) -> None:
         options, source, failures = read_options(request.headers), request.source, self._failures
-        subscriptions = {
-            name: Fql(body, options.format, options.typecheck)
-            for name, body in parse_subscriptions(request.body).items()
-        }
+        opening = parse(request.body, Opening)
         timeout_ms = min(options.timeout_ms, self._timeout_ms_max)
         live_request = LiveRequest(
             Query(NULL_QUERY, caller, timeout_ms, options.last_txn_ts, source=source),
-            subscriptions,
+            _queries(request, opening.subscriptions),
             partial(self._authenticator.is_revoked, caller, request.headers.get("authorization")),
             lambda response, reply: failures.throttle(response, source, reply),
+            opening.recover,
         )
 
         def on_opened(opened: Session | Outcome) -> None:
@@ -47,3 +55,20 @@ class LiveEndpoint:
                 respond(query_response(opened, options.format, options.tags))
 
         request.cancel = self._live.start(live_request, contained(respond, on_opened))
+
+    def change(self, request: Request, caller: Caller, respond: Respond) -> None:
+        change = parse(request.body, Change)
+        if (session := self._live.find(change.session, caller)) is None:
+            message = "This member has no such session for this secret. Send a new /live/1 request."
+            respond(protocol_error(404, "not_found", message))
+            return
+        session.change(change.revision, _queries(request, change.add), change.remove)
+        respond(Response(200, b"{}", JSON))
+
+
+def _queries(request: Request, subscriptions: list[msgspec.Raw]) -> dict[str, Fql]:
+    options = read_options(request.headers)
+    return {
+        name: Fql(body, options.format, options.typecheck)
+        for name, body in parse_subscriptions(subscriptions).items()
+    }

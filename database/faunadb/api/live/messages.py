@@ -1,24 +1,36 @@
-"""The request body and the response lines of `/live/1`. See `docs/reference/live-api.md`."""
+"""The request bodies and the response lines of `/live/1`. See `docs/reference/live-api.md`."""
 
-from collections.abc import Iterable
-from typing import Annotated
+from collections.abc import Collection, Iterable
+from typing import Annotated, TypeVar
 
 import msgspec
 
 from faunadb.errors import FaunaError
 from faunadb.fql.wire.request_body import bad_body
-from faunadb.model.codec import QueryResponse
-from faunadb.node.requests import Outcome
+from faunadb.node.requests import LiveResult, Outcome
 
 REQUEST_BYTES_MAX = 1024 * 1024
-SUBSCRIPTIONS_MAX = 100  # in one request
+SUBSCRIPTIONS_MAX = 1000  # in one request
 _SPLIT = "Split the subscriptions among several requests."
 HEARTBEAT = b'{"type":"heartbeat"}\r\n'
 _encode = msgspec.json.Encoder().encode
+_T = TypeVar("_T")
 
 
-class _Body(msgspec.Struct):
+class Opening(msgspec.Struct):
+    """The body of `/live/1`."""
+
     subscriptions: Annotated[list[msgspec.Raw], msgspec.Meta(min_length=1)]
+    recover: bool = False
+
+
+class Change(msgspec.Struct):
+    """The body of `/live/1/change`."""
+
+    session: str
+    revision: int
+    add: list[msgspec.Raw] = []
+    remove: Annotated[frozenset[str], msgspec.Meta(max_length=SUBSCRIPTIONS_MAX)] = frozenset()
 
 
 class _Subscription(msgspec.Struct):
@@ -26,53 +38,66 @@ class _Subscription(msgspec.Struct):
     query: msgspec.Raw
 
 
-def parse_subscriptions(body: bytes) -> dict[str, bytes]:
-    """Return a body for `/query/1` for each subscription, by its ID. Raises `InvalidRequest`."""
-    if len(body) > REQUEST_BYTES_MAX:
-        raise bad_body(f"it has {len(body)} bytes, and the limit is {REQUEST_BYTES_MAX}. {_SPLIT}")
-    found: dict[str, bytes] = {}
+def parse(body: bytes | msgspec.Raw, kind: type[_T]) -> _T:
+    """Decode a body, or a part of one. Raises `InvalidRequest`."""
+    check_limits([body])
     try:
-        subscriptions = msgspec.json.decode(body, type=_Body).subscriptions
-        if (count := len(subscriptions)) > SUBSCRIPTIONS_MAX:
-            raise bad_body(
-                f"it has {count} subscriptions, and the limit is {SUBSCRIPTIONS_MAX}. {_SPLIT}"
-            )
-        for raw in subscriptions:
-            name = msgspec.json.decode(raw, type=_Subscription).id
-            if name in found:
-                raise bad_body(f"two subscriptions have the ID {name!r}.")
-            found[name] = bytes(raw)
+        return msgspec.json.decode(body, type=kind)
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
-        raise bad_body(
-            f'{error}. Send {{"subscriptions": [{{"id": "a", "query": "..."}}]}}.'
-        ) from None
+        example = '{"subscriptions": [{"id": "a", "query": "..."}]}'
+        advice = "" if kind is Change else f" Send {example}."
+        raise bad_body(f"{error}.{advice}") from None
+
+
+def parse_subscriptions(subscriptions: list[msgspec.Raw]) -> dict[str, bytes]:
+    """Return a body for `/query/1` for each subscription, by its ID. Raises `InvalidRequest`."""
+    check_limits(subscriptions)
+    found: dict[str, bytes] = {}
+    for raw in subscriptions:
+        name = parse(raw, _Subscription).id
+        if name in found:
+            raise bad_body(f"two subscriptions have the ID {name!r}.")
+        found[name] = bytes(raw)
     return found
 
 
-def start_line(heartbeat_s: float) -> bytes:
-    return b'{"type":"start","heartbeat_ms":%d}\r\n' % round(heartbeat_s * 1000)
+def check_limits(bodies: Collection[bytes | msgspec.Raw]) -> None:
+    """Raise `InvalidRequest` unless these subscriptions fit in one request."""
+    if (count := len(bodies)) > SUBSCRIPTIONS_MAX:
+        raise bad_body(
+            f"it has {count} subscriptions, and the limit is {SUBSCRIPTIONS_MAX}. {_SPLIT}"
+        )
+    if (size := sum(map(len, bodies))) > REQUEST_BYTES_MAX:
+        raise bad_body(f"it has {size} bytes, and the limit is {REQUEST_BYTES_MAX}. {_SPLIT}")
 
 
-def update_line(ts: int, results: Iterable[bytes]) -> bytes:
-    """Return an update with entries from `data_entry` and `error_entry`."""
-    return b'{"type":"update","txn_ts":%d,"results":[%b]}\r\n' % (ts, b",".join(results))
+def start_line(heartbeat_s: float, session: str) -> bytes:
+    """Return the first message. It omits an empty `session`."""
+    more = b',"session":%b' % _encode(session) if session else b""
+    return b'{"type":"start","heartbeat_ms":%d%b}\r\n' % (round(heartbeat_s * 1000), more)
+
+
+def update_line(ts: int, results: Iterable[bytes], revision: int) -> bytes:
+    """Return an update with entries from `entry`. It omits a `revision` of 0."""
+    more = b',"revision":%d' % revision if revision else b""
+    return b'{"type":"update","txn_ts":%d,"results":[%b]%b}\r\n' % (ts, b",".join(results), more)
 
 
 def error_line(error: FaunaError) -> bytes:
     return b'{"type":"error","status":%d,"error":%b}\r\n' % (error.http_status, _error(error))
 
 
-def data_entry(name: str, data: bytes) -> bytes:
-    return b'{"id":%b,"data":%b}' % (_encode(name), data)
-
-
-def error_entry(name: str, outcome: Outcome) -> bytes:
-    if isinstance(outcome, QueryResponse):
-        error, summary = outcome.data, outcome.summary
+def entry(name: str, result: LiveResult | Outcome, *, recovers: bool) -> bytes:
+    """Return the part of an update for one subscription, which has its data or its error."""
+    if isinstance(result, FaunaError):
+        error, summary = _error(result), ""
+    elif result.http_status == 200:
+        return b'{"id":%b,"data":%b}' % (_encode(name), result.data)
     else:
-        error, summary = _error(outcome), ""
-    fields = _encode(name), outcome.http_status, error, _encode(summary)
-    return b'{"id":%b,"status":%d,"error":%b,"summary":%b}' % fields
+        error, summary = result.data, result.summary
+    more = b',"recovers":true' if recovers else b""
+    fields = _encode(name), result.http_status, error, _encode(summary), more
+    return b'{"id":%b,"status":%d,"error":%b,"summary":%b%b}' % fields
 
 
 def _error(error: FaunaError) -> bytes:

@@ -12,7 +12,7 @@ from typing import Protocol
 from faunadb.api.live.session import HEARTBEAT_S, LiveRequest, LiveStatistics, Session
 from faunadb.api.ports import Database
 from faunadb.errors import TooManyPending
-from faunadb.node.requests import Cancel, Fql, LiveQuery, Outcome, Query, Reply
+from faunadb.node.requests import Caller, Cancel, Fql, LiveQuery, Outcome, Query, Reply
 from faunadb.node.tenants.budget import SMALL_BYTES, MemoryBudget, Refusal
 from faunadb.node.tenants.fair_queue import FairQueue
 from faunadb.node.tenants.shares import Shares
@@ -75,6 +75,7 @@ class LiveQueries:
         self._read_points = _ReadPoints(database, loop, is_probe=False)
         self._probes = _ReadPoints(database, loop, is_probe=True)
         self._sessions: dict[Session, bool] = {}  # with whether each is in `_turns`
+        self._by_id: dict[str, Session] = {}
         self._turns = FairQueue[Session]()
         self._is_scheduled = self._is_stopping = False
 
@@ -88,8 +89,14 @@ class LiveQueries:
             return None
         session = Session(self, watches, request)
         self._sessions[session] = False
+        self._by_id[session.id] = session
         self.statistics.sessions += 1
         return session.open(lambda failure: done(session if failure is None else failure))
+
+    def find(self, session_id: str, caller: Caller) -> Session | None:
+        """Return an open session, if `caller` has opened it."""
+        session = self._by_id.get(session_id)
+        return session if session is not None and session.caller == caller else None
 
     def sweep(self) -> None:
         """Start the heartbeats and handle the expiries that are due. Called once a second."""
@@ -138,7 +145,7 @@ class LiveQueries:
         return None
 
     def remove(self, session: Session) -> None:
-        del self._sessions[session]
+        del self._sessions[session], self._by_id[session.id]
         self.statistics.sessions -= 1
 
     def ready(self, session: Session) -> None:

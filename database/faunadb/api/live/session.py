@@ -8,6 +8,10 @@
 4. The results that differ from the previous ones are sent in one update.
 5. The session rests for as long as the round took, so that it leaves time for other work.
 
+If the request has `recover`, an error that follows from the data is watched like any other result,
+and any other failure expires after a backoff. A change of the subscriptions takes effect before
+step 2, so the update that confirms it includes every write that preceded it.
+
 Invariants: a write that the caller may not see must not cause or alter a message (safety rule 39 in
 `docs/internals/safety.md`). Heartbeats have a fixed schedule and no content. A query that reads the
 clock would differ in every round, so it is first evaluated with the time of its previous result.
@@ -18,6 +22,7 @@ record their event, and `advance` does the work.
 """
 
 import math
+import random
 import secrets
 from collections import deque
 from collections.abc import Callable
@@ -31,7 +36,14 @@ import msgspec
 from faunadb.api.live import messages
 from faunadb.api.ports import Database
 from faunadb.api.responses import Sink
-from faunadb.errors import FaunaError, Overloaded, QueryCancelled, RateLimited, TooManyPending
+from faunadb.errors import (
+    FaunaError,
+    InvalidRequest,
+    Overloaded,
+    QueryCancelled,
+    RateLimited,
+    TooManyPending,
+)
 from faunadb.failures import FAILURES, Boundary
 from faunadb.fql.auth.database_scope import unauthorized
 from faunadb.model.codec import QueryResponse
@@ -45,7 +57,8 @@ HEARTBEAT_S = 5.0
 REST_S_MIN, REST_S_MAX = 0.01, 1.0
 ROUND_S_MAX = 300.0  # with the last evaluation, this is less than `mvcc_gc.QUERY_US_MAX`
 ALARM_AHEAD_US = 2_000_000  # An expiry gets a timer once it is this near. Ticks are 1 s apart.
-RETRIES_MAX = 5  # for the evaluations of one round that the member had no room for
+RETRIES_MAX = 5  # for consecutive evaluations that the member had no room for
+BACKOFF_S_MIN, BACKOFF_S_MAX = 1.0, 30.0  # before a failed evaluation is repeated
 # The memory of objects and index entries, apart from queries and keys.
 SESSION_BYTES, SUBSCRIPTION_BYTES, POINT_BYTES, RANGE_BYTES = 2048, 768, 352, 704
 _decode_result = msgspec.msgpack.Decoder(LiveResult).decode
@@ -87,13 +100,15 @@ class LiveRequest:
     """A parsed request. Its evaluations use the envelope of `query`, which checks the secret.
 
     `is_revoked` returns whether its root secret is no longer accepted. `throttle` passes on a
-    response with password checks after their delay.
+    response with password checks after their delay. With `recovers`, a subscription outlasts its
+    errors.
     """
 
     query: Query
     subscriptions: dict[str, Fql]
     is_revoked: Callable[[], bool]
     throttle: Callable[[QueryResponse, Reply], None]
+    recovers: bool
 
 
 @dataclass(slots=True, eq=False)
@@ -109,6 +124,7 @@ class _Subscription:
     expires_us: float = math.inf  # the first expiry of a version or secret that it has read
     clock_us: int = 0  # the time in its last result, or 0 if it has not read the clock
     reads_bytes: int = 0
+    backoff_s: float = 0.0  # 0 unless its last evaluation failed without a result
     # Whether `expires_us` has passed. A standby's secrets expire before its read point gets there.
     is_expiring: bool = False
 
@@ -149,9 +165,10 @@ class Session:
     def __init__(self, scheduler: Scheduler, watches: ReadWatches, request: LiveRequest) -> None:
         self.id, self.tenant = secrets.token_hex(8), scheduler.database.tenant(request.query.caller)
         self._scheduler, self._watches, self._request = scheduler, watches, request
-        self._subscriptions = [
-            _Subscription(self, name, fql) for name, fql in request.subscriptions.items()
-        ]
+        self.caller = request.query.caller
+        self._subscriptions: list[_Subscription] = []
+        self._change: tuple[dict[str, Fql], set[str]] | None = None  # added, removed
+        self._revision = self._sent_revision = 0  # the numbers of changes applied and confirmed
         self._ts = request.query.last_txn_ts  # no update may have a lower one
         self._sink: Sink | None = None
         self._round: _Round | None = None
@@ -166,8 +183,7 @@ class Session:
     def open(self, done: Callable[[Outcome | None], None]) -> Cancel | None:
         """Check the secret and get the first read point. Call `done` with a failure, or None."""
         self._watches.clients[self] = None
-        self._scheduler.statistics.subscriptions += len(self._subscriptions)
-        sizes = (SUBSCRIPTION_BYTES + len(each.fql.body) for each in self._subscriptions)
+        sizes = map(_query_bytes, self._request.subscriptions.values())
 
         def on_outcome(outcome: Outcome) -> None:
             failure = self._error or self._unusable(outcome)
@@ -180,14 +196,32 @@ class Session:
         if (refusal := self._hold(SESSION_BYTES + sum(sizes))) is not None:
             on_outcome(refusal)
             return None
+        self._add(self._request.subscriptions)
         return self._scheduler.database.submit(self._request.query, on_outcome)
+
+    def change(self, revision: int, added: dict[str, Fql], removed: frozenset[str]) -> None:
+        """Add and remove subscriptions before the next round. An added one replaces its namesake.
+
+        Raises `InvalidRequest`, or `TooManyPending` if there is no memory for them.
+        """
+        if self._change is not None or not self._revision == self._sent_revision == revision - 1:
+            raise InvalidRequest(
+                f"Revision {revision} is out of turn. Number the changes from 1, and send each "
+                "after the update that confirms the previous one."
+            )
+        kept = {each.name: each.fql for each in self._subscriptions if each.name not in removed}
+        messages.check_limits([fql.body for fql in (kept | added).values()])
+        if refusal := self._hold(sum(map(_query_bytes, added.values()))):
+            raise refusal
+        self._change = added, {each.name for each in self._subscriptions if each.name in removed}
+        self.wake()
 
     # ------------------------------------------------------------ events
 
     def begin(self, sink: Sink) -> None:
         """Send the first message to `sink`, and start the first round."""
         self._sink = sink
-        sink.write(messages.start_line(HEARTBEAT_S))
+        sink.write(messages.start_line(HEARTBEAT_S, self.id if self._request.recovers else ""))
         self.wake()
 
     def wake(self) -> None:
@@ -297,9 +331,20 @@ class Session:
             return
         if self._round is not None:
             self._continue_round(self._round, sink)
-        elif not sink.full and (self._is_clock_due or self._outdated(self._ts)):
+        elif not sink.full and (self._change or self._is_clock_due or self._outdated(self._ts)):
+            self._apply_change()
             self._is_waiting = True
             self._scheduler.read_point(self._resume, is_probe=False)
+
+    def _apply_change(self) -> None:
+        if self._change is None:
+            return
+        added, removed = self._change
+        for subscription in list(self._subscriptions):
+            if subscription.name in removed or subscription.name in added:
+                self._remove(subscription)
+        self._add(added)
+        self._change, self._revision = None, self._revision + 1
 
     def _send_heartbeat(self, sink: Sink) -> None:
         self._is_heartbeat_due = False
@@ -325,7 +370,8 @@ class Session:
             return
         assert isinstance(point, QueryResponse)
         ts = self._ts = point.txn_ts
-        self._round = _Round(ts, self._scheduler.now_s(), self._outdated(ts), self._is_clock_due)
+        uses_real_time = self._is_clock_due or self._revision > self._sent_revision
+        self._round = _Round(ts, self._scheduler.now_s(), self._outdated(ts), uses_real_time)
         self._is_clock_due = False
 
     def _continue_round(self, round_: _Round, sink: Sink) -> None:
@@ -355,7 +401,8 @@ class Session:
         if isinstance(failure, TooManyPending) and not isinstance(failure, WorkerDied):
             must_slow_down = isinstance(failure, RateLimited | Overloaded)
             round_.retries += not must_slow_down
-            if must_slow_down or round_.retries <= RETRIES_MAX:
+            retries_max = 0 if failure.lacks_memory and subscription.backoff_s else RETRIES_MAX
+            if must_slow_down or round_.retries <= retries_max:
                 self._wait(failure.retry_after_s or 1.0)
                 return
             if not failure.lacks_memory:  # The member is the cause, and not the query.
@@ -363,6 +410,7 @@ class Session:
                 return
         round_.queue.popleft()
         if failure is None:
+            round_.retries = 0
             return
         if failure.http_status == HTTPStatus.UNAUTHORIZED:
             self._error = unauthorized()
@@ -378,38 +426,66 @@ class Session:
         if frozen_us and result.data:
             round_.uses_real_time = True
             return None
-        if refusal := self._hold(len(result.data) + reads_bytes - subscription.reads_bytes):
+        recovers, has_failed = self._request.recovers, result.http_status != HTTPStatus.OK
+        entry = messages.entry(subscription.name, result, recovers=recovers) if result.data else b""
+        if refusal := self._hold(len(entry) + reads_bytes - subscription.reads_bytes):
             return refusal
         subscription.digest, subscription.reads_bytes = result.digest, reads_bytes
         subscription.evaluated_us, subscription.is_expiring = round_.ts, False
         subscription.expires_us = result.valid_before or math.inf
         subscription.clock_us = frozen_us or (round_.ts if result.has_read_clock else 0)
-        self._watches.watch(subscription, result.reads, round_.ts)
-        if result.data:
-            round_.entries.append(messages.data_entry(subscription.name, result.data))
-            round_.held_bytes += len(result.data)
+        subscription.backoff_s = 0.0
+        if has_failed and not recovers:
+            self._remove(subscription)
+        else:
+            self._watches.watch(subscription, result.reads, round_.ts)
+        if entry:
+            round_.entries.append(entry)
+            round_.held_bytes += len(entry)
             round_.uses_real_time = True
-            self._scheduler.statistics.results_total += 1
+            self._scheduler.statistics.results_total += not has_failed
+            self._scheduler.statistics.failures_total += has_failed
         return None
 
     def _fail(self, round_: _Round, subscription: _Subscription, failure: Outcome) -> None:
-        self._remove(subscription)
+        """Report a failure that has no read set, unless it repeats the previous one."""
+        recovers = self._request.recovers and not isinstance(failure, InvalidRequest)
+        if recovers:
+            self._back_off(round_, subscription)
+        else:
+            self._remove(subscription)
+        previous, subscription.digest = subscription.digest, b"%d" % failure.http_status
+        if recovers and previous == subscription.digest:
+            return
         self._scheduler.statistics.failures_total += 1
-        entry = messages.error_entry(subscription.name, failure)
+        entry = messages.entry(subscription.name, failure, recovers=recovers)
         if (refusal := self._hold(len(entry))) is None:
             round_.held_bytes += len(entry)
         else:
-            entry = messages.error_entry(subscription.name, refusal)
+            entry = messages.entry(subscription.name, refusal, recovers=recovers)
         round_.entries.append(entry)
+
+    def _back_off(self, round_: _Round, subscription: _Subscription) -> None:
+        """Evaluate a subscription again after a growing delay, and not after writes."""
+        self._watches.unwatch(subscription)
+        took_s = self._scheduler.now_s() - round_.began_s
+        subscription.backoff_s = min(
+            max(2 * subscription.backoff_s, took_s, BACKOFF_S_MIN), BACKOFF_S_MAX
+        )
+        delay_us = subscription.backoff_s * random.uniform(0.5e6, 1e6)  # noqa: S311 - not a secret
+        subscription.expires_us = self._scheduler.database.now_us() + delay_us
+        subscription.written_us = subscription.clock_us = 0
+        subscription.is_expiring = False
 
     def _finish_round(self, round_: _Round, sink: Sink, took_s: float) -> None:
         self._round = None
         self._hold(-round_.held_bytes)  # The connection counts the unread output.
         if not self._subscriptions:
-            self._end(sink, messages.update_line(round_.ts, round_.entries))
+            self._end(sink, messages.update_line(round_.ts, round_.entries, self._revision))
             return
-        if round_.entries:
-            sink.write(messages.update_line(round_.ts, round_.entries))
+        if round_.entries or self._revision > self._sent_revision:
+            self._sent_revision = self._revision
+            sink.write(messages.update_line(round_.ts, round_.entries, self._revision))
         self._set_alarm(self._scheduler.database.now_us())
         self._wait(min(max(took_s, REST_S_MIN), REST_S_MAX))
 
@@ -424,10 +500,15 @@ class Session:
             self._held_bytes += size_bytes
         return refusal
 
+    def _add(self, queries: dict[str, Fql]) -> None:
+        self._subscriptions += (_Subscription(self, name, fql) for name, fql in queries.items())
+        self._scheduler.statistics.subscriptions += len(queries)
+
     def _remove(self, subscription: _Subscription) -> None:
         self._subscriptions.remove(subscription)
         self._watches.unwatch(subscription)
-        self._hold(-subscription.reads_bytes)
+        self._request.subscriptions.pop(subscription.name, None)  # Its text is no longer charged.
+        self._hold(-subscription.reads_bytes - _query_bytes(subscription.fql))
         self._scheduler.statistics.subscriptions -= 1
 
     def _end(self, sink: Sink, line: bytes) -> None:
@@ -441,6 +522,10 @@ def _unconfirmed(outcome: Outcome) -> TooManyPending:
     return TooManyPending(
         f"This member cannot confirm that it is current.{reason} Reconnect to another member."
     )
+
+
+def _query_bytes(fql: Fql) -> int:
+    return SUBSCRIPTION_BYTES + len(fql.body)
 
 
 def _size_bytes(reads: ReadSet) -> int:

@@ -153,9 +153,9 @@ def _live(request: LiveQuery, evaluation: Evaluation) -> QueryResponse:
             f"{BODY_BYTES_ON_LOOP_MAX}. Move its code into a function, or pass smaller arguments."
         )
     prepared = evaluation.programs.prepare(fql, view.schema, evaluation.budget)
-    if isinstance(prepared, QueryResponse):
-        return prepared
     context = msgspec.structs.replace(evaluation.context, live=LiveClock(request.frozen_us))
+    if isinstance(prepared, QueryResponse):
+        return live_response(request, prepared, view, context)
     response = _run_prepared(fql, prepared, msgspec.structs.replace(evaluation, context=context))
     return live_response(request, response, view, context)
 

@@ -19,33 +19,39 @@ from faunadb.store.writes.effects import ReadSet
 
 LIVE_RESULT_BYTES_MAX = 4 * 1024 * 1024
 EXACT_READS_MAX = 256  # points and ranges
+_REPEATABLE_STATUSES = (200, 400, 403)  # These follow from what the query has read.
 
 
 def live_response(
     request: LiveQuery, response: QueryResponse, view: QueryView, context: Context
 ) -> QueryResponse:
-    """Return `response` with a `LiveResult` as its data, unless it is an error.
+    """Return `response` with a `LiveResult` as its data, unless it is a temporary failure.
 
-    `view` and `context` are those of the evaluation. Raises `InvalidRequest` for a large result.
+    `view` and `context` are those of the evaluation.
     """
     assert context.live is not None
     if len(response.data) > LIVE_RESULT_BYTES_MAX:
-        raise InvalidRequest(
+        message = (
             f"The result has {len(response.data)} bytes, and the limit for a live query is "
             f"{LIVE_RESULT_BYTES_MAX >> 20} MiB. Use a smaller page size or a projection."
         )
+        error = msgspec.json.encode({"code": InvalidRequest.code, "message": message})
+        response = msgspec.structs.replace(response, http_status=400, data=error, summary="")
     response = fill_txn_time(response, request.frozen_us or view.snapshot_ts)
-    if response.http_status != 200:
+    status = response.http_status
+    if status not in _REPEATABLE_STATUSES:
         return response
-    digest = blake2b(response.data, digest_size=16).digest()
+    digest = blake2b(response.data, digest_size=16, person=b"%d" % status).digest()
     result = LiveResult(
         b"" if digest == request.digest else response.data,
         digest,
         widened(view.reads()),
         earliest(view.valid_before, jwt_expiry_us(context)),
         context.live.was_read or context.has_timed_roles,
+        status,
+        "" if status == 200 else response.summary,
     )
-    return msgspec.structs.replace(response, data=msgspec.msgpack.encode(result))
+    return msgspec.structs.replace(response, http_status=200, data=msgspec.msgpack.encode(result))
 
 
 def widened(reads: ReadSet) -> ReadSet:

@@ -26,6 +26,7 @@ ROUTES = [
     ("POST", "/feed/1"),
     ("POST", "/stream/1"),
     ("POST", "/live/1"),
+    ("POST", "/live/1/change"),
     ("POST", "/schema/1/update"),
     ("GET", "/schema/1/files"),
     ("GET", "/environment/1"),

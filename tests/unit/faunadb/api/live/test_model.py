@@ -77,19 +77,23 @@ class Application:
     client: Client = field(default_factory=Client)
     ts: int = 0
     seen: list[tuple[int, dict[str, str], dict[str, Any]]] = field(default_factory=list)
+    changes: dict[int, dict[str, str]] = field(default_factory=dict)  # the queries, by revision
 
     def on_update(self, ts: int) -> None:
+        self.queries = self.changes.pop(self.client.revision, self.queries)
         assert ts >= self.ts
         errors = {name: entry["error"]["code"] for name, entry in self.client.errors.items()}
         self.ts, results = ts, self.client.results | errors
         self.seen.append((ts, self.queries, {name: results[name] for name in self.queries}))
-        self.queries = {name: text for name, text in self.queries.items() if name not in errors}
+        ended = {name for name, entry in self.client.errors.items() if "recovers" not in entry}
+        self.queries = {name: text for name, text in self.queries.items() if name not in ended}
 
 
 class Model(LiveCluster):
     def __init__(self, seed: int) -> None:
         super().__init__(Cluster(3))
         self.random, self.holds_jobs = Random(seed), True
+        self.recovers = seed % 4 != 0
         self.results: list[Callable[[], None]] = []  # of workers, not delivered yet
         leader = self.cluster.elect()
         leader.data(f"""
@@ -148,7 +152,17 @@ class Model(LiveCluster):
             application.queries = application.queries | {f"q{self.random.getrandbits(32)}": text}
         self.reconnect(application)
 
+    def replace_query(self, application: Application) -> None:
+        client = application.client
+        if client.updates and not client.has_ended and not application.changes:
+            (removed, _), *kept = application.queries.items()
+            text = self.random.choice(QUERIES).format(**self.values())
+            added = {f"q{self.random.getrandbits(32)}": text}
+            application.changes[client.revision + 1] = dict(kept) | added
+            assert 200 == self.change(client, added, [removed], application.secret)
+
     def reconnect(self, application: Application) -> None:
+        application.changes.clear()
         application.client.disconnect()
         if application.queries:
             host = self.random.choice(self.cluster.hosts)
@@ -177,6 +191,8 @@ class Model(LiveCluster):
             self.run(random.random())
         elif roll < 0.7:
             self.tick()
+        elif roll < 0.75 and self.recovers:
+            self.replace_query(application)
         self.step()
         if application.client.has_ended:
             self.reconnect(application)
@@ -259,6 +275,7 @@ def test_every_result_is_that_of_the_query_at_its_timestamp(
     leader = model.cluster.leaders()[-1]
     leader.state.flush()
     for application in model.applications:
+        assert {} == application.changes
         for ts, queries, results in application.seen:
             for name, text in queries.items():
                 expected = model.expected(application.secret, text, ts)

@@ -11,9 +11,9 @@ import pytest
 from faunadb.api.auth.jwks import parse_keys
 from faunadb.api.auth.jwt import JwtAuthenticator
 from faunadb.api.live import session
-from faunadb.api.live.messages import parse_subscriptions
+from faunadb.api.live.messages import Opening, parse, parse_subscriptions
 from faunadb.api.live.session import HEARTBEAT_S
-from faunadb.errors import InvalidRequest, Overloaded, TooManyPending
+from faunadb.errors import DeadlineExceeded, FaunaError, InvalidRequest, Overloaded, TooManyPending
 from faunadb.model.codec import QueryResponse
 from faunadb.node.query import live as live_responses
 from faunadb.node.query import metered_reader
@@ -313,6 +313,111 @@ def test_failed_subscription_ends_alone(
     assert {"count": 1} == client.results
 
 
+@pytest.mark.parametrize(
+    ("secret", "text", "repair"),
+    [
+        ("secret", "Todo('1')!.n", "Todo.create({id: '1', n: 7})"),
+        ("secret", f"{SLOW}; Time.now(); Todo('1')!.n", "Todo.create({id: '1', n: 7})"),
+        ("secret", "f()", "Function.create({name: 'f', body: '() => 7'})"),
+        ("secret", "Todo('1')?.n ?? Array.sequence(0, 1000)", "Todo.create({id: '1', n: 7})"),
+        (ANN, "Todo('2')!.n", "Todo('2').update({level: 9})"),
+        (
+            ANN,
+            "User('2')!.n ?? 7",
+            "Role.byName('user')!.update({privileges: {resource: 'User', actions: {read: true}}})",
+        ),
+    ],
+)
+def test_error_is_a_result_until_its_cause_ends(
+    world: World, monkeypatch: pytest.MonkeyPatch, secret: str, text: str, repair: str
+) -> None:
+    monkeypatch.setattr(live_responses, "LIVE_RESULT_BYTES_MAX", 1000)
+    world.recovers = True
+    world.write("Todo.create({id: '2', n: 7, level: 1})")
+    client = world.watch(secret, a=text)
+    assert client.errors["a"]["recovers"]
+
+    world.write("Todo('2').update({level: 2})")
+    world.write(repair)
+
+    assert [["a"], ["a"]] == changed(client)
+    assert {"a": 7} == client.results
+
+
+@pytest.mark.parametrize("text", ["1 +", "abort(1)"])
+def test_revocation_ends_a_response_that_has_only_errors(world: World, text: str) -> None:
+    world.recovers = True
+    client = world.watch(world.write("Key.create({role: 'server'}).secret"), a=text)
+
+    world.write("Key.all().forEach(.delete())")
+
+    assert (401, True) == (client.messages[-1]["status"], client.has_ended)
+
+
+@pytest.mark.parametrize("failure", [WorkerDied("It died."), DeadlineExceeded("It is late.")])
+def test_failed_evaluation_is_repeated_with_backoff(world: World, failure: FaunaError) -> None:
+    world.recovers = True
+    client = world.watch(slow=f"{SLOW}; {COUNT}; 1")
+    world.holds_jobs, before = True, world.evaluations
+    for _ in range(10):
+        world.write("Todo.create({})")
+        while world.leader.workers.jobs:
+            world.leader.workers.jobs.popleft()[1](failure)
+        world.run(0.15)
+    assert 2 <= world.evaluations - before <= 3
+
+    world.holds_jobs = False
+    world.run(4.1)
+
+    assert [None, failure.http_status, None] == [
+        each["results"][0].get("status") for each in client.updates
+    ]
+
+
+def test_round_that_makes_progress_outlasts_any_number_of_refusals(world: World) -> None:
+    world.holds_jobs = True
+    queries = {f"q{number}": SLOW for number in range(session.RETRIES_MAX + 1)}
+    client = world.watch(**queries)
+
+    for _ in queries:
+        world.leader.workers.jobs.popleft()[1](TooManyPending("Busy.", retry_after_s=0.01))
+        world.run(0.05)
+        world.leader.workers.evaluate()()
+        world.run()
+
+    assert [list(queries)] == changed(client)
+
+
+def test_change_evaluates_only_what_it_adds_and_is_always_confirmed(world: World) -> None:
+    world.recovers = True
+    client = world.watch(count=COUNT, a="1")
+    statistics = world.live[world.leader].statistics
+    before = statistics.held_bytes
+
+    for add, remove in ({"b": "2"}, ["a"]), ({"b": "3"}, []), ({}, []):
+        assert 200 == world.change(client, add, remove)
+        world.run()
+
+    assert [["count", "a"], ["b"], ["b"], []] == changed(client)
+    assert (3, 4) == (client.revision, world.evaluations)
+    assert (2, before) == (statistics.subscriptions, statistics.held_bytes)
+
+
+def test_change_needs_the_same_secret_and_its_turn_and_keeps_the_limits(world: World) -> None:
+    world.recovers = True
+    client = world.watch(a="1")
+
+    assert 404 == world.change(client, {"b": "2"}, [], ANN)
+    with pytest.raises(InvalidRequest, match="1001 subscriptions"):
+        world.change(client, {str(number): "1" for number in range(1000)}, [])
+    assert 200 == world.change(client, {"b": "2"}, [])
+    with pytest.raises(InvalidRequest, match="out of turn"):
+        world.change(client, {"b": "2"}, [])
+    client.disconnect()
+    assert 404 == world.change(client, {}, [])
+    assert 0 == world.leader.member.memory.clients.used
+
+
 def test_query_that_only_looks_like_a_write_is_served(world: World) -> None:
     assert {"a": 1} == world.watch(a="let key = 'update'\n{update: 1}[key]").results
 
@@ -556,14 +661,15 @@ def test_wrong_passwords_are_throttled(world: World) -> None:
         [{"id": "", "query": "1"}],
         [{"id": 1, "query": "1"}],
         [{"id": "a", "query": "1"}] * 2,
-        [{"id": str(number), "query": "1"} for number in range(101)],
+        [{"id": str(number), "query": "1"} for number in range(1001)],
         [{"id": str(number), "query": "1" * 60_000} for number in range(20)],
     ],
     ids=range(9),
 )
 def test_malformed_request_is_refused(subscriptions: object) -> None:
+    body = json.dumps({"subscriptions": subscriptions}).encode()
     with pytest.raises(InvalidRequest):
-        parse_subscriptions(json.dumps({"subscriptions": subscriptions}).encode())
+        parse_subscriptions(parse(body, Opening).subscriptions)
 
 
 @pytest.mark.parametrize(
@@ -578,7 +684,7 @@ def test_malformed_request_is_refused(subscriptions: object) -> None:
 )
 def test_invalid_json_is_refused(body: bytes) -> None:
     with pytest.raises(InvalidRequest):
-        parse_subscriptions(body)
+        parse_subscriptions(parse(body, Opening).subscriptions)
 
 
 @pytest.mark.injects("subscription")
