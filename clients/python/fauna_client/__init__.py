@@ -17,7 +17,12 @@ from fauna_client.errors import (
     Unauthorized,
     Unavailable,
 )
-from fauna_client.subscriptions.iterators import AsyncSubscription, Subscription
+from fauna_client.subscriptions.iterators import (
+    AsyncLiveSubscription,
+    AsyncSubscription,
+    LiveSubscription,
+    Subscription,
+)
 from fauna_client.template import Template, fql
 from fauna_client.values import (
     Document,
@@ -36,6 +41,7 @@ from fauna_client.values import (
 
 __all__ = [
     "AsyncClient",
+    "AsyncLiveSubscription",
     "AsyncSubscription",
     "Client",
     "Contended",
@@ -47,6 +53,7 @@ __all__ = [
     "FeedPage",
     "LiveResult",
     "LiveSnapshot",
+    "LiveSubscription",
     "Module",
     "Moment",
     "OutcomeUnknown",

@@ -34,7 +34,7 @@ from fauna_client.settings import (
 )
 from fauna_client.steps import Emit, Exchange, Iteration, Outcome, Request, Wait
 from fauna_client.subscriptions.channel import RECONNECT_TIMEOUT_S
-from fauna_client.subscriptions.iterators import AsyncSubscription
+from fauna_client.subscriptions.iterators import AsyncLiveSubscription, AsyncSubscription
 from fauna_client.subscriptions.live import live_results, live_snapshots
 from fauna_client.subscriptions.streams import EventStream
 from fauna_client.template import Template
@@ -53,6 +53,7 @@ from fauna_client.values import (
 
 CLOSE_WAIT_S = 1.0
 _T = TypeVar("_T")
+_S = TypeVar("_S", bound=AsyncSubscription[Any])
 
 
 class AsyncClient(SessionAttributes):
@@ -195,22 +196,26 @@ class AsyncClient(SessionAttributes):
         A query for the source runs in `async with`, or else when the iteration starts.
         """
         stream = EventStream(self._session, start_position(cursor, start_ts), reconnect_timeout)
-        return self._subscribe(stream.events(source))
+        return self._subscribe(AsyncSubscription, stream.events(source))
 
     def live(
         self, query: str | Template[T_co], *, reconnect_timeout: float | None = RECONNECT_TIMEOUT_S
-    ) -> AsyncSubscription[LiveResult[T_co]]:
+    ) -> AsyncLiveSubscription[LiveResult[T_co]]:
         """Subscribe to the result of a read-only query, and to each change of that result."""
-        return self._subscribe(live_results(self._session, query, reconnect_timeout))
+        return self._subscribe(
+            AsyncLiveSubscription, live_results(self._session, query, reconnect_timeout)
+        )
 
     def live_group(
         self,
         queries: Mapping[str, str | Template],
         *,
         reconnect_timeout: float | None = RECONNECT_TIMEOUT_S,
-    ) -> AsyncSubscription[LiveSnapshot]:
+    ) -> AsyncLiveSubscription[LiveSnapshot]:
         """Subscribe to several named queries, which share a connection and advance together."""
-        return self._subscribe(live_snapshots(self._session, queries, reconnect_timeout))
+        return self._subscribe(
+            AsyncLiveSubscription, live_snapshots(self._session, queries, reconnect_timeout)
+        )
 
     async def __aenter__(self) -> Self:
         await self.open()
@@ -250,10 +255,10 @@ class AsyncClient(SessionAttributes):
                 elif isinstance(step, Emit):
                     yield step.value
 
-    def _subscribe(self, steps: Iteration) -> AsyncSubscription:
+    def _subscribe(self, kind: type[_S], steps: Iteration) -> _S:
         if not self._is_open:
             raise SystemError(CLOSED_MESSAGE)
-        subscription: AsyncSubscription = AsyncSubscription(steps, self._run)
+        subscription = kind(steps, self._run)
         self._subscriptions.add(subscription)
         self._core.subscriptions.add(subscription)
         return subscription

@@ -39,7 +39,7 @@ from fauna_client.settings import (
 )
 from fauna_client.steps import Emit, Exchange, Iteration, Outcome, Request, Wait
 from fauna_client.subscriptions.channel import RECONNECT_TIMEOUT_S
-from fauna_client.subscriptions.iterators import Subscription
+from fauna_client.subscriptions.iterators import LiveSubscription, Subscription
 from fauna_client.subscriptions.live import live_results, live_snapshots
 from fauna_client.subscriptions.streams import EventStream
 from fauna_client.template import Template
@@ -58,6 +58,7 @@ from fauna_client.values import (
 
 CLOSE_WAIT_S = 1.0
 _T = TypeVar("_T")
+_S = TypeVar("_S", bound=Subscription[Any])
 
 
 class Client(SessionAttributes):
@@ -213,28 +214,32 @@ class Client(SessionAttributes):
         None.
         """
         stream = EventStream(self._session, start_position(cursor, start_ts), reconnect_timeout)
-        return self._subscribe(stream.events(source))
+        return self._subscribe(Subscription, stream.events(source))
 
     def live(
         self, query: str | Template[T_co], *, reconnect_timeout: float | None = RECONNECT_TIMEOUT_S
-    ) -> Subscription[LiveResult[T_co]]:
+    ) -> LiveSubscription[LiveResult[T_co]]:
         """Subscribe to the result of a read-only query, and to each change of that result.
 
         The subscription reconnects like `stream`, and raises `QueryError` if the query fails.
         """
-        return self._subscribe(live_results(self._session, query, reconnect_timeout))
+        return self._subscribe(
+            LiveSubscription, live_results(self._session, query, reconnect_timeout)
+        )
 
     def live_group(
         self,
         queries: Mapping[str, str | Template],
         *,
         reconnect_timeout: float | None = RECONNECT_TIMEOUT_S,
-    ) -> Subscription[LiveSnapshot]:
+    ) -> LiveSubscription[LiveSnapshot]:
         """Subscribe to several named queries, which share a connection and advance together.
 
-        A query that fails ends alone. The iteration ends when all have failed.
+        A query that fails has its error in the snapshots until it recovers.
         """
-        return self._subscribe(live_snapshots(self._session, queries, reconnect_timeout))
+        return self._subscribe(
+            LiveSubscription, live_snapshots(self._session, queries, reconnect_timeout)
+        )
 
     def close(self) -> None:
         """End the subscriptions, and close the connections once running queries finish."""
@@ -272,11 +277,11 @@ class Client(SessionAttributes):
                 elif isinstance(step, Emit):
                     yield step.value
 
-    def _subscribe(self, steps: Iteration) -> Subscription:
+    def _subscribe(self, kind: type[_S], steps: Iteration) -> _S:
         if self._is_closed:
             raise SystemError(CLOSED_MESSAGE)
         # The subscription refers to the client, which is therefore not garbage-collected before it.
-        subscription: Subscription = Subscription(steps, self._run)
+        subscription = kind(steps, self._run)
         self._core.register(subscription, self._subscriptions)
         return subscription
 

@@ -4,9 +4,12 @@
     response_not_stored   raise it; an earlier attempt was applied
     query_cancelled       raise it, or `OutcomeUnknown` if its status is 503
     no response, 502-504  try the next endpoint; the query may have been applied
-    409, 429              retry with backoff; nothing was applied
+    429                   try the next endpoint within the `RetryBudget`; this attempt did nothing
+    409                   retry with backoff; this attempt did nothing
     any other error       raise it
     200                   return the result
+
+After all endpoints have failed, the query pauses for a backoff or for `Retry-After`, with jitter.
 
 Every attempt that may have reached the cluster carries the same request ID, so a write is applied
 at most once. An attempt has all of the remaining time, unless its endpoint fails a health check
@@ -33,6 +36,7 @@ from fauna_client.errors import (
     Unavailable,
 )
 from fauna_client.responses import read_error, read_result
+from fauna_client.retry_budget import RetryBudget
 from fauna_client.steps import Exchange, NoResponse, NotSent, Responded, Send, Wait
 from fauna_client.values import Result
 
@@ -42,6 +46,7 @@ OVERDUE_S = 1.0
 FAILOVER_CONNECT_S = 1.0  # The time to connect if another member could take over.
 GRACE_S = 0.5  # Extra time after the deadline for a member to report the timeout itself.
 BACKOFF_S, BACKOFF_MAX_S = 0.02, 1.0
+BUDGET_JITTER_S = 0.25
 RETRY_WINDOW_S = 100.0  # The cluster deduplicates request IDs for 120 s.
 QUERY_TIMEOUT_MAX_S = 600.0
 UNKNOWN_OUTCOME_STATUSES = frozenset({502, 503, 504})
@@ -71,6 +76,8 @@ class _RetryState:
     backoff_s: float = BACKOFF_S
     overdue_s: float = OVERDUE_S
     attempts: int = 0
+    retry_after_s: float = 0.0  # the longest that a member has requested since the last pause
+    was_refused: bool = False
     maybe_applied: bool = False  # the outcome of an earlier attempt is unknown
     last_error: FaunaError | None = None
     tried: list[str] = field(default_factory=list)
@@ -102,16 +109,18 @@ def _execute(
     call: Call, directory: EndpointDirectory, now: Callable[[], float], random: Callable[[], float]
 ) -> Exchange[tuple[bytes, _RetryState]]:
     """Send attempts until one returns status 200."""
-    started = now()
+    started, budget = now(), directory.retry_budget
     state = _RetryState(started + call.timeout_s, started + RETRY_WINDOW_S)
     while (remaining_s := state.deadline - now()) > 0 and not (
         state.maybe_applied and now() > state.retry_until
     ):
         endpoints = directory.order()
         untried = [endpoint for endpoint in endpoints if endpoint not in state.tried]
-        if not untried:
-            state.tried.clear()
-            yield Wait(min(remaining_s, _backoff(state, random())))
+        pause_s = (
+            _budget_delay_s(state, budget, now, random) if untried else _end_round(state, random())
+        )
+        if pause_s:
+            yield Wait(min(remaining_s, pause_s))
             continue
         endpoint = untried[0]
         state.tried.append(endpoint)
@@ -123,6 +132,7 @@ def _execute(
             case Responded():
                 directory.record_success(endpoint, now())
                 if outcome.status == 200:
+                    budget.record_success(now())
                     return outcome.body, state
                 if pause_s := _handle_error(outcome, endpoint, state, directory, now()):
                     pause_s = max(_backoff(state, random()), pause_s)
@@ -139,6 +149,21 @@ def _execute(
             case None:
                 raise AssertionError("a Send step must be resumed with an outcome")
     raise _timeout_error(state, call)
+
+
+def _end_round(state: _RetryState, jitter: float) -> float:
+    """Return the seconds to wait before all endpoints are tried again."""
+    retry_after_s, state.retry_after_s = state.retry_after_s, 0.0
+    state.tried.clear()
+    return max(_backoff(state, jitter), retry_after_s * (1 + jitter / 2))
+
+
+def _budget_delay_s(
+    state: _RetryState, budget: RetryBudget, now: Callable[[], float], random: Callable[[], float]
+) -> float:
+    """Return 0 if an attempt may be sent. One that could resolve an unknown outcome always may."""
+    delay_s = budget.delay_s(now()) if state.was_refused and not state.maybe_applied else 0.0
+    return delay_s and delay_s + BUDGET_JITTER_S * random()
 
 
 def _refresh_request_id(
@@ -191,6 +216,7 @@ def _handle_error(
     error = read_error(response.status, response.body)
     if isinstance(error, QueryError) and error.code == "response_not_stored":
         raise ResponseNotStored(error.message)
+    state.retry_after_s = max(state.retry_after_s, response.retry_after_s)
     if response.status in UNKNOWN_OUTCOME_STATUSES:
         if isinstance(error, QueryError) and error.code == "query_cancelled":
             raise OutcomeUnknown(error.message)
@@ -205,16 +231,15 @@ def _handle_error(
             state.tried.clear()
             return BACKOFF_S
         directory.record_failure(endpoint, now)
-        return min(BACKOFF_MAX_S, response.retry_after_s) if _all_tried(state, directory) else 0.0
+        if state.was_refused:
+            directory.retry_budget.record_refused_retry(now)
+        state.was_refused = True
+        return 0.0
     if isinstance(error, DeadlineExceeded) and state.maybe_applied:
         raise OutcomeUnknown(
             f"an earlier attempt may have been applied, and the last one timed out: {error}"
         ) from error
     raise error
-
-
-def _all_tried(state: _RetryState, directory: EndpointDirectory) -> bool:
-    return all(endpoint in state.tried for endpoint in directory.order())
 
 
 def _result(body: bytes, state: _RetryState) -> Result:

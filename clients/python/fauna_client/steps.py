@@ -86,9 +86,13 @@ class Request:
 
 @dataclass(frozen=True)
 class Emit:
-    """A value for the application. Its outcome is None."""
+    """A value for the application, or a `FaunaError` to raise. Its outcome is None."""
 
     value: Any
+
+
+class CatchUp(Exception):
+    """Thrown into the iteration of live queries, which then emits their present result."""
 
 
 @dataclass(frozen=True)

@@ -66,7 +66,9 @@ def classify_outcome(response: httpx.Response | Exception) -> Outcome:
     """Convert an httpx response or exception, distinguishing unsent from unanswered requests."""
     match response:
         case httpx.Response():
-            return Responded(response.status_code, response.content, _retry_after_s(response))
+            return Responded(
+                response.status_code, response.content, retry_after_s(response.headers)
+            )
         case httpx.PoolTimeout():
             return NotSent("all connections of this client are busy", pool_exhausted=True)
         case httpx.ConnectError() | httpx.ConnectTimeout() | httpx.InvalidURL():
@@ -81,6 +83,7 @@ def describe(error: Exception) -> str:
     return f"{type(error).__name__}: {error}".rstrip(": ")
 
 
-def _retry_after_s(response: httpx.Response) -> float:
-    text = response.headers.get("retry-after", "")
-    return float(text) if text.isdigit() else 0.0
+def retry_after_s(headers: httpx.Headers) -> float:
+    """Return the delay that a response requests, or 0 if it has none in seconds."""
+    text = headers.get("retry-after", "")
+    return float(text) if text.isdecimal() else 0.0

@@ -169,7 +169,7 @@ class LiveResult(Generic[T_co]):
 
 @dataclass(frozen=True)
 class LiveSnapshot:
-    """The values of several live queries at one `txn_ts`, and the errors of those that have ended.
+    """The values of several live queries at one `txn_ts`, and the errors of those that fail.
 
     `snapshot[name]` returns the value of a query or raises its error.
     """

@@ -28,7 +28,8 @@ from fauna_client import (
 )
 from fauna_client.session import Session
 from fauna_client.settings import read_settings
-from fauna_client.steps import Connect, Emit, Iteration, NoResponse, Receive
+from fauna_client.steps import Connect, Emit, Iteration, NoResponse, Receive, Wait
+from fauna_client.subscriptions import channel
 from fauna_client.subscriptions.live import live_results
 from fauna_client.subscriptions.streams import EventStream
 from support.fake_member import FakeMember, Json, Lines, error, members, ok
@@ -235,6 +236,44 @@ def test_live_query_reconnects_after_three_missed_heartbeats() -> None:
 
     assert [HANG_S, 180.0, HANG_S] == [s.timeout_s for s in steps if isinstance(s, Receive)]
     assert {"a", "b"} == {step.host for step in steps if isinstance(step, Connect)}
+
+
+def test_reconnections_are_spread_and_wait_for_retry_after(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(channel, "STABLE_S", 0)
+    refusal = b"HTTP/1.1 429 No\r\nretry-after: 3\r\ncontent-length: 0\r\n\r\n"
+    received: list[Any] = [response(START, update(1, query="a")), NoResponse("cut"), refusal]
+    session = new_session()
+    runs = [replay(live_results(session, "1", None), received.copy()) for _ in range(30)]
+
+    pauses = [[step.seconds for step in steps if isinstance(step, Wait)] for steps in runs]
+    first, second = zip(*pauses, strict=True)
+    assert max(first) - min(first) > 1
+    assert min(second) >= 3
+
+
+def test_live_query_recovers_and_catches_up(server: FakeMember) -> None:
+    entry = {"id": "query", "status": 400, "recovers": True, **failed("abort")}
+    script = [
+        Lines([START, {**update(1), "results": [entry]}]),
+        *(Lines([START, update(ts, query="a")], stays_open=True) for ts in (2, 3)),
+    ]
+    server.script = [*script, *script]
+    expected = LiveResult("a", 2), LiveResult("a", 3)
+
+    with Client(server.url, **TIMEOUTS) as client, client.live("1") as results:
+        with pytest.raises(QueryError, match="abort"):
+            next(results)
+        assert expected == (next(results), results.catch_up())
+
+    async def scenario() -> None:
+        async with AsyncClient(server.url, **TIMEOUTS) as client:
+            results = client.live("1")
+            with pytest.raises(QueryError, match="abort"):
+                await results.catch_up()
+            assert expected == (await anext(results), await results.catch_up())
+
+    asyncio.run(scenario())
+    assert all(body["recover"] for body in bodies(server))
 
 
 def test_query_of_a_live_group_fails_alone(server: FakeMember, read: Read) -> None:

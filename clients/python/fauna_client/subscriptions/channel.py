@@ -14,13 +14,17 @@ import httpx
 
 from fauna_client.errors import Unavailable
 from fauna_client.responses import json_object, read_error
-from fauna_client.retry import BACKOFF_MAX_S, BACKOFF_S
+from fauna_client.retry import BACKOFF_S
 from fauna_client.session import Session
 from fauna_client.settings import positive_s
 from fauna_client.steps import Connect, Disconnect, Iteration, NoResponse, Receive, Wait
-from fauna_client.transport import json_bytes
+from fauna_client.transport import json_bytes, retry_after_s
 
 RECONNECT_TIMEOUT_S = 60.0
+BACKOFF_MAX_S = 4.0
+# The clients of a member lose their responses together. After one that has lasted for `STABLE_S`,
+# they spread their reconnections over `SPREAD_S`.
+STABLE_S, SPREAD_S = 5.0, 2.0
 
 
 class _Interrupted(Exception):
@@ -50,7 +54,7 @@ class Channel:
         self._endpoint = ""
         self._opened_at = 0.0
         self._failing_since: float | None = None
-        self._backoff_s = BACKOFF_S
+        self._backoff_s, self._retry_after_s = BACKOFF_S, 0.0
 
     def receive(self, request: Mapping[str, Any]) -> Iteration[list[dict[str, Any]]]:
         """Return the messages that have arrived, at least one. `request` starts a new response."""
@@ -80,17 +84,20 @@ class Channel:
         now = time.monotonic()
         self._session.directory.record_failure(self._endpoint, now)
         self._session.on_failure()
+        was_stable = self._failing_since is None and now - self._opened_at > STABLE_S
         if self._failing_since is None:
             self._failing_since = now
-        if now - self._failing_since >= self._reconnect_s:
+        if (remaining_s := self._failing_since + self._reconnect_s - now) <= 0:
             raise Unavailable(
                 f"no member served the subscription within {self._reconnect_s:g} s: "
                 f"{self._endpoint}: {reason}"
             )
-        if now - self._opened_at > BACKOFF_MAX_S:
-            self._backoff_s = BACKOFF_S
-        yield Wait(self._backoff_s * random.uniform(0.5, 1.5))  # noqa: S311 - not used for security
-        self._backoff_s = min(BACKOFF_MAX_S, self._backoff_s * 2)
+        jitter = random.random()  # noqa: S311 - not used for security
+        pause_s = SPREAD_S * jitter if was_stable else self._backoff_s * (0.5 + jitter)
+        pause_s = max(pause_s, self._retry_after_s * (1 + jitter / 2))
+        self._backoff_s = BACKOFF_S if was_stable else min(BACKOFF_MAX_S, self._backoff_s * 2)
+        self._retry_after_s = 0.0
+        yield Wait(min(remaining_s, pause_s))
 
     def _open(self, request: Mapping[str, Any]) -> Iteration[h11.Connection]:
         """Send the request to a member other than the previous one, if there is another."""
@@ -105,6 +112,7 @@ class Channel:
                 yield from self._fill(http)
         if response.status_code == httpx.codes.OK:
             return http
+        self._retry_after_s = retry_after_s(httpx.Headers(list(response.headers)))
         body = b""
         while part := (yield from self._read_body(http)):
             body += part

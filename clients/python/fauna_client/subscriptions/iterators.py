@@ -6,6 +6,8 @@ the next one repeats the step.
 """
 
 import asyncio
+import copy
+import inspect
 import socket
 import threading
 from collections.abc import Awaitable, Callable
@@ -14,6 +16,7 @@ from typing import Any, Generic, Self, cast
 
 from fauna_client.errors import FaunaError
 from fauna_client.steps import (
+    CatchUp,
     Connect,
     Disconnect,
     Emit,
@@ -47,17 +50,28 @@ class _Progress:
         """Advance to the next step. If the outcome is an error, raise it in the iteration."""
         self.step = None
         with suppress(StopIteration):
-            if isinstance(outcome, FaunaError):
+            if isinstance(outcome, FaunaError | CatchUp):
                 self.step = self._steps.throw(outcome)
             else:
                 self.step = self._steps.send(outcome)
+
+    def take(self, step: Emit) -> Any:
+        """Return the value of the current step, or raise it if it is an error."""
+        self.step = _CONTINUE
+        if isinstance(step.value, FaunaError):
+            raise copy.copy(step.value)  # A stored traceback would keep the connection open.
+        return step.value
+
+    def catch_up(self) -> None:
+        if inspect.getgeneratorstate(self._steps) == inspect.GEN_SUSPENDED:
+            self.resume(CatchUp())
 
 
 class Subscription(Generic[T_co]):
     """An iterator over an event stream or the results of live queries.
 
     One thread at a time may iterate. Any thread may call `close`, which ends the iteration. A
-    subscription closes itself after an error and when it is garbage-collected.
+    subscription closes itself after a final error and when it is garbage-collected.
     """
 
     def __init__(self, steps: Iteration, run: Callable[[Exchange[Any]], Any]) -> None:
@@ -75,8 +89,7 @@ class Subscription(Generic[T_co]):
         step = self._progress.step
         if self._closed.is_set() or not isinstance(step, Emit):
             raise StopIteration
-        self._progress.step = _CONTINUE
-        return cast("T_co", step.value)
+        return cast("T_co", self._progress.take(step))
 
     def close(self) -> None:
         """End the iteration and close the connection. Idempotent."""
@@ -170,8 +183,7 @@ class AsyncSubscription(Generic[T_co]):
         step = self._progress.step
         if self._is_closed or not isinstance(step, Emit):
             raise StopAsyncIteration
-        self._progress.step = _CONTINUE
-        return cast("T_co", step.value)
+        return cast("T_co", self._progress.take(step))
 
     async def close(self) -> None:
         """End the iteration and close the connection. Idempotent."""
@@ -242,6 +254,24 @@ class AsyncSubscription(Generic[T_co]):
         connection, self._connection = self._connection, None
         if connection is not None:
             connection[1].transport.abort()
+
+
+class LiveSubscription(Subscription[T_co]):
+    """A subscription to live queries. After a `QueryError`, iterate again to await its recovery."""
+
+    def catch_up(self) -> T_co:
+        """Return a result that includes every acknowledged write, even if it has not changed."""
+        self._progress.catch_up()
+        return next(self)
+
+
+class AsyncLiveSubscription(AsyncSubscription[T_co]):
+    """The asyncio counterpart of `LiveSubscription`."""
+
+    async def catch_up(self) -> T_co:
+        """Return a result that includes every acknowledged write, even if it has not changed."""
+        self._progress.catch_up()
+        return await anext(self)
 
 
 def _enable_keepalive(connection: socket.socket) -> None:

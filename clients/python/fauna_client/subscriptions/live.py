@@ -4,13 +4,13 @@ All updates that have arrived are applied before a result is emitted, so a slow 
 intermediate results. The results that a new response repeats are not emitted again.
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any
 
 from fauna_client.errors import FaunaError
 from fauna_client.responses import error_of, expected_structure
 from fauna_client.session import Session
-from fauna_client.steps import Emit, Iteration
+from fauna_client.steps import CatchUp, Emit, Iteration
 from fauna_client.subscriptions.channel import Channel, is_temporary
 from fauna_client.tagged import decode, encode_request
 from fauna_client.template import Template
@@ -22,28 +22,19 @@ _ONLY = "query"  # the name of a live query that has a response to itself
 
 
 def live_results(session: Session, query: str | Template, reconnect_s: float | None) -> Iteration:
-    """Emit each `LiveResult` of one query, until it fails."""
-    group = _Group(session, {_ONLY: query}, reconnect_s)
+    """Emit each `LiveResult` or error of one query, until it ends."""
 
-    def steps() -> Iteration:
-        while True:
-            snapshot = yield from group.next_snapshot()
-            yield Emit(LiveResult(snapshot[_ONLY], snapshot.txn_ts))
+    def result(snapshot: LiveSnapshot) -> LiveResult | FaunaError:
+        return snapshot.errors.get(_ONLY) or LiveResult(snapshot[_ONLY], snapshot.txn_ts)
 
-    return steps()
+    return _Group(session, {_ONLY: query}, reconnect_s).emit(result)
 
 
 def live_snapshots(
     session: Session, queries: Mapping[str, str | Template], reconnect_s: float | None
 ) -> Iteration:
-    """Emit each `LiveSnapshot` of several queries, until all have failed."""
-    group = _Group(session, queries, reconnect_s)
-
-    def steps() -> Iteration:
-        while group.running:
-            yield Emit((yield from group.next_snapshot()))
-
-    return steps()
+    """Emit each `LiveSnapshot` of several queries, until all have ended."""
+    return _Group(session, queries, reconnect_s).emit(lambda snapshot: snapshot)
 
 
 class _Group:
@@ -56,7 +47,7 @@ class _Group:
             raise ValueError("at least one live query is required")
         self._session = session
         self._channel = Channel(session, PATH, reconnect_s)
-        self.running = {
+        self._running = {
             name: {"id": name, **encode_request(query, {})} for name, query in queries.items()
         }
         self._encoded: dict[str, Any] = {}  # compared instead of `_values`, in which 1 == 1.0
@@ -64,11 +55,19 @@ class _Group:
         self._errors: dict[str, FaunaError] = {}
         self._txn_ts = 0
 
-    def next_snapshot(self) -> Iteration[LiveSnapshot]:
+    def emit(self, convert: Callable[[LiveSnapshot], object]) -> Iteration:
+        while self._running:
+            try:
+                yield Emit(convert((yield from self._next_snapshot())))
+            except CatchUp:  # A new response begins with every result, at a new read point.
+                self._encoded.clear()
+                yield from self._channel.disconnect()
+
+    def _next_snapshot(self) -> Iteration[LiveSnapshot]:
         """Wait until a result has changed or a query has failed."""
         has_changed = False
         while not has_changed:
-            request = {"subscriptions": list(self.running.values())}
+            request = {"subscriptions": list(self._running.values()), "recover": True}
             for message in (yield from self._channel.receive(request)):
                 with expected_structure():
                     if message.get("type") != "error":
@@ -95,12 +94,15 @@ class _Group:
 
     def _store(self, entry: dict[str, Any]) -> bool:
         name = entry["id"]
-        if "error" in entry:
-            del self.running[name]
-            self._values.pop(name, None)
-            self._errors[name] = error_of(entry["status"], entry)
-            return True
-        if name in self._encoded and self._encoded[name] == entry["data"]:
+        if self._encoded.get(name) == entry:
             return False
-        self._encoded[name], self._values[name] = entry["data"], decode(entry["data"])
+        self._encoded[name] = entry
+        if "error" not in entry:
+            self._values[name] = decode(entry["data"])
+            self._errors.pop(name, None)
+            return True
+        self._values.pop(name, None)
+        self._errors[name] = error_of(entry["status"], entry)
+        if not entry.get("recovers"):
+            del self._running[name]
         return True

@@ -1,0 +1,35 @@
+"""The retry budget of a client, which keeps its retries from multiplying an overload.
+
+Only a retry that is refused again costs a token. Without a token, retries wait and do not fail.
+Members also refuse requests during an election. After it, one token therefore admits every retry.
+"""
+
+import math
+import threading
+
+TOKENS_MAX = 10.0
+TOKENS_PER_S, TOKENS_PER_SUCCESS = 2.0, 0.1
+
+
+class RetryBudget:
+    """A token bucket that threads may share. `now` is the time of a monotonic clock in seconds."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._tokens, self._updated_at = TOKENS_MAX, -math.inf
+
+    def delay_s(self, now: float) -> float:
+        """Return the time until there is a token, or 0 if there is one."""
+        return max(0.0, 1 - self._add(0, now)) / TOKENS_PER_S
+
+    def record_success(self, now: float) -> None:
+        self._add(TOKENS_PER_SUCCESS, now)
+
+    def record_refused_retry(self, now: float) -> None:
+        self._add(-1, now)
+
+    def _add(self, tokens: float, now: float) -> float:
+        with self._lock:
+            refilled = min(TOKENS_MAX, self._tokens + (now - self._updated_at) * TOKENS_PER_S)
+            self._tokens, self._updated_at = max(0.0, refilled + tokens), now
+            return self._tokens
