@@ -35,6 +35,11 @@ def missing_browser() -> str:
     return "" if installed_browser() else _to_install(unobtainable_packages(BROWSER_PACKAGES))
 
 
+def missing_nginx() -> str:
+    """Check that nginx exists or can be downloaded."""
+    return "" if shutil.which("nginx") or shutil.which("apt-get") else "nginx"
+
+
 def installed_browser() -> str | None:
     """Return the path of Chromium or Chrome, or None if neither is on the PATH."""
     return shutil.which("chromium") or shutil.which("google-chrome")

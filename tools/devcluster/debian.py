@@ -8,6 +8,7 @@ would uninstall the user's Docker.
 
 import os
 from collections.abc import Mapping
+from contextlib import chdir
 from pathlib import Path
 
 from devcluster.builders import BUILD_SECONDS_MAX, environment
@@ -49,6 +50,18 @@ def install_missing(packages: Mapping[str, str] = EVERYTHING) -> None:
         # The marker files of a package appear before another process has finished installing it.
         with held("apt"):
             _install(packages)
+
+
+def unpack(name: str, folder: Path) -> None:
+    """Extract a package into `folder`. Unlike an installation, this starts no service."""
+    folder.mkdir(parents=True, exist_ok=True)
+    with held("apt"), chdir(folder):
+        try:
+            _apt("download", name)
+        except CommandFailed:
+            _apt("update")
+            _apt("download", name)
+        run("dpkg-deb", "--extract", str(max(folder.glob(f"{name}_*.deb"))), str(folder))
 
 
 def _can_install() -> bool:

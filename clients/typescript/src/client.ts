@@ -5,8 +5,9 @@ import { feed, stream } from "./events.js";
 import type { ChangeEvent, FeedOptions, FeedPage, Source, StreamOptions } from "./events.js";
 import { LiveConnection, type LiveQuery } from "./live.js";
 import { execute } from "./retry.js";
+import { readSecret, SecretSource, type Secret } from "./secret.js";
 import { Session } from "./session.js";
-import { positive, readSecret, readSettings, type ClientOptions } from "./settings.js";
+import { positive, readSettings, type ClientOptions } from "./settings.js";
 import { isPlainObject } from "./tagged.js";
 import { encodeQuery, fql, type Query } from "./template.js";
 import { EventSourceToken, Page, SetCursor } from "./values.js";
@@ -85,13 +86,13 @@ type Watchable<T> = Query<EventSourceToken<T>> | Query | EventSourceToken<T> | E
 /** A connection to one cluster. Create one and share it. It connects on its first use. */
 export class Client {
   #session: Session;
-  #secret: string;
+  #secret: SecretSource;
   #live: LiveConnection | undefined;
 
   /** Throws `TypeError` or `RangeError` for an invalid option. */
   constructor(options: ClientOptions = {}) {
     this.#session = new Session(readSettings(options));
-    this.#secret = this.#session.settings.secret;
+    this.#secret = new SecretSource(this.#session.settings.secret);
   }
 
   /** The latest transaction time seen, in microseconds. No later query reads older data. */
@@ -100,10 +101,10 @@ export class Client {
   }
 
   /** Return a client with another secret. It shares the connections, `lastTxnTs` and `close`. */
-  withSecret(secret: string): Client {
+  withSecret(secret: Secret): Client {
     const client = new Client(this.#session.settings);
     client.#session = this.#session;
-    client.#secret = readSecret(secret);
+    client.#secret = new SecretSource(readSecret(secret));
     return client;
   }
 
@@ -139,7 +140,8 @@ export class Client {
     const { body, attempts, maybeApplied } = await execute<QueryBody>(session, {
       kind: "query",
       path: "query/1",
-      headers: { ...session.headers(this.#secretFor(options)), ...headersOf(options) },
+      secret: this.#secretFor(options),
+      headers: headersOf(options),
       body: JSON.stringify(encodeQuery(query, session.settings.codec)),
       timeoutMs: this.#timeoutMs(options),
       signal: options.signal,
@@ -197,22 +199,35 @@ export class Client {
     }
   }
 
-  /** Return a read-only query whose result stays current. It starts when it is subscribed to. */
-  live<T>(query: Query<T>): LiveQuery<T> {
+  /**
+   * Return a read-only query whose result stays current. It starts when it is subscribed to.
+   *
+   * `placeholder` is the data of its state until the first result arrives.
+   */
+  live<T>(query: Query<T>, { placeholder }: { placeholder?: T | undefined } = {}): LiveQuery<T> {
     this.#live ??= new LiveConnection(this.#session, this.#secret);
-    return this.#live.create(encodeQuery(query, this.#session.settings.codec));
+    return this.#live.create(encodeQuery(query, this.#session.settings.codec), placeholder);
+  }
+
+  /**
+   * Wait until the states of this client's live queries include every acknowledged write.
+   *
+   * Throws `Unavailable` after the timeout, `Cancelled`, or the error that ends all live queries.
+   */
+  async catchUp(options: Pick<QueryOptions, "signal" | "timeoutMs"> = {}): Promise<void> {
+    this.#session.assertOpen();
+    await this.#live?.catchUp(this.#timeoutMs(options), options.signal);
   }
 
   /** Call another endpoint of the API, such as "schema/1/files", and return its JSON body. */
   async request<T = unknown>(path: string, options: RequestOptions = {}): Promise<T> {
     const { body, isReadOnly = body === undefined, signal, attemptsMax } = options;
-    const headers = this.#session.headers(this.#secretFor(options));
     const form = typeof body === "object" ? new Response(body) : undefined;
-    if (form) headers["content-type"] = form.headers.get("content-type")!;
     const success = await execute<T>(this.#session, {
       kind: isReadOnly ? "read" : "change",
       path: path.replace(/^\//, ""),
-      headers,
+      secret: this.#secretFor(options),
+      headers: form ? { "content-type": form.headers.get("content-type")! } : {},
       body: form ? new Uint8Array(await form.arrayBuffer()) : (body as string | undefined),
       timeoutMs: this.#timeoutMs(options),
       attemptsMax,
@@ -227,7 +242,7 @@ export class Client {
   }
 
   /** Fauna's driver accepts a secret for one query. Ignoring it would grant the client's rights. */
-  #secretFor(options: object): string {
+  #secretFor(options: object): SecretSource {
     if (!("secret" in options)) return this.#secret;
     throw new TypeError("A request has no option secret. Use client.withSecret(secret) instead.");
   }

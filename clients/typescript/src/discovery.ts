@@ -8,6 +8,7 @@
 
 import { EndpointDirectory } from "./endpoints.js";
 import { errorOf, parseErrorBody, Unauthorized } from "./errors.js";
+import { SecretSource } from "./secret.js";
 import type { Settings } from "./settings.js";
 import { readText, reasonOf, type Transport } from "./transport.js";
 import { Scope } from "./waiting.js";
@@ -99,7 +100,8 @@ export class Discovery {
     const sentAt = performance.now();
     const scope = new Scope().expireIn(PROBE_TIMEOUT_MS);
     try {
-      const headers = { authorization: `Bearer ${this.#settings.secret}` };
+      const secret = await new SecretSource(this.#settings.secret).get(PROBE_TIMEOUT_MS);
+      const headers = { authorization: `Bearer ${secret}` };
       const message = { path: "cluster/1", headers };
       const reply = await this.#transport.send(endpoint, message, scope.signal);
       const text = await readText(reply);

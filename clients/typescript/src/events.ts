@@ -3,6 +3,7 @@
 import { Cancelled, EventError, Unavailable, type ErrorBody } from "./errors.js";
 import { follow, type Line, type Subscription } from "./follow.js";
 import { execute } from "./retry.js";
+import { userOf, type SecretSource } from "./secret.js";
 import type { Session } from "./session.js";
 import { positive } from "./settings.js";
 
@@ -48,7 +49,7 @@ export interface StreamOptions extends StartOptions {
 /** An event source, with the secret that reads it. */
 export interface Source {
   session: Session;
-  secret: string;
+  secret: SecretSource;
   token: string;
 }
 
@@ -72,7 +73,8 @@ export async function* feed<T>(source: Source, options: FeedOptions): AsyncGener
     const { body: page } = await execute<WirePage>(session, {
       kind: "read",
       path: "feed/1",
-      headers: session.headers(secret),
+      secret,
+      headers: {},
       body: JSON.stringify({ token, ...position(cursor, options), page_size: options.pageSize }),
       timeoutMs,
       signal: options.signal,
@@ -94,14 +96,15 @@ export async function* stream<T>(
   const { session, secret, token } = source;
   const { signal } = options;
   let { cursor } = options;
-  let isConnected = false;
+  let [isConnected, sentSecret] = [false, ""];
   function report(connected: boolean): void {
     if (connected !== isConnected) options.onConnection?.((isConnected = connected));
   }
   const subscription: Subscription = {
-    request: () => ({
+    secret,
+    request: (value) => ({
       path: "stream/1",
-      headers: session.headers(secret),
+      headers: session.headers((sentSecret = value)),
       body: JSON.stringify({ token, ...position(cursor, options) }),
     }),
     silenceMaxMs: () => SILENCE_MAX_MS,
@@ -109,11 +112,18 @@ export async function* stream<T>(
   };
   const isOver = () => signal?.aborted || session.isClosed;
 
+  /** Return whether the secret of the last response has a successor for the same user. */
+  async function isRenewed(): Promise<boolean> {
+    const renewed = await secret.renew(sentSecret, session.settings.connectTimeoutMs, signal);
+    return renewed !== undefined && userOf(renewed) === userOf(sentSecret);
+  }
+
   while (!isOver()) {
     for await (const event of follow<WireEvent>(session, subscription, signal)) {
       if (event.type === "error") {
         const error = new EventError(event, session.settings.codec);
         if (FALLEN_BEHIND_CODES.includes(error.code)) break;
+        if (error.code === "permission_loss" && (await isRenewed())) break;
         throw error;
       }
       cursor = event.cursor ?? cursor;
@@ -121,7 +131,7 @@ export async function* stream<T>(
       if (isChange(event)) yield changeOf<T>(session, event);
     }
     if (isOver()) return;
-    // The stream is too far behind, after a long disconnection or because its consumer is slow.
+    // The stream may be too far behind, after a long disconnection or because its consumer is slow.
     try {
       for await (const page of feed<T>(source, { cursor, signal, pageSize: CATCH_UP_PAGE_SIZE })) {
         for (const event of page.events) if (!isOver()) yield event;

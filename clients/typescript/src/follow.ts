@@ -1,19 +1,27 @@
 // A long-lived response of JSON lines, which is reopened on another member when it ends.
 
-import { errorOf, parseErrorBody, Unavailable, type FaunaError } from "./errors.js";
+import { errorOf, parseErrorBody, Unauthorized, Unavailable, type FaunaError } from "./errors.js";
+import type { SecretSource } from "./secret.js";
 import type { Session } from "./session.js";
 import { readLines, readText, reasonOf, type Message } from "./transport.js";
 import { backoffMs, Scope, wait } from "./waiting.js";
 
 const OPEN_TIMEOUT_DOUBLINGS_MAX = 4;
-const STABLE_MS = 5000; // A connection that lasts this long resets the backoff.
+const BACKOFF_MAX_MS = 4000;
+// The clients of a member lose their responses together. After one that has lasted for `STABLE_MS`,
+// they spread their reconnections over `SPREAD_MS`.
+const STABLE_MS = 5000;
+const SPREAD_MS = 2000;
 
 export interface Subscription {
+  secret: SecretSource;
   /** Return the request for the next connection. */
-  request(): Message;
+  request(secret: string, endpoint: string): Message;
   /** Return the longest time without data after which an open connection counts as lost. */
   silenceMaxMs(): number;
   onInterrupted(): void;
+  /** Called when a response has ended with 401, before its secret is renewed. */
+  onRejected?(): void;
 }
 
 /** A line of a response. One of the type "error" has a `status` if it stands for a response. */
@@ -28,6 +36,9 @@ interface Ending {
   wasServed: boolean;
   isTimeout: boolean;
   reason: string;
+  retryAfterMs?: number;
+  /** The secret of the request, if there was one. */
+  secret?: string;
   /** An error that a retry cannot change. */
   refusal?: FaunaError;
 }
@@ -35,6 +46,7 @@ interface Ending {
 /**
  * Yield the lines of successive connections, until `signal` aborts or the client is closed.
  *
+ * A rejected secret is renewed, but not twice in a row.
  * Throws a refusal of the request, or `Unavailable` after `reconnectTimeoutMs` without service.
  */
 export async function* follow<T extends Line>(
@@ -48,6 +60,7 @@ export async function* follow<T extends Line>(
   const end = () => lifetime.abort();
   session.onClose.add(end);
   let [failures, timeouts, servedAt] = [0, 0, performance.now()];
+  let renewed: string | undefined;
   try {
     while (!lifetime.signal.aborted) {
       session.discovery.refresh();
@@ -55,21 +68,32 @@ export async function* follow<T extends Line>(
       const openedAt = performance.now();
       const patienceMs = connectTimeoutMs * 2 ** Math.min(timeouts, OPEN_TIMEOUT_DOUBLINGS_MAX);
       const scope = new Scope(lifetime.signal).expireIn(patienceMs);
-      const ending = yield* connection<T>(session, subscription, endpoint, scope);
+      const ending = yield* connection<T>(session, subscription, endpoint, scope, renewed);
       if (lifetime.signal.aborted) return;
-      if (ending.refusal) throw ending.refusal;
-
+      const { refusal, secret, wasServed } = ending;
       const now = performance.now();
-      if (ending.wasServed) [timeouts, servedAt] = [0, now];
+      if (wasServed) [timeouts, servedAt] = [0, now];
       else if (ending.isTimeout) timeouts += 1;
-      if (ending.wasServed && now - openedAt > STABLE_MS) failures = 0;
+      if (refusal instanceof Unauthorized && secret && (wasServed || !renewed)) {
+        subscription.onRejected?.();
+        renewed = await subscription.secret.renew(secret, connectTimeoutMs, lifetime.signal);
+        if (renewed || lifetime.signal.aborted) continue;
+      }
+      if (refusal) throw refusal;
+
+      renewed = undefined;
       session.recordFailure(endpoint);
       subscription.onInterrupted();
       if (now - servedAt >= reconnectTimeoutMs) {
         const text = `No member has served the subscription for ${reconnectTimeoutMs} ms`;
         throw new Unavailable(`${text} (${endpoint}: ${ending.reason}).`);
       }
-      await wait(backoffMs(failures++), lifetime.signal);
+      const wasStable = wasServed && now - openedAt > STABLE_MS;
+      if (wasStable) failures = 0;
+      const pauseMs = wasStable
+        ? SPREAD_MS * Math.random()
+        : backoffMs(failures++, ending.retryAfterMs, BACKOFF_MAX_MS);
+      await wait(Math.min(pauseMs, servedAt + reconnectTimeoutMs - now), lifetime.signal);
     }
   } finally {
     session.onClose.delete(end);
@@ -83,6 +107,7 @@ async function* connection<T extends Line>(
   subscription: Subscription,
   endpoint: string,
   scope: Scope,
+  renewed: string | undefined,
 ): AsyncGenerator<T, Ending> {
   const ending: Ending = { wasServed: false, isTimeout: false, reason: "the response has ended" };
   function failure(status: number, text: string): Ending {
@@ -92,7 +117,11 @@ async function* connection<T extends Line>(
   }
 
   try {
-    const reply = await session.transport.send(endpoint, subscription.request(), scope.signal);
+    ending.secret = renewed ?? (await subscription.secret.get(Infinity, scope.signal));
+    scope.signal.throwIfAborted();
+    const message = subscription.request(ending.secret, endpoint);
+    const reply = await session.transport.send(endpoint, message, scope.signal);
+    ending.retryAfterMs = reply.retryAfterMs;
     if (reply.status !== 200) return failure(reply.status, await readText(reply));
     for await (const texts of readLines(reply)) {
       scope.stopTimer(); // A slow consumer is not a silent member.
@@ -107,6 +136,7 @@ async function* connection<T extends Line>(
     }
     return ending;
   } catch (error) {
+    if (error instanceof Unauthorized) return { ...ending, refusal: error };
     const { aborted, reason = error } = scope.signal;
     return { ...ending, isTimeout: aborted, reason: reasonOf(reason) };
   } finally {

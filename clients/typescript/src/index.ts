@@ -21,6 +21,7 @@ export {
 export type { ConstraintFailure } from "./errors.js";
 export type { ChangeEvent, FeedOptions, FeedPage, StreamOptions } from "./events.js";
 export type { LiveQuery, LiveResult, LiveState } from "./live.js";
+export type { Secret } from "./secret.js";
 export type { ClientOptions } from "./settings.js";
 export type { Codec } from "./tagged.js";
 export { fql, Query } from "./template.js";

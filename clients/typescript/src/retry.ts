@@ -4,8 +4,12 @@
 //     response_not_stored   wait for the abandoned attempts, then throw it; the write was applied
 //     query_cancelled       throw it, or `OutcomeUnknown` if its status is 503
 //     no response, 502-504  try the next endpoint; the request may have been applied
-//     429, 409 of a query   retry with backoff; nothing was applied
+//     429                   try the next endpoint within the `RetryBudget`; this attempt did nothing
+//     409 of a query        retry with backoff; this attempt did nothing
+//     401                   renew the secret once, unless an earlier attempt may have been applied
 //     any other error       throw it
+//
+// After all endpoints have failed, the request pauses for a backoff or `Retry-After`, with jitter.
 //
 // Every attempt of a query carries the same request ID, so a write is applied at most once. An
 // attempt has all of the remaining time, unless its endpoint fails a health check (see health.ts).
@@ -25,15 +29,16 @@ import {
   parseErrorBody,
   QueryError,
   ResponseNotStored,
+  Unauthorized,
   Unavailable,
 } from "./errors.js";
 import { OVERDUE_MS, UNAVAILABLE_STATUSES } from "./health.js";
+import { userOf, type SecretSource } from "./secret.js";
 import type { Session } from "./session.js";
 import { NotSent, readText, reasonOf, type Message, type Reply } from "./transport.js";
 import { backoffMs, Scope, wait } from "./waiting.js";
 
 const GRACE_MS = 2000; // The time after the deadline for a member to report the timeout itself.
-const RETRY_AFTER_MAX_MS = 1000;
 const RETRY_WINDOW_MS = 100_000; // The cluster deduplicates request IDs for 120 s.
 const QUERY_TIMEOUT_MAX_MS = 600_000;
 
@@ -43,6 +48,7 @@ export interface Call extends Message {
    * would be applied again, so it is repeated only if it has certainly not been applied.
    */
   kind: "query" | "read" | "change";
+  secret: SecretSource;
   timeoutMs: number;
   attemptsMax?: number | undefined;
   signal?: AbortSignal | undefined;
@@ -88,6 +94,8 @@ class Execution<T> {
   #pauses = 0;
   #retryAfterMs = 0;
   #maybeApplied = false;
+  #wasRefused = false;
+  #secret = "";
   #lastError = new Error("the timeout expired");
 
   constructor(session: Session, call: Call) {
@@ -108,7 +116,23 @@ class Execution<T> {
   }
 
   async run(): Promise<Success<T>> {
-    const { discovery, slots } = this.#session;
+    const { secret, signal } = this.#call;
+    this.#secret = await secret.get(this.#remainingMs, signal);
+    try {
+      return await this.#retry();
+    } catch (error) {
+      if (!(error instanceof Unauthorized && error.certain && this.#mayContinue)) throw error;
+      const renewed = await secret.renew(this.#secret, this.#remainingMs, signal);
+      if (!renewed || userOf(renewed) !== userOf(this.#secret)) throw error;
+      this.#secret = renewed;
+      this.#requestIdExpiry = 0;
+      this.#tried.clear();
+      return this.#retry();
+    }
+  }
+
+  async #retry(): Promise<Success<T>> {
+    const { discovery, slots, retryBudget } = this.#session;
     const { signal } = this.#call;
     const { answered } = discovery.refresh();
     if (this.#call.kind === "query" && !discovery.hasResponse) {
@@ -119,10 +143,13 @@ class Execution<T> {
         if (this.#attempts === 0) this.#lastError = new Error("all connections are busy");
         break;
       }
+      // The budget does not delay an attempt that could resolve an unknown outcome.
+      const delayMs = this.#wasRefused && !this.#maybeApplied ? retryBudget.delayMs() : 0;
       let endpoint;
       try {
         endpoint = discovery.directory.order().find((each) => !this.#tried.has(each));
-        const success = endpoint && this.#mayContinue && (await this.#attempt(endpoint));
+        const success =
+          endpoint && !delayMs && this.#mayContinue && (await this.#attempt(endpoint));
         if (success) return success;
       } catch (error) {
         if (!(error instanceof ResponseNotStored)) throw error;
@@ -132,6 +159,7 @@ class Execution<T> {
         slots.release();
       }
       if (!endpoint) await this.#pause();
+      else if (delayMs) await wait(Math.min(delayMs, this.#remainingMs), signal);
     }
     if (this.#lateText !== undefined) return this.#success(this.#lateText);
     throw this.#finalError();
@@ -143,7 +171,7 @@ class Execution<T> {
   }
 
   async #pause(): Promise<void> {
-    const ms = Math.max(backoffMs(this.#pauses++), this.#retryAfterMs);
+    const ms = backoffMs(this.#pauses++, this.#retryAfterMs);
     this.#tried.clear();
     this.#retryAfterMs = 0;
     await wait(Math.min(ms, this.#remainingMs), this.#call.signal);
@@ -171,7 +199,7 @@ class Execution<T> {
     }
     this.#session.discovery.directory.recordSuccess(endpoint);
     if (isSuccess(reply)) return this.#success(text);
-    this.#retryAfterMs = Math.min(reply.retryAfterMs, RETRY_AFTER_MAX_MS);
+    this.#retryAfterMs = Math.max(reply.retryAfterMs, this.#retryAfterMs);
     this.#handleError(endpoint, reply.status, text);
     return undefined;
   }
@@ -206,7 +234,11 @@ class Execution<T> {
   #message(): Message {
     const { path, body, kind } = this.#call;
     const timeoutMs = Math.max(1, Math.floor(Math.min(this.#remainingMs, QUERY_TIMEOUT_MAX_MS)));
-    const headers = { ...this.#call.headers, "x-query-timeout-ms": String(timeoutMs) };
+    const headers = {
+      ...this.#session.headers(this.#secret),
+      ...this.#call.headers,
+      "x-query-timeout-ms": String(timeoutMs),
+    };
     if (kind !== "query") return { path, body, headers };
     // An ID can be replaced only while no attempt can have been applied.
     if (!this.#maybeApplied && performance.now() >= this.#requestIdExpiry) {
@@ -221,6 +253,7 @@ class Execution<T> {
   }
 
   #success(text: string): Success<T> {
+    this.#session.retryBudget.recordSuccess();
     try {
       return { body: JSON.parse(text), attempts: this.#attempts, maybeApplied: this.#maybeApplied };
     } catch (cause) {
@@ -240,6 +273,8 @@ class Execution<T> {
     }
     error.certain &&= !this.#maybeApplied;
     this.#lastError = error;
+    if (status === 429 && this.#wasRefused) this.#session.retryBudget.recordRefusedRetry();
+    this.#wasRefused ||= status === 429;
     if (status === 429 || UNAVAILABLE_STATUSES.includes(status)) {
       this.#maybeApplied ||= status !== 429 && this.#call.kind !== "read";
       this.#session.recordFailure(endpoint);

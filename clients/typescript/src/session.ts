@@ -4,13 +4,14 @@ import { Discovery } from "./discovery.js";
 import { HealthMonitor } from "./health.js";
 import type { Settings } from "./settings.js";
 import { newTransport, type Transport } from "./transport.js";
-import { Slots } from "./waiting.js";
+import { RetryBudget, Slots } from "./waiting.js";
 
 export class Session {
   readonly transport: Transport;
   readonly discovery: Discovery;
   readonly health: HealthMonitor;
   readonly slots: Slots;
+  readonly retryBudget = new RetryBudget();
   /** The latest transaction time seen, in microseconds. */
   lastTxnTs = 0;
   isClosed = false;

@@ -1,13 +1,14 @@
 // The client's settings, taken from its options, then the environment, then defaults.
 
 import { node } from "./node.js";
+import { readSecret, type Secret } from "./secret.js";
 import { decode, encode, type Codec } from "./tagged.js";
 
 export interface ClientOptions {
   /** URLs of members or of a load balancer. The default is $FAUNA_ENDPOINT, or localhost:8443. */
   endpoints?: string | URL | readonly (string | URL)[];
   /** If omitted, $FAUNA_SECRET or else "secret". `undefined`, `null` and "" are invalid. */
-  secret?: string;
+  secret?: Secret;
   /** The time for a query, including its retries. The default is 10,000. */
   queryTimeoutMs?: number;
   /** The time for `connect`, and for opening a stream on one member. The default is 5,000. */
@@ -20,6 +21,12 @@ export interface ClientOptions {
   reconnectTimeoutMs?: number;
   /** The number of requests in flight, not counting streams. Others wait. The default is 16. */
   connections?: number;
+  /**
+   * The number of live responses that a browser's visible tabs keep open. Other tabs poll.
+   *
+   * The default is 4. With `Infinity`, which needs HTTP/2, even a hidden tab keeps its response.
+   */
+  liveConnections?: number;
   /** Whether to use the members that the cluster lists. The default is true in Node.js. */
   discover?: boolean;
   /** CA certificates in PEM format. The default is the content of $FAUNA_CA_FILE. Node.js only. */
@@ -41,7 +48,8 @@ export function readSettings(options: ClientOptions): Settings {
   const environment = node?.env ?? {};
   const given = options.endpoints ?? (environment.FAUNA_ENDPOINT || "http://localhost:8443");
   const urls = typeof given === "string" ? given.split(",") : [given].flat();
-  const { reconnectTimeoutMs = node ? 60_000 : Infinity } = options;
+  const { reconnectTimeoutMs = node ? 60_000 : Infinity, liveConnections = 4 } = options;
+  if (liveConnections !== Infinity) positive("liveConnections", liveConnections);
   if (reconnectTimeoutMs !== Infinity) positive("reconnectTimeoutMs", reconnectTimeoutMs);
   if (urls.length === 0) throw new RangeError("At least one endpoint is required.");
   return {
@@ -51,21 +59,12 @@ export function readSettings(options: ClientOptions): Settings {
     connectTimeoutMs: positive("connectTimeoutMs", options.connectTimeoutMs ?? 5000),
     reconnectTimeoutMs,
     connections: positive("connections", options.connections ?? 16),
+    liveConnections,
     discover: options.discover ?? node !== undefined,
     ca: readCa(options, environment.FAUNA_CA_FILE),
     fetch: options.fetch,
     codec: options.codec ?? { encode, decode },
   };
-}
-
-/** Return the secret as a valid header value. The error never includes the secret. */
-export function readSecret(text: unknown): string {
-  const secret = typeof text === "string" ? text.trim() : ""; // A file ends with a newline.
-  if (/^[ -~]+$/.test(secret)) return secret;
-  throw new TypeError(
-    "The secret must be a non-empty string of printable ASCII characters. " +
-      "Check that the key or token is present before you pass it.",
-  );
 }
 
 /** Return `value`. Throws `RangeError` unless it is at least 1, and short enough for a timer. */

@@ -2,6 +2,10 @@
 
 const BACKOFF_MS = 20;
 const BACKOFF_MAX_MS = 1000;
+const TOKENS_MAX = 10;
+const TOKENS_PER_MS = 2 / 1000;
+const TOKENS_PER_SUCCESS = 0.1;
+const BUDGET_JITTER_MS = 250;
 const TIMER_MAX_MS = 2 ** 31 - 1; // A longer timer would expire at once.
 
 /** A signal that aborts together with its parents, or when its timer expires. */
@@ -45,7 +49,11 @@ export class Scope {
 }
 
 /** Wait until `work` is done, `ms` have passed or `signal` aborts, whichever comes first. */
-export async function wait(ms: number, signal?: AbortSignal, work?: Promise<void>): Promise<void> {
+export async function wait(
+  ms: number,
+  signal?: AbortSignal,
+  work?: Promise<unknown>,
+): Promise<void> {
   const scope = new Scope(signal).expireIn(ms);
   await new Promise((resolve) => {
     if (scope.signal.aborted) resolve(undefined);
@@ -55,9 +63,43 @@ export async function wait(ms: number, signal?: AbortSignal, work?: Promise<void
   scope.release();
 }
 
-/** Return a random delay that doubles with the number of earlier `pauses`, up to about 1 s. */
-export function backoffMs(pauses: number): number {
-  return Math.min(BACKOFF_MAX_MS, BACKOFF_MS * 2 ** pauses) * (0.5 + Math.random());
+/** Return a random delay of at least `retryAfterMs`, which doubles with the earlier `pauses`. */
+export function backoffMs(pauses: number, retryAfterMs = 0, maxMs = BACKOFF_MAX_MS): number {
+  const jitter = Math.random();
+  const ms = Math.min(maxMs, BACKOFF_MS * 2 ** pauses) * (0.5 + jitter);
+  return Math.max(ms, retryAfterMs * (1 + jitter / 2));
+}
+
+/**
+ * A token bucket that keeps the retries of a client from multiplying an overload.
+ *
+ * Only a retry that is refused again costs a token. Without a token, retries wait and do not fail.
+ * Members also refuse requests during an election. After it, one token therefore admits every retry.
+ */
+export class RetryBudget {
+  #tokens = TOKENS_MAX;
+  #updatedAt = -Infinity;
+
+  /** Return a random time after which there is a token, or 0 if there is one. */
+  delayMs(): number {
+    const missing = 1 - this.#add(0);
+    return missing > 0 ? missing / TOKENS_PER_MS + BUDGET_JITTER_MS * Math.random() : 0;
+  }
+
+  recordSuccess(): void {
+    this.#add(TOKENS_PER_SUCCESS);
+  }
+
+  recordRefusedRetry(): void {
+    this.#add(-1);
+  }
+
+  #add(tokens: number): number {
+    const now = performance.now();
+    const refilled = Math.min(TOKENS_MAX, this.#tokens + (now - this.#updatedAt) * TOKENS_PER_MS);
+    this.#updatedAt = now;
+    return (this.#tokens = Math.max(0, refilled + tokens));
+  }
 }
 
 /** A limit on concurrent work. Waiting callers are admitted in their order. */

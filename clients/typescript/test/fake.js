@@ -8,6 +8,9 @@ export const json = (body, status = 200) => Response.json(body, { status });
 export const failure = (status, code = "") => json({ error: { code, message: code } }, status);
 export const success = (data, { txnTs = 1, writes = 0 } = {}) =>
   json({ data, txn_ts: txnTs, summary: "", schema_version: 0, stats: { write_ops: writes } });
+export const refusal = (seconds) =>
+  Response.json({}, { status: 429, headers: { "retry-after": String(seconds) } });
+export const jwt = (sub, serial) => `e30.${btoa(JSON.stringify({ iss: "i", sub }))}.${serial}`;
 export const lost = () => Promise.reject(new TypeError("the connection broke"));
 
 /** Never respond, as a frozen member does. */
@@ -70,3 +73,19 @@ export const streaming = (opened) => (request) => {
   };
   return new Response(new ReadableStream({ start }));
 };
+
+/** Return the result of `work`, with timers and a clock that run in virtual time. */
+export async function inVirtualTime(t, work) {
+  t.mock.timers.enable({ apis: ["setTimeout"] });
+  let [isDone, now] = [false, Math.ceil(performance.now())];
+  performance.now = () => now; // A mock would record every call.
+  t.after(() => delete performance.now);
+  const result = work();
+  Promise.allSettled([result]).then(() => (isDone = true));
+  while (!isDone) {
+    await new Promise(setImmediate);
+    now += 50;
+    t.mock.timers.tick(50);
+  }
+  return result;
+}

@@ -5,7 +5,19 @@ import { test } from "node:test";
 
 import { fql } from "faunadb-client";
 
-import { failure, lost, members, Queue, scripted, silent, streaming, success } from "./fake.js";
+import {
+  failure,
+  inVirtualTime,
+  jwt,
+  lost,
+  members,
+  Queue,
+  refusal,
+  scripted,
+  silent,
+  streaming,
+  success,
+} from "./fake.js";
 
 const status = (number) => () => failure(number);
 const header = (requests, name) => requests.map((request) => request.headers[name]);
@@ -78,19 +90,6 @@ test("an expiring request ID is replaced only if no attempt can have been applie
   const unanswered = scripted(t, [slowly(lost), () => success(null)]);
   await assert.rejects(unanswered.client.query(fql`x`, options), { name: "OutcomeUnknown" });
 });
-
-/** Return the result of `work`, with timers that run in virtual time. */
-async function inVirtualTime(t, work) {
-  t.mock.timers.enable({ apis: ["setTimeout"] });
-  let isDone = false;
-  const result = work();
-  Promise.allSettled([result]).then(() => (isDone = true));
-  while (!isDone) {
-    await new Promise(setImmediate);
-    t.mock.timers.tick(50);
-  }
-  return result;
-}
 
 const after = (ms) => () => new Promise((resolve) => setTimeout(() => resolve(success(ms)), ms));
 const truncated = streaming(new Queue());
@@ -221,5 +220,64 @@ test("a secret among the options of a request is refused and not ignored", async
       await assert.rejects(client[method](fql`x`, { secret }).next(), /withSecret/);
     }
   }
+  assert.deepEqual(requests, []);
+});
+
+const many = (client, count) =>
+  Promise.allSettled(
+    Array.from({ length: count }, () => client.query(fql`x`, { timeoutMs: 10_000 })),
+  );
+
+test("retries wait for Retry-After, and not all for the same time", async (t) => {
+  const times = [];
+  const serve = () => (times.push(performance.now()) <= 16 ? refusal(3) : success(null));
+  const { client } = scripted(t, [serve], { endpoints: "http://a" });
+  await inVirtualTime(t, () => many(client, 16));
+
+  assert.ok(times[16] - times[0] >= 3000);
+  assert.ok(new Set(times.slice(16)).size > 3);
+});
+
+test("the retries of an overloaded cluster stay within the budget", async (t) => {
+  const { client, requests } = scripted(t, [() => refusal(1)], { connections: 1 });
+  const outcomes = await inVirtualTime(t, () => many(client, 100));
+
+  for (const { reason } of outcomes) assert.equal(reason.name, "Unavailable");
+  assert.ok(requests.length <= 100 + 10 + 2 * 10, `${requests.length} requests`);
+});
+
+test("the budget fails no query during a long election", async (t) => {
+  const electedAt = performance.now() + 7000;
+  const { client } = scripted(t, [() => (performance.now() < electedAt ? refusal(1) : success(1))]);
+
+  for (const { value } of await inVirtualTime(t, () => many(client, 200))) assert.equal(value, 1);
+});
+
+test("a refusal does not resolve an unknown outcome", async (t) => {
+  const { client } = scripted(t, [lost, () => refusal(1)]);
+
+  assert.equal((await inVirtualTime(t, () => many(client, 1)))[0].reason.name, "OutcomeUnknown");
+});
+
+test("a query is repeated once with a renewed secret, if that is safe", async (t) => {
+  for (const [script, renewed, expected] of [
+    [[status(401), () => success("done")], jwt("ada", 2), "done"],
+    [[status(401), status(401)], jwt("ada", 2), "Unauthorized"],
+    [[lost, status(401)], jwt("ada", 2), "Unauthorized"],
+    [[status(401)], jwt("bob", 2), "Unauthorized"],
+    [[status(401)], null, "Unauthorized"],
+  ]) {
+    const secret = async ({ rejected }) => (rejected ? renewed : jwt("ada", 1));
+    const { client, requests } = scripted(t, script, { secret });
+    assert.equal(await client.query(fql`x`).catch(({ name }) => name), expected);
+    assert.equal(requests.length, script.length);
+  }
+});
+
+test("a secret function without a result never falls back to another secret", async (t) => {
+  const { client, requests } = scripted(t, [() => success(null)]);
+
+  await assert.rejects(client.withSecret(() => null).query(fql`x`), { name: "Unauthorized" });
+  await assert.rejects(client.withSecret(lost).query(fql`x`), { name: "Unavailable" });
   assert.deepEqual(requests, []);
 });

@@ -5,7 +5,7 @@ import { test } from "node:test";
 
 import { EventSourceToken, fql, Query } from "faunadb-client";
 
-import { failure, json, Queue, scripted, streaming } from "./fake.js";
+import { failure, inVirtualTime, json, jwt, Queue, refusal, scripted, streaming } from "./fake.js";
 
 const SOURCE = new EventSourceToken("token");
 const added = (data) => ({ type: "add", data, txn_ts: 1, cursor: data });
@@ -213,4 +213,95 @@ test("a slow consumer receives only the latest result", async (t) => {
   assert.deepEqual((await results.next()).value, { data: "a1", txnTs: 1 });
   for (const n of [2, 3, 4]) await send(n);
   assert.deepEqual((await results.next()).value, { data: "a4", txnTs: 4 });
+});
+
+/** Return a client whose live query `a` has a result. `later` answers the following requests. */
+async function withResult(t, later, options) {
+  const opened = new Queue();
+  const { client, requests } = scripted(t, [streaming(opened), ...later(opened)], options);
+  const a = watch(client, fql`a`);
+  const response = await opened.take();
+  response.send({ type: "start", session: "s" }, update(response, 1, { a: { data: "a" } }));
+  await a.next();
+  return { client, requests, opened, a, response };
+}
+
+test("only an update that confirms a later change ends catchUp", async (t) => {
+  const accept = (opened) => [({ body }) => (opened.put(body), json({}))];
+  const { client, opened, a, response } = await withResult(t, accept);
+  const first = client.catchUp();
+  assert.deepEqual(await opened.take(), { session: "s", revision: 1, add: [], remove: [] });
+  const second = client.catchUp().then(() => a.live.state.data);
+
+  response.send({ ...update(response, 2, {}), revision: 1 });
+  await first;
+  assert.equal((await opened.take()).revision, 2);
+  response.send({ ...update(response, 3, { a: { data: "early" } }), revision: 1 });
+  await a.next();
+  response.send({ ...update(response, 4, { a: { data: "late" } }), revision: 2 });
+  assert.equal(await second, "late");
+  await assert.rejects(client.catchUp({ timeoutMs: 1 }), { name: "Unavailable" });
+});
+
+test("a change that reaches another member replaces the response", async (t) => {
+  const { client, opened, a } = await withResult(t, (to) => [() => failure(404), streaming(to)]);
+  watch(client, fql`b`);
+
+  assert.deepEqual(queries(await opened.take()), ["a", "b"]);
+  assert.ok(a.live.state.isCurrent);
+});
+
+for (const message of [{ type: "heartbeat" }, { ...failed("unauthorized"), status: 401 }]) {
+  for (const [user, data] of Object.entries({ ada: "a", bob: undefined })) {
+    test(`a token of ${user} that is noticed at a ${message.type} leaves the data ${data}`, async (t) => {
+      let token = jwt("ada", 1);
+      const { opened, a, response } = await withResult(t, (to) => [streaming(to)], {
+        secret: () => token,
+      });
+      token = jwt(user, 2);
+      response.send(message);
+
+      assert.equal((await opened.take()).headers.authorization, `Bearer ${token}`);
+      assert.equal(a.live.state.data, data);
+    });
+  }
+}
+
+test("a renewed secret that is also rejected ends the live queries", async (t) => {
+  let serial = 0;
+  const { requests, a, response } = await withResult(t, () => [() => failure(401)], {
+    secret: () => `token${serial++}`,
+  });
+  response.send({ ...failed("unauthorized"), status: 401 });
+
+  const { error, data } = await a.next();
+  assert.deepEqual([error.name, data, requests.length], ["Unauthorized", undefined, 2]);
+});
+
+test("a stream continues with a renewed secret", async (t) => {
+  let token = "old";
+  const expire = streaming({ put: (response) => response.send(failed("permission_loss")) });
+  const secret = ({ rejected }) => (rejected ? (token = "new") : token);
+  const { client, requests } = scripted(t, [expire, () => page("a", added("a"))], { secret });
+
+  assert.equal((await client.stream(SOURCE).next()).value.data, "a");
+  assert.equal(requests[1].headers.authorization, "Bearer new");
+});
+
+test("live queries keep their data under overload, and spread their reconnections", async (t) => {
+  async function reconnect() {
+    let refusedAt;
+    const refuse = () => ((refusedAt = performance.now()), refusal(3));
+    const { client, opened, a, response } = await withResult(t, (to) => [refuse, streaming(to)]);
+    await new Promise((resolve) => setTimeout(resolve, 6000));
+    response.send({ ...failed("limit_exceeded"), status: 429 });
+    await opened.take();
+    assert.ok(performance.now() - refusedAt >= 3000);
+    assert.equal(a.live.state.data, "a");
+    client.close();
+    return refusedAt;
+  }
+  const times = await inVirtualTime(t, () => Promise.all(Array.from({ length: 30 }, reconnect)));
+
+  assert.ok(Math.max(...times) - Math.min(...times) > 1000);
 });

@@ -5,7 +5,7 @@ The summary of `make test` lists the skipped tests by reason. With `CI=true`, th
 
 import pytest
 
-from prerequisites import missing_browser, missing_root
+from prerequisites import missing_browser, missing_nginx, missing_root
 
 
 def _needs(missing: str) -> pytest.MarkDecorator:
@@ -14,3 +14,4 @@ def _needs(missing: str) -> pytest.MarkDecorator:
 
 needs_root = _needs(missing_root())  # for namespaces, mounts and cgroups
 needs_browser = _needs(missing_browser())
+needs_nginx = _needs(missing_nginx())

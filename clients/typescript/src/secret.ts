@@ -1,0 +1,78 @@
+// The secret of a client, which is a string or comes from a function that can renew it.
+
+import { Cancelled, Unauthorized, Unavailable } from "./errors.js";
+import { wait } from "./waiting.js";
+
+type Token = string | null | undefined;
+
+/**
+ * A secret, or a function that returns the current one. It returns null if the user has logged out.
+ *
+ * The function is called for every request, so it should cache its token. `rejected` is a token
+ * that the cluster has just rejected.
+ */
+export type Secret = string | ((request: { rejected?: string }) => Token | Promise<Token>);
+
+/** Return the secret as a valid header value. The error never includes the secret. */
+export function readSecret(text: unknown): Secret {
+  return typeof text === "function" ? (text as Secret) : headerValue(text);
+}
+
+function headerValue(text: unknown): string {
+  const secret = typeof text === "string" ? text.trim() : ""; // A file ends with a newline.
+  if (/^[ -~]+$/.test(secret)) return secret;
+  throw new TypeError(
+    "The secret must be a non-empty string of printable ASCII characters. " +
+      "Check that the key or token is present before you pass it.",
+  );
+}
+
+/** Return the issuer and the subject of a JWT, or "" for any other secret. */
+export function userOf(secret: string): string {
+  try {
+    const payload = secret.split(".")[1]!.replaceAll("-", "+").replaceAll("_", "/");
+    const { iss, sub } = JSON.parse(atob(payload));
+    return JSON.stringify([iss, sub]);
+  } catch {
+    return "";
+  }
+}
+
+export class SecretSource {
+  /** Called with each result of the function, which is "" after a logout. */
+  onSecret: ((secret: string) => void) | undefined;
+  readonly #secret: Secret;
+
+  constructor(secret: Secret) {
+    this.#secret = secret;
+  }
+
+  /** Throws `Unauthorized` without a secret, and `Unavailable` if the function fails or is late. */
+  async get(timeoutMs: number, signal?: AbortSignal, rejected?: string): Promise<string> {
+    const provide = this.#secret;
+    if (typeof provide === "string") return provide;
+    let secret: string | undefined;
+    let cause: unknown = `no result in ${Math.round(timeoutMs)} ms`;
+    const call = async () => {
+      try {
+        const token = await provide({ rejected });
+        secret = token ? headerValue(token) : "";
+      } catch (error) {
+        cause = error;
+      }
+    };
+    await wait(timeoutMs, signal, call());
+    if (signal?.aborted) throw new Cancelled(true, signal.reason);
+    if (secret === undefined)
+      throw new Unavailable(`The secret function failed (${cause}).`, { cause });
+    this.onSecret?.(secret);
+    if (!secret) throw new Unauthorized("The secret function returned no secret. Log in first.");
+    return secret;
+  }
+
+  /** Return a replacement for a rejected secret, or undefined if there is none. */
+  async renew(rejected: string, timeoutMs: number, signal?: AbortSignal) {
+    const secret = await this.get(timeoutMs, signal, rejected).catch(() => undefined);
+    return secret === rejected ? undefined : secret;
+  }
+}
