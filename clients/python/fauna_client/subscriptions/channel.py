@@ -92,7 +92,7 @@ class Channel:
                 f"no member served the subscription within {self._reconnect_s:g} s: "
                 f"{self._endpoint}: {reason}"
             )
-        jitter = random.random()  # noqa: S311 - not used for security
+        jitter = random.uniform(0, 1)  # noqa: S311 - not used for security
         pause_s = SPREAD_S * jitter if was_stable else self._backoff_s * (0.5 + jitter)
         pause_s = max(pause_s, self._retry_after_s * (1 + jitter / 2))
         self._backoff_s = BACKOFF_S if was_stable else min(BACKOFF_MAX_S, self._backoff_s * 2)

@@ -137,6 +137,13 @@ class _Subscription:
     def on_failed(self) -> None:
         self.session.fail()
 
+    def back_off(self, now_us: int, took_s: float) -> None:
+        """Become outdated only after a delay, which grows with each failure and its duration."""
+        self.backoff_s = min(max(2 * self.backoff_s, took_s, BACKOFF_S_MIN), BACKOFF_S_MAX)
+        jitter = random.uniform(0.5, 1)  # noqa: S311 - not used for security
+        self.expires_us, self.is_expiring = now_us + self.backoff_s * jitter * 1_000_000, False
+        self.written_us = self.clock_us = 0
+
     def is_outdated(self, ts: int) -> bool:
         return self.written_us > self.evaluated_us or self.expires_us <= ts or self.is_expiring
 
@@ -186,7 +193,7 @@ class Session:
         sizes = map(_query_bytes, self._request.subscriptions.values())
 
         def on_outcome(outcome: Outcome) -> None:
-            failure = self._error or self._unusable(outcome)
+            failure = self._error or _unusable(outcome, self._ts)
             if failure is None:
                 self._outcome = outcome
             else:
@@ -331,7 +338,9 @@ class Session:
             return
         if self._round is not None:
             self._continue_round(self._round, sink)
-        elif not sink.full and (self._change or self._is_clock_due or self._outdated(self._ts)):
+        elif not sink.full and (
+            self._change or self._is_clock_due or _outdated(self._subscriptions, self._ts)
+        ):
             self._apply_change()
             self._is_waiting = True
             self._scheduler.read_point(self._resume, is_probe=False)
@@ -352,26 +361,16 @@ class Session:
         if not sink.full:
             sink.write(messages.HEARTBEAT)
 
-    def _outdated(self, ts: int) -> deque[_Subscription]:
-        return deque(each for each in self._subscriptions if each.is_outdated(ts))
-
-    def _unusable(self, point: Outcome) -> Outcome | None:
-        """Return the reason why the outcome of a query gives no read point, if there is one."""
-        if not isinstance(point, QueryResponse) or point.http_status != HTTPStatus.OK:
-            return point
-        if point.txn_ts < self._ts:
-            message = f"This cluster is at {point.txn_ts}, before the timestamp {self._ts}. Retry."
-            return TooManyPending(message, retry_after_s=1)
-        return None
-
     def _begin_round(self, point: Outcome) -> None:
-        if (failure := self._unusable(point)) is not None:
+        if (failure := _unusable(point, self._ts)) is not None:
             self._error = _unconfirmed(failure)
             return
         assert isinstance(point, QueryResponse)
         ts = self._ts = point.txn_ts
         uses_real_time = self._is_clock_due or self._revision > self._sent_revision
-        self._round = _Round(ts, self._scheduler.now_s(), self._outdated(ts), uses_real_time)
+        self._round = _Round(
+            ts, self._scheduler.now_s(), _outdated(self._subscriptions, ts), uses_real_time
+        )
         self._is_clock_due = False
 
     def _continue_round(self, round_: _Round, sink: Sink) -> None:
@@ -451,7 +450,9 @@ class Session:
         """Report a failure that has no read set, unless it repeats the previous one."""
         recovers = self._request.recovers and not isinstance(failure, InvalidRequest)
         if recovers:
-            self._back_off(round_, subscription)
+            self._watches.unwatch(subscription)
+            took_s = self._scheduler.now_s() - round_.began_s
+            subscription.back_off(self._scheduler.database.now_us(), took_s)
         else:
             self._remove(subscription)
         previous, subscription.digest = subscription.digest, b"%d" % failure.http_status
@@ -464,18 +465,6 @@ class Session:
         else:
             entry = messages.entry(subscription.name, refusal, recovers=recovers)
         round_.entries.append(entry)
-
-    def _back_off(self, round_: _Round, subscription: _Subscription) -> None:
-        """Evaluate a subscription again after a growing delay, and not after writes."""
-        self._watches.unwatch(subscription)
-        took_s = self._scheduler.now_s() - round_.began_s
-        subscription.backoff_s = min(
-            max(2 * subscription.backoff_s, took_s, BACKOFF_S_MIN), BACKOFF_S_MAX
-        )
-        delay_us = subscription.backoff_s * random.uniform(0.5e6, 1e6)  # noqa: S311 - not a secret
-        subscription.expires_us = self._scheduler.database.now_us() + delay_us
-        subscription.written_us = subscription.clock_us = 0
-        subscription.is_expiring = False
 
     def _finish_round(self, round_: _Round, sink: Sink, took_s: float) -> None:
         self._round = None
@@ -515,6 +504,20 @@ class Session:
         self.lost()
         sink.write(line)
         sink.end()
+
+
+def _outdated(subscriptions: list[_Subscription], ts: int) -> deque[_Subscription]:
+    return deque(each for each in subscriptions if each.is_outdated(ts))
+
+
+def _unusable(point: Outcome, ts: int) -> Outcome | None:
+    """Return the reason why the outcome of a query gives no read point, if there is one."""
+    if not isinstance(point, QueryResponse) or point.http_status != HTTPStatus.OK:
+        return point
+    if point.txn_ts < ts:
+        message = f"This cluster is at {point.txn_ts}, before the timestamp {ts}. Retry."
+        return TooManyPending(message, retry_after_s=1)
+    return None
 
 
 def _unconfirmed(outcome: Outcome) -> TooManyPending:
