@@ -2,11 +2,12 @@
 
     make bench NAME=overload ARGS="[--publish]"
 
-It uses the generator and the client of `faunadb workload`, with a report and a read by ID. For each
-query and CPU limit, it measures the capacity in a closed loop, and then offers multiples of it
-without a pause. Small reads with the same secret run beside that load. A burst of reports, with
-three tries for each call, shows the time to recover. The run takes about five minutes, and the CPU
-limit needs root. `--publish` writes the table and the curves to the performance page.
+It uses the generator of `faunadb workload`, with a report and a read by ID. The read has a lighter
+client, because the workload's cannot exceed the cluster's capacity for it. For each query and CPU
+limit, it measures the capacity in a closed loop, and then offers multiples of it without a pause.
+Small reads with the same secret run beside that load. A burst of reports, with three tries for each
+call, shows the time to recover. The run takes about five minutes, and the CPU limit needs root.
+`--publish` writes the table and the curves to the performance page.
 
 Note: the generator is one process that shares the CPUs with the members. It cannot offer every
 rate, so the results state the rate that was sent.
@@ -16,14 +17,17 @@ import argparse
 import asyncio
 import contextlib
 import io
+import itertools
 import json
 import re
 import resource
 import statistics
 import time
-from collections.abc import Iterator, Sequence
+from collections import deque
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from functools import partial
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, cast
+from urllib.parse import urlsplit
 
 import uvloop
 from bench.compare.charts import COLOURS, STYLE, WIDTH
@@ -31,7 +35,6 @@ from bench.compare.report import NOT_MEASURED, PAGE
 from bench.compare.results import ROOT
 
 from faunadb.cli.connection import Connection
-from faunadb.cli.workload import IN_FLIGHT_DEFAULT
 from faunadb.cli.workload.client import Client, QueryFailed, RetryPolicy, open_client
 from faunadb.cli.workload.generator import Generator, Transaction
 from support.process.cluster import SECRET, Cluster, cluster
@@ -42,12 +45,14 @@ SETUP = (
     "Set.sequence(1, 6001).forEach(i => Item.create({ id: i.toString(), n: i % 50 }))",
 )
 REPORT, READ = "Item.all().fold(0, (sum, item) => sum + item.n)", 'Item.byId("7")!.n'
-# The text, the clients that measure its capacity, and the multiples of that which are offered.
-QUERIES = {"Report": (REPORT, 12, (0.7, 1, 2, 5, 10)), "Read by ID": (READ, 96, (0.7, 2, 10))}
+# The clients that measure a query's capacity, and the multiples of that which are offered.
+QUERIES = {"Report": (12, (0.7, 1, 2, 5, 10)), "Read by ID": (96, (0.7, 2, 10))}
 TIMEOUT_S, BURST_S, BYSTANDER_RATE = 5, 5, 20
 SECTION = re.compile(r"(<!-- overload -->\n).*?(<!-- end of overload -->)", re.DOTALL)
 RESULTS, CHART = ROOT / "bench/results/overload.json", PAGE.with_name("overload.svg")
+IN_FLIGHT_MAX, PIPELINES = 30_000, 192
 Series = dict[str, Any]
+Send = Callable[[], Awaitable[str]]  # returns an error code, or "" for a success
 
 
 class Call(NamedTuple):
@@ -56,21 +61,65 @@ class Call(NamedTuple):
     error: str
 
 
+class Pipeline(asyncio.Protocol):
+    """An HTTP/1.1 connection that sends `READ` without waiting for earlier responses."""
+
+    _BODY = json.dumps({"query": READ})
+    _REQUEST = (
+        f"POST /query/1 HTTP/1.1\r\nhost: localhost\r\nauthorization: Bearer {SECRET}\r\n"
+        f"x-query-timeout-ms: {TIMEOUT_S * 1000}\r\ncontent-length: {len(_BODY)}\r\n\r\n{_BODY}"
+    ).encode()
+    _STATUS = re.compile(rb"HTTP/1\.1 (\d{3})")
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport, self._rest = cast("asyncio.Transport", transport), b""
+        self._awaited = deque[asyncio.Future[str]]()
+
+    def send(self) -> Awaitable[str]:
+        self._transport.write(self._REQUEST)
+        self._awaited.append(asyncio.Future())
+        return self._awaited[-1]
+
+    def data_received(self, data: bytes) -> None:
+        *parts, self._rest = self._STATUS.split(self._rest + data)
+        for status in parts[1::2]:
+            error = {b"200": "", b"429": "limit_exceeded"}.get(status, "failed")
+            self._awaited.popleft().set_result(error)
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        for response in self._awaited:
+            response.set_exception(exc or ConnectionResetError())
+
+
+async def pipelined_reads(endpoints: Sequence[str], stack: contextlib.ExitStack) -> Send:
+    pipelines, connect = [], asyncio.get_running_loop().create_connection
+    for url in itertools.islice(itertools.cycle(map(urlsplit, endpoints)), PIPELINES):
+        transport, pipeline = await connect(Pipeline, url.hostname or "", url.port or 0)
+        stack.callback(transport.close)
+        pipelines.append(pipeline)
+    turns = itertools.cycle(pipelines)
+    return lambda: next(turns).send()
+
+
+async def error_of(client: Client, text: str) -> str:
+    try:
+        await client.query(text, {}, None)
+    except QueryFailed as failure:
+        return failure.code
+    return ""
+
+
 async def offer(
-    client: Client, text: str, rate: float | None, seconds: float, clients: int = IN_FLIGHT_DEFAULT
+    send: Send, rate: float | None, seconds: float, clients: int = IN_FLIGHT_MAX
 ) -> list[Call]:
     """Send a query at a rate, or else in a closed loop. The calls have monotonic times."""
     calls = []
 
     async def call() -> None:
-        sent_s, error = time.monotonic(), ""
-        try:
-            await client.query(text, {}, None)
-        except QueryFailed as failure:
-            error = failure.code
+        sent_s, error = time.monotonic(), await send()
         calls.append(Call(sent_s, time.monotonic() - sent_s, error))
 
-    generator = Generator([Transaction("query", 1, call)], seed=len(text))
+    generator = Generator([Transaction("query", 1, call)], seed=round(rate or 0))
     await generator.run(clients, max(1, round(rate)) if rate else None, seconds, seconds)
     return calls
 
@@ -81,19 +130,19 @@ def successes_per_s(calls: Sequence[Call], start_s: float, seconds: float) -> fl
     )
 
 
-async def curve(client: Client, query: str, seconds: float) -> Series:
+async def curve(send: Send, read: Send, query: str, seconds: float) -> Series:
     """Measure a query's capacity, and the second half of each step of the offered load."""
-    (text, clients, factors), half_s = QUERIES[query], seconds / 2
-    await offer(client, text, None, seconds, clients)  # starts the workers
+    (clients, factors), half_s = QUERIES[query], seconds / 2
+    await offer(send, None, seconds, clients)  # starts the workers
     began_s = time.monotonic()
     calls, _ = await asyncio.gather(
-        offer(client, text, None, half_s, clients), offer(client, READ, BYSTANDER_RATE, half_s)
+        offer(send, None, half_s, clients), offer(read, BYSTANDER_RATE, half_s)
     )
     capacity, steps = successes_per_s(calls, began_s, half_s), []
     for factor in factors:
         middle_s = time.monotonic() + half_s
-        load = asyncio.create_task(offer(client, text, factor * capacity, seconds))
-        small = asyncio.create_task(offer(client, READ, BYSTANDER_RATE, seconds))
+        load = asyncio.create_task(offer(send, factor * capacity, seconds))
+        small = asyncio.create_task(offer(read, BYSTANDER_RATE, seconds))
         steps.append((factor, middle_s, load, small))
         await asyncio.sleep(seconds)
     calls = [call for _, _, load, _ in steps for call in await load]
@@ -115,16 +164,16 @@ async def curve(client: Client, query: str, seconds: float) -> Series:
 percentiles = partial(statistics.quantiles, n=100, method="inclusive")
 
 
-async def recovery_s(client: Client, capacity: float, seconds: float) -> int | None:
+async def recovery_s(send: Send, capacity: float, seconds: float) -> int | None:
     """Return the time from a burst's end until latency is normal, or None if it never is.
 
     A second is normal if no call fails, and the median is below the 95th percentile from before.
     """
-    before = await offer(client, REPORT, 0.6 * capacity, seconds / 2)
+    before = await offer(send, 0.6 * capacity, seconds / 2)
     normal_s, end_s = percentiles([c.took_s for c in before])[94], time.monotonic() + BURST_S
     calls, _ = await asyncio.gather(
-        offer(client, REPORT, 0.6 * capacity, BURST_S + seconds),
-        offer(client, REPORT, 9.4 * capacity, BURST_S),
+        offer(send, 0.6 * capacity, BURST_S + seconds),
+        offer(send, 9.4 * capacity, BURST_S),
     )
     for second in range(int(seconds)):
         sent = [c for c in calls if 0 <= c.sent_s - end_s - second < 1]
@@ -140,10 +189,13 @@ async def measure(members: Cluster, query: str, seconds: float) -> Series:
     async with open_client(Connection(first, SECRET), SECRET) as client:
         client.endpoints += others
         client.policy = RetryPolicy(1, TIMEOUT_S)
-        series = await curve(client, query, seconds)
+        report, read = (partial(error_of, client, text) for text in (REPORT, READ))
+        with contextlib.ExitStack() as stack:
+            send = report if query == "Report" else await pipelined_reads(client.endpoints, stack)
+            series = await curve(send, read, query, seconds)
         if query == "Report":
             client.policy = RetryPolicy(3, TIMEOUT_S)
-            series["recovery_s"] = await recovery_s(client, series["capacity"], seconds)
+            series["recovery_s"] = await recovery_s(report, series["capacity"], seconds)
     return series | {"elections": members.leader().status()["term"] - term}
 
 
