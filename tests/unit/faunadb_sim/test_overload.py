@@ -11,6 +11,7 @@ import pytest
 from faunadb.fql.runtime.budget import OverBudget
 from faunadb.node.overload.backlog import Backlog, Lane
 from faunadb.node.requests import Outcome, Query
+from faunadb.node.tenants.tenant import USERS, Tenant, TenantPath
 from faunadb.node.workers.scheduler import Scheduled, WorkerScheduler
 from faunadb_sim import host as host_module
 from faunadb_sim.clients import make_query
@@ -56,7 +57,7 @@ class OneWorker(SimWorkers):
         return self._jobs.waiting_count
 
     def refusal(self, query: Query) -> Any:
-        return self._jobs.backlog.refusal(Lane.COSTLY, (), query, self._clock.monotonic_s())
+        return self._jobs.refusal(Lane.COSTLY, query, self._clock.monotonic_s())
 
     def submit(self, query: Query, *arguments: Any, **options: Any) -> None:
         run = partial(super().submit, query, *arguments, **options)
@@ -99,6 +100,9 @@ class Call:
     sent_s: float
     ended_s: float = float("inf")
     status: int = 0
+    tenant: TenantPath = ()
+    timeout_ms: int = 5000
+    prefix: str = ""  # changes the shape of its query
 
 
 class World:
@@ -135,7 +139,9 @@ class World:
             retry = partial(self.send, text, call, tries - 1)
             self.scheduler.after(1000, "client", retry if is_retried else then)
 
-        query = make_query(text, {"n": self.scheduler.event_count}, timeout_ms=5000)
+        arguments = {"n": self.scheduler.event_count}
+        query = make_query(call.prefix + text, arguments, timeout_ms=call.timeout_ms)
+        query = msgspec.structs.replace(query, tenant=Tenant(call.tenant))
         self.follower.do(partial(self.follower.member.submit, query, reply))
 
     def offer(
@@ -233,5 +239,36 @@ def test_clients_that_wait_for_their_responses_are_not_refused(world: World, tex
     for _ in range(48):
         send()
     world.run(10)
+
+    assert {200} == {call.status for call in calls}
+
+
+def spread(calls: list[Call], users: int, shapes: int, timeout_ms: int = 5000) -> list[Call]:
+    """Divide calls among users and query shapes."""
+    for number, call in enumerate(calls):
+        name = "".join("abcdefghij"[int(digit)] for digit in str(number % shapes))
+        call.tenant, call.timeout_ms = (0, USERS, -2 - number % users), timeout_ms
+        call.prefix = f"let x{name} = 0; "
+    return calls
+
+
+@pytest.mark.parametrize(("users", "shapes"), [(6, 7), (500, 1), (1, 500)])
+@pytest.mark.parametrize("timeout_ms", [1000, 60_000])
+def test_overload_ends_soon_however_it_is_spread(
+    world: World, users: int, shapes: int, timeout_ms: int
+) -> None:
+    calls = spread(world.offer(KINDS["read"], 4, 0, 8), users, shapes, timeout_ms)
+    world.run(11)
+
+    assert goodput(calls, 4, 8) >= 0.85
+    assert 0 == sum(not call.status for call in calls)
+
+
+def test_accounts_that_disguise_costly_queries_do_not_lock_out_a_user(world: World) -> None:
+    spread(world.offer(KINDS["read"], 8, 0, 14), users=12, shapes=10_000)
+    calls = world.offer("n", 0.06, 8, 14)
+    for call in calls:
+        call.tenant = (0, USERS, -100)
+    world.run(15)
 
     assert {200} == {call.status for call in calls}

@@ -9,6 +9,8 @@ A burst or a single stall therefore causes no refusal.
 A crowded branch is overloaded once the queue has grown and a newcomer would wait for half of its
 timeout. A fixed number of clients does not make it grow, whereas an excessive rate does. The branch
 then sheds load: it keeps the wait at `TARGET_S`, so that little is left when the overload ends.
+A child that sends far less than its siblings may wait twice as long. Otherwise, the children that
+send the most would take every place that becomes free.
 """
 
 from collections import Counter
@@ -25,6 +27,9 @@ TARGET_S = 0.25  # the wait in a branch that sheds load, and the shortest measur
 WAIT_LIMIT_S_MIN = 1.0  # A shorter wait is not overload, whatever the timeout.
 LONG_QUEUE, LONG_QUEUE_WAIT_LIMIT_S = 64, 2.5  # regardless of growth and timeouts
 CROWD = 8  # the children or own requests from which a branch can become overloaded
+CROWDED_PLACE = 2 * LONG_QUEUE  # Beyond it, a branch is crowded even if it has few children.
+MODEST_SHARE = 0.25  # of the requests of the average child
+COUNTERS_MAX = 4093  # for the requests of children; a prime, because IDs can have equal low bits
 ALWAYS_ADMITTED = 3  # places in the queue, so that it does not run empty between arrivals
 CALM_S = 2.0  # Shedding ends after this long without a refusal.
 # It also ends after this long. Otherwise, a fixed number of clients could keep it up by retrying.
@@ -59,6 +64,15 @@ class _Shedding(msgspec.Struct):
     began_s: float
     refused_s: float
     interval_s: float
+    requests: int = 0
+    by_child: dict[int, int] = {}
+
+    def allowed_wait_s(self, child: int) -> float:
+        """Count a request of a child, and return the longest wait with which it is admitted."""
+        self.requests, key = self.requests + 1, child % COUNTERS_MAX
+        count = self.by_child[key] = self.by_child.get(key, 0) + 1
+        is_modest = count <= MODEST_SHARE * self.requests / len(self.by_child)
+        return 2 * TARGET_S if is_modest else TARGET_S
 
     def has_ended(self, now_s: float) -> bool:
         return now_s >= min(self.refused_s + CALM_S, self.began_s + SHEDDING_S_MAX)
@@ -111,12 +125,13 @@ class Backlog:
     ) -> Overloaded | None:
         """Return the error for a request that would wait too long, or None if it may enter."""
         place = 1  # in the order in which the branch would serve it
-        for path in reversed(_paths(lane, tenant)):
+        children = reversed((*tenant, _OWN, _OWN))
+        for path, child in zip(reversed(_paths(lane, tenant)), children, strict=True):
             if (branch := self._branches.get(path)) is None:
                 continue
             last = branch.waiting + 1
             place = min(place * branch.children, last) if branch.children else last
-            if place > ALWAYS_ADMITTED and self._sheds(path, place, query, now_s):
+            if place > ALWAYS_ADMITTED and self._sheds(path, child, place, query, now_s):
                 return self.refuse(lane, query)
         return None
 
@@ -130,12 +145,12 @@ class Backlog:
         is_late = spare_s < TARGET_S < waited_s and waited_s > query.timeout_ms / 1000 / 10
         return self.refuse(lane, query) if is_late and self.count > 1 else None
 
-    def _sheds(self, path: TenantPath, place: int, query: Query, now_s: float) -> bool:
+    def _sheds(self, path: TenantPath, child: int, place: int, query: Query, now_s: float) -> bool:
         branch, shedding = self._branches[path], self._shedding.get(path)
         interval_s = min(branch.intervals_s)
         if shedding is not None and not shedding.has_ended(now_s):
             shedding.interval_s = interval_s or shedding.interval_s
-            if place * shedding.interval_s <= TARGET_S:
+            if place * shedding.interval_s <= shedding.allowed_wait_s(child):
                 return False
             shedding.refused_s = now_s
             return True
@@ -144,7 +159,8 @@ class Backlog:
             limit_s = min(limit_s, LONG_QUEUE_WAIT_LIMIT_S)
         elif self.count < branch.first_count + CROWD:
             return False
-        if wait_s <= limit_s or (branch.children or branch.waiting) < CROWD:
+        is_crowded = (branch.children or branch.waiting) >= CROWD or place > CROWDED_PLACE
+        if wait_s <= limit_s or not is_crowded:
             return False
         self._shedding = {
             p: each for p, each in self._shedding.items() if not each.has_ended(now_s)

@@ -15,7 +15,7 @@ from faunadb.fql.runtime.budget import OverBudget
 from faunadb.fql.wire.query_shape import template_of
 from faunadb.node.overload.backlog import Lane
 from faunadb.node.requests import FeedRequest, Fql, LiveQuery, Query
-from faunadb.node.tenants.tenant import TenantPath
+from faunadb.node.tenants.tenant import LIMITED, TenantPath, group_of
 from faunadb.store.schema import SchemaCache
 
 MODERATE_ON_LOOP_S, COSTLY_ON_LOOP_S, COSTLY_IN_WORKER_S = 0.0004, 0.003, 0.005
@@ -45,7 +45,9 @@ def lane_of_kind(query: Query) -> Lane:
         return Lane.RESERVED
     if isinstance(query.kind, Fql):
         return Lane.CHEAP
-    return Lane.SUBSCRIPTION if isinstance(query.kind, LiveQuery | FeedRequest) else Lane.RESERVED
+    if isinstance(query.kind, LiveQuery | FeedRequest):
+        return Lane.SUBSCRIPTION
+    return Lane.COSTLY if group_of(query.tenant.path) in LIMITED else Lane.RESERVED
 
 
 class _Shape(msgspec.Struct):

@@ -168,10 +168,7 @@ class WorkerPool(Workers):
         return self._busy_count
 
     def refusal(self, query: Query) -> TooManyPending | None:
-        lane = self._costs.lane(query)
-        if not self._scheduler.has_room(query.tenant.path):
-            return self.backlog.refuse(lane, query)
-        return self.backlog.refusal(lane, query.tenant.path, query, self._clock.monotonic_s())
+        return self._scheduler.refusal(self._costs.lane(query), query, self._clock.monotonic_s())
 
     def submit(
         self,

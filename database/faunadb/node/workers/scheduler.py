@@ -32,7 +32,9 @@ from typing import Generic, TypeVar
 
 import msgspec
 
-from faunadb.node.overload.backlog import Backlog, Lane
+from faunadb.errors import Overloaded
+from faunadb.node.overload.backlog import ALWAYS_ADMITTED, Backlog, Lane
+from faunadb.node.requests import Query
 from faunadb.node.tenants.shares import Shares
 from faunadb.node.tenants.tenant import (
     LIMITED,
@@ -95,6 +97,12 @@ class WorkerScheduler(Generic[J]):
 
     def has_room(self, tenant: TenantPath) -> bool:
         return tenant in self._waiting or self._shares.allows(tenant, 1)
+
+    def refusal(self, lane: Lane, query: Query, now_s: float) -> Overloaded | None:
+        """Return the error for a new job that would wait too long, or None."""
+        if not self.has_room(tenant := query.tenant.path):
+            return self.backlog.refuse(lane, query)
+        return None if self._overtakes(tenant) else self.backlog.refusal(lane, tenant, query, now_s)
 
     def add(self, job: J) -> None:
         """Queue a job. One that was preempted goes before the other jobs of its tenant."""
@@ -172,6 +180,14 @@ class WorkerScheduler(Generic[J]):
         self._restrained_until_s[_rivals(job, waiting)[0], _is_login(job)] = now_s + RESTRAINT_S
         job.was_preempted, job.since_s = True, now_s
         return job
+
+    def _overtakes(self, tenant: TenantPath) -> bool:
+        """Return whether a user would pass nearly all waiting users, who have used far more."""
+        if group_of(tenant) != USERS or tenant in self._waiting:
+            return False
+        group, limit_s = tenant[:-1], 2 * self._used_s.get(tenant, 0.0) + WAIT_S
+        passes = [self._used_s.get(t, 0.0) > limit_s for t in self._waiting if t[:-1] == group]
+        return any(passes) and passes.count(False) < ALWAYS_ADMITTED
 
     def _conflict(self, due: list[J], now_s: float) -> tuple[J, J] | None:
         """Return a running job, and the one of `due` to which it must give way."""

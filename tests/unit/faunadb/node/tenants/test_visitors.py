@@ -9,11 +9,13 @@ from faunadb.errors import InvalidRequest
 from faunadb.fql.auth.access_providers import jwt_secret_claim
 from faunadb.fql.auth.credentials import decode_secret
 from faunadb.model.audit import AuditCharge
-from faunadb.node.requests import Caller, Fql, Query
+from faunadb.node.overload.backlog import Lane
+from faunadb.node.overload.costs import lane_of_kind
+from faunadb.node.requests import Caller, Fql, Import, Query
 from faunadb.node.tenants.audit_budget import AuditBudget
 from faunadb.node.tenants.rates import RateLimiter
 from faunadb.node.tenants.shares import Shares
-from faunadb.node.tenants.tenant import LOGINS, ROLE_KEYS, USERS, TenantPath, group_of
+from faunadb.node.tenants.tenant import LOGINS, ROLE_KEYS, USERS, Tenant, TenantPath, group_of
 from faunadb.node.workers.scheduler import Scheduled, WorkerScheduler
 from support.node import Cluster, Host
 
@@ -194,3 +196,30 @@ def test_visitors_leave_a_started_worker_to_logins_once_one_has_waited() -> None
     assert scheduler.next(2.0) is None
     scheduler.worker_ready()
     assert hostile[1] is scheduler.next(3.0)
+
+
+@pytest.mark.parametrize("tenant", [PUBLIC, USER, SERVER])
+def test_visitor_cannot_enter_the_reserved_lane(tenant: TenantPath) -> None:
+    lane = lane_of_kind(Query(Import(b""), tenant=Tenant(tenant)))
+
+    assert (tenant == SERVER) == (lane is Lane.RESERVED)
+
+
+def test_user_whose_turn_would_be_next_is_not_refused_for_the_backlog_of_others() -> None:
+    scheduler, accounts = WorkerScheduler[Scheduled](1), attackers(20)[1:]
+    for now_s, tenant in enumerate(accounts):
+        running, waiting = (Scheduled(tenant=tenant, since_s=now_s) for _ in range(2))
+        scheduler.add(running)
+        scheduler.add(waiting)
+        scheduler.start(running, now_s)
+        scheduler.finish(running, now_s + 1)
+
+    def is_admitted(tenant: TenantPath) -> bool:
+        query = Query(Fql(b""), timeout_ms=5000, tenant=Tenant(tenant))
+        if scheduler.refusal(Lane.COSTLY, query, 20):
+            return False
+        scheduler.add(Scheduled(tenant=tenant, since_s=20))
+        return True
+
+    assert not is_admitted(accounts[0])
+    assert [True] * 3 + [False] == [is_admitted((1, USERS, -n)) for n in range(1, 5)]
