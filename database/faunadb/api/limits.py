@@ -3,6 +3,8 @@
 from dataclasses import dataclass
 
 MIB = 1024 * 1024
+# These are served when queries have used up the limits. Each responds at once or has its own limit.
+RESERVED_PATHS = ("/activity/1", "/ping")
 
 
 @dataclass(frozen=True)
@@ -15,7 +17,7 @@ class Limits:
     request_bytes_max: int = 8 * MIB  # Fauna's limit for a request body
     header_bytes_max: int = 32 * 1024  # ample for a secret and tracing headers
     connections_max: int = 4096
-    requests_in_flight_max: int = 8192  # matches the router's limit
+    requests_in_flight_max: int = 8192  # matches the limit of `TenantAdmission`
     requests_per_connection_max: int = 256  # HTTP/2 streams or pipelined HTTP/1.1 requests
     small_request_bytes: int = 16 * 1024  # such bodies have a reserve and need no verified secret
     anonymous_bytes_max: int = 16 * MIB  # all connections that have not presented a valid secret
@@ -34,6 +36,11 @@ class Limits:
     jwks_allowed: tuple[str, ...] = ()  # hosts and networks besides public addresses
     allows_http2: bool = True  # if not, the HTTP/2 library receives no input
     linger_s: float = 2.0  # time for which a rejected upload is read and discarded
+
+    @property
+    def authenticated_max(self) -> int:
+        """The connections that a newcomer cannot displace. The rest lets an administrator in."""
+        return self.connections_max - self.connections_max // 64
 
     @property
     def subscribers_max(self) -> int:

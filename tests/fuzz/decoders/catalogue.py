@@ -21,8 +21,10 @@ import msgspec
 import zstandard
 
 from fauna_client import responses as client_responses
+from faunadb.api.endpoints.activity import parse_activity_request
 from faunadb.api.endpoints.feeds import feed_query, stream_query
 from faunadb.api.headers import Options
+from faunadb.api.live import messages as live
 from faunadb.backup import archive_format, manifest
 from faunadb.backup.manifest import Part
 from faunadb.backup.parts import PartWriter, read_part
@@ -504,6 +506,28 @@ DECODERS = [
             b'{"token":"t","page_size":16,"start_ts":7}',
             json.dumps({"token": "t", "cursor": encode_position(10**15, 3)}).encode(),
         ],
+        (InvalidRequest,),
+    ),
+    Decoder(
+        "query: activity requests",
+        parse_activity_request,
+        [
+            b'{"action":"top","sort":"keys","limit":5,"interval_s":1.5}',
+            b'{"action":"list","limit":5}',
+            b'{"action":"cancel","id":"q0123456789ab"}',
+        ],
+        (InvalidRequest,),
+    ),
+    Decoder(
+        "query: live requests",
+        lambda block: live.parse_subscriptions(live.parse(block, live.Opening).subscriptions),
+        [b'{"subscriptions":[{"id":"a","query":"1"}],"recover":true}'],
+        (InvalidRequest,),
+    ),
+    Decoder(
+        "query: live changes",
+        lambda block: live.parse_subscriptions(live.parse(block, live.Change).add),
+        [b'{"session":"s","revision":1,"add":[{"id":"a","query":"1"}],"remove":["b"]}'],
         (InvalidRequest,),
     ),
     Decoder("client: results", client_responses.read_result, [RESULT_RESPONSE], (ValueError,)),

@@ -13,6 +13,14 @@ BODY_BYTES_MAX = 512
 _decoder: msgspec.json.Decoder[ActivityRequest] = msgspec.json.Decoder(ActivityRequest)
 
 
+def parse_activity_request(body: bytes) -> ActivityRequest:
+    """Decode a request's body. Raises `InvalidRequest`."""
+    try:
+        return _decoder.decode(body[:BODY_BYTES_MAX])
+    except (msgspec.DecodeError, UnicodeDecodeError) as error:
+        raise InvalidRequest(f"Invalid request body: {error}") from None
+
+
 class ActivityEndpoint:
     """Decodes a request, and writes a cancellation that found a query to the audit log."""
 
@@ -20,10 +28,7 @@ class ActivityEndpoint:
         self._database, self._audit = database, audit
 
     def handle(self, request: Request, caller: Caller, respond: Respond) -> None:
-        try:
-            action, source = _decoder.decode(request.body[:BODY_BYTES_MAX]), request.source
-        except (msgspec.DecodeError, UnicodeDecodeError) as error:
-            raise InvalidRequest(f"Invalid request body: {error}") from None
+        action, source = parse_activity_request(request.body), request.source
 
         def reply(activity: Activity) -> None:
             if isinstance(action, CancelRequest) and (count := activity.count):

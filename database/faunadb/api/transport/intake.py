@@ -45,6 +45,7 @@ class InputBudgets:
 
     def __init__(self, limits: Limits, memory: MemoryBudget) -> None:
         self.connections, self.memory = Shares(limits.connections_max), memory
+        self.authenticated_max = limits.authenticated_max
         self.subscribers = Shares(limits.subscribers_max)
         self.subscriptions_refused_total = 0
         self.unsent_bytes = 0
@@ -107,7 +108,8 @@ class Intake:
         budgets.memory.clients.release(self.tenant, self._unsent_bytes)
         budgets.memory.clients.take(tenant, self._unsent_bytes)
         self.tenant = tenant
-        if not tenant or budgets.connections.allows(tenant, 1):
+        has_room = budgets.connections.used < budgets.authenticated_max
+        if has_room and budgets.connections.allows(tenant, 1):
             budgets.connections.take(tenant, 1)
             self.is_authenticated, self._lane = True, budgets.authenticated_lane
             self._on_authenticated()

@@ -8,7 +8,7 @@ import asyncio
 from collections.abc import Callable
 
 from faunadb.api.endpoints.streams import Streams
-from faunadb.api.limits import Limits
+from faunadb.api.limits import RESERVED_PATHS, Limits
 from faunadb.api.request import Request
 from faunadb.api.responses import Respond, Response, StreamingResponse, refusal_for
 from faunadb.api.routes import Routes
@@ -59,7 +59,8 @@ class ServerState:
         Requests whose secret is still being verified have a limit of their own, in `Gate`.
         """
         self.requests_total += 1
-        if self.requests_in_flight - self.gate.pending >= self.limits.requests_in_flight_max:
+        is_full = self.requests_in_flight - self.gate.pending >= self.limits.requests_in_flight_max
+        if is_full and request.path not in RESERVED_PATHS:
             refusal = refusal_for(request.headers, self.limit_responses.too_many)
             respond(self.browsers.with_headers(refusal, request.headers))
             return

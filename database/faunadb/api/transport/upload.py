@@ -7,6 +7,8 @@ is verified, and a request with an invalid secret is answered without the rest o
 
 from collections.abc import Callable
 
+from faunadb.api.endpoints import activity
+from faunadb.api.limits import RESERVED_PATHS
 from faunadb.api.request import Request
 from faunadb.api.responses import Response, StreamingResponse, error_response, refusal_for
 from faunadb.api.transport.intake import Intake
@@ -142,18 +144,27 @@ class Upload:
             self._intake.measure()
 
     def _reserve(self, size_bytes: int) -> Response | None:
-        if not self._intake.is_authenticated:
+        is_authenticated = self._intake.is_authenticated
+        is_over = is_authenticated and not self._fits(size_bytes)
+        if not is_authenticated or (is_over and self._is_reserved):
             self._anonymous_bytes += size_bytes
             self._intake.request_bytes += size_bytes
             return None
         state = self._state
-        if not self._fits(size_bytes):
+        if is_over:
             refusal = error_response(state.memory.refuse(Refusal.REQUEST))
             return refusal_for(self.request.headers, refusal)
         state.bodies_bytes += size_bytes
         state.memory.clients.take(self._tenant, size_bytes)
         self._reserved_bytes += size_bytes
         return None
+
+    @property
+    def _is_reserved(self) -> bool:
+        """Whether the request may fall back on the memory of anonymous connections."""
+        is_visitor = self._tenant == UNVERIFIED.path or group_of(self._tenant)
+        is_small = 0 < self.declared_bytes <= activity.BODY_BYTES_MAX
+        return self.request.path in RESERVED_PATHS and is_small and not is_visitor
 
     def _fits(self, size_bytes: int) -> bool:
         state, tenant = self._state, self._tenant

@@ -13,7 +13,14 @@ from faunadb.api.auth.jwt import JwtAuthenticator
 from faunadb.api.live import session
 from faunadb.api.live.messages import Opening, parse, parse_subscriptions
 from faunadb.api.live.session import HEARTBEAT_S
-from faunadb.errors import DeadlineExceeded, FaunaError, InvalidRequest, Overloaded, TooManyPending
+from faunadb.errors import (
+    DeadlineExceeded,
+    FaunaError,
+    InvalidRequest,
+    Overloaded,
+    QueryCancelled,
+    TooManyPending,
+)
 from faunadb.model.codec import QueryResponse
 from faunadb.node.query import live as live_responses
 from faunadb.node.query import metered_reader
@@ -372,6 +379,17 @@ def test_failed_evaluation_is_repeated_with_backoff(world: World, failure: Fauna
     assert [None, failure.http_status, None] == [
         each["results"][0].get("status") for each in client.updates
     ]
+
+
+def test_cancelled_subscription_does_not_recover(world: World) -> None:
+    world.recovers = world.holds_jobs = True
+    client = world.watch(slow=SLOW)
+
+    world.leader.workers.jobs.popleft()[1](QueryCancelled("Cancelled."))
+    world.run(2.1)
+
+    assert not world.leader.workers.jobs
+    assert "recovers" not in client.updates[-1]["results"][0]
 
 
 def test_round_that_makes_progress_outlasts_any_number_of_refusals(world: World) -> None:
