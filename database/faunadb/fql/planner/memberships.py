@@ -37,6 +37,7 @@ from faunadb.model.schema import Path
 
 ELEMENTS_MAX = 500  # For all sets of one predicate.
 CALLS_MAX = 16
+TESTS_MAX = 8 * ELEMENTS_MAX  # Each `let a = a && a` doubles the tests of a predicate.
 Variables = Mapping[str, Any]  # Each is a value or a `_Dependent`.
 
 
@@ -70,6 +71,7 @@ class _Evaluator:
 
     def __init__(self, rt: Runtime) -> None:
         self._rt, self._elements_left, self._calls_left = rt, ELEMENTS_MAX, CALLS_MAX
+        self._tests_left = TESTS_MAX
         self.operands: list[Any] = []
 
     def call(self, function: Any, args: Sequence[Any], outer: Variables) -> Condition:
@@ -85,6 +87,10 @@ class _Evaluator:
         return self._true(function.body, {**outer, **dict(zip(names, args, strict=True))})
 
     def _true(self, node: Expr, variables: Variables) -> Condition:
+        self._rt.charge(1)
+        self._tests_left -= 1
+        if self._tests_left < 0:
+            return None
         try:
             if type(value := self._value(node, variables)) is _Dependent:
                 return self._logic(*value)

@@ -237,6 +237,13 @@ def test_predicate_that_generates_values_runs_for_each_document(teams: EngineSto
     assert 0 < teams.query("Item.byTeam(Team(30)).count()", USER, hints=False)["data"] < ROWS
 
 
+@pytest.mark.parametrize("test", ["d.n + 1 < 2", "d.n + 1 == 1"])
+def test_repeated_variables_are_not_expanded_without_limit(teams: EngineStore, test: str) -> None:
+    set_rule(teams, f"{{ let a = {test}; {'let a = a && a; ' * 40} a }}")
+
+    assert 0 == teams.data("Item.all().first()!.n", USER)
+
+
 def test_plan_does_not_reveal_a_value_that_the_predicate_read(teams: EngineStore) -> None:
     set_rule(teams, "[d.kind] == [User(2)!.kind]")
     secret = teams.data("Token.create({ document: User(1) }).secret")
