@@ -84,8 +84,10 @@ class KeySet(msgspec.Struct):
     tried_s: float
 
     def find(self, kid: str | None) -> SigningKey | None:
-        """Return the unique key with ID `kid`. If `kid` is None, the set must have one key."""
+        """Return the unique key with ID `kid`, or else the unique RSA key. None is any ID."""
         matching = [key for name, key in self.keys if kid is None or name == kid]
+        if len(matching) > 1:  # Version 0.1.0 ignores the other types, and accepts such tokens.
+            matching = [key for key in matching if key.algorithms[0] in _ALGORITHMS["RSA", ""]]
         return matching[0] if len(matching) == 1 else None
 
 

@@ -258,6 +258,14 @@ def test_key_decides_the_algorithm() -> None:
             assert ([] if name == "HS256" else expected) == accepted
 
 
+@pytest.mark.parametrize("kid", [None, "k1"])
+def test_key_of_another_type_does_not_hide_the_only_rsa_key(kid: str | None) -> None:
+    other = jwt.algorithms.OKPAlgorithm.to_jwk(ed25519.Ed25519PrivateKey.generate(), as_dict=True)
+    keys = parse_keys(json.dumps({"keys": [{**other, "kid": "k1"}, jwk("k1")]}).encode())
+
+    assert keys[1][1] is jwks.KeySet(keys, 0, 0).find(kid)
+
+
 def test_event_loop_runs_between_slow_verifications(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with running_issuer(tmp_path) as issuer:
