@@ -3,7 +3,7 @@
 import { Cancelled, EventError, Unavailable, type ErrorBody } from "./errors.js";
 import { follow, type Line, type Subscription } from "./follow.js";
 import { execute } from "./retry.js";
-import { userOf, type SecretSource } from "./secret.js";
+import type { SecretSource } from "./secret.js";
 import type { Session } from "./session.js";
 import { positive } from "./settings.js";
 
@@ -115,7 +115,7 @@ export async function* stream<T>(
   /** Return whether the secret of the last response has a successor for the same user. */
   async function isRenewed(): Promise<boolean> {
     const renewed = await secret.renew(sentSecret, session.settings.connectTimeoutMs, signal);
-    return renewed !== undefined && userOf(renewed) === userOf(sentSecret);
+    return renewed !== undefined && secret.userOf(renewed) === secret.userOf(sentSecret);
   }
 
   while (!isOver()) {

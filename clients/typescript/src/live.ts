@@ -8,7 +8,7 @@
 
 import { Cancelled, errorOf, QueryError, Unavailable, type ErrorBody } from "./errors.js";
 import { follow, type Line, type Subscription } from "./follow.js";
-import { userOf, type SecretSource } from "./secret.js";
+import type { SecretSource } from "./secret.js";
 import type { Session } from "./session.js";
 import { claimConnection, isHidden, onVisibilityChange } from "./tabs.js";
 import { readText, type Message } from "./transport.js";
@@ -155,7 +155,7 @@ export class LiveConnection {
   }
 
   #onSecret(secret: string): void {
-    const user = userOf(secret);
+    const user = this.#secret.userOf(secret);
     if (user !== (this.#user ?? user)) {
       const entries = [...this.#entries.values()];
       for (const entry of entries) [entry.state, entry.json] = [{ isCurrent: false }, undefined];

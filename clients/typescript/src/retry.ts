@@ -33,7 +33,7 @@ import {
   Unavailable,
 } from "./errors.js";
 import { OVERDUE_MS, UNAVAILABLE_STATUSES } from "./health.js";
-import { userOf, type SecretSource } from "./secret.js";
+import type { SecretSource } from "./secret.js";
 import type { Session } from "./session.js";
 import { NotSent, readText, reasonOf, type Message, type Reply } from "./transport.js";
 import { backoffMs, Scope, wait } from "./waiting.js";
@@ -123,7 +123,7 @@ class Execution<T> {
     } catch (error) {
       if (!(error instanceof Unauthorized && error.certain && this.#mayContinue)) throw error;
       const renewed = await secret.renew(this.#secret, this.#remainingMs, signal);
-      if (!renewed || userOf(renewed) !== userOf(this.#secret)) throw error;
+      if (!renewed || secret.userOf(renewed) !== secret.userOf(this.#secret)) throw error;
       this.#secret = renewed;
       this.#requestIdExpiry = 0;
       this.#tried.clear();

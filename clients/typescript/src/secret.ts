@@ -3,13 +3,16 @@
 import { Cancelled, Unauthorized, Unavailable } from "./errors.js";
 import { wait } from "./waiting.js";
 
-type Token = string | null | undefined;
+const NAMED_MAX = 16; // A token whose user is forgotten counts as that of another user.
+
+type Token = string | { token: string; user: string } | null | undefined;
 
 /**
  * A secret, or a function that returns the current one. It returns null if the user has logged out.
  *
  * The function is called for every request, so it should cache its token. `rejected` is a token
- * that the cluster has just rejected.
+ * that the cluster has just rejected. Return a token that is not a JWT with its `user`, or each new
+ * one counts as a change of user.
  */
 export type Secret = string | ((request: { rejected?: string }) => Token | Promise<Token>);
 
@@ -27,14 +30,14 @@ function headerValue(text: unknown): string {
   );
 }
 
-/** Return the issuer and the subject of a JWT, or "" for any other secret. */
-export function userOf(secret: string): string {
+/** Return the issuer and the subject of a JWT, or undefined if the secret has no subject. */
+function subjectOf(secret: string): string | undefined {
   try {
     const payload = secret.split(".")[1]!.replaceAll("-", "+").replaceAll("_", "/");
     const { iss, sub } = JSON.parse(atob(payload));
-    return JSON.stringify([iss, sub]);
+    return sub ? JSON.stringify([iss, sub]) : undefined;
   } catch {
-    return "";
+    return undefined;
   }
 }
 
@@ -42,6 +45,8 @@ export class SecretSource {
   /** Called with each result of the function, which is "" after a logout. */
   onSecret: ((secret: string) => void) | undefined;
   readonly #secret: Secret;
+  /** The users that the function has named, by token. */
+  readonly #named = new Map<string, string>();
 
   constructor(secret: Secret) {
     this.#secret = secret;
@@ -56,7 +61,7 @@ export class SecretSource {
     const call = async () => {
       try {
         const token = await provide({ rejected });
-        secret = token ? headerValue(token) : "";
+        secret = token ? this.#accept(token) : "";
       } catch (error) {
         cause = error;
       }
@@ -68,6 +73,19 @@ export class SecretSource {
     this.onSecret?.(secret);
     if (!secret) throw new Unauthorized("The secret function returned no secret. Log in first.");
     return secret;
+  }
+
+  #accept(result: NonNullable<Token>): string {
+    if (typeof result === "string") return headerValue(result);
+    const secret = headerValue(result.token);
+    this.#named.set(secret, result.user);
+    if (this.#named.size > NAMED_MAX) this.#named.delete(this.#named.keys().next().value!);
+    return secret;
+  }
+
+  /** Return a text that two secrets share only if they are known to have the same user. */
+  userOf(secret: string): string {
+    return this.#named.get(secret) || subjectOf(secret) || secret;
   }
 
   /** Return a replacement for a rejected secret, or undefined if there is none. */

@@ -274,6 +274,13 @@ test("a query is repeated once with a renewed secret, if that is safe", async (t
   }
 });
 
+test("a query is not repeated with a token whose user is unknown", async (t) => {
+  const secret = ({ rejected }) => (rejected ? "new" : "old");
+  const { client } = scripted(t, [status(401), () => success("done")], { secret });
+
+  await assert.rejects(client.query(fql`x`), { name: "Unauthorized" });
+});
+
 test("a secret function without a result never falls back to another secret", async (t) => {
   const { client, requests } = scripted(t, [() => success(null)]);
 

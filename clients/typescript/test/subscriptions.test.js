@@ -267,10 +267,27 @@ for (const message of [{ type: "heartbeat" }, { ...failed("unauthorized"), statu
   }
 }
 
+test("a token without a subject keeps the data only if it names the same user", async (t) => {
+  for (let [token, next, data] of [
+    ["old", "new", undefined],
+    [jwt(undefined, 1), jwt(undefined, 2), undefined],
+    [{ token: "old", user: "ada" }, { token: "new", user: "bob" }, undefined],
+    [{ token: "old", user: "ada" }, { token: "new", user: "ada" }, "a"],
+  ]) {
+    const secret = () => token;
+    const { opened, a, response } = await withResult(t, (to) => [streaming(to)], { secret });
+    token = next;
+    response.send({ type: "heartbeat" });
+    await opened.take();
+
+    assert.equal(a.live.state.data, data);
+  }
+});
+
 test("a renewed secret that is also rejected ends the live queries", async (t) => {
   let serial = 0;
   const { requests, a, response } = await withResult(t, () => [() => failure(401)], {
-    secret: () => `token${serial++}`,
+    secret: () => jwt("ada", serial++),
   });
   response.send({ ...failed("unauthorized"), status: 401 });
 
@@ -281,7 +298,7 @@ test("a renewed secret that is also rejected ends the live queries", async (t) =
 test("a stream continues with a renewed secret", async (t) => {
   let token = "old";
   const expire = streaming({ put: (response) => response.send(failed("permission_loss")) });
-  const secret = ({ rejected }) => (rejected ? (token = "new") : token);
+  const secret = ({ rejected }) => ({ token: rejected ? (token = "new") : token, user: "ada" });
   const { client, requests } = scripted(t, [expire, () => page("a", added("a"))], { secret });
 
   assert.equal((await client.stream(SOURCE).next()).value.data, "a");

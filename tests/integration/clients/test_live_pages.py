@@ -125,12 +125,13 @@ def test_keystroke_sends_one_subscription_beside_many_rows(site: Site) -> None:
 
 def test_renewal_keeps_the_data_and_another_user_or_a_revocation_clears_it(site: Site) -> None:
     site.query("Item.create({ owner: User('1') })")
-    page = site.open(site.token(1))
+    page, renew = site.open(), "token => window.token = { token, user: '1' }"
+    page.evaluate(renew, site.token(1))
     show(page, COUNT)
     await_texts(page, 1)
 
     old = site.query("Token.all().first()!.id")
-    page.evaluate("secret => window.token = secret", site.token(1))
+    page.evaluate(renew, site.token(1))
     site.query(f"Token.byId('{old}')!.delete(); Item.create({{ owner: User('1') }})")
     await_texts(page, 2)
     page.evaluate("secret => void (client = client.withSecret(() => secret))", site.token(2))
