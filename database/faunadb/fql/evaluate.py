@@ -103,7 +103,7 @@ def run(
         rt.explained = {}
         rt.exact_stats |= rt.is_explained_to_admin
     if context.hints or explain or budget.sample:
-        rt.hints = Hints(("*query*", program.span), is_shown=context.hints or explain)
+        rt.hints = Hints(("*query*", program.span))
     try:
         frame = _placeholder_values(rt, program, arguments)
         if program.names:

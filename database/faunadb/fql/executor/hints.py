@@ -74,7 +74,6 @@ class Hints:
     __slots__ = (
         "_filters",
         "_hints",
-        "_is_shown",
         "_large",
         "_length",
         "_missing",
@@ -88,8 +87,8 @@ class Hints:
         "site",
     )  # fmt: skip
 
-    def __init__(self, site: Site, *, is_shown: bool = True) -> None:
-        self.site, self._is_shown = site, is_shown
+    def __init__(self, site: Site) -> None:
+        self.site = site
         self._missing = "", ""  # The collection and the definition of the last missing index.
         self.is_concealed = False  # Whether a plan depends on data that the caller may not read.
         self._scans: dict[int, _LargeRead] = {}  # The last scan of each collection.
@@ -108,7 +107,7 @@ class Hints:
         hints = [(_CONCEALED, self.site)] if self.is_concealed else self._hints
         return tuple(
             LogLine(text, span, long=True, source=source, severity="performance_hint")
-            for text, (source, span) in (hints if self._is_shown else ())
+            for text, (source, span) in hints
         )
 
     def advice(self, rt: Runtime, shape: str) -> str:

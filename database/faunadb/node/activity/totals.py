@@ -16,7 +16,6 @@ from itertools import chain, zip_longest
 import msgspec
 
 from faunadb.failures import FAILURES, Boundary
-from faunadb.fql.runtime.budget import Budget
 from faunadb.fql.typecheck.arguments import mask_literals
 from faunadb.fql.wire.query_shape import query_text, template_of, text_shape
 from faunadb.model.schema import ROOT
@@ -87,24 +86,26 @@ class ShapeTotals:
         except KeyError:
             return self._look_up(query, template)
 
-    def begin(self, query: Query, budget: Budget) -> Entry:
+    def begin(self, query: Query) -> Entry:
         """Start to measure an evaluation on the event loop. Pass the result to `end`."""
         try:
             entry = self.calls[id(query)].entry
         except KeyError:
             entry = self.find(query)
-        if entry.is_large and self._now_s() > entry.next_sample_s:
-            due_s = max(entry.next_sample_s, self._now_s() - SPARE_SAMPLES * SAMPLE_INTERVAL_S)
-            entry.next_sample_s, budget.sample = due_s + SAMPLE_INTERVAL_S, entry.shape
         self._began_s = self._cpu_time_s()
         return entry
 
-    def end(self, entry: Entry, keys: int) -> None:
-        """Count an evaluation on the event loop, even one that ran out of budget."""
+    def end(self, entry: Entry, keys: int) -> bool:
+        """Count an evaluation on the event loop, even if it failed. Return whether to sample it."""
         entry.shape.cpu_s += self._cpu_time_s() - self._began_s
         entry.shape.keys += keys
         if keys >= LARGE_KEYS:
             entry.is_large = True
+        if not entry.is_large or self._now_s() <= entry.next_sample_s:
+            return False
+        due_s = max(entry.next_sample_s, self._now_s() - SPARE_SAMPLES * SAMPLE_INTERVAL_S)
+        entry.next_sample_s = due_s + SAMPLE_INTERVAL_S
+        return True
 
     def add_job(self, query: Query, cpu_s: float, keys: int) -> None:
         """Count an evaluation in a worker."""

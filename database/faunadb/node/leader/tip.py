@@ -106,13 +106,16 @@ class LeaderTip:
 
     def _evaluate(self, query: Query, ts: int) -> Evaluated:
         reader = _metered(self._view().tip, self._clock)
-        counted = self._engine.totals.begin(query, reader.budget)
+        counted = self._engine.totals.begin(query)
         try:
             response, effects = self._engine.execute_with_effects(
                 query, self._root(reader, ts), reader.budget, self._overlay.last, self._term
             )
         finally:
-            self._engine.totals.end(counted, reader.keys_read)
+            if self._engine.totals.end(counted, reader.keys_read):
+                reader = _metered(self._view().tip, self._clock)
+                root = partial(self._root, reader, ts)
+                self._engine.sample(query, counted.shape, reader.budget, root)
         self._overlay.add_dead_ranges(effects)
         return Evaluated(response, effects)
 

@@ -10,19 +10,20 @@ under the same conditions as a result (safety rule 4 in `docs/internals/safety.m
 
 import sys
 from collections.abc import Callable
+from contextlib import suppress
 from functools import lru_cache, partial
 
 import msgspec
 
 from faunadb.cache import CACHE_BYTES_DEFAULT
-from faunadb.errors import Forbidden, Unauthorized
+from faunadb.errors import FaunaError, Forbidden, Unauthorized
 from faunadb.fql.auth.access_providers import jwt_payload
 from faunadb.fql.auth.authenticate import authenticate
 from faunadb.fql.auth.database_scope import select_database, unauthorized, with_inherited_settings
 from faunadb.fql.compile import compiler_of
 from faunadb.fql.executor.computed_index import index_field_evaluator
 from faunadb.fql.runtime.authorization import BUILT_IN_ROLES, may_ever_write
-from faunadb.fql.runtime.budget import STEPS_ON_LOOP, Budget, OverBudget
+from faunadb.fql.runtime.budget import STEPS_ON_LOOP, Budget, OverBudget, PlanSample
 from faunadb.fql.runtime.compile_budget import within_budget
 from faunadb.fql.runtime.state import SERVER_ROLES, Context
 from faunadb.model.codec import PasswordCheck, QueryResponse
@@ -216,6 +217,18 @@ class QueryEngine:
         Raises `NotReadOnly` if the query may write, and lets `INTERNAL_ERRORS` propagate.
         """
         return self._execute(query, view, budget, cached_changes, revision, is_read=True)[0]
+
+    def sample(
+        self, query: Query, into: PlanSample, budget: Budget, root: Callable[[], QueryView]
+    ) -> None:
+        """Evaluate an FQL query once more for its plan and hints, and discard its effects.
+
+        Hints can change the plan, and so the statistics and errors, which no client may notice.
+        """
+        if not query.kind.label:
+            budget.sample = into
+            with suppress(OverBudget, NotReadOnly, FaunaError):
+                self.execute(query, root(), budget)
 
     def execute_with_effects(
         self, query: Query, view: QueryView, budget: Budget, base: tuple[int, int], term: int

@@ -259,7 +259,7 @@ class LocalReads:
         state, kind = self._state, query.kind
         schema_of = partial(state.schema, reader, ts)
         defer_id = defer_id_to_worker if kind.access is Access.READ else defer_id_to_leader
-        counted = self._engine.totals.begin(query, reader.budget)
+        counted = self._engine.totals.begin(query)
         try:
             dead = state.dead_ranges
             root = self._engine.view(reader, schema_of, ts, defer_id, known_dead=dead.at(ts))
@@ -270,5 +270,9 @@ class LocalReads:
             self._engine.on_internal_error(error)
             response = INTERNAL_ERROR_RESPONSE
         finally:
-            self._engine.totals.end(counted, reader.keys_read)
+            if self._engine.totals.end(counted, reader.keys_read):
+                reader = MeteredReader(stored, self._clock.monotonic_s)
+                schema_of = partial(state.schema, reader, ts)
+                new_root = partial(self._engine.view, reader, schema_of, ts, defer_id)
+                self._engine.sample(query, counted.shape, reader.budget, new_root)
         return fill_txn_time(response, ts) if kind.has_txn_time else response

@@ -92,6 +92,23 @@ def test_forwarded_write_counts_once_with_the_work_of_the_leader(hosts):
     assert shape.keys > 0
 
 
+@pytest.mark.parametrize("write", ["", "U.create({}); "])
+@pytest.mark.parametrize("condition", [".a == T(1)!.a", ".b.c == 1 && .a == 1 && .a == 2"])
+def test_sample_changes_no_response(hosts, monkeypatch, write, condition):
+    _, leader, _ = hosts
+    leader.data('T.create({id: 1, a: 1}); Collection.create({name: "U"}).name')
+    text = f"{write}T.where({condition}).count() + T.where(.z == 1).count()"
+    plain = leader.execute(text)
+    created = leader.data("U.all().count()")
+    monkeypatch.setattr(totals, "LARGE_KEYS", 0)
+    monkeypatch.setattr(leader.member.running.totals, "_now_s", lambda: 100.0)
+    sampled = [leader.execute(text) for _ in range(2)]
+
+    assert {(plain.data, plain.stats)} == {(each.data, each.stats) for each in sampled}
+    assert any("index" in shape.hint for shape in top(leader).values())
+    assert 3 * created == leader.data("U.all().count()")
+
+
 def test_errors_include_refusals_and_timeouts(hosts):
     cluster, _, follower = hosts
     follower.execute("abort(1)")
