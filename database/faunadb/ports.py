@@ -276,7 +276,7 @@ class RecordRead(msgspec.Struct, frozen=True):
     block: bytes = b""  # the object, from which a write takes over the seals of other keys
     key_ids: tuple[str, ...] = ()  # of the configured keys that the record's writer has too
     has_other_keys: bool = False  # Writing the record again would change its list of keys.
-    is_writer_locked_out: bool = False  # It could not read a version that this member writes.
+    lacks_writer_key: bool = False  # A peer of the writer may have only the key that is lacking.
     warning: str = ""  # why the configured keys or credentials are not proved
 
 

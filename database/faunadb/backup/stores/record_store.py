@@ -156,7 +156,7 @@ class RecordObjects:
             block=bytes(block),
             key_ids=tuple(sorted(own_ids & writer_ids)),
             has_other_keys=own_ids != writer_ids and is_proved,
-            is_writer_locked_out=not shared_ids,
+            lacks_writer_key=shared_ids != writer_ids,
             warning=self._keys.warning or self._objects.warning or _key_warning(configured, opened),
         )
 

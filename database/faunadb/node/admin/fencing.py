@@ -41,7 +41,7 @@ _WRITING = "The fencing record is being written."
 _NO_TIME = "The cluster time is not known yet."
 _NO_STORE = "the members have no access to the fencing record; start them with --fencing-store"
 _MISSING = "the store does not have this cluster's record; check the bucket and the prefix"
-_NO_SHARED_KEY = "the primary has none of this cluster's fencing keys; add its current key here"
+_KEY_LACKING = "the primary may be unable to read the claim; give this cluster all its fencing keys"
 
 
 class Grant(msgspec.Struct, frozen=True):
@@ -91,7 +91,7 @@ def _claim_obstacle(found: RecordRead, source: Tenure, request: PromoteRequest) 
     if not _is_of_source(found.record, source):
         return _MISSING
     stops_anyway = request.operation != "Failover" or (found.record and found.record.lease_s)
-    return _NO_SHARED_KEY if found.is_writer_locked_out and not stops_anyway else ""
+    return _KEY_LACKING if found.lacks_writer_key and not stops_anyway else ""
 
 
 def _claim(

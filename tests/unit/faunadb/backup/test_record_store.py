@@ -162,7 +162,23 @@ def test_no_change_of_keys_locks_a_site_out_or_hides_a_claim(first: str, tmp_pat
 
         assert west.records.write("group", claim := RECORD.with_lease(20), seen) is None
 
-        assert seen.is_writer_locked_out or claim == east.records.read("group").record
+        assert seen.lacks_writer_key or claim == east.records.read("group").record
+
+
+@pytest.mark.parametrize(("in_peer", "in_west"), list(product(("a", "ba", "b"), repeat=2)))
+def test_claim_during_a_rotation_is_readable_by_any_next_leader(
+    in_peer: str, in_west: str, tmp_path: Path
+) -> None:
+    store, east, _ = two_sites(tmp_path)
+    east.load_as_holder("ba")
+    peer, west = Site(store, tmp_path / "peer"), Site(store, tmp_path / "restarted")
+    assert RECORD == peer.load(in_peer).record
+    seen = west.load(in_west)
+
+    west.records.write("group", claim := RECORD.with_lease(20), seen)
+
+    assert seen.lacks_writer_key or claim == peer.load(in_peer).record
+    assert (in_west != "ba") == seen.lacks_writer_key
 
 
 def test_rotation_revokes_the_old_key_and_stays_readable_without_seals(tmp_path: Path) -> None:

@@ -398,7 +398,7 @@ def test_late_write_for_other_keys_does_not_undo_a_failover(
 @pytest.mark.parametrize("lease_s", [0, LEASE_S])
 def test_failover_whose_claim_the_primary_cannot_read_needs_a_lease(lease_s: int) -> None:
     world, east = enrolled(lease_s)
-    mark_record(world, is_writer_locked_out=True)
+    mark_record(world, lacks_writer_key=True)
 
     assert bool(lease_s) == (east.standby("west").change(FAILOVER) == "")
     assert ["west" if lease_s else "east"] == world.writable
