@@ -12,12 +12,13 @@ it. A backup without a manifest is started again.
 Invariants: only one part is held in memory at a time. This code never runs inside a member.
 
 Note: two runs with the same ID can overlap, such as a pod on a partitioned node and its
-replacement. Each names its parts differently, and the first manifest wins. A run deletes the parts
-of another only after that, because until then any run may still win.
+replacement. Each names its parts differently, and all write the manifest that was proposed first. A
+run deletes the parts of another only after that, because until then any run may still win.
 """
 
 import asyncio
 import datetime as dt
+import hashlib
 import tempfile
 import time
 from collections.abc import Callable, Iterator
@@ -34,6 +35,7 @@ from faunadb.backup.manifest import (
     MANIFEST,
     MANIFEST_BYTES_MAX,
     PART_BYTES,
+    PROPOSAL,
     Manifest,
     Part,
     Retention,
@@ -47,9 +49,11 @@ from faunadb.backup.restore import RestoreOptions, Restorer
 from faunadb.backup.retention import set_kept
 from faunadb.backup.role_records import record_role
 from faunadb.backup.snapshot_source import FetchedSnapshot
-from faunadb.backup.stores.object_store import ObjectExists, ObjectMissing, ObjectStore
+from faunadb.backup.stores.object_store import ObjectExists, ObjectMissing, ObjectStore, StoreFailed
 from faunadb.backup.verify import (
     base_pairs,
+    decode_backup_manifest,
+    discard,
     discard_unused_parts,
     find_manifest,
     missing_part,
@@ -108,8 +112,9 @@ def make_backup(options: BackupOptions, context: BackupContext) -> Manifest:
     Raises `Corrupt`, `StoreFailed`, OSError or an error of `SnapshotSource.fetch`.
     """
     manifest, is_new = _find_or_make(options, context)
-    if removed := discard_unused_parts(context.objects, manifest):
-        context.progress.stage("partial_backup_removed", objects_removed=removed)
+    with suppress(StoreFailed):  # The backup is complete, even if the store forbids deletions.
+        if removed := discard_unused_parts(context.objects, manifest):
+            context.progress.stage("partial_backup_removed", objects_removed=removed)
     if not is_new:
         context.progress.stage(
             "backup_exists", backup_id=options.backup_id, created=manifest.created
@@ -133,18 +138,21 @@ def verify_backup(
 
 
 def _find_or_make(options: BackupOptions, context: BackupContext) -> tuple[Manifest, bool]:
-    """Return the manifest of the complete backup, and whether this run wrote it."""
+    """Return the manifest of the complete backup, and whether it has this run's parts."""
     if manifest := find_manifest(context.objects, options.cluster_id, options.backup_id):
         return manifest, False
     try:
-        return _make(options, context), True
+        own = _prepare(options, context)
+        manifest = _commit(own, context.objects)
     except (Corrupt, ObjectMissing):  # A run that completes first deletes the parts of this one.
         if manifest := find_manifest(context.objects, options.cluster_id, options.backup_id):
             return manifest, False
         raise
+    return manifest, manifest.parts == own.parts
 
 
-def _make(options: BackupOptions, context: BackupContext) -> Manifest:
+def _prepare(options: BackupOptions, context: BackupContext) -> Manifest:
+    """Store and verify everything but the manifest, and return that."""
     objects, progress = context.objects, context.progress
     # A deletion that was interrupted leaves this marker, which would hide the new backup.
     if EXPIRED in object_names(objects, options.cluster_id, options.backup_id):
@@ -162,7 +170,6 @@ def _make(options: BackupOptions, context: BackupContext) -> Manifest:
     record_role(objects, options.cluster_id, manifest.role)
     if options.keep:
         set_kept(objects, options.cluster_id, options.backup_id, kept=True)
-    _commit(manifest, objects)
     return manifest
 
 
@@ -265,21 +272,44 @@ class _PartUploader:
         self._writer = PartWriter(len(self.done) + 1, self._run)
 
 
-def _commit(manifest: Manifest, objects: ObjectStore) -> None:
-    """Write the manifest, read it back, and check that all its parts exist.
+def _commit(own: Manifest, objects: ObjectStore) -> Manifest:
+    """Write the agreed manifest, read it back, check that all its parts exist, and return it.
 
-    Raises `Corrupt` if another run wrote its manifest first, or if a part was deleted.
+    Raises `Corrupt` if another run wrote another manifest first, or if a part was deleted.
     """
-    folder = backup_folder(manifest.cluster_id, manifest.backup_id)
-    location = f"{folder}/{MANIFEST}"
-    block = encode_manifest(manifest)
-    with suppress(ObjectExists):  # a retried request or another run; the read below decides
-        objects.put_new(location, block)
-    if objects.get(location, MANIFEST_BYTES_MAX) != block:
-        raise Corrupt("manifest", f"{location} was written by another run of this backup")
+    ids = own.cluster_id, own.backup_id
+    folder = backup_folder(*ids)
+    block = _agree(objects, folder, encode_manifest(own))
+    manifest = decode_backup_manifest(block, *ids)
+    if _put_once(objects, f"{folder}/{MANIFEST}", block) != block:
+        raise Corrupt("manifest", f"{folder}/{MANIFEST} was written by another run of this backup")
     if missing := missing_part(objects, manifest):
-        objects.delete(location)
+        discard(objects, *ids)
         raise Corrupt("backup", f"{folder}/{missing.name} was deleted during the backup; repeat it")
+    return manifest
+
+
+def _agree(objects: ObjectStore, folder: str, own: bytes) -> bytes:
+    """Return the only manifest that any run may write. Raises `Corrupt` if the runs disagree.
+
+    Without conditional writes, a delayed `put_new` replaces an object. Each run therefore votes
+    for the proposal that it has read, and then lists the votes. Of two runs that vote differently,
+    at least one finds both votes.
+    """
+    key = f"{folder}/{PROPOSAL}"
+    proposal = _put_once(objects, key, own)
+    vote = f"{key}-{hashlib.sha256(proposal).hexdigest()[:16]}"
+    objects.put(vote, b"\n")
+    if any(each.key.startswith(f"{key}-") and each.key != vote for each in objects.list(folder)):
+        raise Corrupt("manifest", f"two runs of {folder} ended at once; take another backup")
+    return proposal
+
+
+def _put_once(objects: ObjectStore, key: str, block: bytes) -> bytes:
+    """Write an object unless it exists, and return its content."""
+    with suppress(ObjectExists):  # a retried request or another run
+        objects.put_new(key, block)
+    return bytes(objects.get(key, MANIFEST_BYTES_MAX))
 
 
 def _restore_in(folder: Path, manifest: Manifest, context: BackupContext) -> None:

@@ -35,6 +35,7 @@ from faunadb.backup.archive_format import (
 from faunadb.backup.manifest import (
     MANIFEST,
     MIB,
+    PROPOSAL,
     decode_manifest,
     encode_manifest,
     is_part_name,
@@ -229,7 +230,7 @@ def root_name_of(url: str) -> str:
 def _is_evidence(key: str) -> bool:
     """Return whether a reader may draw a conclusion from the name of an object alone."""
     name = key.rpartition("/")[2]
-    is_exempt = name == MANIFEST or is_part_name(name) or _UNFINISHED.fullmatch(name)
+    is_exempt = name in (MANIFEST, PROPOSAL) or is_part_name(name) or _UNFINISHED.fullmatch(name)
     return bool(_CLUSTER_OBJECT.match(key)) and not is_exempt
 
 

@@ -35,6 +35,7 @@ _ZEROS = "0" * 64
 _CLUSTER_ID = re.compile(r"[0-9a-f]{32}")
 _BACKUP_ID = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,126}")
 PART_PREFIX = "data-"
+PROPOSAL = f"{PART_PREFIX}proposal"  # It and its votes are deleted like the parts of another run.
 _PART = re.compile(PART_PREFIX + r"[0-9]{5,}-[0-9a-f]{8}([0-9a-f]{8})?\.zst")
 
 

@@ -20,6 +20,7 @@ from faunadb.backup.manifest import (
     MANIFEST,
     MANIFEST_BYTES_MAX,
     PART_PREFIX,
+    PROPOSAL,
     STORED_BYTES_MAX,
     Manifest,
     Part,
@@ -141,7 +142,7 @@ def discard_unfinished(objects: ObjectStore, cluster_id: str, backup_id: str) ->
 
 
 def discard_unused_parts(objects: ObjectStore, manifest: Manifest) -> int:
-    """Delete the parts that other runs of a complete backup left, and return their number."""
+    """Delete a complete backup's proposal and other runs' parts. Return the number of parts."""
     folder = backup_folder(manifest.cluster_id, manifest.backup_id)
     used = tuple(part.name for part in manifest.parts)  # also the prefixes of their damage records
     unused = [
@@ -151,7 +152,7 @@ def discard_unused_parts(objects: ObjectStore, manifest: Manifest) -> int:
     ]
     for name in unused:
         objects.delete(f"{folder}/{name}")
-    return len(unused)
+    return sum(PROPOSAL not in name for name in unused)
 
 
 def _fetch(objects: ObjectStore, folder: str, part: Part) -> memoryview:

@@ -22,6 +22,7 @@ from faunadb.backup.progress import Progress
 from faunadb.backup.restore_point import RestoreQuery, select
 from faunadb.backup.stores.object_store import (
     FolderObjectStore,
+    ObjectExists,
     ObjectMissing,
     ObjectStore,
     StoreFailed,
@@ -143,7 +144,7 @@ def test_backup_is_split_into_parts(copy: Path, tmp_path: Path) -> None:
 
 def test_backup_killed_at_any_write_is_completed_by_retry(copy: Path, tmp_path: Path) -> None:
     """The backup does not exist until its manifest is written."""
-    for number in range(1, 10):
+    for number in range(1, 12):
         for after in (False, True):
             root = tmp_path / f"{number}-{after}"
             killed = False
@@ -213,7 +214,7 @@ class SteppedRun:
 
 
 @pytest.mark.parametrize("second_requests", [3, 6, REQUESTS_MAX])
-@pytest.mark.parametrize("first_requests", range(2, 14))  # the first two look for a manifest
+@pytest.mark.parametrize("first_requests", range(2, 18))  # the first two look for a manifest
 def test_overlapping_runs_report_the_same_intact_backup(
     copy: Path, tmp_path: Path, first_requests: int, second_requests: int
 ) -> None:
@@ -232,6 +233,34 @@ def test_overlapping_runs_report_the_same_intact_backup(
     assert manifest.parts == first.outcome.result().parts == second.outcome.result().parts
     names = {"manifest.json", "keep", *(part.name for part in manifest.parts)}
     assert {f"{FOLDER}/{name}" for name in names} == stored_keys(store)
+
+
+class UnconditionalRun(SteppedRun):
+    """A run on a store without conditional writes, which can pause between check and write."""
+
+    def put_new(self, key: str, data: bytes | bytearray) -> None:
+        if key in dict(self.list(FOLDER)):
+            raise ObjectExists(key)
+        self.put(key, data)
+
+
+@pytest.mark.parametrize("second_requests", [*range(9, 17), REQUESTS_MAX])
+@pytest.mark.parametrize("first_requests", range(8, 19))
+def test_late_write_never_replaces_a_reported_backup(
+    copy: Path, tmp_path: Path, first_requests: int, second_requests: int
+) -> None:
+    with ThreadPoolExecutor(2) as pool:
+        first, second = (UnconditionalRun(pool, copy, tmp_path, seed) for seed in (1, 2))
+        first.advance(first_requests)
+        second.advance(second_requests)
+        first.advance(REQUESTS_MAX)
+        second.advance(REQUESTS_MAX)
+
+    store = FolderObjectStore(tmp_path / "store")
+    for run in (first, second):
+        if second_requests == REQUESTS_MAX or "ended at once" not in str(run.outcome.exception()):
+            assert run.outcome.result() == find_manifest(store, CLUSTER_ID, "b1")
+            read_back(store, run.outcome.result(), no_progress())
 
 
 def test_listed_manifest_that_is_not_found_fails_the_run(copy: Path, tmp_path: Path) -> None:
