@@ -49,7 +49,9 @@ AUDIT_REPEAT_S = 600.0
 _REPEATED = frozenset({"cluster.init", "cluster.open", "member.drain", "log.download"})
 _ANONYMOUS = frozenset({"/livez", "/readyz", "/metrics"})
 _ALLOWED = {  # by certificate role
-    "backup": frozenset({"GET /cluster", "GET /snapshot", "GET /log", "GET /read-point"}),
+    "backup": frozenset(
+        {"GET /cluster", "GET /snapshot", "POST /snapshot/mismatch", "GET /log", "GET /read-point"}
+    ),
     "replay": frozenset({"GET /cluster", "POST /cluster/replay"}),
 }
 _STATUS: dict[str, int] = {
@@ -116,6 +118,7 @@ class AdminServer:
         app.router.add_get("/compaction", self._compaction, allow_head=False)
         app.router.add_post("/compaction", self._compaction)
         app.router.add_get("/snapshot", self._snapshot, allow_head=False)
+        app.router.add_post("/snapshot/mismatch", self._mismatch)
         app.router.add_get("/log", self._log, allow_head=False)
         app.router.add_get("/read-point", self._read_point, allow_head=False)
         app.router.add_get("/metrics", self._metrics, allow_head=False)
@@ -308,6 +311,10 @@ class AdminServer:
             stream.close()
         await response.write_eof()
         return response
+
+    async def _mismatch(self, _: web.Request) -> web.Response:
+        self._administration.report_mismatch()
+        return web.json_response({})
 
     async def _log(self, request: web.Request) -> web.StreamResponse:
         audit, start = self._auditor(request), _parse_start_index(request)

@@ -216,6 +216,10 @@ class Administration(Protocol):
         """
         ...
 
+    def report_mismatch(self) -> None:
+        """Record that a snapshot of this member did not match its state hash."""
+        ...
+
     async def log(self, start: int) -> LogStream:
         """Open the log from index `start` up to at most the current commit index."""
         ...

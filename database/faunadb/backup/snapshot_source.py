@@ -18,7 +18,7 @@ import math
 import shutil
 import time
 from collections.abc import Iterable, Mapping
-from contextlib import aclosing, closing
+from contextlib import aclosing, closing, suppress
 from dataclasses import dataclass
 from http import HTTPStatus
 from pathlib import Path
@@ -132,7 +132,7 @@ class MemberSnapshotSource:
                         except NoMemberAvailable as error:
                             failures.append(f"{candidate.address}: {error}")
                         except Corrupt as error:
-                            download.discard(candidate, error)
+                            await download.discard(candidate, error)
                     if not download.is_resumable:
                         reasons = "; ".join([*download.damaged.values(), *failures])
                         if download.damaged:
@@ -195,13 +195,16 @@ class _Download:
             await asyncio.sleep(RETRY_S)
         raise NoMemberAvailable(refusal or reason)  # A broken download carries no reason.
 
-    def discard(self, source: Candidate, error: Corrupt) -> None:
+    async def discard(self, source: Candidate, error: Corrupt) -> None:
         """Discard a state that failed its check, and blame `source` if it sent every block."""
         senders = ", ".join(sorted(self._senders))
         self._progress.note("snapshot_damaged", level="warning", error=error.detail, member=senders)
         if self._senders == {source.address}:
             self.damaged[source.address] = f"{source.address}: {error.detail}"
             self._advanced_s = -math.inf
+            with suppress(OSError, ValueError):  # The member's scrub also finds the damage, later.
+                url = f"https://{source.address}/snapshot/mismatch"
+                await self._client.post(url, {}, timeout_s=SURVEY_TIMEOUT_S)
         self._origin = None
         self._clear_state()
 

@@ -36,7 +36,7 @@ from faunadb.disk.recovery import Damage, RecoveryResult, recover
 from faunadb.disk.state_dirs import StateDirs, state_path
 from faunadb.disk.stream.blocks import Offer
 from faunadb.disk.stream.incoming import IncomingState
-from faunadb.disk.wal.reader import LogReader
+from faunadb.disk.wal.reader import DamageWatch, LogReader
 from faunadb.disk.wal.writer import DIRECTORY, Wal, WalLimits
 from faunadb.errors import Corrupt
 from faunadb.ports import Files, Identity, Recovered
@@ -62,7 +62,7 @@ class DataDirectory:
     """An open data directory: the WAL, the state and its checkpoints.
 
     Everything in `recovered` is durable. `notes` holds messages from recovery for the process log.
-    Readers of the WAL need `log_shortcut`.
+    Readers of the WAL need `log_shortcut` and `log_damage`.
     """
 
     def __init__(
@@ -74,6 +74,7 @@ class DataDirectory:
         self.state: LiveState = result.state
         self.checkpoints: Checkpointer = result.checkpoints
         self.notes, self.log_shortcut = result.notes, result.shortcut
+        self.log_damage = DamageWatch(self.wal.last_synced, set())
         self._states: StateDirs = result.states
         self._replaced: list[BuiltState] = []
 
@@ -94,7 +95,7 @@ class DataDirectory:
 
     def log_reader(self) -> LogReader:
         """Return a new reader of the entries in the WAL."""
-        return LogReader(self._files, self.log_shortcut)
+        return LogReader(self._files, self.log_shortcut, self.log_damage)
 
     def offer(self, size_bytes: int) -> Offer:
         """Return the offer of a snapshot of this directory's state."""

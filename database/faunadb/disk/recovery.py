@@ -65,9 +65,9 @@ class RecoveryResult(msgspec.Struct, frozen=True):
 
 
 class Damage(msgspec.Struct, frozen=True):
-    """Damage that a recovery or the process before it has found."""
+    """Damage to a member's data. That of a snapshot was found by its receiver."""
 
-    part: Literal["state", "log"]
+    part: Literal["state", "log", "snapshot"]
     verified_s: float = math.inf  # the Unix time at which the whole state was last known as intact
     was_candidate: bool = False  # The member voted for itself in its last term, so it may have led.
 

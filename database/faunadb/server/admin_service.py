@@ -128,11 +128,17 @@ class AdminService(MemberAdmin):
             close=transfer.close,
         )
 
+    def report_mismatch(self) -> None:
+        """Record that a snapshot of this member did not match its state hash."""
+        if running := self._context.running:
+            running.on_snapshot_mismatch()
+
     async def log(self, start: int) -> LogStream:
         """Stream the committed log from index `start`. Raises `AdminError`."""
         running = self._context.running
         shortcut = None if running is None else running.directory.log_shortcut
-        return await open_wal_stream(self.node, self._context.opener.files, start, shortcut)
+        watch = None if running is None else running.directory.log_damage
+        return await open_wal_stream(self.node, self._context.opener.files, start, shortcut, watch)
 
     def record_archived(self, incarnation_salt: str, index: int) -> None:
         """Keep the log after `index` for the archiver, or all of it if the salt differs."""

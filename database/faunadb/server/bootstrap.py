@@ -29,7 +29,6 @@ from faunadb.disk.files import DirectoryFiles
 from faunadb.disk.identity import create_identity, read_identity
 from faunadb.disk.lmdb_engine import LmdbEngines
 from faunadb.disk.ports import Description
-from faunadb.disk.recovery import Damage
 from faunadb.disk.space import segment_bytes
 from faunadb.disk.wal.writer import WalLimits
 from faunadb.model.codec import FEATURE_LEVEL, DisableWrites, Payload, RaiseCeiling, encode_payload
@@ -111,20 +110,12 @@ class DirectoryOpener:
             begin=self._begin_incarnation,
             verify=verify,
             on_progress=lambda message: logger.event("state_verification", message=message),
-            on_damage=partial(self._report_damage, logger),
+            on_damage=partial(self.findings.record, logger),
             limits=WalLimits(segment_bytes=segment_bytes(self._capacity_bytes())),
         )
         for note in directory.notes if directory is not None else ():
             logger.event("storage_recovery", level="warning", message=note)
         return directory
-
-    def _report_damage(self, logger: Logger, damage: Damage) -> None:
-        finding, effect = self.findings.record(damage), "it has caused no wrong writes"
-        if finding.may_have_written:
-            since = time.strftime("%FT%TZ", time.gmtime(damage.verified_s))
-            effect = f"check the writes that this member committed as the leader after {since}"
-        message = f"the {damage.part} was damaged; {effect}"
-        logger.event("damage_found", level="warning", message=message)
 
     def _capacity_bytes(self) -> int:
         """Return the space that the member can use, which other files may have reduced."""

@@ -88,5 +88,5 @@ class MemberContext:
             log.succeeded("snapshot_sent", step, source.index)
         elif outcome is Outcome.MISMATCH:
             on_failed("the pairs do not match the state hash; verifying this member's state")
-            manager.scrubber.hurry()
+            self.running.on_snapshot_mismatch()
         return outcome is Outcome.STORED

@@ -493,7 +493,7 @@ def _cache_metrics(running: RunningMember) -> Iterator[Metric]:
 def _damage_metric(running: RunningMember) -> Metric:
     latest = GaugeMetricFamily(
         "faunadb_damage_found_timestamp_seconds",
-        "Unix time of the latest finding of damage to the state or the log. It survives restarts.",
+        "Unix time of the latest finding of damage to each part. It survives restarts.",
         labels=["part", "wrong_writes"],
     )
     for finding, found_s in running.findings.found_s.items():

@@ -22,6 +22,7 @@ from faunadb.cache import CACHES, MEMO
 from faunadb.disk import diverged_marker
 from faunadb.disk.directory import DataDirectory
 from faunadb.disk.lmdb_engine import LmdbEngine, is_failed_state_write
+from faunadb.disk.recovery import Damage
 from faunadb.disk.wal.writer_thread import WalThread
 from faunadb.errors import Corrupt
 from faunadb.failures import FAILURES, Boundary
@@ -197,7 +198,9 @@ class RunningMember:
             group.create_task(self.snapshots.run())
             group.create_task(self._checkpoints.run())
             group.create_task(self._keep_time())
-            group.create_task(self.findings.track_leadership(self.node))
+            group.create_task(
+                self.findings.track(self.node, self.directory.log_damage.segments, self.logger)
+            )
             try:
                 await asyncio.Event().wait()
             except asyncio.CancelledError:
@@ -242,6 +245,11 @@ class RunningMember:
         deadline = self._loop.time() + TRANSFER_TIMEOUT_S
         while member.core.role is Role.LEADER and self._loop.time() < deadline:  # noqa: ASYNC110
             await asyncio.sleep(POLL_S)
+
+    def on_snapshot_mismatch(self) -> None:
+        """Raise the alert and verify the state, because a receiver has rejected its snapshot."""
+        self.findings.pending = Damage("snapshot", time.time() - self.snapshots.scrubber.age_s)
+        self.snapshots.scrubber.hurry()
 
     def database_of(self, caller: Caller) -> str | None:
         """Return the path of the caller's database, or None if this member does not know it."""

@@ -8,7 +8,7 @@ A read starts at the last segment that begins before the requested entry and rep
 there. An entry is returned only after a frame marks it as committed, so an entry that was later
 truncated is never returned. The read ends at the first invalid frame. The remaining entries are
 still in memory or being written, or the frame is damaged. A `Shortcut` leads past the damaged
-frames that the startup scan has skipped.
+frames that the startup scan has skipped. A `DamageWatch` records the damage.
 
 Invariants: this module only reads. Its calls block, so they must not run on the event loop.
 
@@ -17,7 +17,7 @@ frames do not verify. The read then ends early but never returns wrong data.
 """
 
 from collections import deque
-from collections.abc import Generator, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterator, Sequence
 from itertools import pairwise
 from typing import NamedTuple
 
@@ -69,15 +69,26 @@ class Shortcut(NamedTuple):
     after: EntryId
 
 
+class DamageWatch(NamedTuple):
+    """The segments in which a read has met a synced header or frame that is invalid."""
+
+    last_synced: Callable[[], FrameStart]
+    segments: set[int]
+
+
 def read_committed(
-    files: Files, start: Index, bytes_max: int, shortcut: Shortcut | None = None
+    files: Files,
+    start: Index,
+    bytes_max: int,
+    shortcut: Shortcut | None = None,
+    watch: DamageWatch | None = None,
 ) -> Iterator[EntryBatch]:
     """Yield committed entries from `start` on, in batches of up to `bytes_max`.
 
     A larger entry forms a batch by itself. Iteration ends early, possibly without any batch, if the
     segments have a gap. Raises OSError.
     """
-    headers = _headers(files)
+    headers = _headers(files, watch)
     earlier = [at for at, header in enumerate(headers) if header.first_index < start]
     if not earlier and not (headers and headers[0].first_index == start):
         return
@@ -87,7 +98,7 @@ def read_committed(
         first = shortcut.frame
         headers = [header for header in headers if header.seq >= first.seq]
         replay.record_prev(shortcut.after)
-    for frame in _all_frames(files, headers, first):
+    for frame in _all_frames(files, headers, first, watch):
         if not replay.data(frame):
             break
         while replay.ready_bytes >= bytes_max:
@@ -103,8 +114,10 @@ class LogReader:
     after probing where the logs match.
     """
 
-    def __init__(self, files: Files, shortcut: Shortcut | None = None) -> None:
-        self._files, self._shortcut = files, shortcut
+    def __init__(
+        self, files: Files, shortcut: Shortcut | None = None, watch: DamageWatch | None = None
+    ) -> None:
+        self._files, self._shortcut, self._watch = files, shortcut, watch
         self._cursors: dict[MemberId, tuple[LogRead, Iterator[EntryBatch]]] = {}
 
     def read(self, request: ReadLog) -> LogRead:
@@ -115,7 +128,9 @@ class LogReader:
             batch = next(batches, None) if continues else None
             if batch is None:
                 start = Index(request.after + 1)
-                batches = read_committed(self._files, start, APPEND_BYTES_MAX, self._shortcut)
+                batches = read_committed(
+                    self._files, start, APPEND_BYTES_MAX, self._shortcut, self._watch
+                )
                 batch = next(batches, None)
             if batch is None or batch.prev is None:
                 return LogRead(request.to, request.after, None, ())
@@ -126,13 +141,15 @@ class LogReader:
         return read
 
 
-def _headers(files: Files) -> list[SegmentHeader]:
+def _headers(files: Files, watch: DamageWatch | None = None) -> list[SegmentHeader]:
     """Return the headers of the newest unbroken sequence of segments."""
     found: list[SegmentHeader] = []
     for seq in list_segments(files):
         try:
             header = decode_header(_read_header(files, seq))
         except Malformed:
+            if watch and seq in list_segments(files):
+                watch.segments.add(seq)
             found = []
             continue
         if header.seq != seq or (found and seq != found[-1].seq + 1):
@@ -155,18 +172,25 @@ def _read_header(files: Files, seq: int) -> bytes:
 
 
 def _all_frames(
-    files: Files, headers: Sequence[SegmentHeader], first: FrameStart | None
+    files: Files,
+    headers: Sequence[SegmentHeader],
+    first: FrameStart | None,
+    watch: DamageWatch | None,
 ) -> Iterator[Frame]:
     """Yield the DATA frames of the segments, beginning with `first` unless that is None."""
     chain: list[SegmentHeader | None] = [*headers, None]
     for header, successor in pairwise(chain):
         assert header is not None, "only the last element of the chain is None"
-        if not (yield from _frames(files, header, successor, first)):
+        if not (yield from _frames(files, header, successor, first, watch)):
             return  # the missing frames may have truncated the entries read so far
 
 
 def _frames(
-    files: Files, header: SegmentHeader, successor: SegmentHeader | None, first: FrameStart | None
+    files: Files,
+    header: SegmentHeader,
+    successor: SegmentHeader | None,
+    first: FrameStart | None,
+    watch: DamageWatch | None,
 ) -> Generator[Frame, None, bool]:
     """Yield the DATA frames of a segment, except one that its successor repeats.
 
@@ -175,9 +199,13 @@ def _frames(
     window, at, number = _Window(files, header), HEADER_BYTES, 0
     if first is not None and first.seq == header.seq:
         at, number = first.offset, first.number
+    synced = watch and watch.last_synced()
     while successor is None or at < successor.previous_end:
         frame = window.frame(at)
         if frame is None or frame.number != number:
+            is_synced = successor or (synced and synced.seq == header.seq and at <= synced.offset)
+            if watch and is_synced and header.seq in list_segments(files):
+                watch.segments.add(header.seq)
             return False
         if frame.kind is FrameKind.DATA:
             yield frame

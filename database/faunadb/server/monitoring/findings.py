@@ -8,7 +8,8 @@ Note: a missing or damaged file is not an error. The member then counts as havin
 
 import asyncio
 import math
-from collections.abc import Callable
+import time
+from collections.abc import Callable, Sized
 from contextlib import closing, suppress
 
 import msgspec
@@ -18,6 +19,7 @@ from faunadb.disk.recovery import Damage
 from faunadb.disk.wal.writer import DIRECTORY
 from faunadb.node.driver import MemberDriver
 from faunadb.ports import Files
+from faunadb.server.process.log import Logger
 
 FINDINGS_FILE = "FINDINGS"
 _MAGIC = b"FAUNAFND"
@@ -43,19 +45,25 @@ class Findings:
         saved = read_volatile(files, FINDINGS_FILE, _MAGIC, _Saved)
         saved = saved or _Saved(math.inf if DIRECTORY in files.list("") else 0)
         self._led_until_s, self.found_s = min(saved.led_until_s, now_s()), dict(saved.found_s)
+        self.pending: Damage | None = None  # for `track` to record
 
-    def record(self, damage: Damage) -> Finding:
-        """Record damage that was found at startup. This blocks."""
+    def record(self, logger: Logger, damage: Damage) -> None:
+        """Store and log a finding. This blocks."""
         finding = Finding(
             damage.part, damage.was_candidate or self._led_until_s > damage.verified_s
         )
-        self.found_s[finding] = self._now_s()
+        self.found_s = {**self.found_s, finding: self._now_s()}  # Another thread may iterate it.
         self._save()
-        return finding
+        effect = "it has caused no wrong writes"
+        if finding.may_have_written:
+            since = time.strftime("%FT%TZ", time.gmtime(max(0, damage.verified_s)))
+            effect = f"check the writes that this member committed as the leader after {since}"
+        message = f"the {damage.part} was damaged; {effect}"
+        logger.event("damage_found", level="warning", message=message)
 
-    async def track_leadership(self, node: MemberDriver) -> None:
-        """Record the start and the end of each leadership, until cancelled."""
-        leadership, recorded = node.member.leadership, None
+    async def track(self, node: MemberDriver, damaged_segments: Sized, logger: Logger) -> None:
+        """Record the start and the end of each leadership, and new damage, until cancelled."""
+        leadership, recorded, segments_count = node.member.leadership, None, 0
         while True:
             is_leading = leadership.leader is not None
             if recorded != (current := (leadership.started_count, is_leading)):
@@ -63,6 +71,12 @@ class Findings:
                     self._led_until_s = math.inf if is_leading else self._now_s()
                 await asyncio.to_thread(self._save)
                 recorded = current
+            if damage := self.pending:
+                self.pending = None
+                await asyncio.to_thread(self.record, logger, damage)
+            if segments_count < len(damaged_segments):
+                segments_count = len(damaged_segments)
+                await asyncio.to_thread(self.record, logger, Damage("log"))
             await node.next_poll()
 
     def _save(self) -> None:

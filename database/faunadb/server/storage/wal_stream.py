@@ -11,7 +11,7 @@ import asyncio
 from collections.abc import AsyncGenerator, Iterator
 
 from faunadb.api.ports import LogStream
-from faunadb.disk.wal.reader import EntryBatch, Shortcut, oldest_index, read_committed
+from faunadb.disk.wal.reader import DamageWatch, EntryBatch, Shortcut, oldest_index, read_committed
 from faunadb.node.admin.models import AdminError
 from faunadb.node.driver import MemberDriver
 from faunadb.ports import Files
@@ -24,7 +24,11 @@ BATCH_BYTES_MAX = 256 * 1024
 
 
 async def open_wal_stream(
-    node: MemberDriver | None, files: Files, start: int, shortcut: Shortcut | None = None
+    node: MemberDriver | None,
+    files: Files,
+    start: int,
+    shortcut: Shortcut | None = None,
+    watch: DamageWatch | None = None,
 ) -> LogStream:
     """Stream the committed entries from index `start`.
 
@@ -39,7 +43,7 @@ async def open_wal_stream(
     chunks = _from_memory(core, Index(start - 1), through)
     if start <= core.base.index:
         await chunks.aclose()
-        batches = read_committed(files, Index(start), BATCH_BYTES_MAX, shortcut)
+        batches = read_committed(files, Index(start), BATCH_BYTES_MAX, shortcut, watch)
         batch = await asyncio.to_thread(next, batches, None)
         if batch is None:
             raise await _compacted_error(core, files, start)

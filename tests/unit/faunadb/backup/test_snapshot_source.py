@@ -110,7 +110,7 @@ class FakeMember:
         self.requests: list[tuple[Position, bool]] = []
         self.history = History(in_memory(), Random(1))
         self._outgoing = self.history.outgoing(SenderLimits(pairs_bytes=3000))
-        self.reader = BlockReader()
+        self.reader, self.report_mismatch = BlockReader(), Mock()
 
     async def cluster(self) -> ClusterReport:
         return self.cluster_report
@@ -286,6 +286,7 @@ async def test_damaged_member_is_abandoned_for_an_intact_one(
 
     assert intact.history.pairs[fetched.index] == downloaded(tmp_path)
     assert (1 if blocks < 0 else 2) == events.count("snapshot_damaged")
+    assert [1, 0] == [each.report_mismatch.call_count for each in (damaged, intact)]
 
 
 async def test_snapshot_of_another_incarnation_is_rejected(

@@ -2,7 +2,7 @@
 
 from contextlib import closing
 from pathlib import Path
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -33,9 +33,24 @@ async def test_finding_survives_restarts_and_reports_a_leadership_since_the_last
     with closing(DirectoryFiles(tmp_path)) as files:
         if history != "unknown":
             with pytest.raises(InterruptedError):
-                await Findings(files, lambda: 100).track_leadership(node)
+                await Findings(files, lambda: 100).track(node, (), Mock())
         files.make_directory("wal")
 
-        Findings(files, lambda: 200).record(damage)
+        Findings(files, lambda: 200).record(Mock(), damage)
 
         assert {Finding(damage.part, may_have_written): 200} == Findings(files, lambda: 300).found_s
+
+
+@pytest.mark.anyio
+async def test_damage_that_a_running_leader_finds_is_recorded_once(tmp_path: Path) -> None:
+    node, logger = Mock(next_poll=AsyncMock(side_effect=[None, InterruptedError])), Mock()
+    with closing(DirectoryFiles(tmp_path)) as files:
+        findings = Findings(files, lambda: 100)
+        findings.pending = Damage("snapshot", 50)
+
+        with pytest.raises(InterruptedError):
+            await findings.track(node, {7}, logger)
+
+        found = {each.part: each.may_have_written for each in Findings(files, lambda: 200).found_s}
+    assert {"snapshot": True, "log": False} == found
+    assert 2 == logger.event.call_count

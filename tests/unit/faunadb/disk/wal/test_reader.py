@@ -8,8 +8,9 @@ import pytest
 from faunadb.disk.files import DirectoryFiles
 from faunadb.disk.lmdb_engine import LmdbEngines
 from faunadb.disk.wal import reader
+from faunadb.disk.wal.format import FRAME_HEADER_BYTES, HEADER_BYTES
 from faunadb.disk.wal.reader import CURSORS_MAX, LogReader, oldest_index, read_committed
-from faunadb.disk.wal.writer import WalLimits, segment_path
+from faunadb.disk.wal.writer import WalLimits, list_segments, segment_path
 from faunadb.raft.entries import NO_ENTRY, Entry, EntryId, HardState, Index, MemberId, Term
 from faunadb.raft.events import LogRead, ReadLog, Write
 from faunadb.raft.messages import APPEND_BYTES_MAX
@@ -20,7 +21,8 @@ BATCH_BYTES = 1000
 
 
 def read(storage: Storage, start: int) -> list[Entry]:
-    batches = list(read_committed(storage.disk, Index(start), BATCH_BYTES))
+    watch = storage.opened.log_damage
+    batches = list(read_committed(storage.disk, Index(start), BATCH_BYTES, watch=watch))
     assert all(batch.entries for batch in batches), "a batch is empty"
     ids = [batch.prev for batch in batches[1:]]
     assert ids == [batch.entries[-1].id for batch in batches[:-1]], "the batches are not contiguous"
@@ -70,6 +72,23 @@ def test_reader_returns_exactly_the_committed_entries(seed: int) -> None:
             found = read(storage, start)
             expected = range(start, commit + 1) if start >= oldest else range(0)
             assert [history[at] for at in expected] == [each.id for each in found]
+        assert not storage.opened.log_damage.segments
+
+
+@pytest.mark.parametrize("offset", [10, HEADER_BYTES + 1, HEADER_BYTES + FRAME_HEADER_BYTES + 1])
+@pytest.mark.parametrize("segment", [1, -1], ids=["sealed", "current"])
+def test_damage_that_a_read_meets_is_recorded(segment: int, offset: int) -> None:
+    storage = open_storage()
+    while len(list_segments(storage.disk)) < 3:
+        storage.append(1, large=1000)
+    storage.commit_and_apply()
+    seq = list_segments(storage.disk)[segment]
+    file = storage.disk.open(segment_path(seq))
+    file.pwrite(bytes([file.pread(1, offset)[0] ^ 1]), offset)
+
+    storage.opened.log_reader().read(ReadLog(MemberId(2), Index(0)))
+
+    assert {seq} == storage.opened.log_damage.segments
 
 
 def test_uncommitted_entries_are_not_returned() -> None:
