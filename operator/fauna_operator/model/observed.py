@@ -488,6 +488,7 @@ class Observed(msgspec.Struct, frozen=True):
     # The restore of a running Reseed request, or else of the reseed policy if that is enabled.
     reseed: RestoreRequest | None = None
     replay_gap_s: float = 0.0  # how long the replay has been stopped where a reseed would help
+    archiver_pods: tuple[Object, ...] = ()  # read only while an earlier store is to be marked
     replayer_problem: Problem | None = None  # read only while no replayer reports
     archived_index: int = 0  # of this incarnation; read only while a demotion token waits for it
     call_response: CallResponse | None = None

@@ -31,6 +31,7 @@ from fauna_operator.render.workloads import (
     command_pod,
     job,
     with_early_eviction,
+    without_eviction,
 )
 
 SCRATCH = "/scratch"
@@ -102,10 +103,15 @@ def backup_job(backup: Backup, cluster: SourceCluster, remaining_s: float) -> Ma
         _metadata(backup, backup.backup_job_name, "backup"),
         pod,
         cluster,
-        may_overlap=True,
+        may_overlap=record.inherited or _supports_overlap(record.image),
         backoff_limit=spec.backoff_limit,
         deadline_s=remaining_s,
     )
+
+
+def _supports_overlap(image: str) -> bool:
+    """Return False for an image of 0.1.0, in which two writers can damage each other's objects."""
+    return not image.partition("@")[0].endswith(":0.1.0")
 
 
 def _scratch_volume(backup: Backup, cluster: SourceCluster) -> Manifest:
@@ -297,7 +303,8 @@ def archive_deployment(desired: Desired, cluster: SourceCluster) -> Manifest:
         "periodSeconds": 5,
         "timeoutSeconds": 5,
     }
-    return _deployment(desired, f"{desired.name}-archive", "archive", pod)
+    may_overlap = cluster.storage.pvc is None or _supports_overlap(cluster.image)
+    return _deployment(desired, f"{desired.name}-archive", "archive", pod, may_overlap=may_overlap)
 
 
 def replay_deployment(desired: Desired, cluster: SourceCluster) -> Manifest:
@@ -312,7 +319,7 @@ def replay_deployment(desired: Desired, cluster: SourceCluster) -> Manifest:
         f"--delay={desired.spec.standby_delay_s}",
     ]
     pod = _permanent_pod(desired, source.storage.with_keys_of(cluster.storage), args, REPLAY)
-    return _deployment(desired, names.replayer(desired.name), "replay", pod)
+    return _deployment(desired, names.replayer(desired.name), "replay", pod, may_overlap=True)
 
 
 def _member_args(cluster: SourceCluster) -> list[str]:
@@ -332,10 +339,13 @@ def _permanent_pod(desired: Desired, storage: BackupStore, args: list[str], role
         kind="archive",
         writes=role == BACKUP,
     )
-    return {**with_early_eviction(pod), "restartPolicy": "Always"}
+    return {**pod, "restartPolicy": "Always"}
 
 
-def _deployment(desired: Desired, name: str, component: str, pod: Manifest) -> Manifest:
+def _deployment(
+    desired: Desired, name: str, component: str, pod: Manifest, *, may_overlap: bool
+) -> Manifest:
+    pod = with_early_eviction(pod) if may_overlap else without_eviction(pod)
     labels = names.labels(desired, component=component)
     selected = {key: labels[key] for key in (names.CLUSTER, names.COMPONENT)}
     spec = {
@@ -350,6 +360,8 @@ def _deployment(desired: Desired, name: str, component: str, pod: Manifest) -> M
         "selector": {"matchLabels": selected},
         "template": {"metadata": {"labels": labels}, "spec": pod},
     }
+    if not may_overlap:
+        spec["strategy"] = {"type": "Recreate"}
     deployment: Manifest = {
         "apiVersion": "apps/v1",
         "kind": "Deployment",

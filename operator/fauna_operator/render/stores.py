@@ -9,6 +9,8 @@ from collections.abc import Mapping
 from typing import Any, NamedTuple
 from urllib.parse import quote, urlencode
 
+from fauna_operator.model.objects import Object
+
 Manifest = dict[str, Any]
 
 CREDENTIALS_DIR = "/etc/faunadb/store"
@@ -45,6 +47,16 @@ def store_access(storage: Mapping[str, Any], *, writes: bool) -> StoreAccess:
         (*access.volumes, {"name": "backup-keys", "secret": secret}),
         (*access.mounts, {"name": "backup-keys", "mountPath": KEYS_DIR, "readOnly": True}),
     )
+
+
+def uses_store(pod: Object, storage: Mapping[str, Any]) -> bool:
+    """Return whether a pod was given the location of `storage`, with any credentials."""
+    spec, url = pod["spec"], store_access(storage, writes=True).arguments[0]
+    claims = (
+        each.get("persistentVolumeClaim", {}).get("claimName") for each in spec.get("volumes", ())
+    )
+    has_volume = "pvc" not in storage or storage["pvc"]["claimName"] in claims
+    return has_volume and any(url in each.get("args", ()) for each in spec["containers"])
 
 
 def _volume(pvc: Mapping[str, Any], *, writes: bool) -> StoreAccess:

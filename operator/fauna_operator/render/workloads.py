@@ -79,6 +79,12 @@ def with_early_eviction(pod: Manifest) -> Manifest:
     return {**pod, "tolerations": tolerations}
 
 
+def without_eviction(pod: Manifest) -> Manifest:
+    """Return the `spec` of a pod that stays on a failed node until that is out of service."""
+    always = {"operator": "Exists", "effect": "NoExecute"}
+    return {**pod, "tolerations": [{"key": key, **always} for key in NODE_FAILURE_TAINTS]}
+
+
 def job(
     metadata: Manifest,
     pod: Manifest,

@@ -21,7 +21,7 @@ class Observation(msgspec.Struct, frozen=True):
     retention: RecordedRetention | None = None  # read only until the backup starts
     # Jobs of an earlier FaunaBackup of this name that the garbage collector will never delete.
     orphaned_jobs: tuple[Job, ...] = ()
-    active_pods: tuple[Object, ...] = ()  # unfinished backup pods, even of a deleted Job
+    active_pods: tuple[Object, ...] = ()  # unfinished backup pods, and terminating keep pods
     running_backups: tuple[str, ...] = ()  # other running FaunaBackups of this cluster
     restores: tuple[str, ...] = ()  # "Kind name" of the resources that are restoring this backup
     missing: str = ""  # a message if a Secret or PVC that the Jobs need is missing

@@ -79,11 +79,7 @@ async def observe(kube: KubernetesReader, resource: Object, policy: OperatorPoli
         orphaned_jobs=_orphaned_jobs(
             backup, backup_job.result(), deletion.result(), keeping.result()
         ),
-        active_pods=tuple(
-            pod
-            for pod in pods.result()
-            if is_managed(pod, names.COMPONENT, "backup") and may_be_running(pod)
-        ),
+        active_pods=tuple(filter(_may_still_write, pods.result())),
         running_backups=running_backups.result(),
         restores=restores.result(),
         missing=missing,
@@ -100,6 +96,13 @@ def _orphaned_jobs(backup: Backup, *jobs: Object | None) -> tuple[Job, ...]:
         for metadata in managed
         if not metadata.get("ownerReferences") and "deletionTimestamp" not in metadata
     )
+
+
+def _may_still_write(pod: Object) -> bool:
+    is_abandoned = (
+        is_managed(pod, names.COMPONENT, "keep") and "deletionTimestamp" in pod["metadata"]
+    )
+    return (is_abandoned or is_managed(pod, names.COMPONENT, "backup")) and may_be_running(pod)
 
 
 async def _own_job(

@@ -192,15 +192,21 @@ def store_keep(view: View) -> RuleResult:
     if backup.record.keep_marker != PENDING:
         return (_with_marker(backup, PENDING),)
     advice = "" if backup.deleted is None else KEEP_ADVICE
-    if job is None and view.observed.missing:
-        return _wait(Reason.DEPENDENCY_MISSING, view.observed.missing + advice)
     if job is None:
-        return (Create(keep_job(view.with_allowed_image, view.observed.cluster)),)
+        return _start_keep_job(view, advice)
     if job.state == "Running" or job.deleting:
         return _wait_for_job(job, Reason.WAITING, f"recording spec.keep in the store{advice}")
     is_done = job.state == "Complete" and job.result(KeepResult).kept == backup.spec.keep
     done = (_with_marker(backup, STORED if backup.spec.keep else ""),) if is_done else ()
     return (_delete(job, job.message or "it has ended"), *done)
+
+
+def _start_keep_job(view: View, advice: str) -> RuleResult:
+    if view.observed.missing:
+        return _wait(Reason.DEPENDENCY_MISSING, view.observed.missing + advice)
+    if view.observed.active_pods and not view.backup.spec.keep:
+        return _wait_for_pods(view, Reason.WAITING)  # They could write the marker again.
+    return (Create(keep_job(view.with_allowed_image, view.observed.cluster)),)
 
 
 def _abandons_marker(backup: Backup) -> bool:

@@ -11,7 +11,7 @@ import msgspec
 from fauna_operator.model.actions import Blocked
 from fauna_operator.model.api.backup import BackupStatus, Record
 from fauna_operator.model.api.common import as_json
-from fauna_operator.model.backups import ARCHIVE_VERDICTS, KIND, Backup
+from fauna_operator.model.backups import ARCHIVE_VERDICTS, KIND, PENDING, Backup
 from fauna_operator.model.conditions import (
     ConditionState,
     conditions,
@@ -72,11 +72,10 @@ def status(
 
 def _outcome(record: Record, blocked: Blocked | None) -> ConditionState:
     if record.phase == BackupPhase.COMPLETED:
-        return (
-            "True",
-            BackupPhase.COMPLETED,
-            f"{record.parts} parts, {record.size}, at {record.uri}",
-        )
+        message = f"{record.parts} parts, {record.size}, at {record.uri}"
+        if blocked is not None and record.keep_marker == PENDING:
+            message += f"; the change of spec.keep is waiting: {blocked.message}"
+        return "True", BackupPhase.COMPLETED, message
     if record.phase == BackupPhase.FAILED:
         return "False", BackupPhase.FAILED, record.error
     if blocked is not None:

@@ -13,10 +13,11 @@ from fauna_operator.model import Desired, names
 from fauna_operator.model.api.stores import BackupStore
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.enums import ConditionType
-from fauna_operator.model.objects import Manifest
+from fauna_operator.model.objects import ANY_LABELS, Manifest
 from fauna_operator.model.references import STORE_KIND, Referents
 from fauna_operator.policy import DEFAULT_POLICY, OperatorPolicy
 from fauna_operator.render.restrictions import Restrictions
+from fauna_operator.render.stores import store_access
 from support.k8s import fake_jobs
 from support.k8s.api_faults import FaultyApiServer
 from support.k8s.fake_cluster import NAME, NAMESPACE
@@ -246,6 +247,37 @@ def test_store_is_marked_again_when_the_cluster_leaves_it_a_second_time() -> Non
     settle(env)
 
     assert leaving_creates_a_job()
+
+
+def test_store_is_marked_again_after_its_stranded_archiver_has_gone() -> None:
+    env = new_environment(replicas=1, backup=REF)
+    env.put(object_store("mine", FIRST))
+    settle(env)
+    labels = {names.CLUSTER: NAME, names.COMPONENT: "archive"}
+    metadata = {"name": "old", "labels": labels, "deletionTimestamp": "2001-01-01T00:00:00Z"}
+    spec = {"nodeName": "n3", "containers": [{"args": store_access(FIRST, writes=True).arguments}]}
+    stranded, find = [{"metadata": metadata, "spec": spec}], env.find
+
+    async def with_stranded(kind: str, namespace: str, selector: Any = ANY_LABELS) -> Any:
+        return (
+            stranded
+            if (kind, selector) == ("Pod", labels)
+            else await find(kind, namespace, selector)
+        )
+
+    def marks() -> int:
+        settle(env)
+        return sum(line.startswith("create") and "-moved-" in line for line in env.log)
+
+    vars(env)["find"] = with_stranded
+    env.put(object_store("mine", SECOND))
+    assert 1 == marks()
+    assert "kubectl taint node n3" in ready(env)[1]
+
+    stranded.clear()
+
+    assert 2 == marks()
+    assert "AllMembersReady" == ready(env)[0]
 
 
 def test_cluster_bootstraps_from_a_backup_once_that_has_completed() -> None:

@@ -71,6 +71,7 @@ async def observe(
     jobs = await _read_restore_jobs(kube, desired, status, requests)
     jobs += await _read_inspection_jobs(kube, desired, inventory)
     jobs += await _read_jobs_of_deleted_pvcs(kube, desired, inventory, jobs)
+    archiver_pods = await _read_archiver_pods(kube, desired)
     # The members are queried last, because destructive actions require a recent leader status.
     responses, query_errors, queried_at_s = await _query_members(members, desired, inventory)
     owned = (
@@ -92,6 +93,7 @@ async def observe(
         restore_requests=requests,
         role_changes=role_changes,
         jobs=jobs,
+        archiver_pods=archiver_pods,
         new_cluster_id=secrets.token_hex(16),
     )
     return await with_recovery_objects(kube, desired, observed.without_stale_incarnations())
@@ -172,6 +174,16 @@ async def _read_restore_jobs(
     job_names += (names.move_job(desired, each.storage.address) for each in desired.accepted.left)
     jobs = [await read_job(kube, desired.namespace, name, desired.name) for name in job_names]
     return tuple(job for job in jobs if job is not None)
+
+
+async def _read_archiver_pods(kube: KubernetesReader, desired: Desired) -> tuple[Object, ...]:
+    if not desired.accepted.left:
+        return ()
+    labels = {names.CLUSTER: desired.name, names.COMPONENT: "archive"}
+    pods = await kube.find("Pod", desired.namespace, labels)
+    return tuple(
+        pod for pod in pods if pod.get("status", {}).get("phase") not in ("Succeeded", "Failed")
+    )
 
 
 async def _read_inspection_jobs(

@@ -10,18 +10,21 @@ Invariant: `spec.standby` decides the role only if there is no evidence, or with
 """
 
 from collections.abc import Iterable
+from functools import partial
 
 from msgspec.structs import replace
 
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
-from fauna_operator.model import Create, Delete, PersistIdentity, SettleRole, names
+from fauna_operator.model import Action, Create, Delete, Job, PersistIdentity, SettleRole, names
 from fauna_operator.model.api.cluster.role import ClusterRole, newest
 from fauna_operator.model.api.cluster.status import LeftStore
 from fauna_operator.model.api.consent import Loss
 from fauna_operator.model.consent import Subject
 from fauna_operator.model.enums import Reason
+from fauna_operator.model.problems import node_problem
 from fauna_operator.model.results.jobs import SearchResult
 from fauna_operator.render.backups import move_job
+from fauna_operator.render.stores import uses_store
 
 UNREADABLE = "unreadable"  # the ID with which `faunadb` stands in for a damaged record of the role
 NEW_STANDBY = ClusterRole("seed", is_primary=False)
@@ -118,29 +121,42 @@ def _chosen_role(
 
 
 def mark_left_store(view: View) -> Outcome:
-    """Record in an earlier backup store that it no longer has the cluster's current role."""
-    desired, accepted = view.desired, view.desired.accepted
-    if not accepted.left or "backup" in view.template_errors:
-        return NOTHING
+    """Record in an earlier backup store that it no longer has the cluster's current role.
 
-    def replacing(store: LeftStore, *new: LeftStore) -> PersistIdentity:
-        left = (*(each for each in accepted.left if each is not store), *new)
+    An archiver of that store removes the marker whenever it starts. A Job therefore counts as an
+    attempt only if it is created after the last such pod has gone.
+    """
+    if "backup" in view.template_errors:
+        return NOTHING
+    jobs, waiting = {job.name: job for job in view.observed.jobs}, NOTHING
+    for store in view.desired.accepted.left:
+        job = jobs.get(names.move_job(view.desired, store.storage.address))
+        folder = store.storage.below(view.identity.backup_subpath).as_dict
+        pods = [pod for pod in view.observed.archiver_pods if uses_store(pod, folder)]
+        if actions := _marking_steps(view, store, job, is_in_use=bool(pods)):
+            return Outcome(actions)
+        if pods and (problem := node_problem(pods[0], view.now)):
+            waiting = Outcome.note(problem.reason, f"the previous store is in use by {problem}")
+    return waiting
+
+
+def _marking_steps(
+    view: View, store: LeftStore, job: Job | None, *, is_in_use: bool
+) -> tuple[Action, ...]:
+    def replacing(*new: LeftStore) -> PersistIdentity:
+        accepted = view.desired.accepted
+        left = (*(each for each in accepted.left if each != store), *new)
         return PersistIdentity(replace(view.identity, accepted=replace(accepted, left=left)))
 
-    jobs = {job.name: job for job in view.observed.jobs}
-    for store in accepted.left:
-        job = jobs.get(names.move_job(desired, store.storage.address))
-        if job is not None and not store.attempts:
-            # The cluster has returned to the store since that Job, which removed the marker.
-            why = "it belongs to an earlier change of the store"
-            return Outcome((Delete("Job", job.name, job.uid, job.resource_version, why),))
-        if job is not None and job.state == "Complete":
-            deletion = Delete("Job", job.name, job.uid, job.resource_version, "it has ended")
-            return Outcome((deletion, replacing(store)))
+    if job is None:
         is_forbidden = view.policy.restrictions.store_error(store.storage)
-        if job is None and (is_forbidden or store.attempts >= MARK_ATTEMPTS_MAX):
-            return Outcome((replacing(store),))
-        if job is None:
-            counted = replacing(store, replace(store, attempts=store.attempts + 1))
-            return Outcome((counted, Create(move_job(desired, view.identity, store.storage))))
-    return NOTHING
+        if is_forbidden or store.attempts >= MARK_ATTEMPTS_MAX:
+            return (replacing(),)
+        counted = replacing(replace(store, attempts=0 if is_in_use else store.attempts + 1))
+        return counted, Create(move_job(view.desired, view.identity, store.storage))
+    if is_in_use:
+        return (replacing(replace(store, attempts=0)),) if store.attempts else ()
+    deletion = partial(Delete, "Job", job.name, job.uid, job.resource_version)
+    if not store.attempts:
+        return (deletion("an archiver may have removed its marker"),)
+    return (deletion("it has ended"), replacing()) if job.state == "Complete" else ()
