@@ -7,7 +7,7 @@ from fauna_operator.model.api.cluster.status import ClusterStatus
 from fauna_operator.model.api.common import Condition
 from fauna_operator.model.api.units import iso
 from fauna_operator.model.enums import AnyReason, ConditionStatus, ConditionType, Reason
-from fauna_operator.model.enums.next_commands import Subject, with_next_command
+from fauna_operator.model.enums.next_commands import COMMANDS, Subject, with_next_command
 from fauna_operator.model.limits import truncated
 from fauna_operator.model.objects import Object
 
@@ -71,12 +71,12 @@ def readiness(
 
     A resource that is not ready is either `Stalled`, because it needs intervention, or
     `Reconciling`. By convention, these two conditions are present only while they are true.
-    With `subject`, the message of `Stalled` names the next command.
+    With `subject`, their message names the next command if a person is needed.
     """
     status, reason, message = ready
     if status == "True":
         return {ConditionType.READY: ready}
-    if stalled and subject:
+    if subject and (stalled or reason in COMMANDS):
         message = with_next_command(subject, reason, message)
     return {
         ConditionType.READY: ready,

@@ -39,7 +39,10 @@ from fauna_operator.model.enums import (
     Reason,
     RecoveryReason,
 )
+from fauna_operator.model.enums.next_commands import ARCHIVE_COMMANDS, EVENTS, with_command
 from fauna_operator.model.limits import truncated
+from fauna_operator.model.names import KIND
+from fauna_operator.model.problems import PERSISTENT_REASONS
 
 CheckField = Literal[
     "checkedTime", "firstRecoverableTime", "lastRecoverableTime", "recoverableRanges"
@@ -190,6 +193,11 @@ def _condition_states(observed: Observation, now: float) -> ConditionStates:
         )
     if observed.needs_archiver:
         states[ConditionType.RECOVERABLE] = _recoverable(observed, recovery, now)
+    subject = KIND, observed.desired.namespace, observed.desired.name
+    for kind, (status, reason, message) in states.items():
+        if reason in ARCHIVE_COMMANDS or reason in PERSISTENT_REASONS:
+            command = ARCHIVE_COMMANDS.get(reason, EVENTS)
+            states[kind] = status, reason, with_command(subject, command, message)
     return states
 
 

@@ -105,6 +105,13 @@ def condition_states(
         states[ConditionType.RECONCILING] = "True", activity, ready[2]
     if role_status(desired, observed).standby is not None:
         states[ConditionType.REPLAYING] = replaying(desired, observed)
+    for kind in (
+        ConditionType.CREDENTIALS_READY,
+        ConditionType.VOLUMES_READY,
+        ConditionType.REPLAYING,
+    ):
+        if kind in states and states[kind][0] == "False" and states[kind][1] in CLUSTER_COMMANDS:
+            states[kind] = _advised(desired, states[kind])
     return states
 
 
