@@ -59,6 +59,13 @@ class WebhookDown(Unreachable):
     """
 
 
+class WriteTimedOut(Unreachable):
+    """Kubernetes did not answer a write in time, as when an admission webhook hangs.
+
+    It holds up work like `WebhookDown`, but the write may have taken effect.
+    """
+
+
 class TooLarge(Unreachable):
     """A response was not decoded because of its size. Some callers take `Refused` to mean absent.
 

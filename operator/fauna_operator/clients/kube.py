@@ -48,6 +48,7 @@ from fauna_operator.errors import (
     TooLarge,
     Unreachable,
     WebhookDown,
+    WriteTimedOut,
     error_message,
 )
 from fauna_operator.model.objects import ANY_LABELS, Labels, Manifest, Object
@@ -360,6 +361,9 @@ class Kube:
         except DynamicApiError as error:
             raise _to_operator_error(error) from None
         except (TimeoutError, aiohttp.ClientError, OSError) as error:
+            if verb != "get" and isinstance(error, TimeoutError):
+                why = f"no response in {TIMEOUT_S:g} s; check the API server and its webhooks"
+                raise WriteTimedOut(f"{verb} {path}: {why}") from error
             reason = error_message(error) or type(error).__name__
             raise Unreachable(f"{verb} {path}: {reason}") from error
         _check_clock_skew(response.headers)

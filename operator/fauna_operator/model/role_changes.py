@@ -26,9 +26,10 @@ from fauna_operator.model.enums import (
     RoleChangePhase,
     RoleChangeReason,
 )
-from fauna_operator.model.enums.next_commands import CONFIRM, ROLE, with_command
+from fauna_operator.model.enums.next_commands import CONFIRM, ROLE, with_command, with_next_command
 from fauna_operator.model.limits import bounded
 from fauna_operator.model.objects import Object
+from fauna_operator.model.problems import Refusal
 
 KIND = "FaunaRoleChange"
 FINALIZER = f"{names.GROUP}/role-change"
@@ -143,6 +144,12 @@ class RoleChange(msgspec.Struct, frozen=True):
     def failed(self, now: float, reason: RoleChangeReason, message: str) -> RoleChangeStatus:
         """Return the final status of a request that has failed."""
         return self.updated(now, reason, phase=RoleChangePhase.FAILED, message=message)
+
+    def held_by(self, refusal: Refusal, now: float) -> RoleChangeStatus:
+        """Return the status of a confirmed request that cannot get its finalizer."""
+        subject = KIND, self.resource["metadata"]["namespace"], self.name
+        why = f"{refusal.message}. Waiting: the change of role"
+        return self.updated(now, message=with_next_command(subject, refusal.reason, why))
 
     def _advised_message(self, status: RoleChangeStatus) -> str:
         """Return the message of a status, with the next command if it needs a person."""

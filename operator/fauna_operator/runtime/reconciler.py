@@ -13,7 +13,7 @@ from functools import partial
 from typing import TypeVar
 
 from fauna_operator.clients.kube import Kubernetes, KubernetesReader
-from fauna_operator.errors import Refused, TooLarge, WebhookDown
+from fauna_operator.errors import OperatorError, Refused, TooLarge, WebhookDown, WriteTimedOut
 from fauna_operator.model import Blocked
 from fauna_operator.model.api.common import has_foreign_status
 from fauna_operator.model.conditions import (
@@ -82,7 +82,8 @@ class Reconciler(ABC):
             ConditionType(each): ("Unknown", reason, "the resource is not reconciled")
             for each in sorted(kept - {ConditionType.RECONCILING})
         }
-        states |= readiness(("False", reason, message), stalled=True)
+        subject = outline["kind"], *self._key
+        states |= readiness(("False", reason, message), stalled=True, subject=subject)
         generation = outline["metadata"].get("generation", 1)
         reported = conditions(dict(sorted(states.items())), stored, generation, time.time())
         with suppress(TooLarge):  # the response is the resource again
@@ -117,12 +118,12 @@ class Reconciler(ABC):
 
         An action follows a refused one only if `is_independent(action, refused)` is true.
         """
-        refused: list[tuple[Step, Refused | WebhookDown]] = []
+        refused: list[tuple[Step, OperatorError]] = []
         for action in actions:
             if all(is_independent(action, earlier) for earlier, _ in refused):
                 try:
                     await perform(action)
-                except (Refused, WebhookDown) as error:
+                except (Refused, WebhookDown, WriteTimedOut) as error:
                     self._refusals.record(action, error, now_s)
                     refused.append((action, error))
                 else:

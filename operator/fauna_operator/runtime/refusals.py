@@ -2,18 +2,18 @@
 
 from typing import NamedTuple
 
-from fauna_operator.errors import Refused, WebhookDown
+from fauna_operator.errors import OperatorError, Refused, WriteTimedOut
 from fauna_operator.model.actions import Create, action_key, template_of
 from fauna_operator.model.problems import Refusal, Refusals, error_reason
 
 RETRY_S = 10.0  # a quota or a policy can change without an event for the operator
-TTL_S = 60.0  # an action that has not been retried for this long is forgotten
+TIMEOUT_RETRY_S = 30.0  # for each recorded action, so that attempts that hang leave time for others
+TTL_S = 60.0  # an action that has been due for this long is forgotten
 
 
 class _Entry(NamedTuple):
     refusal: Refusal
     retry_at_s: float
-    expires_at_s: float
 
 
 class RefusalLog:
@@ -25,16 +25,19 @@ class RefusalLog:
     def __contains__(self, action: object) -> bool:
         return action_key(action) in self._entries
 
-    def record(self, action: object, error: Refused | WebhookDown, now_s: float) -> None:
+    def record(self, action: object, error: OperatorError, now_s: float) -> None:
         """Record a refusal. One of the operator's own costs no write, so it is due at once."""
         self._expire(now_s)
-        if isinstance(error, WebhookDown):  # No rule may blame the object or its template.
-            refusal, retry_at_s = Refusal(error_reason(error), str(error)), now_s + RETRY_S
+        self.forget(action)
+        if not isinstance(error, Refused):  # No rule may blame the object or its template.
+            hangs = isinstance(error, WriteTimedOut)
+            refusal = Refusal(error_reason(error), str(error))
+            retry_at_s = now_s + (TIMEOUT_RETRY_S * (len(self._entries) + 1) if hangs else RETRY_S)
         else:
             created = action.manifest["metadata"]["name"] if isinstance(action, Create) else ""
             refusal = Refusal(error_reason(error), str(error), created, template_of(action))
             retry_at_s = now_s + (RETRY_S if error.code else 0.0)
-        self._entries[action_key(action)] = _Entry(refusal, retry_at_s, now_s + TTL_S)
+        self._entries[action_key(action)] = _Entry(refusal, retry_at_s)
 
     def forget(self, action: object) -> None:
         """Remove the refusal of an action, if it has one."""
@@ -51,4 +54,4 @@ class RefusalLog:
         return {key: entry.refusal for key, entry in self._entries.items()}
 
     def _expire(self, now_s: float) -> None:
-        self._entries = {k: e for k, e in self._entries.items() if now_s < e.expires_at_s}
+        self._entries = {k: e for k, e in self._entries.items() if now_s < e.retry_at_s + TTL_S}

@@ -17,14 +17,9 @@ FIGURES = re.compile(r"requested: (\S+), used: (\S+), limited: (\S+)")
 
 
 def is_resolved_by_deleting(pod: Object, refusal: str) -> bool:
-    """Return whether a refusal is that of a quota which has room once `pod` is gone.
-
-    A quota's refusal without figures counts as resolved, so that it cannot block every update.
-    """
-    if QUOTA_EXCEEDED not in refusal:
+    """Return whether a refusal is that of a quota which has room once `pod` is gone."""
+    if QUOTA_EXCEEDED not in refusal or (figures := FIGURES.search(refusal)) is None:
         return False
-    if (figures := FIGURES.search(refusal)) is None:
-        return True
     requested, used, limited = (
         {name: quantity(amount) for name, amount in re.findall(r"([^,=]+)=([^,]+)", group)}
         for group in figures.groups()

@@ -48,7 +48,14 @@ from fauna_operator.controllers.cluster.plan import plan
 from fauna_operator.controllers.cluster.plan.independence import has_independent_actions
 from fauna_operator.controllers.cluster.status.root_secret import unconfirmed_members
 from fauna_operator.controllers.cluster.status.status import status, unobserved_status
-from fauna_operator.errors import OperatorError, Refused, Stale, Unreachable, WebhookDown
+from fauna_operator.errors import (
+    OperatorError,
+    Refused,
+    Stale,
+    Unreachable,
+    WebhookDown,
+    WriteTimedOut,
+)
 from fauna_operator.model import (
     Action,
     CallLeader,
@@ -290,10 +297,11 @@ class ClusterReconciler(Reconciler):
         ]
 
     async def _retry(self, actor: Actor, decision: Plan) -> bool:
-        """Retry refused work. Returns whether any succeeded, which makes the plan out of date."""
+        """Retry refused work. Returns whether any may have succeeded, which outdates the plan."""
         for steps in self._due_retries(decision):
             with suppress(Refused, WebhookDown):  # the status reports it
-                await self._act(actor, steps, "retry")
+                with suppress(WriteTimedOut):
+                    await self._act(actor, steps, "retry")
                 return True
         return False
 

@@ -8,6 +8,8 @@ from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.clients.lookups import is_terminating
 from fauna_operator.controllers.role_change.plan import Observation, Step, plan
 from fauna_operator.model import names
+from fauna_operator.model.actions import action_key
+from fauna_operator.model.api.common import as_json
 from fauna_operator.model.objects import Key
 from fauna_operator.model.role_changes import (
     FINALIZER,
@@ -50,7 +52,12 @@ class RoleChangeReconciler(Reconciler):
         now = self._clock()
         step, writer = plan(request, observed, now), self._writer_for(resource)
         if step.finalizer is not None:
-            await writer.set_finalizer(FINALIZER, present=step.finalizer)
+            refusal = self._refusals.current(now).get(action_key(step))
+            if refusal and not has_ended:
+                await writer.set_status(as_json(request.held_by(refusal, now)))
+            await self._perform_all(
+                [step], lambda _: writer.set_finalizer(FINALIZER, present=bool(step.finalizer)), now
+            )
         if step.status is not None:
             log.info("%s/%s: %s: %s", *self._key, step.status.phase, step.status.message)
             await write_status(writer, request, step.status, now)

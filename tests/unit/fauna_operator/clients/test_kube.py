@@ -5,6 +5,7 @@ from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from email.utils import formatdate
 from time import time
+from unittest.mock import Mock
 
 import pytest
 from aiohttp import web
@@ -12,7 +13,14 @@ from kubernetes.aio.client import ApiClient, Configuration
 
 from fauna_operator.clients import kube
 from fauna_operator.clients.kube import CALLS_MAX, Kube
-from fauna_operator.errors import OperatorError, Refused, Stale, Unreachable, WebhookDown
+from fauna_operator.errors import (
+    OperatorError,
+    Refused,
+    Stale,
+    Unreachable,
+    WebhookDown,
+    WriteTimedOut,
+)
 from fauna_operator.model.objects import Object
 
 HOUR_S = 3_600.0
@@ -108,6 +116,17 @@ def test_failed_call_of_a_webhook_is_recognized() -> None:
 
     with pytest.raises(WebhookDown):
         asyncio.run(get_with_response(500, {}, body))
+
+
+def test_only_a_write_that_hangs_is_held_like_a_refusal(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(kube, "TIMEOUT_S", 0)
+    hanging = Mock(request=lambda *_, **__: asyncio.Event().wait())
+    monkeypatch.setattr(kube, "DynamicClient", lambda _: hanging)
+
+    with pytest.raises(WriteTimedOut, match="webhooks"):
+        asyncio.run(Kube(Mock()).delete("Pod", "space", "one", {}))
+    with pytest.raises(Unreachable, match="TimeoutError"):
+        asyncio.run(Kube(Mock()).get("Pod", "space", "one"))
 
 
 def test_oversized_response_is_not_mistaken_for_a_refusal(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -4,6 +4,7 @@ import asyncio
 import itertools
 from collections.abc import Callable
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -13,9 +14,11 @@ from fauna_operator.controllers.backup.reconciler import BackupReconciler, Clust
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.controllers.job.observe import parse_job
 from fauna_operator.controllers.restore.reconciler import RestoreReconciler
+from fauna_operator.controllers.role_change.reconciler import RoleChangeReconciler
 from fauna_operator.controllers.schedule.reconciler import ScheduleReconciler
 from fauna_operator.errors import OperatorError, Refused, WebhookDown
 from fauna_operator.model import Blocked, names
+from fauna_operator.model.api.units import epoch
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.enums import Reason, RoleChangePhase
 from fauna_operator.model.enums.next_commands import CLUSTER_COMMANDS, LIMITS, with_next_command
@@ -24,7 +27,7 @@ from fauna_operator.model.objects import Object
 from fauna_operator.model.problems import error_reason
 from fauna_operator.model.role_changes import RoleChange
 from fauna_operator.runtime.reconciler import Reconciler
-from support.k8s import fake_cluster, fake_jobs, fake_restore
+from support.k8s import fake_cluster, fake_jobs, fake_restore, role_changes
 from support.k8s.fake_archiver import no_report
 from support.k8s.fake_cluster import NAME, NAMESPACE, ClusterEnvironment
 
@@ -293,3 +296,39 @@ def test_failed_job_keeps_the_cause_from_its_last_pod(status: Object, expected: 
 
     assert backup is not None
     assert (expected, expected) == (backup.message, parse_job(job, [pod]).message)
+
+
+def test_restore_that_awaits_consent_names_the_command() -> None:
+    env = fake_restore.new_environment(replicas=1)
+    env.confirms_restores = False
+    run(20, ClusterReconciler(env, env, (NAMESPACE, NAME)), after=env.run_kubelets)
+    env.request_restore(fake_restore.EXTERNAL, "back", safetyBackup=False)
+
+    run(10, RestoreReconciler(env, (NAMESPACE, "back"), lambda *_: None), after=env.run_kubelets)
+
+    assert "patch faunarestore back" in str(env.objects["FaunaRestore", "back"]["status"])
+
+
+def test_oversized_resource_names_the_command() -> None:
+    env = fake_cluster.new_environment()
+    reconciler = ClusterReconciler(env, env, (NAMESPACE, NAME))
+
+    asyncio.run(reconciler.report_oversized(env.objects[names.KIND, NAME], "too large"))
+
+    assert f"edit faunacluster {NAME}" in stall(env.objects[names.KIND, NAME])
+
+
+def test_role_change_reports_its_refused_finalizer(monkeypatch: pytest.MonkeyPatch) -> None:
+    env = role_changes.new_standby()
+    role_changes.settle(env)
+    role_changes.confirmed(env, "over", "Failover")
+    monkeypatch.setattr(env, "patch", AsyncMock(side_effect=Refused(DENIAL, code="400")))
+    now = epoch(env.change_status("over")["deadline"]) - 1
+
+    run(2, RoleChangeReconciler(env, (NAMESPACE, "over"), lambda: now))
+
+    assert (
+        f"{DENIAL}. Waiting: the change of role. {ADVICE}" in env.change_status("over")["message"]
+    )
+    monkeypatch.undo()
+    role_changes.tick_until(env, "over", "Completed")

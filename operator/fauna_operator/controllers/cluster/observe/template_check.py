@@ -7,13 +7,14 @@ fields, invalid values, a missing service account and violations of admission po
 from contextlib import suppress
 
 from fauna_operator.clients.kube import KubernetesReader
-from fauna_operator.errors import Refused, Stale, WebhookDown
+from fauna_operator.errors import Refused, Stale, WebhookDown, WriteTimedOut
 from fauna_operator.model import Desired
 from fauna_operator.model.objects import Object
 from fauna_operator.model.problems import QUOTA_EXCEEDED
 from fauna_operator.render.customize import KINDS, is_customized, template_error
 from fauna_operator.render.pods import sample_pod
 from fauna_operator.runtime.inheritance import with_inherited
+from fauna_operator.runtime.refusals import TIMEOUT_RETRY_S
 
 RETRY_S = 10.0  # a rejection can end without a change of the spec
 
@@ -40,10 +41,14 @@ class TemplateCheck:
         if version != self._checked or is_retry_due:
             kinds = [k for k in KINDS if is_customized(spec, k) and not template_error(spec, k)]
             self._has_passed = False
-            with suppress(WebhookDown):
+            try:
                 errors = {kind: await self._rejection(desired, resource, kind) for kind in kinds}
                 self._rejections = {kind: error for kind, error in errors.items() if error}
                 self._has_passed = not self._rejections
+            except WriteTimedOut:
+                now_s += TIMEOUT_RETRY_S
+            except WebhookDown:
+                pass
             self._checked, self._checked_at_s = version, now_s
         return self._rejections
 

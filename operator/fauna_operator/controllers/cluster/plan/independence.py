@@ -10,7 +10,12 @@ Invariant: no rule is skipped without being evaluated, so its final blockers alw
 import msgspec
 
 from fauna_operator.model import Action, Blocked, RecordTemplate
-from fauna_operator.model.actions import action_key
+from fauna_operator.model.actions import (
+    ChangeMembership,
+    DrainMember,
+    TransferLeadership,
+    action_key,
+)
 from fauna_operator.model.enums import Reason
 from fauna_operator.model.limits import truncated
 from fauna_operator.model.problems import Refusal, Refusals
@@ -73,6 +78,16 @@ def has_independent_actions(rule: str) -> bool:
     return not INDEPENDENCE.get(rule, UNDECLARED).is_ordered
 
 
+def _is_scale_down(rule: str, actions: tuple[Action, ...]) -> bool:
+    """Return whether the actions only remove a voter, which uses no new member ID."""
+    return rule == "scale_voters" and all(
+        each.op == "remove"
+        if isinstance(each, ChangeMembership)
+        else isinstance(each, DrainMember | TransferLeadership)
+        for each in actions
+    )
+
+
 class HeldWork:
     """The rules that are held in one plan, and the actions that would release them."""
 
@@ -87,7 +102,7 @@ class HeldWork:
         self, rule: str, actions: tuple[Action, ...]
     ) -> tuple[tuple[Action, ...], list[Blocked]]:
         """Return the actions of a rule that may be performed, and the blockers of the others."""
-        if actions and (cause := self._causes.get(rule)):
+        if actions and (cause := self._causes.get(rule)) and not _is_scale_down(rule, actions):
             return (), [self._hold(rule, actions, cause)]
         admitted: list[Action] = []
         blockers = []

@@ -7,11 +7,12 @@ from typing import Any
 
 import pytest
 
+from fauna_operator.clients.kube import TIMEOUT_S
 from fauna_operator.controllers.cluster.plan import RULES
 from fauna_operator.controllers.cluster.plan.independence import INDEPENDENCE, HeldWork
 from fauna_operator.controllers.cluster.quotas import is_resolved_by_deleting
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
-from fauna_operator.errors import OperatorError, Refused, Stale, WebhookDown
+from fauna_operator.errors import OperatorError, Refused, Stale, WebhookDown, WriteTimedOut
 from fauna_operator.model import Delete, names
 from fauna_operator.model.actions import action_key
 from fauna_operator.model.conditions import find_condition
@@ -54,6 +55,7 @@ class Governed(ClusterEnvironment):
     def admit(self, verb: str, kind: str) -> None:
         if (verb, kind) in self.denied:
             self.denials += 1
+            self.now_s += TIMEOUT_S if isinstance(self.error, WriteTimedOut) else 0
             raise self.error or Refused("denied by policy", code="403")
 
     async def create(self, manifest: Object) -> Object:
@@ -162,9 +164,12 @@ def test_refused_write_is_retried_once_in_each_interval_without_a_status_write()
 
 
 @pytest.mark.parametrize("kind", ["Secret", PVC, "Service"])
-def test_lost_pod_returns_while_the_webhook_for_another_kind_is_down(kind: str) -> None:
+@pytest.mark.parametrize("error", [WebhookDown, WriteTimedOut])
+def test_lost_pod_returns_while_the_webhook_for_another_kind_is_down(
+    kind: str, error: type[OperatorError]
+) -> None:
     env = Governed("create", kind)
-    env.error = WebhookDown("failed calling webhook")
+    env.error = error("failed calling webhook")
     env.require_write("create")
     env.settle(replicas=4)
     del env.objects["Pod", f"{NAME}-2"]
@@ -173,6 +178,17 @@ def test_lost_pod_returns_while_the_webhook_for_another_kind_is_down(kind: str) 
 
     assert {1, 2, 3} <= env.alive()
     assert "failed calling webhook. Waiting: " in ready["message"]
+    env.denied.clear()
+    assert any(env.settle()["status"] == "True" for _ in range(20))
+
+
+def test_cluster_scales_down_while_a_member_id_cannot_be_copied() -> None:
+    env = Governed("update", "ConfigMap")
+    env.settle(replicas=4)
+
+    env.settle(replicas=1)
+
+    assert 1 == len(env.voters)
 
 
 def test_template_is_rolled_out_when_the_webhook_for_pods_returns() -> None:
@@ -231,6 +247,7 @@ def over_quota(resource: str, requested: str, used: str, limited: str) -> str:
         "maximum memory usage per Container is 400Mi, but limit is 512Mi",
         "failed quota: q: must specify limits.cpu for: faunadb",
         over_quota("pods", "1", "4", "3"),
+        'admission webhook "budget" denied the request: exceeded quota',
     ],
 )
 def test_pod_is_restarted_only_after_its_successor_passes_a_dry_run(

@@ -3,6 +3,7 @@
 import asyncio
 import time
 from typing import Any
+from unittest.mock import AsyncMock
 
 import msgspec
 import pytest
@@ -11,6 +12,7 @@ from fauna_operator.clients.diagnosis import diagnose_deployment
 from fauna_operator.controllers.backup.reconciler import BackupReconciler, ClusterLocks
 from fauna_operator.controllers.job.observe import read_job
 from fauna_operator.controllers.job.reconciler import JobReconciler
+from fauna_operator.errors import Refused
 from fauna_operator.model import names
 from fauna_operator.model.api.cluster.members import DEFAULT_IMAGE
 from fauna_operator.model.api.units import iso
@@ -153,3 +155,58 @@ def test_stranded_pod_delays_the_deletion_of_its_backup_but_not_the_next_job() -
     env.remove("FaunaBackup", "one")
     assert [] == jobs_after_reconciling()
     assert REMEDY in str(env.status("one")["conditions"])
+
+
+@pytest.mark.parametrize("writer", ["backup", "keep"])
+def test_keep_is_released_only_after_a_stranded_writer_has_gone(writer: str) -> None:
+    env = fake_jobs.new_environment()
+    env.put(fake_jobs.backup())
+    reconciler = BackupReconciler(env, ClusterLocks(), (NAMESPACE, "one"), lambda: env.now)
+
+    def is_releasing() -> bool:
+        for _ in range(4):
+            asyncio.run(reconciler.reconcile())
+        return ("Job", "one-keep") in env.objects
+
+    assert not is_releasing()
+    env.objects["FaunaBackup", "one"]["status"] |= {
+        "completedAt": iso(env.now),
+        "keepMarker": "Stored",
+    }
+    pod = add_pod(env, env.objects["Job", "one-backup"])
+    pod["metadata"] |= {"ownerReferences": [], "deletionTimestamp": iso(env.now - 60)}
+    pod["metadata"]["labels"][names.COMPONENT] = writer
+    pod["metadata"]["finalizers"] = ["kubelet"]
+
+    assert not is_releasing()
+    assert REMEDY in str(env.status("one")["conditions"])
+    del env.objects["Pod", "old"]
+    assert is_releasing()
+
+
+def test_writers_of_the_first_release_wait_for_their_node() -> None:
+    store = {"storeRef": store_ref({"pvc": {"claimName": "nas"}})}
+
+    rendered = workloads(backup=store, image={"repository": "mirror/faunadb", "tag": "0.1.0"})
+
+    assert names.MAY_OVERLAP not in rendered["backup"]["metadata"]["annotations"]
+    archiver = rendered["archive"]["spec"]
+    assert {"type": "Recreate"} == archiver["strategy"]
+    tolerations = archiver["template"]["spec"]["tolerations"]
+    assert [None, None] == [each.get("tolerationSeconds") for each in tolerations]
+
+
+def test_stranded_job_is_deleted_although_the_cleanup_of_a_pod_is_refused(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    env = BackupEnvironment()
+    job = env.put(WORKLOADS["backup"])
+    failed = {"name": "faunadb", "state": {"terminated": {"exitCode": 1}}}
+    add_pod(env, job, "failed", containerStatuses=[failed, {"name": "sidecar"}])
+    add_pod(env, job)["metadata"]["deletionTimestamp"] = iso(time.time() - 60)
+    monkeypatch.setattr(env, "patch", AsyncMock(side_effect=Refused("denied", code="403")))
+
+    with pytest.raises(Refused, match="cannot update Pod failed"):
+        asyncio.run(JobReconciler(env, (NAMESPACE, "one-backup")).reconcile())
+
+    assert ["delete Job one-backup"] == env.log
