@@ -373,3 +373,63 @@ def test_fenced_failover_stops_a_running_primary_with_three_members_in_each_site
         sites.run(guide.FOLLOW_NEW_SOURCE)
         await_following(east)
         assert_read_only(east)
+
+
+def kill_leader(site: Database) -> None:
+    for pod in guide.pod_names(site.cluster, site.namespace, "fauna.dev/role=leader"):
+        Faults.of(site.cluster).kill(site.namespace, pod)
+
+
+@pytest.mark.extended
+def test_sites_never_write_at_once_in_a_failover_without_operators_and_leaders(
+    kubernetes: Cluster, namespace: str, tmp_path: Path
+) -> None:
+    """The old primary's members cannot read the record, so only their leases stop them."""
+    source, faults = Database(kubernetes, namespace), Faults.of(kubernetes)
+    scale = "kubectl -n {} scale deployment -l app.kubernetes.io/name=fauna-operator --replicas={}"
+    with two_sites(source, tmp_path, replicas=3, standby_replicas=3) as sites:
+        east, west = sites.east, sites.west
+        sites.server.url("fencing")
+        await_status(east, "a backup", lambda s: "lastSuccessfulName" in s.get("backup", {}))
+        sites.run(guide.CREATE)
+        sites.run(guide.TURN_FENCING_ON.replace("60s", "30s"))
+        await_status(west, "the record", lambda status: status.get("fencing", {}).get("required"))
+        (record,) = sites.server.data.glob("fencing/orders/*.primary")
+        sites.run(scale.format("east", 0))
+
+        with (
+            Writers(east, is_paced=True) as old,
+            clients(east) as workload,
+            contextlib.ExitStack() as outage,
+            ThreadPoolExecutor() as pool,
+        ):
+            old.run_until(writes=WRITES)
+            workload.run_until(writes=WRITES)
+            for pod in east.pods():
+                outage.enter_context(faults.blocked(pod, sites.server.port))
+            with workload.fault("failover"):
+                promotion = pool.submit(sites.run, guide.FAIL_OVER)
+                wait_for("the claim", lambda: b"Claimed" in record.read_bytes(), seconds_max=60)
+                claimed_count = len(old.acknowledged)
+                sites.run(scale.format("west", 0))
+                kill_leader(east)
+                kill_leader(west)
+                assert_read_only(west)
+                sites.run(scale.format("west", 1))
+                promotion.result()
+                workload.move(*access(west))
+            promoted_count = len(old.acknowledged)
+            print(f"{promoted_count - claimed_count} writes in the old primary after the claim")
+            sites.run(scale.format("west", 0))
+            with workload.fault("loss of the new leader"):
+                kill_leader(west)
+            workload.run_until(writes=WRITES)
+            with pytest.raises(FaunaError, match="renew its lease"):
+                write(east, 'Collection.create({name: "Refused"}).name')
+            outage.close()
+            sites.run(scale.format("east", 1))
+            await_reason(east, "Ready", "Fenced")
+
+        assert_read_only(east)
+        assert promoted_count == len(old.acknowledged)
+        assert old.acknowledged.keys() <= old.read_back(west)

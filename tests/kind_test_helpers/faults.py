@@ -185,6 +185,13 @@ class Faults:
             yield
 
     @contextlib.contextmanager
+    def blocked(self, pod: Json, port: int) -> Iterator[None]:
+        """Drop the packets that one pod sends to a TCP port outside its node."""
+        tcp = ("-s", pod["status"]["podIP"], "-p", "tcp", "--dport", str(port), "-j", "DROP")
+        with self._rule(pod["spec"]["nodeName"], OUTGOING, *tcp):
+            yield
+
+    @contextlib.contextmanager
     def without_dns(self) -> Iterator[None]:
         """Drop the DNS queries that leave any node. The DNS server runs on the control plane."""
         with contextlib.ExitStack() as stack:
