@@ -74,7 +74,7 @@ class DataDirectory:
         self.state: LiveState = result.state
         self.checkpoints: Checkpointer = result.checkpoints
         self.notes, self.log_shortcut = result.notes, result.shortcut
-        self.log_damage = DamageWatch(self.wal.last_synced, set())
+        self.log_damage = DamageWatch(self.wal.frame_after, set())
         self._states: StateDirs = result.states
         self._replaced: list[BuiltState] = []
 

@@ -1,10 +1,10 @@
-"""The guarantee of `GET /snapshot?fresh=true`, on which every backup relies."""
+"""The guarantee of `GET /snapshot?fresh=true`, on which every backup relies, and its damage."""
 
 import pytest
 
 from faunadb.disk.stream.blocks import LENGTH, Block, decode
 from faunadb.store.replicated.metadata import decode_metadata
-from support.process.cluster import Cluster
+from support.process.cluster import Cluster, cluster, wait_until
 
 pytestmark = pytest.mark.process
 
@@ -27,3 +27,13 @@ def test_fresh_snapshot_has_the_last_acknowledged_write(shared_cluster: Cluster)
         block = last_block(member.admin("/snapshot?fresh=true").body)
 
         assert decode_metadata(block.metadata).last_ts >= written_ts
+
+
+def test_reported_mismatch_raises_the_alert_and_stops_no_intact_member() -> None:
+    with cluster(1) as running:
+        member, finding = running.leader(), 'part="snapshot",wrong_writes="possible"'
+
+        assert 200 == member.admin("/snapshot/mismatch", {}).status
+
+        wait_until(lambda: finding in member.admin("/metrics").body, "the finding")
+        assert 200 == member.query('Collection.create({name: "After"})').status

@@ -16,6 +16,7 @@ Note: a segment may be removed or recycled during a read. A recycled segment has
 frames do not verify. The read then ends early but never returns wrong data.
 """
 
+import sys
 from collections import deque
 from collections.abc import Callable, Generator, Iterator, Sequence
 from itertools import pairwise
@@ -72,7 +73,7 @@ class Shortcut(NamedTuple):
 class DamageWatch(NamedTuple):
     """The segments in which a read has met a synced header or frame that is invalid."""
 
-    last_synced: Callable[[], FrameStart]
+    frame_after: Callable[[Index], FrameStart | None]  # that of the `Wal`
     segments: set[int]
 
 
@@ -199,7 +200,7 @@ def _frames(
     window, at, number = _Window(files, header), HEADER_BYTES, 0
     if first is not None and first.seq == header.seq:
         at, number = first.offset, first.number
-    synced = watch and watch.last_synced()
+    synced = watch and watch.frame_after(Index(sys.maxsize))  # the last synced frame
     while successor is None or at < successor.previous_end:
         frame = window.frame(at)
         if frame is None or frame.number != number:

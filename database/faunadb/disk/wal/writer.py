@@ -278,11 +278,6 @@ class Wal:
         assert not self._unsynced
         return WalPosition(self._seq, self._offset, self._crc, self._last_index)
 
-    def last_synced(self) -> FrameStart:
-        """Return the latest synced frame. Any thread may call this."""
-        with self._lock:
-            return self._synced_frames[-1]
-
     def frame_after(self, applied: Index) -> FrameStart | None:
         """Return the latest synced frame before which the log had no entry after `applied`.
 

@@ -167,7 +167,11 @@ def test_examples_in_the_manual_are_valid_and_change_a_pod(example: str) -> None
     [
         ("hostname", "", "InvalidPodTemplate"),
         ("serviceAccountName", 'serviceaccount "x" not found', "InvalidPodTemplate"),
-        ("serviceAccountName", "exceeded quota: q", "AllMembersReady"),
+        (
+            "serviceAccountName",
+            "exceeded quota: q, requested: pods=1, used: pods=1, limited: pods=1",
+            "AllMembersReady",
+        ),
     ],
 )
 def test_invalid_template_restarts_no_member_and_a_lost_pod_uses_the_previous_one(
