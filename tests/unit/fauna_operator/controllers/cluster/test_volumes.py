@@ -73,6 +73,7 @@ def test_nearly_full_volume_is_named_while_the_cluster_stays_ready() -> None:
     assert ("True", "VolumeNearlyFull") == found["Degraded"]
     assert ("True", "True") == (found["Available"][0], found["Ready"][0])
     message = "PVC data-orders-2 is nearly full; increase spec.storage.size, or delete data"
+    message += ". To correct the spec, run: kubectl -n default edit faunacluster orders"
     assert [("VolumeNearlyFull", message)] == cluster.env.events
     assert output.is_short_of_space(cluster.resource)
     assert ["1Gi"] * 3 == cluster.sizes()
