@@ -25,6 +25,7 @@ from support.e2e.restores import format_target_time
 from support.e2e.sessions import connect
 from support.e2e.sites import Sites, await_following, await_reason, await_status, two_sites
 from support.e2e.tier import IS_GATE
+from support.e2e.topology import FAST_UPDATES
 from support.e2e.workload import Workload
 
 pytestmark = pytest.mark.e2e
@@ -59,10 +60,10 @@ def access(site: Database) -> tuple[list[str], str, str | None]:
 
 
 @contextlib.contextmanager
-def clients(site: Database) -> Iterator[Workload]:
+def clients(site: Database, *, is_paced: bool = IS_GATE) -> Iterator[Workload]:
     """Run clients against a site, and check their history at the end."""
     endpoints, secret, ca_file = access(site)
-    with Workload(endpoints, secret, ca_file=ca_file, clients=2, is_paced=IS_GATE) as workload:
+    with Workload(endpoints, secret, ca_file=ca_file, clients=2, is_paced=is_paced) as workload:
         yield workload
     print(workload.report())
     workload.assert_linearizable(acknowledged_min=WRITES)
@@ -376,8 +377,8 @@ def test_fenced_failover_stops_a_running_primary_with_three_members_in_each_site
 
 
 def kill_leader(site: Database) -> None:
-    for pod in guide.pod_names(site.cluster, site.namespace, "fauna.dev/role=leader"):
-        Faults.of(site.cluster).kill(site.namespace, pod)
+    (pod,) = guide.pod_names(site.cluster, site.namespace, "fauna.dev/role=leader")
+    Faults.of(site.cluster).kill(site.namespace, pod)
 
 
 @pytest.mark.extended
@@ -387,7 +388,9 @@ def test_sites_never_write_at_once_in_a_failover_without_operators_and_leaders(
     """The old primary's members cannot read the record, so only their leases stop them."""
     source, faults = Database(kubernetes, namespace), Faults.of(kubernetes)
     scale = "kubectl -n {} scale deployment -l app.kubernetes.io/name=fauna-operator --replicas={}"
-    with two_sites(source, tmp_path, replicas=3, standby_replicas=3) as sites:
+    with two_sites(
+        source, tmp_path, replicas=3, standby_replicas=3, updateStrategy=FAST_UPDATES
+    ) as sites:
         east, west = sites.east, sites.west
         sites.server.url("fencing")
         await_status(east, "a backup", lambda s: "lastSuccessfulName" in s.get("backup", {}))
@@ -398,9 +401,9 @@ def test_sites_never_write_at_once_in_a_failover_without_operators_and_leaders(
         sites.run(scale.format("east", 0))
 
         with (
-            Writers(east, is_paced=True) as old,
-            clients(east) as workload,
             contextlib.ExitStack() as outage,
+            Writers(east, is_paced=True) as old,
+            clients(east, is_paced=True) as workload,
             ThreadPoolExecutor() as pool,
         ):
             old.run_until(writes=WRITES)
@@ -426,10 +429,9 @@ def test_sites_never_write_at_once_in_a_failover_without_operators_and_leaders(
             workload.run_until(writes=WRITES)
             with pytest.raises(FaunaError, match="renew its lease"):
                 write(east, 'Collection.create({name: "Refused"}).name')
-            outage.close()
-            sites.run(scale.format("east", 1))
-            await_reason(east, "Ready", "Fenced")
 
+        sites.run(scale.format("east", 1))
+        await_reason(east, "Ready", "Fenced")
         assert_read_only(east)
         assert promoted_count == len(old.acknowledged)
         assert old.acknowledged.keys() <= old.read_back(west)
