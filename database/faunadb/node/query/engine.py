@@ -26,6 +26,7 @@ from faunadb.fql.runtime.authorization import BUILT_IN_ROLES, may_ever_write
 from faunadb.fql.runtime.budget import STEPS_ON_LOOP, Budget, OverBudget, PlanSample
 from faunadb.fql.runtime.compile_budget import within_budget
 from faunadb.fql.runtime.state import SERVER_ROLES, Context
+from faunadb.fql.wire.plans import PlanSample
 from faunadb.model.codec import PasswordCheck, QueryResponse
 from faunadb.model.schema import ROOT, CollectionDefinition, Schema
 from faunadb.node.activity.totals import ShapeTotals
