@@ -19,7 +19,7 @@ from devcluster.failures import WaitTimeout
 from devcluster.paths import REPOSITORY, run_folder, write_private
 from devcluster.progress import stage
 from devcluster.tool_versions import HELM, KUBERNETES_VERSION
-from devcluster.tools import ensure
+from devcluster.tools import program
 
 OPERATOR = "fauna-operator"
 API_PATH = "/apis/fauna.dev/v1beta1"
@@ -53,7 +53,7 @@ def install_operator(
     settings += [f"watchNamespaces[{at}]={name}" for at, name in enumerate(watch)]
     settings += ["admissionPolicies.enabled=false", "crds.install=false"]
     rendered = run(
-        ensure(HELM),
+        program(HELM),
         *("template", OPERATOR, str(REPOSITORY / "charts" / OPERATOR), "--namespace", namespace),
         *("--kube-version", KUBERNETES_VERSION),
         *("--set-string", f"image.tag={tag}"),  # a tag may consist of digits

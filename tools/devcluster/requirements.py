@@ -13,11 +13,11 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
-from devcluster.commands import succeeds
+from devcluster.commands import run, succeeds
 from devcluster.failures import Unavailable
 from devcluster.paths import LOCAL_CLUSTERS, REPOSITORY, cache
 from devcluster.select_provider import CHOSEN, NAMED, Provider, docker_answers, provider
-from devcluster.tool_versions import HELM
+from devcluster.tools import PROGRAMS, installed
 
 GIB = 1 << 30
 CLUSTER_MEMORY_BYTES = 3 * GIB
@@ -42,10 +42,10 @@ class Disk:
 
 @dataclass(frozen=True)
 class Memory:
-    """The memory that this process may use: physical memory, or a lower cgroup limit."""
+    """The memory that a cluster may use, and the words that precede its size in a message."""
 
     size_bytes: int
-    is_cgroup_limit: bool = False
+    source: str = "this machine has"
 
 
 def check() -> None:
@@ -63,7 +63,8 @@ def missing_requirements(chosen: Provider) -> Iterator[str]:
     """Yield a phrase for each requirement of the provider that this machine does not meet."""
     yield from missing_access(chosen)
     yield from missing_disk(disks(required_space(chosen)))
-    yield from missing_memory(chosen, memory())
+    in_docker = chosen is Provider.KIND and docker_answers()
+    yield from missing_memory(chosen, docker_memory() if in_docker else memory())
 
 
 def missing_access(chosen: Provider) -> Iterator[str]:
@@ -98,7 +99,7 @@ def required_space(chosen: Provider) -> dict[Path, int]:
     required = {}
     if not _exists(REPOSITORY / ".venv"):
         required[REPOSITORY] = VENV_DISK_BYTES
-    if not _exists(HELM.path):  # Every provider needs Helm.
+    if not all(map(installed, PROGRAMS[chosen])):
         compiles = shutil.which("micromamba") is None and not _exists(cache() / "go-work")
         required[cache()] = TOOLS_DISK_BYTES + (GO_BUILD_DISK_BYTES if compiles else 0)
     if chosen is Provider.LOCAL:
@@ -134,15 +135,19 @@ def missing_memory(chosen: Provider, found: Memory) -> Iterator[str]:
     """Yield a phrase if there is too little memory for the provider."""
     required = CLIENT_MEMORY_BYTES if chosen is Provider.NAMED else CLUSTER_MEMORY_BYTES
     if found.size_bytes < required:
-        source = "the cgroup limit is" if found.is_cgroup_limit else "this machine has"
-        yield f"{_gib(required)} of memory ({source} {_gib(found.size_bytes)})"
+        yield f"{_gib(required)} of memory ({found.source} {_gib(found.size_bytes)})"
 
 
 def memory(proc: Path = Path("/proc")) -> Memory:
     """Return the total memory, not the free memory: a running cluster must still pass."""
     physical = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
     limit = min(_cgroup_limits(proc), default=physical)
-    return Memory(min(physical, limit), is_cgroup_limit=limit < physical)
+    return Memory(limit, "the cgroup limit is") if limit < physical else Memory(physical)
+
+
+def docker_memory() -> Memory:
+    """Return the memory of the Docker daemon's machine, which on a laptop is usually a VM."""
+    return Memory(int(run("docker", "info", "--format", "{{.MemTotal}}")), "Docker has")
 
 
 def _cgroup_limits(proc: Path) -> Iterator[int]:

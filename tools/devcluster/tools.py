@@ -8,6 +8,8 @@ environment exists. A tool appears through one rename under a lock, so an interr
 looks finished and two processes never build the same tool.
 """
 
+import os
+import re
 import shutil
 import subprocess
 import sys
@@ -17,10 +19,11 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from devcluster.builders import BUILDERS
+from devcluster.commands import run
 from devcluster.debian import EVERYTHING, install_missing
 from devcluster.failures import CommandFailed, Unavailable, WaitTimeout
 from devcluster.locks import held
-from devcluster.paths import cache
+from devcluster.paths import cache, run_folder
 from devcluster.progress import say, stage
 from devcluster.select_provider import Provider, provider
 from devcluster.tool_versions import (
@@ -28,9 +31,11 @@ from devcluster.tool_versions import (
     BASE,
     COREDNS,
     GO,
+    HELM,
     KIND,
     KUBECONFORM,
     KUBECTL,
+    KUBERNETES,
     METRICS_SERVER,
     PAUSE,
     PREBUILT,
@@ -49,6 +54,17 @@ LOCAL_PROVIDER_ONLY = frozenset({COREDNS, PAUSE, BASE, WORKSHOP})
 INSTALLED_ON_FIRST_USE = frozenset(
     {ACTIONLINT, KUBECONFORM, METRICS_SERVER, PROMETHEUS, PROMTOOL, SYFT}
 )
+PROGRAMS = {  # what each provider needs to start a cluster and deploy the operator
+    Provider.LOCAL: (KUBERNETES, COREDNS, HELM),
+    Provider.KIND: (KIND, KUBECTL, HELM),
+    Provider.NAMED: (KUBECTL, HELM),
+}
+# The programs that may come from the PATH: the arguments that print a version, and the oldest one.
+FROM_PATH = {
+    KIND: (("version",), (0, 27)),  # Older nodes lack the kubelet settings of the kind provider.
+    KUBECTL: (("version", "--client"), (1, 31)),
+    HELM: (("version", "--short"), (3, 17)),
+}
 
 INSTALLS_AT_ONCE = 3
 GO_TRASH_PREFIX = "go-work.old-"
@@ -72,6 +88,27 @@ def ensure(recipe: Recipe, builders: Mapping[Recipe, Builder] = BUILDERS) -> Pat
         shutil.rmtree(recipe.folder, ignore_errors=True)
         unfinished.rename(recipe.folder)
     return recipe.path
+
+
+def installed(recipe: Recipe) -> Path | None:
+    """Return a tool from the cache, or else a recent one from the PATH, or else None."""
+    if os.access(recipe.path, os.F_OK):  # `Path.exists` raises below an inaccessible directory.
+        return recipe.path
+    found = shutil.which(recipe.result) if recipe in FROM_PATH else None
+    # The kubectl in the run folder is a wrapper, which must not call itself.
+    if found is None or Path(found).resolve().parent == run_folder().resolve():
+        return None
+    arguments, oldest = FROM_PATH[recipe]
+    try:
+        version = re.search(r"v(\d+)\.(\d+)", run(found, *arguments))
+    except (CommandFailed, WaitTimeout):
+        return None
+    return Path(found) if version and (int(version[1]), int(version[2])) >= oldest else None
+
+
+def program(recipe: Recipe) -> Path:
+    """Return the path of a tool whose exact version does not matter, building it if necessary."""
+    return installed(recipe) or ensure(recipe)
 
 
 def ensure_all(recipes: Iterable[Recipe]) -> list[Path]:

@@ -10,13 +10,17 @@ from devcluster.failures import Unavailable
 from devcluster.paths import REPOSITORY
 from devcluster.providers.kind import cluster as kind
 from devcluster.providers.kind.images import workshop_of
+from devcluster.requirements import missing_requirements
+from devcluster.select_provider import Provider
+from devcluster.tool_versions import HELM, KIND, KUBECTL, Recipe
+from devcluster.tools import installed
 
 # A fake Docker whose containers are files. It records its invocations.
 DOCKER = """#!/bin/sh
 cd "$(dirname "$0")/containers" || exit 1
 echo "$*" >> ../calls
 case "$1" in
-  info) echo 29.1.3 ;;
+  info) case "$3" in *MemTotal*) echo 2147483648 ;; *) echo 29.1.3 ;; esac ;;
   ps) ls ;;
   rm) shift 3; rm "$@" ;;
 esac
@@ -42,9 +46,7 @@ def create_partial_cluster(folder: Path, docker: Path, containers: int) -> None:
     """
     name = kind.name_of(folder)
     folder.mkdir(parents=True)
-    (folder / kind.CONFIG_FILE).write_text(
-        json.dumps(kind.configuration(name, NODES, published=False))
-    )
+    (folder / kind.CONFIG_FILE).write_text(json.dumps(kind.configuration(name, NODES)))
     for number in range(containers):
         (docker / f"{name}-worker{number}").touch()
 
@@ -96,9 +98,41 @@ def test_down_does_not_call_docker_without_a_kind_cluster(tmp_path: Path, docker
     assert not (docker.parent / "calls").exists()
 
 
+@pytest.mark.usefixtures("docker")
+def test_memory_check_measures_the_machine_of_the_daemon() -> None:
+    assert "3 GiB of memory (Docker has 2 GiB)" in missing_requirements(Provider.KIND)
+
+
+@pytest.mark.parametrize(
+    ("recipe", "folder", "script", "is_used"),
+    [
+        (KIND, "bin", "echo kind v0.30.0 go1.24.6 linux/amd64", True),
+        (KIND, "bin", "echo kind v0.9.0 go1.15.2 linux/amd64", False),
+        (HELM, "bin", "echo v4.0.1+g12500dd", True),
+        (HELM, "bin", "exit 1", False),
+        (KUBECTL, "bin", "echo Client Version: v1.34.3", True),
+        (KUBECTL, "run", "echo Client Version: v1.34.3", False),
+    ],
+)
+def test_recent_program_on_the_path_is_used(
+    tmp_path: Path, recipe: Recipe, folder: str, script: str, is_used: bool
+) -> None:
+    path = tmp_path / folder / recipe.result
+    path.parent.mkdir()
+    path.write_text(f"#!/bin/sh\n{script}\n")
+    path.chmod(0o755)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("PATH", str(path.parent))
+        patch.setenv("FAUNA_RUN", str(tmp_path / "run"))
+        patch.setattr("devcluster.tool_versions.cache", lambda: tmp_path / "empty")
+
+        assert (path if is_used else None) == installed(recipe)
+
+
 def test_nodes_are_in_zones() -> None:
     """A control plane, and a zone for each node, as in the local cluster."""
-    control, *workers = kind.configuration("name", NODES, published=False)["nodes"]
+    control, *workers = kind.configuration("name", NODES)["nodes"]
 
     assert "control-plane" == control["role"]
     zones = [worker["labels"]["topology.kubernetes.io/zone"] for worker in workers]
@@ -106,15 +140,15 @@ def test_nodes_are_in_zones() -> None:
 
 
 def test_node_image_applies_to_every_node() -> None:
-    named = kind.configuration("name", NODES, published=False, image="mirror/node:v1.34.0")
-    unnamed = kind.configuration("name", NODES, published=False)
+    named = kind.configuration("name", NODES, image="mirror/node:v1.34.0")
+    unnamed = kind.configuration("name", NODES)
 
     assert ["mirror/node:v1.34.0"] * (NODES + 1) == [each["image"] for each in named["nodes"]]
     assert not any("image" in each for each in unnamed["nodes"])
 
 
 def test_node_port_range_equals_the_published_ports() -> None:
-    configuration = kind.configuration("name", NODES, published=True)
+    configuration = kind.configuration("name", NODES)
     published = [each["containerPort"] for each in configuration["nodes"][1]["extraPortMappings"]]
     ports = "".join(configuration["kubeadmConfigPatches"])
 

@@ -44,7 +44,7 @@ def test_missing_requirements_are_one_sentence(
     """`up` stops before it starts a cluster."""
     machine.setattr(lifecycle, "up", lambda *_: pytest.fail("a cluster was started"))
     machine.setattr(requirements, "disks", lambda _: [Disk(Path("/data"), 3 * GIB - 1, 3 * GIB)])
-    machine.setattr(requirements, "memory", lambda: Memory(2 * GIB, is_cgroup_limit=True))
+    machine.setattr(requirements, "memory", lambda: Memory(2 * GIB, "the cgroup limit is"))
 
     assert 69 == __main__.main([command])
     assert capsys.readouterr().err == (
@@ -128,7 +128,7 @@ def test_memory_limit_of_a_parent_cgroup_applies(
     tmp_path: Path, membership: str, root: str, kind: str, file: str
 ) -> None:
     """Both cgroup versions are read, also where only a subtree is mounted."""
-    assert not requirements.memory(tmp_path).is_cgroup_limit
+    assert "this machine has" == requirements.memory(tmp_path).source
     (tmp_path / "self").mkdir()
     (tmp_path / "self/cgroup").write_text(f"1:cpu:/\n{membership}\n")
     (tmp_path / "self/mountinfo").write_text(f"4 3 0:3 {root} {tmp_path} rw - {kind} cgroup rw\n")
@@ -136,7 +136,7 @@ def test_memory_limit_of_a_parent_cgroup_applies(
     (tmp_path / "parent/own" / file).write_text("max\n")
     (tmp_path / "parent" / file).write_text("1048576\n")
 
-    assert Memory(1048576, is_cgroup_limit=True) == requirements.memory(tmp_path)
+    assert Memory(1048576, "the cgroup limit is") == requirements.memory(tmp_path)
 
 
 def test_check_runs_without_installed_packages_and_writes_nothing(tmp_path: Path) -> None:

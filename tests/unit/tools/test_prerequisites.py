@@ -31,6 +31,7 @@ def machine(monkeypatch: pytest.MonkeyPatch) -> Iterator[pytest.MonkeyPatch]:
     monkeypatch.setattr(requirements, "can_create_containers", lambda: True)
     monkeypatch.setattr(requirements, "disks", lambda _: [])
     monkeypatch.setattr(requirements, "memory", lambda: requirements.Memory(8 * requirements.GIB))
+    monkeypatch.setattr(requirements, "docker_memory", requirements.memory)
     prerequisites.missing_cluster.cache_clear()
     yield monkeypatch
     prerequisites.missing_cluster.cache_clear()

@@ -17,8 +17,8 @@ from devcluster.providers.local import cluster as local
 from devcluster.providers.local.ledger import Ledger
 from devcluster.providers.local.provisioner import CAPPED_CLASS, CLASS
 from devcluster.select_provider import NAMED, Provider, provider
-from devcluster.tool_versions import COREDNS, HELM, KIND, KUBECTL, KUBERNETES
-from devcluster.tools import ensure, ensure_all
+from devcluster.tool_versions import KUBECTL, KUBERNETES
+from devcluster.tools import PROGRAMS, ensure_all, installed, program
 
 IMAGES = "FAUNA_TEST_IMAGES"  # "faunadb=REFERENCE,fauna-operator=REFERENCE"
 PRIORITY = 8  # about the number of processes that compete with the pods in `make test-full`
@@ -52,13 +52,10 @@ def build_images() -> None:
     """
     if (chosen := provider()) is Provider.NAMED:
         return
-    build, programs = {
-        Provider.KIND: (kind_images.ensure_images, [KIND, KUBECTL, HELM]),
-        Provider.LOCAL: (ensure_images, [KUBERNETES, COREDNS, HELM]),
-    }[chosen]
+    build = kind_images.ensure_images if chosen is Provider.KIND else ensure_images
     with ThreadPoolExecutor(1) as pool:
         built = pool.submit(build)
-        ensure_all(programs)
+        ensure_all(each for each in PROGRAMS[chosen] if not installed(each))
         built.result()
 
 
@@ -114,7 +111,7 @@ def named(folder: Path) -> Cluster:
             f"{NAMED} is set, but not where that cluster finds {' and '.join(missing)}: set"
             f" {IMAGES}={','.join(f'{target}=REFERENCE' for target in TARGETS)}."
         )
-    kubectl = ensure(KUBECTL)
+    kubectl = program(KUBECTL)
     folder.mkdir(parents=True, exist_ok=True)
     kubeconfig = folder / "kubeconfig"
     view = ("config", "view", "--raw", "--flatten", "--minify", "-o", "json")

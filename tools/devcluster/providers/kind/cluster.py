@@ -10,7 +10,6 @@ Note: kind writes the kubeconfig last, so its presence shows that the cluster is
 import hashlib
 import json
 import os
-import platform
 from pathlib import Path
 
 from devcluster.api import Api, Json
@@ -23,7 +22,7 @@ from devcluster.providers.kind import images as docker_images
 from devcluster.providers.kind.nodes import KindControl, KindNode
 from devcluster.select_provider import docker_answers
 from devcluster.tool_versions import KIND, KUBECTL
-from devcluster.tools import ensure
+from devcluster.tools import program
 
 CREATE_SECONDS_MAX = 1800.0
 ANSWERS_SECONDS_MAX = 300.0
@@ -46,7 +45,7 @@ CONTROLLERS = {
     "controllerManager": {"extraArgs": {"node-monitor-grace-period": "20s"}},
 }
 
-NODE_PORTS = range(30_000, 30_032)  # five members need six ports; each costs a Docker process
+NODE_PORTS = range(30_000, 30_064)  # for all parallel tests; each port costs a Docker process
 FEW_PORTS = {
     "kind": "ClusterConfiguration",
     "apiServer": {"extraArgs": {"service-node-port-range": f"{NODE_PORTS[0]}-{NODE_PORTS[-1]}"}},
@@ -56,9 +55,9 @@ FEW_PORTS = {
 def up(folder: Path, nodes: int) -> Cluster:
     """Start or reuse the cluster of `folder`, and load the product's images into it."""
     images = docker_images.ensure_images()
-    kind, kubectl, name = ensure(KIND), ensure(KUBECTL), name_of(folder)
+    kind, kubectl, name = program(KIND), program(KUBECTL), name_of(folder)
     image = os.environ.get(NODE_IMAGE, "")
-    wanted = configuration(name, nodes, published=not reaches_containers(), image=image)
+    wanted = configuration(name, nodes, image=image)
     if saved_configuration(folder) == wanted and is_complete(folder):
         say(f"the cluster {name} is there already")
         run("docker", "start", *containers(name))
@@ -131,38 +130,31 @@ def watchers_hint(setting: Path, machines: int) -> str | None:
     )
 
 
-def configuration(name: str, nodes: int, *, published: bool, image: str = "") -> Json:
+def configuration(name: str, nodes: int, *, image: str = "") -> Json:
     """Return the kind configuration for a control plane and `nodes` workers, each in its own zone.
 
-    With `published`, a small range of NodePorts is mapped to ports of this machine. An empty
-    `image` selects kind's default node image.
+    A small range of NodePorts is mapped to ports of this machine, which cannot reach the nodes if
+    Docker is rootless or in a VM. An empty `image` selects kind's default node image.
     """
+    ports = [
+        {"containerPort": port, "hostPort": 0, "listenAddress": "127.0.0.1"} for port in NODE_PORTS
+    ]
     workers: list[Json] = [
-        {"role": "worker", "labels": {"topology.kubernetes.io/zone": f"zone-{number}"}}
+        {
+            "role": "worker",
+            "labels": {"topology.kubernetes.io/zone": f"zone-{number}"},
+            "extraPortMappings": ports,
+        }
         for number in range(1, nodes + 1)
     ]
-    patches = [KUBELET, CONTROLLERS]
-    if published:
-        patches.append(FEW_PORTS)
-        for worker in workers:
-            worker["extraPortMappings"] = [
-                {"containerPort": port, "hostPort": 0, "listenAddress": "127.0.0.1"}
-                for port in NODE_PORTS
-            ]
     machines = [{"role": CONTROL}, *workers]
     return {
         "kind": "Cluster",
         "apiVersion": "kind.x-k8s.io/v1alpha4",
         "name": name,
         "nodes": [{**each, "image": image} for each in machines] if image else machines,
-        "kubeadmConfigPatches": [json.dumps(each) for each in patches],
+        "kubeadmConfigPatches": [json.dumps(each) for each in (KUBELET, CONTROLLERS, FEW_PORTS)],
     }
-
-
-def reaches_containers() -> bool:
-    """Return whether container addresses are reachable. They are not if Docker uses a VM."""
-    system = run("docker", "info", "--format", "{{.OperatingSystem}}").strip()
-    return platform.system() == "Linux" and system != "Docker Desktop"
 
 
 def published_ports(listed: str) -> dict[int, int]:
