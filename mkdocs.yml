@@ -26,6 +26,9 @@ theme:
 # Designs that are not implemented yet.
 exclude_docs: /proposals/
 
+# Pages for contributors, which ARCHITECTURE.md and CONTRIBUTING.md link to.
+not_in_nav: /internals/
+
 hooks:
   - tools/manual_hooks.py
 
@@ -52,10 +55,10 @@ nav:
   - Home: README.md
   - Tutorials:
       - tutorials/first-application.md
-      - tutorials/typescript.md
-      - tutorials/demo.md
-      - tutorials/python.md
       - tutorials/kubernetes.md
+      - tutorials/typescript.md
+      - tutorials/python.md
+      - tutorials/demo.md
       - tutorials/single-node.md
       - tutorials/local-cluster.md
   - How-to guides:
@@ -91,6 +94,7 @@ nav:
           - how-to/query-plans.md
       - Run on Kubernetes:
           - how-to/install.md
+          - how-to/install-release.md
           - how-to/production-checklist.md
           - how-to/size-volumes.md
           - how-to/size-memory.md
@@ -185,6 +189,7 @@ nav:
       - reference/generated-types.md
       - reference/python-client.md
       - reference/typescript-client.md
+      - reference/status.md
       - reference/compatibility.md
       - reference/versioning.md
       - reference/crds.md
@@ -211,12 +216,3 @@ nav:
       - explanation/untrusted-clients.md
       - explanation/encryption-at-rest.md
       - explanation/performance.md
-  - Internals:
-      - internals/safety.md
-      - internals/failure-boundaries.md
-      - internals/decisions.md
-      - internals/testing.md
-      - internals/changes.md
-      - internals/releasing.md
-      - internals/storage-design.md
-      - internals/corpus.md

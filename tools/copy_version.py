@@ -19,7 +19,7 @@ COPIES = {
     "clients/python/pyproject.toml": r'^version = "',
     "clients/typescript/package.json": r'^  "version": "',
     "examples/todo/package.json": IN_COMMANDS,
-    "README.md": IN_COMMANDS,
+    "docs/how-to/install-release.md": IN_COMMANDS,
     "docs/how-to/install.md": IN_COMMANDS,
     "docs/tutorials/kubernetes.md": IN_COMMANDS,
     "docs/tutorials/typescript.md": IN_COMMANDS,

@@ -18,7 +18,6 @@ from devcluster.commands import run, wait_for
 from devcluster.deploy import Database, exists
 from devcluster.failures import CommandFailed
 from devcluster.paths import REPOSITORY
-from devcluster.release import PLACEHOLDER_REGISTRY, VERSION, package_chart
 from devcluster.tool_versions import HELM, KUBECONFORM, KUBERNETES_VERSION
 from devcluster.tools import ensure
 from fauna_operator.manager.leader_election import LeaseTimings
@@ -108,7 +107,7 @@ def test_install_guide_commands_succeed(
 ) -> None:
     """Run each command of `docs/how-to/install.md` in the test's namespace."""
     release = Release(kubernetes, namespace, tmp_path)
-    package_chart(PLACEHOLDER_REGISTRY, tmp_path)
+    (tmp_path / "charts").symlink_to(REPOSITORY / "charts")
     repository, _, tag = kubernetes.images[NAME].rpartition(":")
     image = {"repository": repository, "tag": tag}
     (tmp_path / "my-values.yaml").write_text(json.dumps({"image": image}))
@@ -121,7 +120,7 @@ def test_install_guide_commands_succeed(
     ]
     try:
         for line in lines:
-            command = re.sub(r"\bdatabases\b", namespace, line).replace("$VERSION", VERSION)
+            command = re.sub(r"\bdatabases\b", namespace, line)
             # The fixture has applied the CRDs with kubectl.
             extra_flags = " --take-ownership" if "helm install" in line else ""
             output = run(

@@ -1,4 +1,4 @@
-"""The files of `make release`, installed by running the commands of the README and the manual.
+"""The files of `make release`, installed by running the commands of the manual.
 
 The commands run in a folder that has only those files, with an empty home folder and without the
 checkout or its virtual environment. The Kubernetes cluster is new, and pulls the images from a
@@ -31,9 +31,11 @@ from support.clients.typescript import NODE, NPM
 from support.e2e.markers import local_provider_only
 from support.git import commit_everything
 from support.k8s.apiserver import free_ports, process
+from support.manual import commands
 
 pytestmark = [pytest.mark.e2e, pytest.mark.extended, local_provider_only]
 
+PAGE = "docs/how-to/install-release.md"
 TIMEOUT_S = 900.0
 PACKAGES = {"/usr/bin/skopeo": "skopeo", "/usr/bin/docker-registry": "docker-registry"}
 # The settings with which pip and npm reach their registries.
@@ -53,16 +55,9 @@ client.close();
 """
 
 
-def commands(page: str, heading: str) -> list[str]:
-    """Return the shell blocks of one section of a page, adapted to this machine's architecture."""
-    section = (REPOSITORY / page).read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
-    blocks = re.findall(r"```(?:ba)?sh\n(.*?)```", section, re.DOTALL)
-    return [block.replace("amd64", NATIVE_ARCHITECTURE) for block in blocks]
-
-
 @dataclass(frozen=True)
 class Workstation:
-    """A user's machine, with the release's files and the programs that the README requires."""
+    """A user's machine, with the release's files and the programs that the manual requires."""
 
     files: Path
     home: Path
@@ -110,7 +105,7 @@ def files(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="module")
 def workstation(files: Path, tmp_path_factory: pytest.TempPathFactory) -> Workstation:
-    """A workstation on which the first block of the README has installed the packages."""
+    """A workstation on which the manual's commands have installed the packages."""
     install_missing(PACKAGES)
     ensure(KUBERNETES)
     home = tmp_path_factory.mktemp("home")
@@ -122,7 +117,9 @@ def workstation(files: Path, tmp_path_factory: pytest.TempPathFactory) -> Workst
         (home / "bin" / name).write_text(f'#!/bin/sh\nexec {interpreter} {path} "$@"\n')
         (home / "bin" / name).chmod(0o755)
     prepared = Workstation(files, home)
-    prepared.run(commands("README.md", "Install")[0])
+    _, variables = commands(PAGE, "Get the files")
+    [install] = commands(PAGE, "Install the commands and the clients")
+    prepared.run(variables + install)
     return prepared
 
 
@@ -220,7 +217,7 @@ def test_installed_server_serves_both_clients_and_the_console(
 
 
 def test_install_guide_pushes_both_images(workstation: Workstation, tmp_path: Path) -> None:
-    [push] = commands("docs/how-to/install.md", "Push the images")
+    [push] = commands(PAGE, "Push the images")
 
     with registry(workstation, tmp_path) as (address, _):
         workstation.run(f"REGISTRY={address}/team ARCH={NATIVE_ARCHITECTURE}\n{push}")
@@ -232,12 +229,13 @@ def test_install_guide_pushes_both_images(workstation: Workstation, tmp_path: Pa
             assert [target] == json.loads(config)["config"]["Entrypoint"]
 
 
-def test_readme_installs_a_database_into_an_empty_cluster(
+def test_guide_installs_a_database_into_an_empty_cluster(
     workstation: Workstation, empty_cluster: local.LocalCluster, tmp_path: Path
 ) -> None:
     """The operator of the single manifest then takes over from the chart's, and replaces a pod."""
-    _, install = commands("README.md", "Install")
-    [apply_manifest] = commands("docs/how-to/install.md", "Install from a single manifest")
+    [push] = commands(PAGE, "Push the images")
+    [install] = commands(PAGE, "Install with Helm")
+    [apply_manifest] = commands(PAGE, "Install from a single manifest")
     plugin = "kubectl fauna -n databases"
 
     with registry(workstation, tmp_path) as (address, command):
@@ -246,7 +244,7 @@ def test_readme_installs_a_database_into_an_empty_cluster(
             node.machine.start_on_network("registry", *command)
         workstation.run(f"REGISTRY={address}/team KUBECONFIG={empty_cluster.kubeconfig}")
         try:
-            created = workstation.run(install)
+            created = workstation.run(push + install)
             workstation.run("helm uninstall fauna-operator --namespace databases --wait")
             workstation.run("kubectl -n databases delete pod orders-1")
             workstation.run(apply_manifest)

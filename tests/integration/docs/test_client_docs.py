@@ -1,4 +1,4 @@
-"""Runs the Python examples of the README and of the client pages in `docs/`."""
+"""Runs the Python examples of the client pages in `docs/`."""
 
 import os
 import re
@@ -35,7 +35,6 @@ def dev(tmp_path: Path) -> Iterator[DevServer]:
 @pytest.mark.parametrize(
     ("page", "expected_output"),
     [
-        ("../README.md", r"\['hello'\]\n"),
         ("reference/python-client.md", REFERENCE_OUTPUT),
         ("tutorials/python.md", re.escape(printed_blocks("tutorials/python.md"))),
         ("how-to/connect.md", r"2\n"),

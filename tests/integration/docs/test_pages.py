@@ -307,6 +307,16 @@ def test_migration_guide(tmp_path: Path) -> None:
 
 
 @pytest.mark.extended
+def test_readme_transaction_prints_the_result_that_it_shows(tmp_path: Path) -> None:
+    """`test_single_node_tutorial` runs the same installation."""
+    page = (ROOT / "README.md").read_text()
+    tutorial = (ROOT / "docs/tutorials/single-node.md").read_text()
+    [shown] = re.findall(r"```json\n(.*?)```", page, re.DOTALL)
+
+    assert SETUP_BLOCK.findall(tutorial) == SETUP_BLOCK.findall(page)
+    assert [json.loads(shown)] == printed_values(run_steps(SETUP_BLOCK.sub("", page), tmp_path))
+
+
 def test_demo_tutorial(tmp_path: Path) -> None:
     output = run_page("tutorials/demo.md", tmp_path)
 

@@ -45,7 +45,6 @@ SHELL_PAGES = [
     if re.search(r"-->\n```sh\nfaunadb (dev|serve)\s", page) and name != TUTORIAL
 ]
 PYTHON_PAGES = [
-    "README.md",
     "docs/how-to/connect.md",
     "docs/how-to/streams.md",
     "docs/reference/python-client.md",
