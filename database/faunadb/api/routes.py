@@ -1,7 +1,7 @@
 """Request routing for the client port, independent of the HTTP version.
 
 `Routes.__init__` has the table of endpoints. A new endpoint needs a row there and a handler in
-`endpoints/`. "Where a change goes" in `ARCHITECTURE.md` lists all steps.
+`endpoints/`. `docs/internals/recipes.md` lists all steps.
 
 Each request is handled by one synchronous call. Its response is passed to `respond` exactly once,
 either immediately or later. Except for `/ping` and the web console's files, no handler runs before

@@ -2,7 +2,7 @@
 
 Each policy in `node/cluster/` is a class that keeps its state and returns decisions. `Coordinator`
 calls them when they are due, sends the resulting messages, and passes them the messages of other
-members. ARCHITECTURE.md lists the steps for adding a policy.
+members. `docs/internals/recipes.md` lists the steps for adding a policy.
 
 The safety rules cited here are listed in `docs/internals/safety.md`.
 """
