@@ -36,6 +36,7 @@ class TlsPort:
         self.anonymous_lane = Lane(ANONYMOUS_SLICE_S)
         # A turn includes parsing, whose slice must end first because tenants share it fairly.
         self.authenticated_lane = Lane(1.5 * AUTHENTICATED_SLICE_S)
+        self.closing_lane = Lane(ANONYMOUS_SLICE_S)  # All connections of a proxy can end at once.
         self.buffer = memoryview(bytearray(EXEMPT_PIECE_BYTES))
         self._hellos: dict[str, dict[TlsTransport, None]] = {}  # by remote host, oldest first
 
@@ -116,9 +117,14 @@ class TlsTransport(asyncio.BufferedProtocol):
         self._cancel_timer()
         self._port.end_hello(self)
         self._port.anonymous_lane.discard(self._group, self._take_turn)
-        protocol, self._protocol = self._protocol, None
-        if protocol is not None:
-            protocol.connection_lost(exc)
+
+        def release() -> bool:
+            protocol, self._protocol, self._tls = self._protocol, None, None
+            if protocol is not None:
+                protocol.connection_lost(exc)
+            return False
+
+        self._port.closing_lane.offer(self.host, release)
 
     # ------------------------------------------------------------ input
 

@@ -123,3 +123,27 @@ def test_unfinished_handshake_times_out(keys: Credentials, sent_bytes: int) -> N
         assert peer.is_closed
 
     asyncio.run(main())
+
+
+def test_connections_that_end_together_are_released_over_iterations(
+    keys: Credentials, pieces: list[str]
+) -> None:
+    class Slow(asyncio.Protocol):
+        def connection_lost(self, exc: Exception | None) -> None:
+            pieces.append("lost")
+
+    async def main() -> None:
+        port = TlsPort(lambda: keys.api_server, 99)
+        peers = [TlsPeer(port, keys.client, protocol=Slow) for _ in range(6)]
+        for peer in 2 * peers:
+            await peer.exchange(peer.flight())
+        for peer in peers:
+            peer.close()
+        counts = []
+        for _ in range(6):
+            await asyncio.sleep(0)
+            counts.append(pieces.count("lost"))
+
+        assert [2, 4, 6] == sorted(set(counts))
+
+    asyncio.run(main())
