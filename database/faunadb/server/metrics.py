@@ -77,27 +77,7 @@ class _Collector:
 
     def collect(self) -> Iterator[Metric]:
         http_state, disk = self._http_state, self._disk
-        yield _gauge("connections", "Open client connections.", http_state.connections)
-        yield _gauge(
-            "connections_limit",
-            "Maximum number of client connections.",
-            http_state.limits.connections_max,
-        )
-        yield _counter(
-            "connections_refused",
-            "Client connections that were closed because the limit was reached.",
-            http_state.connections_refused_total,
-        )
-        yield _gauge(
-            "anonymous_buffered_bytes",
-            "Memory held for client connections that have not presented a valid secret.",
-            http_state.input.anonymous_bytes,
-        )
-        yield _counter(
-            "anonymous_connections_dropped",
-            "Client connections without a valid secret that were closed to free memory.",
-            http_state.input.dropped_total,
-        )
+        yield from _connection_metrics(http_state)
         failures = CounterMetricFamily(
             "faunadb_authentication_failures",
             "Invalid secrets and wrong passwords in the requests that this member received.",
@@ -168,6 +148,30 @@ class _RootSecretCollector:
             "1 while the root secret file is unusable and the previous secrets remain in force.",
             bool(self._secrets.file_error),
         )
+
+
+def _connection_metrics(http_state: ServerState) -> Iterator[Metric]:
+    yield _gauge("connections", "Open client connections.", http_state.connections)
+    yield _gauge(
+        "connections_limit",
+        "Maximum number of client connections.",
+        http_state.limits.connections_max,
+    )
+    yield _counter(
+        "connections_refused",
+        "Client connections that were closed because the limit was reached.",
+        http_state.connections_refused_total,
+    )
+    yield _gauge(
+        "anonymous_buffered_bytes",
+        "Memory held for client connections that have not presented a valid secret.",
+        http_state.input.anonymous_bytes,
+    )
+    yield _counter(
+        "anonymous_connections_dropped",
+        "Client connections without a valid secret that were closed to free memory.",
+        http_state.input.dropped_total,
+    )
 
 
 def _log_metrics() -> Iterator[Metric]:

@@ -23,7 +23,7 @@ from faunadb.fql.auth.database_scope import select_database, unauthorized, with_
 from faunadb.fql.compile import compiler_of
 from faunadb.fql.executor.computed_index import index_field_evaluator
 from faunadb.fql.runtime.authorization import BUILT_IN_ROLES, may_ever_write
-from faunadb.fql.runtime.budget import STEPS_ON_LOOP, Budget, OverBudget, PlanSample
+from faunadb.fql.runtime.budget import STEPS_ON_LOOP, Budget, OverBudget
 from faunadb.fql.runtime.compile_budget import within_budget
 from faunadb.fql.runtime.state import SERVER_ROLES, Context
 from faunadb.fql.wire.plans import PlanSample
