@@ -51,6 +51,7 @@ from faunadb.model.times import TIME_US_MAX
 from faunadb.store.catalog.usage import count_pairs, updated_counters
 from faunadb.store.history.mvcc_gc import removed_spans
 from faunadb.store.keyspace import keys
+from faunadb.store.keyspace.blocks import key_of
 from faunadb.store.keyspace.ports import KEY_BYTES_MAX, KeyValue, Reader, Writer
 from faunadb.store.replicated.idempotency import (
     evicted_span,
@@ -70,8 +71,11 @@ from faunadb.store.replicated.mismatches import Mismatch, VersionCheck, replaced
 
 NOOP, DATA, CONFIGURATION = 0, 1, 2  # The values of `raft.entries.EntryKind`.
 STEP_PAIRS_MAX = 32  # Pairs written in one step. Each may need a page that is not in memory.
+# Pairs that are sorted together. Adjacent keys share the check of their neighbours.
+BUFFERED_PAIRS_MAX = 512
 _HASH_MODULUS = 2**128
 _VERSIONED = b"dis"
+_WITH_TRANSACTIONS = Transaction | TransactionBatch | Replay
 _NOT_A_VERSION = "a written key is not a version with the transaction's timestamp"
 _pack_length = struct.Struct(">H").pack
 _amount_of = itemgetter(1)  # of a `HashChange`
@@ -242,7 +246,7 @@ class StateMachine:
             for entry in entries:
                 outcomes.append((yield from batch.apply(entry)))
                 yield
-            batch.finish()
+            yield from batch.finish()
             self._on_hash_changes(batch.changes)
         self._record = batch.record()
         return (*outcomes, *batch.mismatches(outcomes))
@@ -331,7 +335,10 @@ def _hash_pairs(pairs: Iterable[tuple[bytes, bytes]], sign: int) -> list[HashCha
 
 
 class _Batch:
-    """One write transaction. Puts are buffered until a read or a hash needs them."""
+    """One write transaction. Its generators yield wherever the caller can pause.
+
+    The puts of many entries are buffered, and then hashed, counted and stored in key order.
+    """
 
     def __init__(self, writer: Writer, record: StateMetadata, supported_level: int) -> None:
         self._writer, self._supported_level = writer, supported_level
@@ -348,14 +355,13 @@ class _Batch:
         self._growth: dict[int, int] = {}  # by child database, and not in its counter yet
 
     def record(self) -> StateMetadata:
-        """Return the state metadata as of the last entry applied so far."""
-        state_hash = self._state_hash()  # flushes the puts, which changes the sizes in `_record`
+        """Return the state metadata of a finished batch."""
         return msgspec.structs.replace(
             self._record,
             applied=self._applied,
             last_ts=self._last_ts,
             ceiling=self._ceiling,
-            state_hash=state_hash,
+            state_hash=self._state_hash(),
         )
 
     def mismatches(self, outcomes: Sequence[Outcome]) -> list[Mismatch]:
@@ -370,8 +376,8 @@ class _Batch:
             if each.ts in found
         ]
 
-    def finish(self) -> None:
-        self._flush()
+    def finish(self) -> Iterator[None]:
+        yield from self._flush_usage()
         self._writer.put_many([metadata_pair(self.record())])
 
     def apply(self, entry: LogEntry) -> Generator[None, None, Outcome]:
@@ -382,7 +388,7 @@ class _Batch:
         self._applied = (entry.term, entry.index)
         if entry.kind == DATA:
             payload = decode_payload(entry.payload)
-            if not isinstance(payload, Transaction | TransactionBatch | Replay):
+            if not isinstance(payload, _WITH_TRANSACTIONS):
                 return (yield from self._apply_command(entry.index, payload))
             transactions = transactions_in(payload)
             yield from (
@@ -419,7 +425,7 @@ class _Batch:
 
     def _remove_versions(self, command: RemoveVersions) -> Generator[None, None, int]:
         """Return the number of removed pairs, and yield after each `STEP_PAIRS_MAX` spans."""
-        self._flush_usage()  # while the ancestors of every database are still recorded
+        yield from self._flush_usage()  # while the ancestors of every database are still recorded
         spans, count = removed_spans(command), 0
         for first in range(0, len(spans), STEP_PAIRS_MAX):
             pairs = {
@@ -444,6 +450,7 @@ class _Batch:
             case RemoveVersions():
                 return VersionsRemoved(index, (yield from self._remove_versions(payload)))
             case HashPoint():
+                yield from self._flush_usage()
                 return Hashed(index, self._state_hash(), self._record.configuration)
             case EnableWrites() | DisableWrites() | RaiseFeatureLevel():
                 return self._apply_setting(index, payload)
@@ -467,7 +474,7 @@ class _Batch:
         return WritesEnabled(index) if enabled else WritesDisabled(index)
 
     def _write(self, transactions: Sequence[Transaction]) -> Iterator[None]:
-        """Write the transactions of an entry, and yield after each `STEP_PAIRS_MAX` pairs."""
+        """Write the transactions of an entry."""
         for transaction in transactions:
             ts = transaction.ts
             assert ts > self._last_ts, "timestamps must increase in log order"
@@ -480,15 +487,14 @@ class _Batch:
                 if not pair[0].endswith(suffix) or pair[0][0] not in _VERSIONED:
                     raise Malformed(_NOT_A_VERSION)
                 self._puts.append(pair)
-                if len(self._puts) >= STEP_PAIRS_MAX:
-                    self._flush()
-                    yield
-        self._record_requests(transactions)
+                if len(self._puts) >= BUFFERED_PAIRS_MAX:
+                    yield from self._flush()
+        yield from self._record_requests(transactions)
         for transaction in transactions:
             if transaction.requests_end:
-                self._delete_span(*evicted_span(transaction))
+                yield from self._delete_span(*evicted_span(transaction))
 
-    def _record_requests(self, transactions: Sequence[Transaction]) -> None:
+    def _record_requests(self, transactions: Sequence[Transaction]) -> Iterator[None]:
         for pair in request_pairs(transactions):
             group, positions = split_request_key(pair[0])
             applied = self._positions.get(group)
@@ -498,7 +504,7 @@ class _Batch:
                     applied.update(split_request_key(key)[1])
             if not applied.isdisjoint(positions) or len(set(positions)) < len(positions):
                 self._report_duplicates(pair, applied)
-                self._delete_span(pair[0], pair[0] + b"\0")  # The new record replaces it.
+                yield from self._delete_span(pair[0], pair[0] + b"\0")  # The new one replaces it.
             applied.update(positions)
             self._puts.append(pair)
 
@@ -510,8 +516,8 @@ class _Batch:
                 self._duplicates.append(Mismatch(self._applied[1], record.ts, duplicate=group))
             applied.add(position)
 
-    def _delete_span(self, start: bytes, end: bytes) -> None:
-        self._flush()
+    def _delete_span(self, start: bytes, end: bytes) -> Iterator[None]:
+        yield from self._flush()
         self._delete(list(self._writer.scan(start, end)))
 
     def _delete(self, pairs: Sequence[tuple[bytes, bytes]]) -> None:
@@ -526,22 +532,28 @@ class _Batch:
         self._hash += sum(map(_amount_of, changes))
 
     def _state_hash(self) -> bytes:
-        self._flush_usage()
+        """Return the state hash. `_flush_usage` must come first."""
         return (self._hash % _HASH_MODULUS).to_bytes(16, "big")
 
-    def _flush_usage(self) -> None:
+    def _flush_usage(self) -> Iterator[None]:
         """Write the buffered puts, and bring the storage counters up to date."""
-        self._flush()
+        yield from self._flush()
         if self._growth:
             old, self._puts = updated_counters(self._writer, self._growth)
             self._growth = {}
             self._delete(old)
-            self._flush()
+            yield from self._flush()
 
-    def _flush(self) -> None:
-        if self._puts:
-            self._update_hash(self._puts, 1)
-            next_keys = self._writer.put_many(self._puts)
-            if self._versions.expected:
-                self._versions.stored(next_keys)
-            self._puts = []
+    def _flush(self) -> Iterator[None]:
+        """Write the buffered puts in key order, and yield after each `STEP_PAIRS_MAX`."""
+        pairs, self._puts = sorted(self._puts, key=key_of), []
+        next_keys: dict[bytes, bytes] = {}
+        for first in range(0, len(pairs), STEP_PAIRS_MAX):
+            step = pairs[first : first + STEP_PAIRS_MAX]
+            if first:  # This step can begin directly after the last key of the previous one.
+                last = pairs[first - 1][0]
+                next_keys[last] = min(next_keys[last], step[0][0])
+            self._update_hash(step, 1)
+            next_keys |= self._writer.put_many(step)
+            yield
+        self._versions.stored(next_keys)

@@ -29,6 +29,13 @@ MUTATIONS = (
         "::test_write_is_reported_exactly_if_the_live_versions_differ",
     ),
     Mutation(
+        name="version in the next step of a flush counts as missing",
+        file="state_machine.py",
+        old="next_keys[last] = min(next_keys[last], step[0][0])",
+        new="pass",
+        test=f"{STORE}/replicated/test_mismatches.py::test_healthy_member_reports_no_mismatch",
+    ),
+    Mutation(
         name="removed deletion counts as a mismatch",
         file="store/writes/document_writes.py",
         old="if base is None or not (base.raw[0] & mvcc.NO_TTL or base.live_at(ts)):",
@@ -69,7 +76,7 @@ MUTATIONS = (
     Mutation(
         name="removal misses writes from its own batch",
         file="state_machine.py",
-        old="self._flush_usage()  # while",
+        old="yield from self._flush_usage()  # while",
         new="# while",
         test=f"{MACHINE}::test_version_removal_sees_writes_of_same_batch",
     ),

@@ -400,10 +400,6 @@ class LmdbWriter(LmdbReader):
             raise _as_corrupt(error) from error
         return self
 
-    def first(self, start: bytes, end: bytes) -> tuple[bytes, bytes] | None:
-        self._cursor, self._gap = None, _NO_GAP  # Writes may have changed them.
-        return super().first(start, end)
-
     def __exit__(
         self,
         kind: type[BaseException] | None,
@@ -429,11 +425,13 @@ class LmdbWriter(LmdbReader):
             raise _as_corrupt(error) from error
         except lmdb.Error as error:
             raise _as_oserror(error) from error
-        self._count_places(places)
+        self._changed(places)
         self._byte_count += sum(map(len, chain.from_iterable(stored)))
         return next_keys
 
-    def _count_places(self, count: int) -> None:
+    def _changed(self, count: int) -> None:
+        """Record a change of the tree in `count` places, which ends what searches have verified."""
+        self._cursor, self._gap = None, _NO_GAP
         if self._places < LIMITED_FROM_PLACES <= self._places + count:
             limit_dirty_pages(self._txn)
         self._places += count
@@ -455,9 +453,9 @@ class LmdbWriter(LmdbReader):
     def delete_many(self, keys: Iterable[bytes]) -> None:
         try:
             for key in keys:
-                self._count_places(1)
                 if self.get(key) is not None and not self._txn.delete(key):
                     raise _misplaced(key)
+                self._changed(1)
         except _CORRUPTION_ERRORS as error:
             raise _as_corrupt(error) from error
         except lmdb.Error as error:

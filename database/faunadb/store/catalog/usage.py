@@ -11,6 +11,7 @@ before the last of its data.
 import struct
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping
+from itertools import groupby
 
 from faunadb.model.schema import ROOT
 from faunadb.store.catalog.databases import child_databases, parent_of
@@ -45,11 +46,10 @@ def usage_by_path(reader: Reader) -> Iterator[tuple[str, int]]:
 
 def count_pairs(growth: dict[int, int], pairs: Iterable[Pair], sign: int) -> None:
     """Add the size of `pairs`, multiplied by `sign`, to the entries of their child databases."""
-    for pair in pairs:
-        scope = pair[0][1 : keys.SCOPE_HEAD_BYTES]
-        if scope != _ROOT_SCOPE and pair[0][0] in _OWNED:
-            database = int.from_bytes(scope, "big")
-            growth[database] = growth.get(database, 0) + sign * stored_bytes((pair,))
+    for head, run in groupby(pairs, lambda pair: pair[0][: keys.SCOPE_HEAD_BYTES]):
+        if head[1:] != _ROOT_SCOPE and head[0] in _OWNED:
+            database = int.from_bytes(head[1:], "big")
+            growth[database] = growth.get(database, 0) + sign * stored_bytes(run)
 
 
 def updated_counters(reader: Reader, growth: Mapping[int, int]) -> tuple[list[Pair], list[Pair]]:

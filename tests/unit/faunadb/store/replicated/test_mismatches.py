@@ -64,13 +64,16 @@ def mismatches(kv: KeyValue, log: list[LogEntry], batch_size: int = 100) -> list
 @settings(max_examples=100, deadline=None)
 @given(steps, st.integers(1, 9), st.integers(1, 9))
 @example([("put", 1), ("delete", 1), ("wait", 1), ("sweep", 1), ("put", 1)], 1, 1)
+@example([("put", 1), ("put", 1), ("put", 1)], 9, 1)
 def test_healthy_member_reports_no_mismatch(
     history: list[Step], batch_size: int, step_pairs_max: int
 ) -> None:
     """This holds for any batches, and for versions that expire or are removed."""
     log = write_history(history).log
 
-    with mock.patch.object(state_machine, "STEP_PAIRS_MAX", step_pairs_max):
+    with mock.patch.multiple(
+        state_machine, STEP_PAIRS_MAX=step_pairs_max, BUFFERED_PAIRS_MAX=5 * step_pairs_max
+    ):
         assert [] == mismatches(MemoryKeyValue(), log, batch_size)
 
 
