@@ -152,24 +152,24 @@ class Core:
     def step(self, event: Event) -> Update:
         """Process one event and return the effects that the caller must perform."""
         s = self._s
-        match event:
-            case Tick():
-                _on_tick(s, event)
+        match event:  # the most frequent first
             case Received():
                 _on_message(s, event.message, event.nonce)
             case Persisted():
                 s.persisted(event.token)
                 _on_synced(s)
-            case Proposed():
-                _on_proposed(s, event)
             case Applied():
                 s.applied = event.index
+            case Tick():
+                _on_tick(s, event)
+            case ReadRequested():
+                leader.request_read(s, event.token)
+            case Proposed():
+                _on_proposed(s, event)
             case ApplyPaused():
                 s.set_apply_paused(paused=event.paused)
             case EvictionAllowed():
                 _on_eviction_allowed(s, event.index)
-            case ReadRequested():
-                leader.request_read(s, event.token)
             case LogRead():
                 _on_log_read(s, event)
             case _:

@@ -63,12 +63,12 @@ def become_leader(s: State) -> None:
 
 def tick(s: State) -> None:
     """Send heartbeats when they are due, or step down if contact with a quorum is lost."""
-    was_partial, s.read_quorum = bool(s.read_quorum), ()
     if s.now - s.heartbeat_at < s.config.heartbeat_ticks:
-        if was_partial and s.reads.running:
-            _begin_round(s)  # A member of that quorum may have failed.
+        if s.read_quorum and s.reads.running:
+            s.read_quorum = ()  # A member of that quorum may have failed.
+            _begin_round(s)
         return
-    s.heartbeat_at = s.now
+    s.heartbeat_at, s.read_quorum = s.now, ()
     _update_timing(s)
     applied = {member: peer.applied for member, peer in s.peers.items()} | {s.me: s.applied}
     s.majority_applied = Index(joint_value(s.membership.voters, s.membership.outgoing, applied))
@@ -86,7 +86,8 @@ def tick(s: State) -> None:
 
 def next_deadline(s: State) -> int:
     """Return the next tick at which `tick` may act."""
-    return s.now + 1 if s.read_quorum else s.heartbeat_at + s.config.heartbeat_ticks
+    may_repeat_round = s.read_quorum and s.reads.running
+    return s.now + 1 if may_repeat_round else s.heartbeat_at + s.config.heartbeat_ticks
 
 
 def _update_timing(s: State) -> None:
@@ -431,6 +432,8 @@ def maybe_commit(s: State) -> None:
 
     Entries of earlier terms commit only indirectly (dissertation 3.6.2).
     """
+    if s.log.commit == s.log.last.index:
+        return
     reached: dict[MemberId, int] = {member: peer.match for member, peer in s.peers.items()}
     reached[s.me] = s.log.synced
     index = joint_value(s.membership.voters, s.membership.outgoing, reached)
@@ -489,8 +492,8 @@ def request_read(s: State, token: int) -> None:
 def _begin_round(s: State) -> None:
     """Send a round of heartbeats to confirm leadership for all queued reads.
 
-    The first round of a tick goes to all voters. Later ones go only to the quorum that confirmed it
-    first, which halves the messages of a busy leader.
+    The first round of a heartbeat interval goes to all voters. Later ones go only to the quorum
+    that confirmed it first, which halves the messages, until a tick finds one of them unconfirmed.
     """
     if not s.own_term_committed:
         return

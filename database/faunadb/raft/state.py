@@ -153,7 +153,7 @@ class State:
     - `term_start_index` is the index of the NOOP entry of the current term.
     - `heartbeat_at` is when the periodic heartbeats were last sent.
     - `reads` holds the reads that wait for a read index.
-    - `read_quorum` holds the peers that were the first to confirm a read round in this tick.
+    - `read_quorum` holds the peers that were the first to confirm a recent read round.
     - `uncommitted_bytes` is the size of the entries after the commit index.
     - `transfer_to` and `transfer_until` are the target and deadline of a leadership transfer.
     - `change_token` identifies the membership change in progress, if any.
@@ -416,61 +416,44 @@ class State:
         """Return the effects of the current step and empty the outbox."""
         write = self._take_write()
         ready = self.log.take_ready() if self.has_state and self.installing is None else ()
-        role = (self.role, self.term, self.leader)
-        if role == self._reported_role:
-            if not (
-                write
-                or self.messages
-                or self.messages_synced
-                or ready
-                or self.reads_ready
-                or self._has_rare_effects()
-            ):
-                return EMPTY
-            role_change = None
-        else:
-            self._reported_role = role
-            role_change = RoleChange(*role)
-        return self._make_update(write, tuple(ready), role_change)
-
-    def _has_rare_effects(self) -> bool:
-        return bool(
-            self.install_snapshot
+        update, immediate, after_sync = EMPTY, self.messages, self.messages_synced
+        if write or immediate or after_sync or ready or self.reads_ready:
+            if immediate and not self.durable:
+                immediate, after_sync = [], immediate + after_sync
+            update = Update(
+                write, tuple(immediate), tuple(after_sync), tuple(ready), tuple(self.reads_ready)
+            )
+            self.messages, self.messages_synced, self.reads_ready = [], [], []
+            self.blocks.clear()
+        if (
+            (self.role, self.term, self.leader) != self._reported_role
+            or self.install_snapshot
             or self.send_snapshot
             or self.read_log
             or self._configuration_changed
             or self.changes
             or self.proposal_dropped
             or self.discard_state
-        )
+        ):
+            return self._with_rare_effects(update)
+        return update
 
-    def _make_update(
-        self, write: Write | None, ready: tuple[Entry, ...], role: RoleChange | None
-    ) -> Update:
-        immediate, after_sync = self.messages, self.messages_synced
-        if immediate and not self.durable:
-            immediate, after_sync = [], immediate + after_sync
-        changed = self._configuration_changed
-        update = Update(
-            write=write,
-            messages=tuple(immediate),
-            messages_after_sync=tuple(after_sync),
-            committed=ready,
-            reads_ready=tuple(self.reads_ready),
+    def _with_rare_effects(self, update: Update) -> Update:
+        role = (self.role, self.term, self.leader)
+        update = msgspec.structs.replace(
+            update,
             install_snapshot=self.install_snapshot,
             send_snapshot=tuple(self.send_snapshot),
             read_log=tuple(self.read_log),
-            role=role,
-            configuration=self.membership.latest if changed else None,
+            role=None if role == self._reported_role else RoleChange(*role),
+            configuration=self.membership.latest if self._configuration_changed else None,
             changes=tuple(self.changes),
             proposal_dropped=self.proposal_dropped,
             discard_state=self.discard_state,
         )
-        self.messages, self.messages_synced, self.reads_ready = [], [], []
         self.send_snapshot, self.read_log, self.changes = [], [], []
-        self.install_snapshot = None
+        self.install_snapshot, self._reported_role = None, role
         self.proposal_dropped = self.discard_state = self._configuration_changed = False
-        self.blocks.clear()
         return update
 
     def _take_write(self) -> Write | None:

@@ -55,6 +55,18 @@ def restart_leader(cluster: Cluster, jitter: float) -> None:
     cluster.run_until_idle()
 
 
+def test_rounds_go_to_one_quorum_until_the_next_heartbeat() -> None:
+    cluster = cluster_with_leader()
+    sent_counts = []
+    for token in range(3 * CONFIG.heartbeat_ticks):
+        sent_counts.append(len(cluster.step(1, ReadRequested(token)).messages))
+        cluster.run_until_idle()
+        cluster.tick(1)
+        cluster.run_until_idle()
+
+    assert [2, *[1] * (CONFIG.heartbeat_ticks - 1)] * 3 == sent_counts
+
+
 def test_late_or_duplicate_response_does_not_confirm_later_read() -> None:
     """Every attempt has its own number (etcd #20418)."""
     cluster = cluster_with_leader()
