@@ -162,6 +162,9 @@ class LogHold(msgspec.Struct, frozen=True, array_like=True):
 NO_HOLD = LogHold()
 
 
+Defer = Callable[[Callable[[], None]], object]  # schedules a call for the end of the current batch
+
+
 class Log(Protocol):
     """The write-ahead log. A single writer performs writes in order; see `disk/wal/writer.py`."""
 

@@ -26,9 +26,10 @@ from faunadb.net.frames import (
     encode_frame,
 )
 from faunadb.net.send_window import ACK_EVERY_BYTES, SendWindow
+from faunadb.ports import Defer
 
 # How long a non-urgent frame waits for an urgent one. This is longer than a typical write, so the
-# commit notification for a client's write can share a packet with its next write. A member that
+# commit notification for a client's write can be replaced by its next write. A member that
 # must serve a read is notified by an urgent frame.
 COALESCE_DELAY_S = 0.005
 QUEUE_BYTES_MAX = 32 * 1024 * 1024  # a queue of this size accepts no further frame
@@ -84,11 +85,12 @@ class ChannelHandler(Protocol):
 
 
 class Channel(asyncio.Protocol):
-    """One connection to or from a member."""
+    """One connection to or from a member. `defer` schedules the write of urgent frames."""
 
-    def __init__(self, handler: ChannelHandler) -> None:
+    def __init__(self, handler: ChannelHandler, defer: Defer | None = None) -> None:
         self._handler = handler
         self._loop = asyncio.get_running_loop()
+        self._defer = defer or self._loop.call_soon
         self._transport: asyncio.Transport | None = None
         self._reader = FrameReader()
         self._fragment_reader = FrameReader()  # reassembles the peer's bulk frames
@@ -97,8 +99,7 @@ class Channel(asyncio.Protocol):
         self._out: list[bytes] = []  # the frames of the next write
         self._out_bytes = 0
         self._bulk = _ByteQueue()  # the encoded bulk frames that did not fit in the window
-        self._is_authenticated = self._paused = False
-        self._scheduled: asyncio.Handle | None = None
+        self._is_authenticated = self._paused = self._scheduled = False
         self._coalesce_timer: asyncio.TimerHandle | None = None
         self.closed = False
         self.last_received_s = self._loop.time()
@@ -164,10 +165,11 @@ class Channel(asyncio.Protocol):
         """Request a PONG, which updates `last_received_s` and measures the round-trip time."""
         self.send(FrameType.PING, encode_count(int(self._loop.time() * _US_PER_S)))
 
-    def flush_urgent(self) -> None:
-        """Write the queued frames now if one is urgent, instead of in the next loop iteration."""
-        if self._scheduled is not None:
-            self._flush()
+    def drop_non_urgent(self) -> None:
+        """Drop the queued non-urgent frames, unless any other frame waits too."""
+        if self._coalesce_timer and not (self._scheduled or self._paused or self._bulk.size_bytes):
+            self._window.on_written(-self._out_bytes)
+            self._out, self._out_bytes = [], 0
 
     def close(self) -> None:
         """Flush the queued frames, as far as the window allows, and close the connection."""
@@ -181,9 +183,7 @@ class Channel(asyncio.Protocol):
             self._transport.abort()
 
     def _flush(self) -> None:
-        if self._scheduled is not None:
-            self._scheduled.cancel()
-            self._scheduled = None
+        self._scheduled = False
         if self._coalesce_timer is not None:
             self._coalesce_timer.cancel()
             self._coalesce_timer = None
@@ -195,6 +195,8 @@ class Channel(asyncio.Protocol):
                 return
             frames, self._out, self._out_bytes = self._out, [], 0
             transport.write(b"".join(frames))
+            if not self._bulk.size_bytes:
+                return
 
     def _fragment_bytes(self) -> int:
         """Return how many bytes of bulk data the next frame may carry."""
@@ -209,7 +211,8 @@ class Channel(asyncio.Protocol):
         if self._paused or self._scheduled:
             return
         if urgent:
-            self._scheduled = self._loop.call_soon(self._flush)
+            self._scheduled = True
+            self._defer(self._flush)
         elif self._coalesce_timer is None:
             self._coalesce_timer = self._loop.call_later(COALESCE_DELAY_S, self._flush)
 

@@ -29,7 +29,7 @@ from typing import Any, Protocol
 
 from faunadb.errors import Malformed
 from faunadb.net import snapshot_transfer
-from faunadb.net.channel import Channel
+from faunadb.net.channel import CONTROL_BYTES_MAX, Channel
 from faunadb.net.frames import (
     ConnectionPurpose,
     Frame,
@@ -50,7 +50,7 @@ from faunadb.net.tls import (
     certificate_matches_name,
     split_name,
 )
-from faunadb.ports import Identity
+from faunadb.ports import Defer, Identity
 from faunadb.raft.entries import Configuration, MemberId, Peer
 from faunadb.raft.messages import (
     AppendEntries,
@@ -123,10 +123,11 @@ class PeerNetwork:
         handler: PeerHandler,
         sink: snapshot_transfer.BlockSink | None = None,
         settings: PeerSettings | None = None,
+        defer: Defer | None = None,
     ) -> None:
         self.identity, self.name, self.version = identity, name, version
         self.credentials, self.handler, self.sink = credentials, handler, sink
-        self.settings = settings or PeerSettings()
+        self.settings, self.defer = settings or PeerSettings(), defer
         self.configuration: Configuration | None = None
         # the peers that currently reject this member
         self.rejections: dict[MemberId, Rejection] = {}
@@ -251,10 +252,12 @@ class PeerNetwork:
         if link is None or not link.established or link.channel is None:
             return
         if isinstance(message, AppendEntries):
+            if len(message.block) <= CONTROL_BYTES_MAX:
+                link.channel.drop_non_urgent()  # The append carries the commit index too.
             link.channel.send_bulk(FrameType.MESSAGE, encode_append_head(message), message.block)
         else:
             # A heartbeat of round 0 only announces the commit index. A busy client usually writes
-            # again soon, so let the heartbeat share a packet with that append.
+            # again soon, and that append then replaces the heartbeat.
             is_commit_notice = isinstance(message, Heartbeat) and message.round == 0
             link.channel.send(
                 FrameType.MESSAGE, encode_message(message), urgent=not is_commit_notice
@@ -272,12 +275,6 @@ class PeerNetwork:
         """Return the memory of the queued bulk messages that are not Raft's."""
         channels = (link.channel for link in self._outbound.values())
         return sum(channel.queued_node_bytes for channel in channels if channel is not None)
-
-    def flush(self) -> None:
-        """Write the urgent messages now, instead of in the next iteration of the event loop."""
-        for link in self._outbound.values():
-            if link.channel is not None:
-                link.channel.flush_urgent()
 
     # ------------------------------------------------------------ called by the links
 
@@ -448,7 +445,11 @@ class _OutboundLink:
     async def _connect(self, address: str, port: int, host: str) -> None:
         context: ssl.SSLContext = self._network.credentials.client
         await self._loop.create_connection(
-            lambda: Channel(self), address, port, ssl=context, server_hostname=host
+            lambda: Channel(self, self._network.defer),
+            address,
+            port,
+            ssl=context,
+            server_hostname=host,
         )
 
     def drop(self) -> None:

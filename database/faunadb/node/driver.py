@@ -2,7 +2,8 @@
 
 All events in one iteration of the event loop form a batch. The first event schedules the flush with
 `call_soon`, so batches grow under load and a single client sees no added latency. The flush ends
-with one write to each peer, which carries all the messages of the batch.
+with one write to each peer, which carries all the messages of the batch, and one hand-over to the
+WAL thread (`BatchOutput`).
 
 A batch begins with the ticks that have passed, and ends by setting a timer for the member's next
 deadline (`node/ticker.py`).
@@ -31,18 +32,43 @@ T = TypeVar("T")
 # An event loop that uses this much CPU time between two ticks is woken for every tick. That costs
 # little in comparison, and lets `delays` record every long iteration.
 BUSY_CPU_S = TICK_S / 2
+BUSY_BATCHES = 6  # So is one with this many batches, because each would compute the deadline anew.
 MEMORY_CHECK_CPU_S = 0.01  # The event loop can allocate only a few MiB in this much CPU time.
 POLL_INTERVAL_S = 0.18  # just under two heartbeat intervals
 
 _STOPPED_MESSAGE = "This member has left the cluster. Send the query to another member."
 
 
+class BatchOutput:
+    """The writes to peers and to the WAL thread, which wait while a batch `is_open`.
+
+    They need no further iteration of the event loop. The WAL thread wakes when the loop is about to
+    sleep, so the two do not compete for the interpreter lock.
+    """
+
+    def __init__(self) -> None:
+        self.is_open = False
+        self._writes: list[Callable[[], None]] = []
+
+    def defer(self, write: Callable[[], None]) -> None:
+        """Call `write` at the end of the open batch, or else in the next iteration of the loop."""
+        if self.is_open:
+            self._writes.append(write)
+        else:
+            asyncio.get_running_loop().call_soon(write)
+
+    def close(self) -> None:
+        """Make the writes in reverse order, because Raft submits an entry before it sends it."""
+        self.is_open = False
+        while self._writes:
+            self._writes.pop()()
+
+
 class MemberDriver:
     """Runs `member` on the current event loop. `fatal` must terminate the process.
 
-    `cpu_time_s` returns the CPU time that the calling thread has used. `flush_peers` writes the
-    messages that are queued for other members. `check_memory` is called after each
-    `MEMORY_CHECK_CPU_S` of that time.
+    `cpu_time_s` returns the CPU time that the calling thread has used. `check_memory` is called
+    after each `MEMORY_CHECK_CPU_S` of that time.
     """
 
     def __init__(
@@ -51,12 +77,12 @@ class MemberDriver:
         clock: Clock,
         fatal: Callable[[BaseException], None],
         cpu_time_s: Callable[[], float] = lambda: 0.0,
-        flush_peers: Callable[[], None] = lambda: None,
+        output: BatchOutput | None = None,
         *,
         check_memory: Callable[[], None] = lambda: None,
     ) -> None:
         self._check_memory, self._checked_cpu_s = check_memory, 0.0
-        self._cpu_time_s, self._flush_peers = cpu_time_s, flush_peers
+        self._cpu_time_s, self._output = cpu_time_s, output or BatchOutput()
         self.member = member
         self._clock, self._fatal = clock, fatal
         self._loop = asyncio.get_running_loop()
@@ -66,6 +92,7 @@ class MemberDriver:
         self._deadline_s = 0.0  # of the timer
         self._tick_cpu_s = 0.0  # the CPU time at the last tick
         self._was_busy = False  # between the last two ticks
+        self._batches = 0  # since the last tick
         self._poll, self._polled_s = asyncio.Event(), 0.0
         self.delays = Histogram()  # how late each deadline was met, in seconds
         self.longest_delay = RecentMaximum()
@@ -135,6 +162,7 @@ class MemberDriver:
             self._timer.cancel()
         self._begin_poll()
         self.member.router.close()
+        self._output.close()
         try:
             self.member.state.flush()  # for the last checkpoint, and to end an open transaction
         except Exception as error:  # noqa: BLE001 - every exception is fatal
@@ -147,7 +175,7 @@ class MemberDriver:
             return
         before_s, self._tick_cpu_s = self._tick_cpu_s, self._cpu_time_s()
         cpu_s, delay_s = self._tick_cpu_s - before_s, max(0.0, now_s - self._deadline_s)
-        self._was_busy = cpu_s >= BUSY_CPU_S
+        self._was_busy, self._batches = cpu_s >= BUSY_CPU_S or self._batches >= BUSY_BATCHES, 0
         self._deadline_s = max(self._deadline_s, now_s)
         self.delays.add(delay_s)
         self.longest_delay.add(now_s, delay_s)
@@ -166,6 +194,7 @@ class MemberDriver:
     def _set_timer(self) -> None:
         if self._ticker is None:
             return
+        self._batches += 1
         next_tick_s = self._ticker.ticked_s + TICK_S
         deadline_s = next_tick_s if self._was_busy else self._ticker.deadline_s
         if deadline_s != next_tick_s and self._cpu_time_s() - self._tick_cpu_s >= BUSY_CPU_S:
@@ -185,17 +214,17 @@ class MemberDriver:
 
     def _schedule_flush(self) -> None:
         if not self._flush_scheduled:
-            self._flush_scheduled = True
+            self._flush_scheduled = self._output.is_open = True
             self._loop.call_soon(self._flush_batch)
 
     def _flush_batch(self) -> None:
         self._flush_scheduled = False
         if self._stopped:
             return
-        self._is_flushing = True
+        self._is_flushing = self._output.is_open = True
         try:
             self.member.flush_batch()
-            self._flush_peers()
+            self._output.close()
             self._is_flushing = False
             self._set_timer()
             if self.member.has_backlog:

@@ -6,6 +6,7 @@ applied entry unblocks a read. Those are queued until the current update is comp
 
 The core is notified of applied entries only with the next external event, and may then return more
 entries to apply. A member that is far behind therefore catches up in steps and stays responsive.
+One that has applied everything notifies the core at the end of the batch, and so needs no timer.
 
 Note: `messages_after_sync` must wait for the log write of their own update and for every earlier
 write. The log syncs in order, so the token of the latest write covers both.
@@ -80,11 +81,6 @@ class EffectRunner:
         self._awaiting_sync: deque[tuple[Token, tuple[Outgoing, ...]]] = deque()
         self._applied: Applied | None = None
 
-    @property
-    def is_syncing(self) -> bool:
-        """Whether a log write has been submitted and not yet reported as persisted."""
-        return self._submitted is not None
-
     def step(self, event: Event) -> None:
         """Process an event and all its consequences. A reentrant call only queues the event."""
         self._events.append(event)
@@ -104,7 +100,7 @@ class EffectRunner:
             self._running = False
 
     def flush(self) -> None:
-        """Propose the payloads evaluated since the last event."""
+        """Propose the payloads evaluated since the last event, and report the applied entries."""
         assert not self._running
         self._running = True
         try:
@@ -113,6 +109,9 @@ class EffectRunner:
             self._running = False
         if self._events:
             self.step(self._events.popleft())
+        elif self._applied is not None and self._applied.index == self._core.commit:
+            applied, self._applied = self._applied, None
+            self.step(applied)
 
     def _propose(self) -> None:
         """Propose payloads until none are left. Proposing can trigger further evaluation.
@@ -153,7 +152,8 @@ class EffectRunner:
         if update.write is not None:
             self._log.submit(update.write)
             self._submitted = update.write.token
-        self._send(update.messages)
+        if update.messages:
+            self._send(update.messages)
         if update.messages_after_sync:
             if self._submitted is None:
                 self._send(update.messages_after_sync)

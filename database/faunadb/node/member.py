@@ -218,7 +218,6 @@ class Member:
         is_busy = (
             self.state.unstored.is_flushing
             or self.state.unstored.is_due
-            or self._effects.is_syncing
             or self._stall_ticks
             or self._is_starting_to_lead
             or self.router.has_unsent

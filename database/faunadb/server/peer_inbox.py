@@ -36,16 +36,16 @@ class PeerInbox:
 
     def on_message(self, sender: MemberId, nonce: bytes, message: Message) -> None:  # noqa: ARG002
         # Only `on_snapshot` knows that a snapshot is on disk, so a peer cannot announce one.
-        if self._node is not None and not isinstance(message, InstallSnapshot):
-            self._node.received(nonce, message)
+        if (node := self._node) is not None and not isinstance(message, InstallSnapshot):
+            node.received(nonce, message)
 
     def on_node_message(self, sender: MemberId, kind: int, body: memoryview) -> None:
         if kind == STATUS_MESSAGE_KIND and self.collector is not None:
             self.collector.received(sender, body)
         elif kind == ACTIVITY_MESSAGE_KIND and self.activity_collector is not None:
             self.activity_collector.received(sender, body)
-        elif self._node is not None:
-            self._node.received_node_message(sender, kind, body)
+        elif (node := self._node) is not None:
+            node.received_node_message(sender, kind, body)
 
     def on_lost(self, member: MemberId) -> None:
         if self._node is not None:

@@ -28,7 +28,7 @@ from faunadb.errors import Corrupt
 from faunadb.failures import FAILURES, Boundary
 from faunadb.fql.executor.cursors import KEY_BYTES
 from faunadb.node.activity.totals import ShapeTotals
-from faunadb.node.driver import MemberDriver
+from faunadb.node.driver import BatchOutput, MemberDriver
 from faunadb.node.member import TICK_S, Member
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.requests import Caller
@@ -88,8 +88,9 @@ class RunningMember:
         transfer: Transfer | None,
         *,
         memory: MemoryBudget,
-        flush_peers: Callable[[], None] = lambda: None,
+        output: BatchOutput | None = None,
     ) -> None:
+        output = output or BatchOutput()
         self._loop, self.files, self.peers = asyncio.get_running_loop(), opener.files, peers
         self.settings, (self.directory, restored) = settings, opened
         self.findings = opener.findings
@@ -112,11 +113,10 @@ class RunningMember:
         )
         self.engine = _create_engine(settings, key, incarnation, plan)
         self.state = self._create_state(clock, random)
-        self.wal = WalThread(
-            self.directory.wal, self._loop.call_soon_threadsafe, self._on_persisted, self.fatal
-        )
+        on_loop, wal = self._loop.call_soon_threadsafe, self.directory.wal
+        self.wal = WalThread(wal, on_loop, self._on_persisted, self.fatal, output.defer)
         self._stored_log = WalReaderThread(
-            self.directory.log_reader(), self._loop.call_soon_threadsafe, self._act, self.fatal
+            self.directory.log_reader(), on_loop, self._act, self.fatal
         )
         self._checkpoints = CheckpointThread(self.directory.checkpoints, self._act, self.fatal)
         core = Core(_core_config(settings), identity.member_id, identity.nonce, restored)
@@ -146,7 +146,7 @@ class RunningMember:
             clock,
             self.fatal,
             time.thread_time,
-            flush_peers,
+            output,
             check_memory=GrowthCollector().check,
         )
 

@@ -17,11 +17,12 @@ import threading
 import time
 from collections.abc import Callable, Sequence
 from functools import partial
+from operator import call
 from queue import Empty, SimpleQueue
 
 from faunadb.disk.wal.writer import CONFIRM_AFTER_S, FRAME_BYTES_MAX, Wal
 from faunadb.histogram import Histogram
-from faunadb.ports import LogRestart
+from faunadb.ports import Defer, LogRestart
 from faunadb.raft.entries import Index
 from faunadb.raft.events import Token, Write
 
@@ -33,7 +34,8 @@ class WalThread:
     """Persists writes in order and reports their completion in order.
 
     `persisted` is called on the event loop, through `call_soon_threadsafe`, with the tokens of each
-    batch. `on_fatal` is called on the thread that failed and must end the process.
+    batch. `on_fatal` is called on the thread that failed and must end the process. `defer`
+    schedules the hand-over of submitted writes to the thread.
     """
 
     def __init__(
@@ -42,8 +44,10 @@ class WalThread:
         call_soon_threadsafe: Callable[[Callable[[], None]], object],
         persisted: Callable[[Sequence[Token]], None],
         on_fatal: Callable[[BaseException], None],
+        defer: Defer = call,
     ) -> None:
-        self._wal = wal
+        self._wal, self._defer = wal, defer
+        self._submitted: list[Write | LogRestart] = []  # and not handed over yet
         self._call_soon_threadsafe = call_soon_threadsafe
         self._persisted, self._on_fatal = persisted, on_fatal
         # None stops the thread. SimpleQueue is implemented in C and avoids the three locks that
@@ -66,7 +70,14 @@ class WalThread:
         assert not self._stopping, "the log is closed"
         if self._queue.qsize() >= QUEUE_WRITES_MAX:
             raise OSError(f"the disk has not completed any of {QUEUE_WRITES_MAX} writes to the log")
-        self._queue.put(write)
+        self._submitted.append(write)
+        if len(self._submitted) == 1:
+            self._defer(self._hand_over)
+
+    def _hand_over(self) -> None:
+        writes, self._submitted = self._submitted, []
+        for write in writes:
+            self._queue.put(write)
 
     def compact(self, through: Index) -> None:
         self._compact_through = max(self._compact_through, through)
@@ -79,6 +90,7 @@ class WalThread:
     def close(self) -> None:
         """Write the queued writes and stop both threads. The `Wal` stays open for `position`."""
         self._stopping = True
+        self._hand_over()
         self._queue.put(None)
         self._writer.join(STOP_TIMEOUT_S)
         self._maintenance_due.set()
@@ -92,10 +104,10 @@ class WalThread:
                 self._wal.sync()
                 self.syncs.add(self.oldest_sync_age_s())
                 self._sync_started_s = 0.0
-                tokens = tuple(write.token for write in batch)
-                self._call_soon_threadsafe(partial(self._persisted, tokens))
                 if self._wal.needs_preallocation():
                     self._maintenance_due.set()
+                tokens = [write.token for write in batch]
+                self._call_soon_threadsafe(partial(self._persisted, tokens))
         except BaseException as error:  # noqa: BLE001 - every failure must reach on_fatal
             self._on_fatal(error)
 

@@ -92,8 +92,9 @@ class MemoryBudget:
 
     def count_unstored(self, size_bytes: int) -> None:
         """Record the current memory of the applied entries that have not reached the store."""
-        self.backlog.take((), size_bytes - self._unstored_bytes)
-        self._unstored_bytes = size_bytes
+        if size_bytes != self._unstored_bytes:
+            self.backlog.take((), size_bytes - self._unstored_bytes)
+            self._unstored_bytes = size_bytes
 
     def refuse(self, refusal: Refusal) -> TooManyPending:
         """Count a request, result or write that does not fit, and return its error."""

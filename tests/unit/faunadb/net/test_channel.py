@@ -10,6 +10,7 @@ import pytest
 from faunadb.net.channel import COALESCE_DELAY_S, CONTROL_BYTES_MAX, QUEUE_BYTES_MAX, Channel
 from faunadb.net.frames import FRAME_BYTES_MAX, Frame, FrameType, encode_count, encode_frame
 from faunadb.net.send_window import QUEUE_DELAY_S, WINDOW_BYTES_MIN
+from faunadb.node.driver import BatchOutput
 
 MB = 1_000_000
 STEP_S = 0.005
@@ -92,14 +93,50 @@ def test_non_urgent_frame_is_sent_with_the_next_urgent_one() -> None:
     run(scenario())
 
 
-def test_end_of_batch_writes_urgent_frames_at_once() -> None:
+@pytest.mark.parametrize("is_paused", [False, True])
+def test_only_non_urgent_frames_are_dropped(is_paused: bool) -> None:
     async def scenario() -> None:
         channel, transport = open_channel()
+        channel.send(FrameType.MESSAGE, b"superseded", urgent=False)
+        channel.drop_non_urgent()
         channel.send(FrameType.MESSAGE, b"note", urgent=False)
-        channel.flush_urgent()
-        assert [] == transport.writes
+        if is_paused:
+            channel.pause_writing()
         channel.send(FrameType.MESSAGE, b"entries")
-        channel.flush_urgent()
+        channel.drop_non_urgent()
+        channel.resume_writing()
+
+        assert [DEFERRED + URGENT] == transport.writes
+
+    run(scenario())
+
+
+def test_dropped_frames_do_not_use_up_the_send_window() -> None:
+    async def scenario() -> None:
+        channel, transport = open_channel()
+        for _ in range(100):
+            channel.send(FrameType.MESSAGE, bytes(CONTROL_BYTES_MAX), urgent=False)
+            channel.drop_non_urgent()
+        channel.send_bulk(FrameType.MESSAGE, b"entries")
+        await run_loop_iterations()
+
+        assert [URGENT] == transport.writes
+
+    run(scenario())
+
+
+def test_end_of_batch_writes_urgent_frames_at_once() -> None:
+    async def scenario() -> None:
+        output, transport = BatchOutput(), RecordingTransport()
+        channel = Channel(RecordingOwner(), output.defer)
+        channel.connection_made(transport)
+        output.is_open = True
+        channel.send(FrameType.MESSAGE, b"note", urgent=False)
+        output.close()
+        output.is_open = True
+        channel.send(FrameType.MESSAGE, b"entries")
+        assert [] == transport.writes
+        output.close()
         assert [DEFERRED + URGENT] == transport.writes
         channel.send(FrameType.MESSAGE, b"note", urgent=False)
         await run_loop_iterations()

@@ -6,7 +6,7 @@ from unittest.mock import Mock, PropertyMock, patch
 import pytest
 
 from faunadb.errors import TooManyPending
-from faunadb.node.driver import MemberDriver
+from faunadb.node.driver import BatchOutput, MemberDriver
 from faunadb.node.member import TICK_S
 from faunadb.node.requests import Fql, Outcome, Query
 from faunadb.server.process.system import SystemClock
@@ -72,6 +72,25 @@ def test_failure_to_schedule_the_next_batch_is_fatal(step: str) -> None:
     asyncio.run(run())
 
     fatal.assert_called_once_with(error)
+
+
+@pytest.mark.parametrize("is_stopped", [False, True])
+def test_output_is_written_when_its_batch_ends_and_also_without_a_batch(is_stopped: bool) -> None:
+    host, output, write = Cluster(3).hosts[2], BatchOutput(), Mock()
+
+    async def run() -> None:
+        node = MemberDriver(host.member, host.clock, reraise, output=output)
+        node.act(output.defer, write)
+        assert 0 == write.call_count
+        if is_stopped:
+            node.stop()
+        await asyncio.sleep(0)
+        assert 1 == write.call_count
+        output.defer(write)
+        await asyncio.sleep(0)
+        assert 2 == write.call_count
+
+    asyncio.run(run())
 
 
 def test_failure_of_an_event_is_fatal_inside_a_reply() -> None:

@@ -78,6 +78,26 @@ def test_write_is_stored_without_waiting_for_a_heartbeat(three: Cluster) -> None
     assert leader.member.core.commit == leader.member.state.stored
 
 
+@pytest.mark.parametrize("text", ["Item.create({})", "Item.byId(1)"])
+def test_single_request_leaves_no_timer_behind(three: Cluster, text: str) -> None:
+    leader = three.leaders()[0]
+    leader.data('Collection.create({ name: "Item" })')
+    SleepingCluster(three).run(200)
+    while leader.member.ticks_until_due < HEARTBEAT_TICKS:
+        for host in three.hosts:
+            host.member.tick()
+        three.pump()
+    outcomes: list[object] = []
+
+    leader.member.submit(query(text), outcomes.append)
+    leader.member.flush_batch()
+    assert leader.member.ticks_until_due > 1
+    three.pump()
+
+    assert outcomes
+    assert 1 not in [host.member.ticks_until_due for host in three.hosts]
+
+
 def test_member_does_not_sleep_while_a_query_waits_to_be_sent(three: Cluster) -> None:
     """Its retry would otherwise be late, which prolongs the pause of a leadership transfer."""
     SleepingCluster(three).run(200)
