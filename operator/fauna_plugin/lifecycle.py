@@ -8,13 +8,14 @@ from collections.abc import Callable
 from fauna_operator.model.objects import Object
 from fauna_plugin import output
 from fauna_plugin.kubectl import CLUSTER, Kubectl, Refused
+from fauna_plugin.specs import cluster_spec
 from fauna_plugin.waiting import wait_with_progress
 from faunadb.cli.output import show_result
 
 
 def require_awake(cluster: Object) -> None:
     """Raise `Refused` if the cluster's spec says that it is hibernated."""
-    if cluster["spec"].get("hibernated"):
+    if cluster_spec(cluster).hibernated:
         name = cluster["metadata"]["name"]
         raise Refused(f"{name} is hibernated; first run kubectl fauna cluster resume {name}")
 
@@ -22,7 +23,7 @@ def require_awake(cluster: Object) -> None:
 def get_unpaused(kubectl: Kubectl, name: str) -> Object:
     """Return the cluster. Raises `Refused` if the operator would ignore a change to it."""
     cluster = kubectl.get(CLUSTER, name)
-    if cluster["spec"].get("paused"):
+    if cluster_spec(cluster).paused:
         raise Refused(f"the operator makes no changes to {name}; first set spec.paused to false")
     return cluster
 

@@ -12,9 +12,11 @@ from typing import Any
 
 import httpx
 
+from fauna_operator.model.api.admin import TransferRequest
 from fauna_operator.model.names import member_secret
 from fauna_operator.model.objects import Object, secret_data
 from fauna_plugin.kubectl import Kubectl, NotFound, Refused
+from fauna_plugin.specs import cluster_spec
 
 CLIENT_PORT, ADMIN_PORT = 8443, 8444
 TIMEOUT_S = 60.0
@@ -28,8 +30,8 @@ def client_port_context(kubectl: Kubectl, cluster: Object) -> ssl.SSLContext | N
 
 def _server_certificate(kubectl: Kubectl, cluster: Object) -> str:
     """Return the PEM certificate to trust on the client port, or "" if TLS is disabled."""
-    name, tls = cluster["metadata"]["name"], cluster["spec"].get("tls", {})
-    match tls.get("mode", "SelfSigned"):
+    name, tls = cluster["metadata"]["name"], cluster_spec(cluster).tls
+    match tls.mode:
         case "SelfSigned":
             try:
                 return str(kubectl.get("configmap", f"{name}-ca")["data"]["ca.crt"])
@@ -39,14 +41,15 @@ def _server_certificate(kubectl: Kubectl, cluster: Object) -> str:
                     f"wait for it, run kubectl fauna status {name} --wait"
                 ) from None
         case "Secret":
-            stored = kubectl.get("secret", tls["secretName"])
+            stored = kubectl.get("secret", tls.secret_name)
             return b64decode(stored["data"]["tls.crt"]).decode()
     return ""
 
 
 def transfer_leadership(kubectl: Kubectl, cluster: Object, leader: str, to: int) -> str:
     """Transfer leadership from the pod `leader` to member ID `to`. Return the new leader's name."""
-    body = _post_admin(kubectl, cluster, leader, "/cluster/transfer", {"to": to}, member_id=to)
+    request = TransferRequest(to=to)
+    body = _post_admin(kubectl, cluster, leader, "/cluster/transfer", request, member_id=to)
     return str(body["leader"]["name"]).partition(".")[0]
 
 

@@ -5,6 +5,7 @@ from datetime import datetime
 from typing import Literal
 
 from fauna_operator.model.api.backup import BackupStatus
+from fauna_operator.model.api.cluster.data import Standby
 from fauna_operator.model.api.cluster.status import (
     CaRotationStatus,
     MemberStatus,
@@ -23,6 +24,7 @@ from fauna_operator.model.enums import (
     RestorePhase,
 )
 from fauna_operator.model.objects import Object
+from fauna_plugin.specs import backup_spec, cluster_spec
 
 NOT_PROBLEMS = (ConditionType.RECONCILING, ConditionType.STALLED)  # they repeat Ready
 # The reasons of Degraded that are worth printing even while it is false.
@@ -34,8 +36,8 @@ RANGES_MAX = 20  # the operator lists the oldest range and the newest ones
 
 def cluster_lines(cluster: Object, backups: Sequence[Object], now: float) -> Iterator[str]:
     """Yield the lines of `kubectl fauna status` for one cluster. `now` is Unix time."""
-    metadata, spec, status = cluster["metadata"], cluster["spec"], cluster_status(cluster)
-    ready, desired = status.get("readyReplicas", 0), spec.get("replicas", 3)
+    metadata, spec, status = cluster["metadata"], cluster_spec(cluster), cluster_status(cluster)
+    ready, desired = status.get("readyReplicas", 0), spec.replicas
     phase = status.get("phase", "not yet reconciled by the operator")
     yield f"{metadata['namespace']}/{metadata['name']}: {phase}, {ready} of {desired} members ready"
     if is_hibernated(cluster):
@@ -82,7 +84,7 @@ def cluster_lines(cluster: Object, backups: Sequence[Object], now: float) -> Ite
         for each in status.get("quarantinedVolumes", ())
     ]
     yield from _block("Quarantined volumes", quarantined)
-    if "storeRef" in spec.get("backup", {}):
+    if spec.backup.store_ref:
         yield from _block("Recoverable times", list(_recoverable_times(cluster, now)))
     yield from _block("Backups", _backups(metadata["name"], backups))
 
@@ -153,7 +155,7 @@ def progress(resource: Object) -> str:
     if resource["kind"] == "FaunaCluster":
         status = cluster_status(resource)
         ready = _condition(resource, ConditionType.READY)
-        members = f"{status.get('readyReplicas', 0)} of {resource['spec'].get('replicas', 3)} ready"
+        members = f"{status.get('readyReplicas', 0)} of {cluster_spec(resource).replicas} ready"
         cause = ready.get("reason"), ready.get("message")
         why = "" if ready.get("status") == "True" else ": ".join(filter(None, cause))
         return "; ".join(part for part in (status.get("phase", "Pending"), members, why) if part)
@@ -212,16 +214,16 @@ def _phase(resource: Object) -> BackupPhase | RestorePhase | None:
 
 def _role_lines(cluster: Object) -> Iterator[str]:
     """Yield what a standby follows, or when a primary was promoted."""
-    role, settings = stored_role(cluster_status(cluster)), cluster["spec"].get("standby", {})
+    role, spec = stored_role(cluster_status(cluster)), cluster_spec(cluster)
     standby, promotion = role.standby, role.promotion
     if standby is None:
         if promotion:
             last = promotion.last_transaction_time
             yield f"primary since {promotion.time}; the last transaction before was at {last}"
     elif standby.archive:
-        source = settings.get("source", {})
-        name = source.get("clusterName") or source.get("clusterID") or standby.archive
-        delay = f", including a delay of {settings['delay']}" if "delay" in settings else ""
+        settings = spec.standby or Standby()
+        name = (settings.source and settings.source.name) or standby.archive
+        delay = f", including a delay of {settings.delay}" if settings.delay else ""
         yield f"read-only standby of {name}, about {standby.lag} behind{delay}"
     else:
         token = standby.demotion_token or "not published"
@@ -315,7 +317,7 @@ def _with_age(time: str, now: float) -> str:
 
 
 def _backups(name: str, backups: Sequence[Object]) -> list[str]:
-    cluster_backups = [each for each in backups if each["spec"]["clusterRef"]["name"] == name]
+    cluster_backups = [each for each in backups if backup_spec(each).cluster_ref.name == name]
     if not cluster_backups:
         return []
     rows = [("BACKUP", "PHASE", "SIZE", "VERIFIED", "COMPLETED")]

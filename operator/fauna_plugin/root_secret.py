@@ -16,6 +16,7 @@ from fauna_operator.model.root_secrets import ENTRY, RootSecretSet, defect, pars
 from fauna_plugin.arguments import cluster_argument, no_wait_option
 from fauna_plugin.kubectl import CLUSTER, Kubectl, NotFound, Refused
 from fauna_plugin.lifecycle import get_unpaused
+from fauna_plugin.specs import SpecPatch, cluster_spec
 from fauna_plugin.waiting import wait_with_progress
 from faunadb.cli.output import output_option, show_result
 
@@ -78,7 +79,7 @@ def rotate_root_secret(
     source, key = _source(cluster)
     kubectl.get("secret", source)  # fail before anything is changed
     if overlap:
-        _patch(kubectl, CLUSTER, name, {"spec": {"auth": {"rootSecretOverlap": overlap}}})
+        _patch(kubectl, CLUSTER, name, {"spec": SpecPatch(auth={"rootSecretOverlap": overlap})})
     written = _patch(kubectl, "secret", source, {"data": {key: b64encode(value.encode()).decode()}})
     annotations = {CHANGED: written["metadata"]["resourceVersion"]}
     _patch(kubectl, CLUSTER, name, {"metadata": {"annotations": annotations}})
@@ -113,9 +114,8 @@ def _progress(cluster: Object) -> str:
 
 def _source(cluster: Object) -> tuple[str, str]:
     """Return the name and the key of the Secret that the spec selects."""
-    reference = cluster["spec"].get("auth", {}).get("rootSecret", {})
-    name = reference.get("name") or f"{cluster['metadata']['name']}-root"
-    return name, reference.get("key", "secret")
+    reference = cluster_spec(cluster).auth.root_secret
+    return reference.name or f"{cluster['metadata']['name']}-root", reference.key
 
 
 def _stored(kubectl: Kubectl, cluster: Object) -> RootSecretSet | None:

@@ -26,6 +26,7 @@ from fauna_operator.model.references import STORE_KIND, Referents, referenced_na
 from fauna_plugin.arguments import names_of
 from fauna_plugin.kubectl import BACKUP, CLUSTER, STORE, Kubectl, Refused
 from fauna_plugin.manifests import copied_spec, object_store
+from fauna_plugin.specs import backup_spec
 
 # For each URL scheme: the field of a store, the fields for the URL's host and path, and the
 # fields for its query parameters.
@@ -250,7 +251,7 @@ def _recorded_stores(kubectl: Kubectl, name: str) -> list[tuple[Manifest, Manife
     records = [
         stored_status(each, BackupStatus)
         for each in kubectl.find(BACKUP)
-        if name in ("", each["spec"]["clusterRef"]["name"])
+        if name in ("", backup_spec(each).cluster_ref.name)
     ]
     return [
         (

@@ -12,6 +12,9 @@ from typing import Literal
 
 import msgspec
 
+from fauna_operator.model.api.admin import (
+    RoleRequest,
+)
 from fauna_operator.model.api.cluster.role import ClusterRole
 from fauna_operator.model.api.cluster.status import Upgrade
 from fauna_operator.model.api.consent import Consent
@@ -258,7 +261,7 @@ class CallLeader(msgspec.Struct, frozen=True, tag=True):
     leader: int
     id: str  # the same for all repetitions of the call, even to another leader
     path: str
-    body: Manifest
+    body: RoleRequest
 
     def __str__(self) -> str:
         return self.id

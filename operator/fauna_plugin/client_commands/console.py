@@ -13,6 +13,7 @@ from fauna_plugin.connection import forward_client_port
 from fauna_plugin.kubectl import CLUSTER, Kubectl, Refused
 from fauna_plugin.member_client import TIMEOUT_S
 from fauna_plugin.root_secret import root_secret_command
+from fauna_plugin.specs import cluster_spec
 
 
 @click.command()
@@ -32,7 +33,7 @@ def console(kubectl: Kubectl, name: str, port: int, *, no_browser: bool) -> None
     The command reads no root secret: you sign in to the console with a secret of your choice.
     """
     cluster = kubectl.get(CLUSTER, name)
-    if not cluster["spec"].get("server", {}).get("console", {}).get("enabled", True):
+    if not cluster_spec(cluster).server.console.enabled:
         raise Refused(
             f"the console of {name} is turned off; set spec.server.console.enabled to true"
         )

@@ -15,6 +15,7 @@ from fauna_plugin.commands.restore import restore
 from fauna_plugin.commands.stored_backups import delete_backup, list_backups, prune_backups
 from fauna_plugin.kubectl import BACKUP, CLUSTER, Kubectl, Refused
 from fauna_plugin.lifecycle import require_awake
+from fauna_plugin.specs import backup_spec
 from fauna_plugin.waiting import follow_to_end
 from faunadb.cli.groups import Group, examples
 from faunadb.cli.output import output_option, show_result
@@ -105,7 +106,7 @@ def _backup_progress(kubectl: Kubectl, backup: Object) -> str:
     parts = [output.progress(backup)]
     if stored_status(backup, BackupStatus).reported_phase == BackupPhase.RUNNING:
         with suppress(Refused):  # The backup continues even if its cluster cannot be read.
-            cluster = kubectl.get(CLUSTER, backup["spec"]["clusterRef"]["name"])
+            cluster = kubectl.get(CLUSTER, backup_spec(backup).cluster_ref.name)
             parts += output.copy_lines(cluster, "backup")
     return ", ".join(parts)
 

@@ -12,6 +12,7 @@ from fauna_plugin.kubectl import CLUSTER, Kubectl, Refused
 from fauna_plugin.lifecycle import follow, get_awake, get_unpaused
 from fauna_plugin.member_client import confirm_clocks
 from fauna_plugin.root_secret import rotate_root_secret
+from fauna_plugin.specs import change_spec, cluster_spec
 from fauna_plugin.waiting import wait_with_progress
 from faunadb.cli.groups import Group, examples
 from faunadb.cli.output import output_option, show_result
@@ -46,9 +47,9 @@ def restart(kubectl: Kubectl, name: str, *, no_wait: bool) -> None:
 
     def is_requested(cluster: Object) -> bool:
         recorded = cluster_status(cluster).get("restartRequestedAt", "")
-        return bool(cluster["spec"].get("restartRequestedAt", recorded) >= request)
+        return (cluster_spec(cluster).restart_requested_at or recorded) >= request
 
-    kubectl.set_spec(CLUSTER, name, {"restartRequestedAt": request})
+    change_spec(kubectl, name, {"restartRequestedAt": request})
     follow(kubectl, name, is_requested, no_wait=no_wait)
 
 
@@ -60,7 +61,7 @@ def restart(kubectl: Kubectl, name: str, *, no_wait: bool) -> None:
 def hibernate(kubectl: Kubectl, name: str, *, no_wait: bool) -> None:
     """Stop all members of cluster NAME and keep their volumes. Sets spec.hibernated."""
     get_unpaused(kubectl, name)
-    kubectl.set_spec(CLUSTER, name, {"hibernated": True})
+    change_spec(kubectl, name, {"hibernated": True})
     follow(kubectl, name, _hibernates, output.is_hibernated, no_wait=no_wait)
 
 
@@ -72,12 +73,12 @@ def hibernate(kubectl: Kubectl, name: str, *, no_wait: bool) -> None:
 def resume(kubectl: Kubectl, name: str, *, no_wait: bool) -> None:
     """Start the members of the hibernated cluster NAME on their volumes."""
     get_unpaused(kubectl, name)
-    kubectl.set_spec(CLUSTER, name, {"hibernated": False})
+    change_spec(kubectl, name, {"hibernated": False})
     follow(kubectl, name, lambda cluster: not _hibernates(cluster), no_wait=no_wait)
 
 
 def _hibernates(cluster: Object) -> bool:
-    return bool(cluster["spec"].get("hibernated"))
+    return cluster_spec(cluster).hibernated
 
 
 @commands.command()
@@ -92,7 +93,7 @@ def maintenance(kubectl: Kubectl, name: str, state: str) -> None:
     drain can make the cluster unavailable.
     """
     get_unpaused(kubectl, name)
-    kubectl.set_spec(CLUSTER, name, {"podDisruptionBudget": {"enabled": state == "off"}})
+    change_spec(kubectl, name, {"podDisruptionBudget": {"enabled": state == "off"}})
     effect = "can make it unavailable" if state == "on" else "cannot take away its quorum"
     text = f"{name}: maintenance is {state}, so a node drain {effect}"
     show_result(kubectl.get(CLUSTER, name), text)
@@ -116,15 +117,16 @@ def rotate_ca(kubectl: Kubectl, name: str, *, immediate: bool, no_wait: bool) ->
     """
     get_awake(kubectl, name)
     request = _now()
-    rotation = {"requestedAt": request, "immediate": immediate}
-    kubectl.set_spec(CLUSTER, name, {"tls": {"caRotation": rotation}})
+    change_spec(
+        kubectl, name, {"tls": {"caRotation": {"requestedAt": request, "immediate": immediate}}}
+    )
     click.echo(f"{name}: requested a CA rotation")
     if no_wait:
         show_result(kubectl.get(CLUSTER, name))
         return
 
     def is_done(cluster: Object) -> bool:
-        if cluster["spec"].get("paused") or cluster["spec"].get("hibernated"):
+        if cluster_spec(cluster).paused or cluster_spec(cluster).hibernated:
             raise Refused(f"{name} is paused or hibernated; the rotation continues when it resumes")
         return rotation_progress(cluster, request)[1]
 
@@ -143,7 +145,7 @@ def rotation_progress(cluster: Object, request: str) -> tuple[str, bool]:
     """Return a description of the requested CA rotation, and whether to stop waiting."""
     tls = cluster_status(cluster).get("tls", {})
     rotation = tls.get("rotation")
-    if cluster["spec"].get("tls", {}).get("caRotation", {}).get("requestedAt") != request:
+    if cluster_spec(cluster).tls.ca_rotation.requested_at != request:
         raise Refused("spec.tls.caRotation.requestedAt was changed again; see status.tls")
     if tls.get("observedRequest") != request:
         return f"waiting for the operator ({output.progress(cluster)})", False

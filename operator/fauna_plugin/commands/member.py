@@ -10,6 +10,7 @@ from fauna_plugin.arguments import cluster_argument, member_names, no_wait_optio
 from fauna_plugin.kubectl import CLUSTER, Kubectl, Refused
 from fauna_plugin.lifecycle import follow, get_awake, member_id
 from fauna_plugin.member_client import transfer_leadership
+from fauna_plugin.specs import cluster_spec
 from faunadb.cli.groups import Group
 from faunadb.cli.output import output_option, show_result
 
@@ -32,19 +33,18 @@ def replace(kubectl: Kubectl, name: str, member: str, *, no_wait: bool) -> None:
     member joins first, so it needs a node. The old volume is quarantined.
     """
     cluster, number = get_awake(kubectl, name), member_id(name, member)
-    listed = cluster["spec"].get("replaceMembers")
-    if number not in (listed or ()):
+    if number not in cluster_spec(cluster).replace_members:
         members = _member_names(cluster)
         if f"{name}-{number}" not in members:
             known = ", ".join(members) or "none"
             raise Refused(f"{member} is not a member of {name} (members: {known})")
-        path, value = ("/-", number) if listed is not None else ("", [number])
+        path, value = ("/-", number) if "replaceMembers" in cluster["spec"] else ("", [number])
         patch = [{"op": "add", "path": f"/spec/replaceMembers{path}", "value": value}]
         kubectl.text("patch", CLUSTER, name, "--type=json", "-p", json.dumps(patch))
 
     def is_requested(cluster: Object) -> bool:
         is_gone = f"{name}-{number}" not in _member_names(cluster)
-        return is_gone or number in cluster["spec"].get("replaceMembers", ())
+        return is_gone or number in cluster_spec(cluster).replace_members
 
     follow(kubectl, name, is_requested, no_wait=no_wait)
 

@@ -16,6 +16,7 @@ from fauna_operator.model import names
 from fauna_operator.model.objects import Object
 from fauna_plugin.commands.volume import delete_pvcs
 from fauna_plugin.kubectl import BACKUP, CLUSTER, ROLE_CHANGE, Kubectl, NotFound, Refused
+from fauna_plugin.specs import change_spec
 from faunadb.cli.groups import Group
 from faunadb.cli.output import output_option, show_result
 
@@ -49,7 +50,7 @@ def finish_namespace_deletion(kubectl: Kubectl) -> None:
                 click.echo(f"retained PersistentVolume {volume} of PVC {_name(pvc)}")
     for cluster in kubectl.find(CLUSTER):
         with suppress(NotFound):
-            kubectl.set_spec(CLUSTER, _name(cluster), {"deletionProtection": False})
+            change_spec(kubectl, _name(cluster), {"deletionProtection": False})
             kubectl.text("delete", CLUSTER, _name(cluster), "--wait=false")
     if pvcs:
         delete_pvcs(kubectl, [_name(pvc) for pvc in pvcs])

@@ -14,6 +14,7 @@ from fauna_operator.model.objects import Manifest, Object
 from fauna_plugin import manifests, output
 from fauna_plugin.arguments import names_of
 from fauna_plugin.kubectl import BACKUP, CLUSTER, RESTORE, Kubectl, Refused
+from fauna_plugin.specs import backup_spec
 from fauna_plugin.stores import StoreOptions, store_options, store_reference
 from fauna_plugin.waiting import follow_to_end, wait_with_progress
 from fauna_plugin.withdrawal import on_interrupt, withdraw
@@ -169,7 +170,7 @@ def _new_cluster_spec(
     if options["spec_from"]:
         kubectl.get(CLUSTER, name)  # fail at once if the name is mistyped
     elif source.backup:
-        name = kubectl.get(BACKUP, source.backup)["spec"]["clusterRef"]["name"]
+        name = backup_spec(kubectl.get(BACKUP, source.backup)).cluster_ref.name
     spec = given.spec(kubectl, name)
     if options["size"]:
         spec["storage"] = {**spec.get("storage", {}), "size": options["size"]}

@@ -24,6 +24,7 @@ from fauna_operator.render.listing import deletion_pod, listing_pod, pruning_pod
 from fauna_plugin.arguments import names_of
 from fauna_plugin.kubectl import BACKUP, CLUSTER, RESTORE, Kubectl, NotFound, Refused
 from fauna_plugin.report import operator_pods
+from fauna_plugin.specs import backup_spec, cluster_spec
 from fauna_plugin.stores import StoreOptions, parse_image, store_options
 from faunadb.cli.options import Duration, min_idle_option
 from faunadb.cli.output import format_option, output_option, show_result
@@ -133,7 +134,7 @@ def _locate_backup(kubectl: Kubectl, backup: str, given: StoreOptions) -> tuple[
     record = stored_status(resource, BackupStatus)
     if record.storage is None or record.is_rejected_claim:
         raise Refused(f"FaunaBackup {backup} has no data; remove it with kubectl delete")
-    fields = given.spec(kubectl, resource["spec"]["clusterRef"]["name"])
+    fields = given.spec(kubectl, backup_spec(resource).cluster_ref.name)
     recorded = {"podTemplates": {"backup": record.pod_template}} if record.pod_template else {}
     fields = {**recorded, **fields, "backup": {"storage": record.storage.as_dict}}
     return _usable_spec(kubectl, fields), record.cluster_id, record.backup_id
@@ -146,8 +147,8 @@ def _deletion_obstacle(
     if item["kind"] == "FaunaBackup":
         if not stored_status(item, BackupStatus).completed_at:
             return "is still running; wait for it, or stop it with kubectl delete"
-        return "is kept; set its spec.keep to false first" if item["spec"].get("keep") else ""
-    is_protected = item["spec"].get("deletionProtection")
+        return "is kept; set its spec.keep to false first" if backup_spec(item).keep else ""
+    is_protected = item["kind"] == "FaunaCluster" and cluster_spec(item).deletion_protection
     if is_protected and cluster_status(item).get("clusterID") == cluster_id:
         return "is protected; set its spec.deletionProtection to false first"
     used = backup_in_use(item)

@@ -13,6 +13,7 @@ from fauna_plugin import output
 from fauna_plugin.arguments import cluster_argument, member_names, names_of, no_wait_option
 from fauna_plugin.kubectl import CLUSTER, Kubectl, NotFound, Refused
 from fauna_plugin.lifecycle import follow, get_awake, member_id
+from fauna_plugin.specs import change_spec, cluster_spec
 from faunadb.cli.groups import Group
 from faunadb.cli.output import output_option, show_result
 
@@ -43,10 +44,10 @@ def set_storage_class(kubectl: Kubectl, name: str, storage_class: str, *, no_wai
         raise Refused(message) from None
     except Refused as refused:  # the user may not be allowed to read StorageClasses
         click.echo(f"cannot check that the StorageClass exists: {refused}", err=True)
-    kubectl.set_spec(CLUSTER, name, {"storage": {"storageClassName": storage_class}})
+    change_spec(kubectl, name, {"storage": {"storageClassName": storage_class}})
 
     def is_requested(cluster: Object) -> bool:
-        return bool(cluster["spec"]["storage"].get("storageClassName") == storage_class)
+        return cluster_spec(cluster).storage.storage_class_name == storage_class
 
     follow(kubectl, name, is_requested, no_wait=no_wait)
 
@@ -162,9 +163,9 @@ def rebind_volumes(kubectl: Kubectl, name: str) -> None:
     if cluster is not None and cluster_status(cluster).get("clusterID"):
         raise Refused(f"FaunaCluster {name} has already started, so no volume was bound")
     # The operator would otherwise choose among the first PVCs, before the others exist.
-    pauses = cluster is not None and not cluster["spec"].get("paused")
+    pauses = cluster is not None and not cluster_spec(cluster).paused
     if pauses:
-        kubectl.set_spec(CLUSTER, name, {"paused": True})
+        change_spec(kubectl, name, {"paused": True})
     for claim, volume in volumes.items():
         if claim not in bound:
             unbound = {"claimRef": {"uid": None, "resourceVersion": None}}
@@ -172,7 +173,7 @@ def rebind_volumes(kubectl: Kubectl, name: str) -> None:
             kubectl.create(_pvc_for(volume))
         click.echo(f"PVC {claim} uses PersistentVolume {_name(volume)}")
     if pauses:
-        kubectl.set_spec(CLUSTER, name, {"paused": False})
+        change_spec(kubectl, name, {"paused": False})
     elif cluster is None:
         click.echo(f"Now apply the manifest of FaunaCluster {name}.")
     else:

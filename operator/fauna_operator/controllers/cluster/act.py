@@ -50,6 +50,7 @@ from fauna_operator.model import (
     UpdateRoleChangeStatus,
     names,
 )
+from fauna_operator.model.api import admin
 from fauna_operator.model.api.cluster.status import (
     ClusterStatus,
     cluster_status,
@@ -241,7 +242,7 @@ class Actor:
         """
         attempts = internal(cluster_status(self.writer.resource)).get("initAttempts", 0)
         await self._write_status_fields({"internal": {"initAttempts": attempts + 1}})
-        body = {"cluster_id": action.cluster_id, "incarnation": action.incarnation}
+        body = admin.InitRequest(cluster_id=action.cluster_id, incarnation=action.incarnation)
         await self._post(action.member_id, "/cluster/init", body)
 
     async def _post(self, member_id: int, path: str, body: Mapping[str, Any]) -> None:
@@ -358,13 +359,16 @@ def _admin_request(action: AdminAction) -> tuple[str, Object]:
         case DrainMember():
             request = "/cluster/drain", {}
         case EnableWrites():
-            request = "/cluster/open", {"voters": action.voters}
+            request = "/cluster/open", admin.OpenRequest(voters=action.voters)
         case SettleRole():
-            request = "/cluster/role", {"cluster_role": msgspec.to_builtins(action.role)}
+            request = (
+                "/cluster/role",
+                admin.SettleRequest(cluster_role=msgspec.to_builtins(action.role)),
+            )
         case CallLeader():
             request = action.path, action.body
         case TransferLeadership():
-            request = "/cluster/transfer", {"to": action.to}
+            request = "/cluster/transfer", admin.TransferRequest(to=action.to)
         case ChangeMembership():
             request = "/cluster/membership", _membership_body(action)
         case _:
@@ -372,14 +376,14 @@ def _admin_request(action: AdminAction) -> tuple[str, Object]:
     return request
 
 
-def _membership_body(action: ChangeMembership) -> Object:
-    member: Manifest = {"id": action.member_id}
+def _membership_body(action: ChangeMembership) -> admin.MembershipRequest:
+    member = admin.MemberSpec(id=action.member_id)
     if action.host:
         member["name"] = action.host
     if action.nonce:
         member["nonce"] = action.nonce
     condition = msgspec.to_builtins(action.expected_config)
-    body: Manifest = {"op": action.op, "member": member, "if": condition}
+    body: admin.MembershipRequest = {"op": action.op, "member": member, "if": condition}
     if action.outgoing:
         body["outgoing"] = action.outgoing
     return body

@@ -4,6 +4,7 @@ import logging
 import time
 from collections.abc import Callable
 from functools import partial
+from typing import cast
 
 from fauna_operator.clients.database_api import DatabaseClient
 from fauna_operator.clients.kube import Kubernetes
@@ -32,6 +33,7 @@ from fauna_operator.controllers.database.status import (
 from fauna_operator.errors import Refused, Unreachable
 from fauna_operator.model import Blocked, names
 from fauna_operator.model.actions import Event
+from fauna_operator.model.api.database import DatabaseStatus
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.enums import ConditionType, EventReason, Reason
 from fauna_operator.model.objects import Key
@@ -102,7 +104,7 @@ class DatabaseReconciler(Reconciler):
         self, writer: ResourceWriter, database: Database, observed: Observation, planned: Plan
     ) -> None:
         """Write the status if it has changed, and emit an Event for a new admin key or stall."""
-        before = writer.status
+        before = cast(DatabaseStatus, writer.status)
         after = status(
             database, observed, planned, self._last_error, before=before, now=self._clock()
         )

@@ -1,7 +1,6 @@
 """The status and the Events of a FaunaDatabase, as pure functions of a reconcile's results."""
 
-from collections.abc import Mapping, Sequence
-from typing import Any
+from collections.abc import Sequence
 
 import msgspec
 
@@ -54,7 +53,7 @@ def status(
     planned: Plan,
     error: Blocked | None,
     *,
-    before: Mapping[str, Any],
+    before: DatabaseStatus,
     now: float,
 ) -> DatabaseStatus:
     """Return the complete status. `error` is that of the previous reconcile, if it failed."""

@@ -124,12 +124,16 @@ def stored_status(resource: Object, kind: type[S]) -> S:
 
     It is for code that reads the resources of another controller, and must not fail on one of them.
     """
-    status = _flattened(resource.get("status"))
+    return decode_leniently(_flattened(resource.get("status")), kind, {})
+
+
+def decode_leniently(fields: Object, kind: type[S], fallback: Object) -> S:
+    """Decode the well-formed `fields`. `fallback` has a value for each field without a default."""
     try:
-        return msgspec.convert(status, kind)
+        return msgspec.convert(fields, kind)
     except msgspec.ValidationError:
-        valid = {key: value for key, value in status.items() if _decodes({key: value}, kind)}
-        return msgspec.convert(valid, kind)
+        valid = {k: value for k, value in fields.items() if _decodes({**fallback, k: value}, kind)}
+        return msgspec.convert({**fallback, **valid}, kind)
 
 
 def _flattened(status: Mapping[str, Any] | None) -> Object:

@@ -25,6 +25,11 @@ from fauna_operator.controllers.cluster.plan.role.terms import (
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.controllers.cluster.role import due_backup
 from fauna_operator.model import Blocked, CallLeader, Create, UpdateRoleChangeStatus
+from fauna_operator.model.api.admin import (
+    FencingRequest,
+    PromoteRequest,
+    RoleRequest,
+)
 from fauna_operator.model.api.role_change import (
     Commit,
     RoleChangeResult,
@@ -43,7 +48,6 @@ from fauna_operator.model.enums import (
     RoleChangeReason,
 )
 from fauna_operator.model.names import PRIMARY, STANDBY
-from fauna_operator.model.objects import Manifest
 from fauna_operator.model.observed import MemberResponse
 from fauna_operator.model.restores import TERMINAL_PHASES
 from fauna_operator.model.role_changes import STALL_S_MAX, RoleChange, StatusChanges
@@ -347,7 +351,7 @@ def _call(view: View, request: RoleChange, leader: MemberResponse, commit: Commi
     """Return the call for a request. It only prepares, unless the request is Committing."""
     spec, is_preparing = request.spec, not request.is_committing
     call_id = f"{'prepare' if is_preparing else 'commit'} {spec.confirm}"
-    body: Manifest = {
+    body: RoleRequest = {
         "code": spec.confirm,
         "expected_role_id": commit.role_id,
         "expected_incarnation": commit.incarnation,
@@ -356,15 +360,20 @@ def _call(view: View, request: RoleChange, leader: MemberResponse, commit: Commi
     if spec.operation == RoleOperation.DEMOTE:
         assert not is_preparing, "a demotion needs no preparation by the leader"
         return CallLeader(leader.member_id, call_id, "/cluster/demote", body)
-    body |= {"force": spec.force, "prepare": is_preparing}
     if spec.operation in FENCING_OPERATIONS:
-        body |= {
+        fencing: FencingRequest = {
+            **body,
+            "force": spec.force,
+            "prepare": is_preparing,
             "lease_s": commit.lease_seconds,
             "remove": commit.removes_fencing,
             "override_lease": spec.operation == RoleOperation.OVERRIDE_LEASE,
         }
-        return CallLeader(leader.member_id, call_id, "/cluster/fencing", body)
-    body |= {
+        return CallLeader(leader.member_id, call_id, "/cluster/fencing", fencing)
+    promotion: PromoteRequest = {
+        **body,
+        "force": spec.force,
+        "prepare": is_preparing,
         "token": spec.token,
         "accept_data_loss": spec.operation == RoleOperation.FAILOVER,
         "undo_demotion": spec.operation == RoleOperation.UNDO_DEMOTION,
@@ -372,8 +381,8 @@ def _call(view: View, request: RoleChange, leader: MemberResponse, commit: Commi
     }
     if spec.operation == RoleOperation.UNDO_DEMOTION:
         # An undo checks the source's store for a promotion, unless there is no source.
-        body["force"] = view.desired.spec.standby_source is None
-    return CallLeader(leader.member_id, call_id, "/cluster/promote", body)
+        promotion["force"] = view.desired.spec.standby_source is None
+    return CallLeader(leader.member_id, call_id, "/cluster/promote", promotion)
 
 
 def _report(view: View, request: RoleChange, **changes: Unpack[StatusChanges]) -> Outcome:

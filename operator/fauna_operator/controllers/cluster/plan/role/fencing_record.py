@@ -7,6 +7,9 @@ Invariants:
 
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.model import CallLeader, MemberResponse
+from fauna_operator.model.api.admin import (
+    FencingRequest,
+)
 from fauna_operator.model.api.cluster.status import FencingStatus
 from fauna_operator.model.enums import Reason
 from fauna_operator.model.observed import FencingReport
@@ -129,7 +132,7 @@ def enable_fencing(view: View) -> Outcome:
     if not may_start or not leader.cluster_role or not leader.clock:
         why = "fencing is turned on when every member can use the store in spec.fencing"
         return Outcome.note(Reason.ENABLING_FENCING, why)
-    body = {
+    body: FencingRequest = {
         "expected_role_id": leader.cluster_role.id,
         "expected_incarnation": view.identity.incarnation,
         "not_after": leader.clock.time_us + ENABLE_WINDOW_US,
