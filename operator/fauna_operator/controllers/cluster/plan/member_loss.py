@@ -1,15 +1,10 @@
 """The evidence that a member is permanently lost: in its PVC, its data directory or its node."""
 
-from typing import TYPE_CHECKING
-
+from fauna_operator.controllers.cluster.plan.view import NODE_GONE_S_MAX, View
 from fauna_operator.model import Peer
 from fauna_operator.model.api.units import seconds
 
-if TYPE_CHECKING:
-    from fauna_operator.controllers.cluster.plan.view import View
-
 EXIT_IDENTITY = 78  # EX_CONFIG: the data directory is corrupt or has the wrong identity
-NODE_GONE_S_MAX = 60.0  # allows a restarted kubelet to register its node again
 EMPTY_VOLUME = "its volume is empty"
 # The reasons for exit code 78 that mean that the data directory cannot be trusted, either because
 # it is damaged or because the peers know a different or newer directory under this member ID. Two
@@ -33,12 +28,18 @@ CORRUPTION_REASONS = frozenset(
 )
 
 
-def loss_reason(view: "View", peer: Peer) -> str:
+def loss_reason(view: View, peer: Peer) -> str:
     """Return why a member is permanently lost, or "" if it is not known to be lost."""
     return _pvc_loss(view, peer) or _directory_loss(view, peer) or _node_loss(view, peer)
 
 
-def _pvc_loss(view: "View", peer: Peer) -> str:
+def lost_voters(view: View) -> list[tuple[Peer, str]]:
+    """Return each lost voter with the reason, ordered by member ID."""
+    voters = sorted(view.configuration.voters, key=lambda peer: peer.id)
+    return [(peer, why) for peer in voters if (why := loss_reason(view, peer))]
+
+
+def _pvc_loss(view: View, peer: Peer) -> str:
     pvc = view.observed.pvc(peer.id)
     if pvc is None:
         return "its PVC no longer exists"
@@ -51,7 +52,7 @@ def _pvc_loss(view: "View", peer: Peer) -> str:
     return "its PersistentVolume no longer exists" if pvc.phase == "Lost" else ""
 
 
-def _directory_loss(view: "View", peer: Peer) -> str:
+def _directory_loss(view: View, peer: Peer) -> str:
     """Detect a data directory that has been emptied, replaced or corrupted."""
     response, pod = view.observed.responses.get(peer.id), view.observed.pod(peer.id)
     pvc = view.observed.pvc(peer.id)
@@ -66,7 +67,7 @@ def _directory_loss(view: "View", peer: Peer) -> str:
     return ""
 
 
-def _node_loss(view: "View", peer: Peer) -> str:
+def _node_loss(view: View, peer: Peer) -> str:
     """Detect a missing node or an unreachable member, once the state has lasted long enough."""
     observed = view.observed
     if peer.id in observed.responses:
@@ -80,7 +81,7 @@ def _node_loss(view: "View", peer: Peer) -> str:
     return ""
 
 
-def _replacement_would_not_help(view: "View", member_id: int) -> bool:
+def _replacement_would_not_help(view: View, member_id: int) -> bool:
     """Return whether the member is unreachable for an expected or cluster-wide reason."""
     pod, pvc = view.observed.pod(member_id), view.observed.pvc(member_id)
     if pvc is not None and not pvc.nonce:  # the member has never joined

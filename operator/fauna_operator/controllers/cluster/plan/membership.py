@@ -14,6 +14,7 @@ Invariants:
 
 import msgspec
 
+from fauna_operator.controllers.cluster.plan.member_loss import loss_reason, lost_voters
 from fauna_operator.controllers.cluster.plan.scheduling import unschedulable_reason
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.controllers.cluster.volumes import emptied_members
@@ -86,7 +87,7 @@ def enable_writes(view: View) -> Outcome:
 def remove_lost_learner(view: View) -> Outcome:
     """Remove a learner whose data is lost. A later rule adds a new member if one is needed."""
     for learner in view.configuration.learners:
-        why = view.loss_reason(learner)
+        why = loss_reason(view, learner)
         is_new = view.observed.pvc(learner.id) is None and not _has_replicated(view, learner)
         if not why or is_new:
             continue
@@ -107,7 +108,8 @@ def _has_replicated(view: View, learner: Peer) -> bool:
 def replace_lost_voter(view: View) -> Outcome:
     """Replace one lost voter at a time, subject to the self-healing limits."""
     too_many = len(view.configuration.voters) > view.desired.spec.voters
-    if not view.lost_voters or too_many:  # with surplus voters, `scale_voters` removes the lost one
+    # With surplus voters, `scale_voters` removes the lost one.
+    if not lost_voters(view) or too_many:
         return NOTHING
     replacement = _replacement_learner(view)
     lost, why = _voter_to_replace(view, replacement)
@@ -145,8 +147,8 @@ def _replacement_learner(view: View) -> Peer | None:
 def _voter_to_replace(view: View, replacement: Peer | None) -> tuple[Peer, str]:
     """Return the lost voter that `replacement` was added for (else the first), and the reason."""
     pvc = view.observed.pvc(replacement.id) if replacement is not None else None
-    intended = [entry for entry in view.lost_voters if pvc and entry[0].id == pvc.replaces]
-    return (intended or view.lost_voters)[0]
+    intended = [entry for entry in lost_voters(view) if pvc and entry[0].id == pvc.replaces]
+    return (intended or lost_voters(view))[0]
 
 
 def _replacement_blocker(view: View, lost: Peer) -> str:
@@ -186,7 +188,7 @@ def remove_surplus_learner(view: View) -> Outcome:
     spec, configuration = view.desired.spec, view.configuration
     replacements = set[int]()
     if len(configuration.voters) <= spec.voters and spec.self_healing.enabled:
-        replacement = _replacement_learner(view) if view.lost_voters else None
+        replacement = _replacement_learner(view) if lost_voters(view) else None
         replacements = {replacement.id} if replacement is not None else _standby_learners(view)
     if not replacements and view.successor and len(configuration.voters) <= spec.voters:
         replacements = {view.successor.id}
@@ -317,7 +319,7 @@ def _voter_to_remove(view: View) -> int:
     leader = view.observed.leader
     assert leader is not None, "require_leader runs first"
     voters = view.configuration.voters
-    lost = {peer.id for peer, _ in view.lost_voters}
+    lost = {peer.id for peer, _ in lost_voters(view)}
     zones = [view.zone(peer.id) for peer in voters]
     removable = [
         peer for peer in voters if view.has_quorum_without(peer.id, voters_after=len(voters) - 1)

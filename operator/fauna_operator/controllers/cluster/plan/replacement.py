@@ -12,6 +12,7 @@ no member.
 """
 
 from fauna_operator.controllers.cluster.plan import membership
+from fauna_operator.controllers.cluster.plan.member_loss import lost_voters
 from fauna_operator.controllers.cluster.plan.scheduling import is_new
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.controllers.cluster.volumes import has_wrong_class, in_use
@@ -54,7 +55,7 @@ def free_node(view: View) -> Outcome:
     learners = sorted(configuration.learners, key=lambda peer: peer.id)
     if len(learners) <= spec.read_replicas or not _lacks_only_a_node(view, learners[-1]):
         return NOTHING
-    victim = view.lost_voters[0][0].id if view.lost_voters else _outgoing(view)
+    victim = lost[0][0].id if (lost := lost_voters(view)) else _outgoing(view)
     if not victim:
         return NOTHING
     if not _is_voter(view, victim):
@@ -83,7 +84,7 @@ def replace_members(view: View) -> Outcome:
     if not outgoing or surplus not in (0, 1):
         return NOTHING
     if surplus:  # the successor has been promoted
-        lost = [peer.id for peer, _ in view.lost_voters]
+        lost = [peer.id for peer, _ in lost_voters(view)]
         if not _is_voter(view, outgoing) or (lost and outgoing not in lost):
             return NOTHING  # `scale_voters` selects the voter to remove
         return membership.remove_voter(view, outgoing)

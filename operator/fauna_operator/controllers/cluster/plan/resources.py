@@ -10,6 +10,7 @@ its data is lost and the member must be replaced.
 
 import msgspec
 
+from fauna_operator.controllers.cluster.plan.member_loss import lost_voters
 from fauna_operator.controllers.cluster.plan.root_secret import ensure_source
 from fauna_operator.controllers.cluster.plan.scheduling import is_new, members_awaiting_node
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
@@ -187,7 +188,7 @@ def ensure_pvcs(view: View) -> Outcome:
     if configuration is not None:
         have_data = {peer.id for peer in (*configuration.voters, *configuration.voters_outgoing)}
         have_data |= {p.id for p in configuration.learners if _had_data(view, p.id)}
-    replaces = view.lost_voters[0][0].id if configuration and view.lost_voters else 0
+    replaces = lost[0][0].id if configuration and (lost := lost_voters(view)) else 0
     missing = [
         member_id
         for member_id in view.member_ids

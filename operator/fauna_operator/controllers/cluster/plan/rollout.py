@@ -17,6 +17,7 @@ own. Without the ConfigMap, no rollback is possible and every change counts as t
 
 import msgspec
 
+from fauna_operator.controllers.cluster.plan.member_loss import loss_reason
 from fauna_operator.controllers.cluster.plan.scheduling import (
     evict_unschedulable_new_members,
     is_new,
@@ -118,7 +119,7 @@ def _blames_template(view: View, pod: Pod) -> bool:
         else None
     )
     # the member was removed or has lost its data
-    if configuration is not None and (peer is None or view.loss_reason(peer)):
+    if configuration is not None and (peer is None or loss_reason(view, peer)):
         return False
     if unschedulable_reason(view, pod.member_id):  # a new member that has never run
         return False

@@ -10,6 +10,7 @@ Note: an unschedulable member that has run before is treated differently. The ne
 unsatisfiable, and continuing the rollout would take down another voter.
 """
 
+from fauna_operator.controllers.cluster.plan.member_loss import loss_reason
 from fauna_operator.controllers.cluster.plan.view import View
 from fauna_operator.model import Pod
 from fauna_operator.model.actions import Delete
@@ -47,7 +48,7 @@ def members_awaiting_node(view: View) -> list[int]:
     """Return the members with data that need a node now or shortly, excluding lost voters."""
     configuration = view.observed.configuration
     lost = (
-        {peer.id for peer in configuration.voters if view.loss_reason(peer)}
+        {peer.id for peer in configuration.voters if loss_reason(view, peer)}
         if configuration is not None
         else ()
     )

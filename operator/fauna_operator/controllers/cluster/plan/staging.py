@@ -16,21 +16,15 @@ Invariants:
 - A message contains nothing about another cluster, which may belong to another tenant.
 """
 
-from typing import TYPE_CHECKING
-
 import msgspec
 
 from fauna_operator.controllers.cron import CronSchedule, InvalidSchedule
 from fauna_operator.model.actions import Staging
 from fauna_operator.model.api.cluster.members import MaintenanceWindow
-from fauna_operator.model.api.cluster.spec import Spec
 from fauna_operator.model.api.cluster.status import Upgrade
 from fauna_operator.model.api.units import iso, seconds
 from fauna_operator.model.enums import Reason
 from fauna_operator.model.observed import OtherUpgrades
-
-if TYPE_CHECKING:
-    from fauna_operator.controllers.cluster.plan.view import View
 
 
 class Window(msgspec.Struct, frozen=True):
@@ -135,59 +129,3 @@ def window_state(window: MaintenanceWindow, now: float) -> Window:
 def _invalid_window(why: str) -> Window:
     error = f"spec.maintenanceWindow is invalid: {why}; planned restarts wait until it is corrected"
     return Window(is_open=False, error=error)
-
-
-def situation(view: "View") -> Situation:
-    """Collect the facts for `decide`."""
-    desired, observed, spec = view.desired, view.observed, view.desired.spec
-    history, pods = observed.inventory.templates, observed.inventory.pods
-    previous = Upgrade.from_status(observed.status)
-    new_pods = [pod for pod in pods if pod.template_hash == view.desired_hash]
-    # The timers restart with the operator, so a failure lasts until the pod is Ready.
-    had_failed = previous is not None and previous.state == "Failed"
-    is_stuck = any(
-        (had_failed or view.overdue(pod)) and view.node_is_ready(pod)
-        for pod in new_pods
-        if not pod.ready and not pod.unschedulable
-    )
-    is_upgrade = view.is_upgrade
-    return Situation(
-        view.desired_hash,
-        observed.other_upgrades,
-        window_state(spec.maintenance_window, view.now),
-        previous,
-        is_upgrade=is_upgrade,
-        has_turns=view.policy.upgrades_max > 0,
-        is_urgent=not is_upgrade and _is_urgent(view, history.spec),
-        has_old_pods=len(new_pods) < len(pods),
-        has_new_pods=bool(new_pods),
-        is_healthy=_is_healthy(view),
-        is_stopped=spec.paused or spec.hibernated or desired.deleting,
-        has_failed=view.template_failed or (is_upgrade and is_stuck and previous is not None),
-    )
-
-
-def _is_urgent(view: "View", good: Spec | None) -> bool:
-    """Return whether the owner's change may be a repair, or is an explicit restart."""
-    spec, leader = view.desired.spec, view.observed.leader
-    return (
-        good is None  # the cluster has never been stable
-        or good.restart_requested_at != spec.restart_requested_at
-        or good.tls.mode != spec.tls.mode
-        or good.tls.secret_name != spec.tls.secret_name  # the certificate may be about to expire
-        or (leader is not None and leader.writes not in ("all", None))  # the disks are full
-    )
-
-
-def _is_healthy(view: "View") -> bool:
-    """Return whether every member works, apart from a learner that is waiting for a node."""
-    configuration = view.observed.configuration
-    if configuration is None or view.spec_unusable or view.observed.restore_requests:
-        return False
-    for peer in configuration.members:
-        pod = view.observed.pod(peer.id)
-        if peer in configuration.learners and (pod is None or pod.unschedulable):
-            continue
-        if pod is None or not pod.ready or pod.deleting or not view.healthy(peer.id):
-            return False
-    return True

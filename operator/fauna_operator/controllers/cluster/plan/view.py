@@ -12,8 +12,7 @@ from functools import cached_property
 
 import msgspec
 
-from fauna_operator.controllers.cluster.plan.member_loss import NODE_GONE_S_MAX, loss_reason
-from fauna_operator.controllers.cluster.plan.staging import decide, situation
+from fauna_operator.controllers.cluster.plan.staging import Situation, decide, window_state
 from fauna_operator.controllers.cluster.role import role_status
 from fauna_operator.controllers.cluster.volumes import pending_replacements
 from fauna_operator.model import (
@@ -29,7 +28,7 @@ from fauna_operator.model import (
     Spec,
 )
 from fauna_operator.model.actions import Staging
-from fauna_operator.model.api.cluster.status import RoleStatus, stored_consent
+from fauna_operator.model.api.cluster.status import RoleStatus, Upgrade, stored_consent
 from fauna_operator.model.api.consent import Loss
 from fauna_operator.model.api.units import seconds
 from fauna_operator.model.consent import Subject
@@ -44,6 +43,7 @@ from fauna_operator.policy import OperatorPolicy
 from fauna_operator.render import member_pod, template_hash
 from fauna_operator.render.customize import KINDS, template_error
 
+NODE_GONE_S_MAX = 60.0  # allows a restarted kubelet to register its node again
 LAG_ENTRIES_MAX = 1_000  # a member that lacks more of the leader's log is not healthy
 
 
@@ -199,7 +199,7 @@ class View:
     @cached_property
     def staging(self) -> Staging:
         """Return what the planned restarts wait for."""
-        return decide(situation(self), self.now)
+        return decide(_situation(self), self.now)
 
     @cached_property
     def desired_hash(self) -> str:
@@ -237,16 +237,6 @@ class View:
         """Return whether the pod's PVC is terminating, and would be deleted with the pod."""
         pvc = self.observed.pvc(pod.member_id)
         return pvc is not None and pvc.deleting
-
-    def loss_reason(self, peer: Peer) -> str:
-        """Return why a member is permanently lost, or "" if it is not known to be lost."""
-        return loss_reason(self, peer)
-
-    @cached_property
-    def lost_voters(self) -> tuple[tuple[Peer, str], ...]:
-        """Return each lost voter with the reason, ordered by member ID."""
-        reasons = ((peer, self.loss_reason(peer)) for peer in self.configuration.voters)
-        return tuple(sorted(((peer, why) for peer, why in reasons if why), key=lambda p: p[0].id))
 
     @cached_property
     def replacements(self) -> dict[int, str]:
@@ -313,3 +303,59 @@ def _have_same_pods(desired: Desired, one: Spec, other: Spec) -> bool:
     """Compare two specs of a cluster by the pods that this release renders from them."""
     first, second = (msgspec.structs.replace(desired, spec=spec) for spec in (one, other))
     return template_hash(first) == template_hash(second)
+
+
+def _situation(view: View) -> Situation:
+    """Collect the facts for `decide`."""
+    desired, observed, spec = view.desired, view.observed, view.desired.spec
+    history, pods = observed.inventory.templates, observed.inventory.pods
+    previous = Upgrade.from_status(observed.status)
+    new_pods = [pod for pod in pods if pod.template_hash == view.desired_hash]
+    # The timers restart with the operator, so a failure lasts until the pod is Ready.
+    had_failed = previous is not None and previous.state == "Failed"
+    is_stuck = any(
+        (had_failed or view.overdue(pod)) and view.node_is_ready(pod)
+        for pod in new_pods
+        if not pod.ready and not pod.unschedulable
+    )
+    is_upgrade = view.is_upgrade
+    return Situation(
+        view.desired_hash,
+        observed.other_upgrades,
+        window_state(spec.maintenance_window, view.now),
+        previous,
+        is_upgrade=is_upgrade,
+        has_turns=view.policy.upgrades_max > 0,
+        is_urgent=not is_upgrade and _is_urgent(view, history.spec),
+        has_old_pods=len(new_pods) < len(pods),
+        has_new_pods=bool(new_pods),
+        is_healthy=_is_healthy(view),
+        is_stopped=spec.paused or spec.hibernated or desired.deleting,
+        has_failed=view.template_failed or (is_upgrade and is_stuck and previous is not None),
+    )
+
+
+def _is_urgent(view: View, good: Spec | None) -> bool:
+    """Return whether the owner's change may be a repair, or is an explicit restart."""
+    spec, leader = view.desired.spec, view.observed.leader
+    return (
+        good is None  # the cluster has never been stable
+        or good.restart_requested_at != spec.restart_requested_at
+        or good.tls.mode != spec.tls.mode
+        or good.tls.secret_name != spec.tls.secret_name  # the certificate may be about to expire
+        or (leader is not None and leader.writes not in ("all", None))  # the disks are full
+    )
+
+
+def _is_healthy(view: View) -> bool:
+    """Return whether every member works, apart from a learner that is waiting for a node."""
+    configuration = view.observed.configuration
+    if configuration is None or view.spec_unusable or view.observed.restore_requests:
+        return False
+    for peer in configuration.members:
+        pod = view.observed.pod(peer.id)
+        if peer in configuration.learners and (pod is None or pod.unschedulable):
+            continue
+        if pod is None or not pod.ready or pod.deleting or not view.healthy(peer.id):
+            return False
+    return True
