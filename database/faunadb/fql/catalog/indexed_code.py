@@ -15,7 +15,7 @@ from faunadb.fql.fsl.to_definition import split_path
 from faunadb.fql.runtime.documents import SYSTEM_BY_NAME
 from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.syntax import nodes
-from faunadb.fql.syntax.resolve import children
+from faunadb.fql.syntax.nodes import children
 
 _CALLS_MAX = 64  # Bounds the analysis of lambdas that are applied to themselves.
 _CALL_DEPTH_MAX = 8

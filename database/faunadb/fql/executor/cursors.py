@@ -72,8 +72,8 @@ from faunadb.fql.runtime.state import (
     UserFunction,
 )
 from faunadb.fql.syntax import nodes
+from faunadb.fql.syntax.nodes import children
 from faunadb.fql.syntax.parser import parse_closure
-from faunadb.fql.syntax.resolve import children
 from faunadb.model.codec import decode_value, encode_value
 from faunadb.model.migration_steps import Drop, Move, MoveWildcard, Split, Step
 from faunadb.model.schema import Bound, CollectionDefinition

@@ -1,1 +1,1 @@
-"""The FQL lexer, parser, syntax tree, scope analysis and error rendering."""
+"""The FQL lexer, parser, syntax tree and error rendering."""

@@ -12,6 +12,8 @@ Note: `This` is the argument of the nearest enclosing `ShortLambda` or `Project`
 projection are not wrapped in a `ShortLambda`: `x { a: .b }` holds only the body of `.b`.
 """
 
+from collections.abc import Iterator
+
 import msgspec
 
 Span = tuple[int, int]
@@ -367,3 +369,13 @@ def field_path(expr: Expr) -> tuple[str | int, ...] | None:
             case _:
                 return None
     return tuple(path)
+
+
+def children(node: Node) -> Iterator[Node]:
+    """Yield the direct children of a node."""
+    for name in node.__struct_fields__:
+        part = getattr(node, name)
+        if isinstance(part, Node):
+            yield part
+        elif isinstance(part, tuple):
+            yield from (one for one in part if isinstance(one, Node))

@@ -13,8 +13,8 @@ from faunadb.fql.runtime.authorization import as_object_list
 from faunadb.fql.runtime.documents import SYSTEM_BY_NAME
 from faunadb.fql.syntax import nodes
 from faunadb.fql.syntax.diagnostics import Diagnostic, Hint
+from faunadb.fql.syntax.nodes import children
 from faunadb.fql.syntax.parser import parse_expression
-from faunadb.fql.syntax.resolve import children
 from faunadb.fql.typecheck.compatibility import Use, find_mismatch
 from faunadb.fql.typecheck.expressions import Inference
 from faunadb.fql.typecheck.schema_types import SchemaTypes

@@ -26,9 +26,9 @@ from faunadb.node.tenants.tenant import TenantPath
 MIB = 1024 * 1024
 SMALL_BYTES = 64 * 1024  # the largest query, result or write that may use the reserves
 REQUEST_BYTES = 4096  # the objects of a request in flight, apart from its body
-# A tenant can always hold two thirds of an otherwise free budget (see `shares.py`). The minimums
-# therefore admit a result of 32 MiB and the largest log entry.
-LARGE_BYTES_MIN, LARGE_BYTES_MAX = 50 * MIB, 256 * MIB
+LARGE_BYTES_MAX = 256 * MIB
+# A tenant can always hold two thirds of an otherwise free budget (see `shares.py`). The minimum
+# therefore admits the largest log entry.
 BACKLOG_BYTES_MIN, BACKLOG_BYTES_MAX = 26 * MIB, 32 * MIB
 WRITE_BYTES_MAX = 17 * MIB  # no write counts more, so that each one fits when it is alone
 KEY_BYTES = 260  # the objects of a key that a transaction has read or written, apart from its bytes
