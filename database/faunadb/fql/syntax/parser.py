@@ -55,8 +55,8 @@ from faunadb.fql.syntax.nodes import (
     field_path,
 )
 from faunadb.fql.syntax.parser_base import NAMES, too_deep
-from faunadb.fql.syntax.parser_match import MatchParser
 from faunadb.fql.syntax.parser_operators import LINE_CONTINUATIONS, PRECEDENCE, OperatorRun
+from faunadb.fql.syntax.parser_types import TypeParser
 
 _PREFIX = frozenset(("-", "~", "!", "!~"))
 _CONSTANTS = {"null": None, "true": True, "false": False}
@@ -150,7 +150,7 @@ def parse_path(text: str) -> tuple[str | int, ...]:
     return node
 
 
-class Parser(MatchParser):
+class Parser(TypeParser):
     """The parser for expressions and statements. Use it through the `parse_*` functions."""
 
     __slots__ = ()
@@ -246,7 +246,7 @@ class Parser(MatchParser):
         elif kind == "at":
             node = self._at()
         elif kind == "match":
-            node = self.match_()
+            node = _match(self)
         else:
             node = self._parenthesised() if kind == "(" else self.term()
             if not isinstance(node, Lambda):
@@ -687,3 +687,20 @@ _PRIMARIES: dict[str, Callable[[Parser, int], Expr]] = {
     "template": Parser.template,
     "placeholder": Parser.placeholder,
 }
+
+
+def _match(parser: Parser) -> Expr:
+    """match := "match" term "{" .. "}"; Fauna also rejects it, so the cases are skipped"""
+    start = parser.expect("match")
+    parser.term()
+    parser.expect("{")
+    unclosed = 1
+    while unclosed:
+        kind = parser.kinds[parser.pos]
+        if kind == "end":
+            parser.fail("`}`")
+        unclosed += (kind == "{") - (kind == "}")
+        parser.pos += 1
+    span = (start, parser.ends[parser.pos - 1])
+    parser.report("match expr not supported", span)
+    return Literal(None, span)

@@ -824,7 +824,7 @@
   - text: "let \00\0 = 1"
     error:
     - 1:5-1 Expected identifier
-- fact: A match expression is parsed and then rejected.
+- fact: A match expression is rejected, whatever its cases are.
   cases:
   - text: match a { case 1 => 2 }
     error:
@@ -838,19 +838,13 @@
     - 1:1-11 match expr not supported
   - text: match a { 1 }
     error:
-    - 1:11-1 Expected `}` or case
-  - text: match a { case 1 2 }
+    - 1:1-13 match expr not supported
+  - text: match a { case 1 => "}#{ {} }" }
     error:
-    - 1:18-1 Expected `=>`
-  - text: match a { case 1 => 2 case 2 => 3 }
+    - 1:1-32 match expr not supported
+  - text: match a { case { x } => 1
     error:
-    - 1:23-1 Expected `}`
-  - text: match a { case [...b => 1 }
-    error:
-    - 1:22-1 Expected `]`
-  - text: match a { case { 'z' } => 1 }
-    error:
-    - 1:22-1 Expected `:`
+    - 1:26-1 Expected `}`
 - fact: All recoverable errors are reported in source order.
   cases:
   - text: "{ a: 1, a: .b }\n(x, x) => [.c]"
