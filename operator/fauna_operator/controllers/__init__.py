@@ -1,6 +1,6 @@
 """The controllers: cluster, backup, restore, schedule, archive, database and job.
 
-Every controller has the same four parts. `observe` reads the current state, `plan` decides what to
-do without any I/O, `act` writes to the API, and `reconciler` calls the other three. Controllers do
-not import each other, except that all of them may read their Jobs through `job`.
+In each controller, `observe` reads the current state, `plan` decides what to do without any I/O,
+and `reconciler` calls both and applies the plan. Writes that need more than `ResourceWriter` are in
+`act`. Controllers do not import each other, except that all may read their Jobs through `job`.
 """

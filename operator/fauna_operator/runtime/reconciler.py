@@ -2,7 +2,7 @@
 
 The work queue creates one reconciler for each object and calls `reconcile` in a loop. Every
 reconcile follows the same steps, each in a module of the controller's package: `observe` reads the
-current state, the pure function `plan` decides what to do, and `act` writes to the API.
+current state, the pure function `plan` decides what to do, and `ResourceWriter` applies it.
 """
 
 import time

@@ -22,7 +22,7 @@ from fauna_operator.errors import (
     Unreachable,
 )
 from fauna_operator.model import names
-from fauna_operator.model.actions import Event
+from fauna_operator.model.actions import Apply, Create, Delete, Event, Expire
 from fauna_operator.model.limits import bounded, truncated
 from fauna_operator.model.objects import Manifest, Object
 from fauna_operator.policy import OperatorPolicy
@@ -150,6 +150,18 @@ class ResourceWriter:
             raise Stale(f"{kind} {target.name} has changed")
         other = self.for_resource(found)
         await other.replace_status({**other.status, **fields})
+
+    async def perform(self, action: Apply | Create | Delete | Expire) -> None:
+        """Perform an action that is a single write."""
+        match action:
+            case Apply():
+                await self.apply(action.manifest)
+            case Create():
+                await self.create(action.manifest)
+            case Delete():
+                await self.delete(action.kind, action, force=action.force)
+            case Expire():
+                await self.update_status_of("FaunaBackup", action, {"expired": True})
 
     async def emit(self, event: Event, labels: Mapping[str, str], now: float) -> None:
         """Write an Event about the resource, ignoring any failure. `now` is in Unix seconds."""

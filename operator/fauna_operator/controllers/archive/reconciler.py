@@ -10,12 +10,12 @@ import msgspec
 from fauna_operator.clients.archiver_api import ReadReport
 from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.clients.lookups import read_referents
-from fauna_operator.controllers.archive.act import Actor
+from fauna_operator.controllers.archive.act import issue_certificate
 from fauna_operator.controllers.archive.base_backups import started_event
 from fauna_operator.controllers.archive.expiry import BackupExpiry
 from fauna_operator.controllers.archive.model import Observation
 from fauna_operator.controllers.archive.observe import observe
-from fauna_operator.controllers.archive.plan import Action, plan
+from fauna_operator.controllers.archive.plan import Action, IssueClientCertificate, plan
 from fauna_operator.controllers.archive.status import (
     events_for_transition,
     is_routine,
@@ -138,7 +138,10 @@ class ArchiveReconciler(Reconciler):
         emit = partial(writer.emit, labels=names.labels(desired), now=now)
         log.info("%s/%s: %s", *self._key, action)
         try:
-            await Actor(self._kube, writer, desired, now).perform(action)
+            if isinstance(action, IssueClientCertificate):
+                await issue_certificate(self._kube, writer, desired, action, now)
+            else:
+                await writer.perform(action)
         except Refused as refused:
             replayer = names.replayer(desired.name), names.client_secret(desired.name, REPLAY)
             if isinstance(action, Create):

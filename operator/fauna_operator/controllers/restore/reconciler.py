@@ -4,13 +4,14 @@ Note: from the phase `Accepted` on, the cluster controller writes the restore's 
 then only fails the restore if its cluster is deleted or replaced.
 """
 
+import logging
 import time
 from collections.abc import Callable
 
 from fauna_operator.clients.kube import Kubernetes
-from fauna_operator.controllers.restore.act import Actor
 from fauna_operator.controllers.restore.observe import observe
 from fauna_operator.controllers.restore.plan import Step, plan
+from fauna_operator.errors import Stale
 from fauna_operator.model import RestoreRequest
 from fauna_operator.model.objects import Key
 from fauna_operator.model.restores import (
@@ -19,7 +20,11 @@ from fauna_operator.model.restores import (
     updated_restore_status,
 )
 from fauna_operator.policy import DEFAULT_POLICY, OperatorPolicy
+from fauna_operator.render.customize import SUPERSEDED
 from fauna_operator.runtime.reconciler import Reconciler
+from fauna_operator.runtime.writer import ResourceWriter
+
+log = logging.getLogger(__name__)
 
 WAITING_S = 1.0  # poll interval while the restore is in progress
 FINISHED_S = 600.0
@@ -53,28 +58,45 @@ class RestoreReconciler(Reconciler):
         request = RestoreRequest.from_resource(resource)
         if request.status.phase in TERMINAL_PHASES:
             return FINISHED_S
-        actor = Actor(self._writer_for(resource), request)
-        if await self._report_last_error(actor, now):
+        writer = self._writer_for(resource)
+        if await self._report_last_error(writer, request, now):
             return 0.0
         observed = await observe(self._kube, request, self._policy)
         step = plan(request, observed, now, self._policy)
-        await actor.perform(step)
+        await self._perform(writer, step)
         if step.status is not None and step.status.phase in CLUSTER_OWNED_PHASES:
             self._wake("FaunaCluster", self._namespace, request.cluster)
         acted = step != Step()
         return 0.0 if acted and request.status.phase not in CLUSTER_OWNED_PHASES else WAITING_S
 
-    async def _report_last_error(self, actor: Actor, now: float) -> bool:
+    async def _perform(self, writer: ResourceWriter, step: Step) -> None:
+        """Perform one step. Raises `Stale`, `Refused` or `Unreachable`."""
+        if step.create is not None:
+            kind, name = step.create["kind"], step.create["metadata"]["name"]
+            log.info("%s/%s: create %s %s", *self._key, kind, name)
+            try:
+                await writer.create(step.create)
+            except Stale as error:
+                raise Stale(f"{kind} {name}: {error}") from error
+        if (job := step.delete) is not None:
+            log.info("%s/%s: delete Job %s: %s", *self._key, job.name, SUPERSEDED)
+            await writer.delete("Job", job)
+        if step.status is not None:
+            log.info("%s/%s: %s: %s", *self._key, step.status.phase, step.status.message)
+            await writer.replace_status(step.status.as_dict)
+
+    async def _report_last_error(
+        self, writer: ResourceWriter, request: RestoreRequest, now: float
+    ) -> bool:
         """Put the previous reconcile's error in the status, and return whether that changed it.
 
         This comes first because the rest of this reconcile may fail in the same way.
         """
-        request = actor.request
         error, self._last_error = self._last_error, None
         if error is None or request.status.phase in CLUSTER_OWNED_PHASES:
             return False
         updated = updated_restore_status(request, now, message=error.message, cause=error.reason)
         if updated == request.status:
             return False
-        await actor.writer.replace_status(updated.as_dict)
+        await writer.replace_status(updated.as_dict)
         return True

@@ -3,22 +3,24 @@
 import logging
 import time
 from collections.abc import Callable
+from functools import partial
 
 import msgspec
 
 from fauna_operator.clients.kube import Kubernetes
-from fauna_operator.controllers.schedule.act import Actor
 from fauna_operator.controllers.schedule.observe import observe
 from fauna_operator.controllers.schedule.plan import (
     SCHEDULE_KIND,
     Action,
     Schedule,
+    SkipRuns,
     is_independent,
     plan,
+    status,
 )
 from fauna_operator.model import Blocked
 from fauna_operator.model.api.schedule import ScheduleStatus
-from fauna_operator.model.api.units import epoch
+from fauna_operator.model.api.units import epoch, iso
 from fauna_operator.model.enums import Reason
 from fauna_operator.model.objects import Key, Object
 from fauna_operator.policy import DEFAULT_POLICY, OperatorPolicy
@@ -57,22 +59,32 @@ class ScheduleReconciler(Reconciler):
         planned = plan(schedule, observed, now, self._refusals.current(now))
         blocked = planned if isinstance(planned, Blocked) else None
         actions = () if isinstance(planned, Blocked) else planned
-        actor = Actor(self._writer_for(resource), schedule, observed, now)
-        status = await actor.update_status(self._last_error or blocked)
+        writer = self._writer_for(resource)
+        status_with = partial(status, schedule, observed, now=now)
+        updated = status_with(schedule.record, self._last_error or blocked, before=writer.status)
+        await writer.set_status(updated)
         self._last_error = None
 
         async def perform(action: Action) -> None:
             log.info("%s %s/%s: %s", SCHEDULE_KIND, *self._key, action)
-            await actor.perform(action)
+            if isinstance(action, SkipRuns):
+                record = msgspec.structs.replace(
+                    schedule.record,
+                    last_schedule_time=iso(action.last),
+                    missed_runs=schedule.record.missed_runs + action.missed,
+                )
+                await writer.replace_status(status_with(record, None, before=writer.status))
+            else:
+                await writer.perform(action)
 
         await self._perform_all(actions, perform, now, is_independent)
         delay_s = self._repeat_backoff_s(actions)
-        return delay_s if actions else _idle_delay_s(status, blocked, now)
+        return delay_s if actions else _idle_delay_s(updated, blocked, now)
 
 
-def _idle_delay_s(status: Object, blocked: Blocked | None, now: float) -> float:
+def _idle_delay_s(stored: Object, blocked: Blocked | None, now: float) -> float:
     if blocked is not None and blocked.reason == Reason.WAITING:
         return WAITING_S
-    upcoming = msgspec.convert(status, ScheduleStatus).next_schedule_time
+    upcoming = msgspec.convert(stored, ScheduleStatus).next_schedule_time
     due_in_s = epoch(upcoming) - now if upcoming else IDLE_S
     return max(0.05, min(IDLE_S, due_in_s))
