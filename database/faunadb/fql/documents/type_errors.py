@@ -15,7 +15,7 @@ specified by the cases in `tests/unit/faunadb/fql/cases/types.yaml`:
 """
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from enum import Enum
 from itertools import repeat
 from typing import Any, NamedTuple
@@ -269,14 +269,19 @@ def type_text(node: Type) -> str:
     """Format a type for an error message: without defaults, and with `T?` written out."""
     if variants := union_variants(node):
         return " | ".join(map(type_text, variants))
+    return compound_type_text(node, type_text)
+
+
+def compound_type_text(node: Type, part_text: Callable[[Type], str]) -> str:
+    """Format a type, with `part_text` for the parts of an object, a tuple or an application."""
     if isinstance(node, TypeObject):
-        entries = [(_key_text(field.key), type_text(field.type)) for field in node.fields]
-        wildcard = [] if node.wildcard is None else [("*", type_text(node.wildcard))]
+        entries = [(_key_text(field.key), part_text(field.type)) for field in node.fields]
+        wildcard = [] if node.wildcard is None else [("*", part_text(node.wildcard))]
         return _object_text(entries + wildcard)
     if isinstance(node, TypeTuple):
-        return f"[{', '.join(map(type_text, node.elements))}]"
+        return f"[{', '.join(map(part_text, node.elements))}]"
     if isinstance(node, TypeApplication):
-        return f"{node.name}<{', '.join(map(type_text, node.arguments))}>"
+        return f"{node.name}<{', '.join(map(part_text, node.arguments))}>"
     return unparse(node)
 
 

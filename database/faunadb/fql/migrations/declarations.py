@@ -10,6 +10,7 @@ from typing import Any
 import msgspec
 
 from faunadb.fql.documents.type_conversion import CollectionResolver, to_field_type
+from faunadb.fql.documents.type_errors import compound_type_text
 from faunadb.fql.syntax.nodes import (
     Type,
     TypeApplication,
@@ -17,11 +18,10 @@ from faunadb.fql.syntax.nodes import (
     TypeName,
     TypeNullable,
     TypeObject,
-    TypeTuple,
     TypeUnion,
 )
 from faunadb.fql.syntax.parser import parse_schema_type
-from faunadb.fql.syntax.unparse import quote, unparse
+from faunadb.fql.syntax.unparse import unparse
 from faunadb.model.field_types import ANY, FieldType, ObjectOf, admits
 from faunadb.model.migration_steps import FieldPath
 
@@ -91,16 +91,4 @@ def _format_type(node: Type) -> str:
             )
         case TypeApplication(name="Ref", arguments=(TypeName(name=name),)):
             return f"{name} | Null{name}"
-        case TypeApplication(name=name, arguments=arguments):
-            return f"{name}<{', '.join(map(_format_type, arguments))}>"
-        case TypeTuple(elements=elements):
-            return f"[{', '.join(map(_format_type, elements))}]"
-        case TypeObject(fields=fields, wildcard=wildcard):
-            entries = [f"{_format_key(field.key)}: {_format_type(field.type)}" for field in fields]
-            entries += [] if wildcard is None else [f"*: {_format_type(wildcard)}"]
-            return f"{{ {', '.join(entries)} }}" if entries else "{}"
-    return unparse(node)
-
-
-def _format_key(key: str) -> str:
-    return key if key.isascii() and key.isidentifier() else quote(key)
+    return compound_type_text(node, _format_type)
