@@ -10,21 +10,31 @@ values ran. Resuming it never gives a value more privileges than that:
   a query in a cursor and have an application's server key run it.
 """
 
-from typing import Any
+from typing import Any, NamedTuple
 
 from faunadb.fql.runtime.authorization import as_role
 from faunadb.fql.runtime.documents import read
 from faunadb.fql.runtime.errors import query_error
 from faunadb.fql.runtime.state import SERVER_ROLES, Context, Doc, Runtime
+from faunadb.model.values import Value
 
 
-def encode_issuer(rt: Runtime) -> list[Any]:
-    """Return the caller's built-in role, roles and subject, and the current function's role."""
+class Issuer(NamedTuple):
+    """The caller that a cursor was issued to. A cursor stores the fields as a list."""
+
+    role: str  # the built-in role, or ""
+    roles: list[Value]
+    subject: Value
+    function_role: str  # of the function that created the cursor, or ""
+
+
+def issuer_of(rt: Runtime) -> Issuer:
+    """Return the issuer of a cursor that is created now."""
     caller = rt.caller
-    return [caller.role, list(caller.roles), _subject(caller), rt.context.function_role]
+    return Issuer(caller.role, list(caller.roles), _subject(caller), rt.context.function_role)
 
 
-def _subject(caller: Context) -> Any:
+def _subject(caller: Context) -> Value:
     """Return the identity of a token or a JWT, or None for a key."""
     if caller.payload is None:
         return caller.identity
@@ -46,7 +56,7 @@ class CursorAuthors:
     cursor. Raises `invalid_cursor` if the caller may not resume it.
     """
 
-    def __init__(self, rt: Runtime, issuer: list[Any]) -> None:
+    def __init__(self, rt: Runtime, issuer: Issuer) -> None:
         role, roles, subject, function_role = issuer
         caller = self._caller = rt.caller
         self.is_own = (role, subject) == (caller.role, _subject(caller)) and (

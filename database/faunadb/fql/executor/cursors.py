@@ -28,7 +28,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESSIV
 
 from faunadb.cache import code_bytes, memoized
 from faunadb.errors import Malformed, QueryError
-from faunadb.fql.executor.cursor_authors import CursorAuthors, encode_author, encode_issuer
+from faunadb.fql.executor.cursor_authors import CursorAuthors, Issuer, encode_author, issuer_of
 from faunadb.fql.executor.index_lookup import index_method
 from faunadb.fql.executor.member_access import SCHEMA_MODULE, find_method
 from faunadb.fql.executor.search import SearchSet
@@ -175,7 +175,7 @@ def _encrypt_token(
     issued_us = rt.view.snapshot_ts if context.live is None else rt.schema.last_migration_us
     charge_value(rt, [position, source], with_code=True)
     body = encode_value(
-        [VERSION, kind, rt.schema.scope, context.incarnation, encode_issuer(rt),
+        [VERSION, kind, rt.schema.scope, context.incarnation, [*issuer_of(rt)],
          issued_us, snapshot, size, _encode(rt, position), _encode(rt, source),
          _encode(rt, list(snapshot_privileges(rt)))]
     )  # fmt: skip
@@ -221,7 +221,7 @@ def decode_cursor(rt: Runtime, text: str, kind: str = "page") -> DecodedCursor:
     if time is not None:
         position, tree = resolved(position, time), resolved(tree, time)
         snapshot = time.micros if kind == "events" else snapshot
-    authors = CursorAuthors(rt, issuer)
+    authors = CursorAuthors(rt, Issuer(*issuer))
     decoder = _Decoder(rt, authors)
     roles, token_id, payload = decoder.decode(held)
     privileges = Privileges(tuple(roles), token_id, payload) if authors.is_own else None

@@ -58,6 +58,9 @@ from faunadb.fql.executor.scans import (
 )
 from faunadb.fql.executor.sorting import (
     BY_VALUE,
+    ELEMENT,
+    KEYS,
+    POSITION,
     Batches,
     Cutoff,
     Orderings,
@@ -678,8 +681,8 @@ class OrderSet(SetValue):
             found = read(None) if after is None else rows_after(read, orderings, *after[1:])
             rows = first_rows(found, orderings, count, cutoff)
             for offset, row in enumerate(rows, 1 if after is None else after[0] + 1):
-                after = [offset, row[:-2], row[-1]]
-                yield row[-2], after
+                after = [offset, row[KEYS], row[POSITION]]
+                yield row[ELEMENT], after
             if len(rows) < count:
                 return
             left = None if left is None else left - count

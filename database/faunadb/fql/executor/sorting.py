@@ -22,6 +22,7 @@ KEY_STEPS = 8  # Computing and comparing one sort key.
 Orderings = tuple[tuple[Any, bool], ...]  # Pairs of a key function or None, and "is descending".
 BY_VALUE: Orderings = ((None, False),)  # The orderings of `order()` without arguments.
 Row = tuple[Any, ...]
+KEYS, ELEMENT, POSITION = slice(-2), -2, -1  # The parts of a row.
 Batches = Iterable[list[Row]]
 
 
@@ -53,7 +54,7 @@ def ordered(rt: Runtime, items: list[Any], orderings: Orderings, at: int | None)
     cutoff = Cutoff(orderings)
     batches = batches_of(rt, ((item, None) for item in items), key_functions(orderings), at)
     rows = first_rows(keyed_rows(rt, batches, cutoff), orderings, len(items), cutoff)
-    return [row[-2] for row in rows]
+    return [row[ELEMENT] for row in rows]
 
 
 def key_functions(orderings: Orderings) -> list[Any]:
@@ -127,11 +128,11 @@ def rows_after(
             else:  # Rows with equal keys keep the order of the source.
                 if has_passed:
                     found.append(row)
-            has_passed = has_passed or row[-1] == position
+            has_passed = has_passed or row[POSITION] == position
         yield found
     if not has_passed:  # The element has left the source, which still knows what follows it.
         for batch in read(position):
-            yield [row for row in batch if row[:-2] == last]
+            yield [row for row in batch if row[KEYS] == last]
 
 
 def as_tuples(key: Any) -> Any:
