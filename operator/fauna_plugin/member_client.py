@@ -12,8 +12,8 @@ from typing import Any
 
 import httpx
 
+from fauna_operator.model import names
 from fauna_operator.model.api.admin import TransferRequest
-from fauna_operator.model.names import member_secret
 from fauna_operator.model.objects import Object, secret_data
 from fauna_plugin.kubectl import Kubectl, NotFound, Refused
 from fauna_plugin.specs import cluster_spec
@@ -34,11 +34,11 @@ def _server_certificate(kubectl: Kubectl, cluster: Object) -> str:
     match tls.mode:
         case "SelfSigned":
             try:
-                return str(kubectl.get("configmap", f"{name}-ca")["data"]["ca.crt"])
+                return str(kubectl.get("configmap", names.ca(name))["data"]["ca.crt"])
             except NotFound:
                 raise Refused(
-                    f"ConfigMap {name}-ca not found, so the cluster may not have started yet. To "
-                    f"wait for it, run kubectl fauna status {name} --wait"
+                    f"ConfigMap {names.ca(name)} not found, so the cluster may not have started "
+                    f"yet. To wait for it, run kubectl fauna status {name} --wait"
                 ) from None
         case "Secret":
             stored = kubectl.get("secret", tls.secret_name)
@@ -71,7 +71,7 @@ def _post_admin(
 ) -> Any:
     """Send a request to the admin API of the pod `leader`, with the certificate of `member_id`."""
     context = _admin_context(
-        kubectl.get("secret", member_secret(cluster["metadata"]["name"], member_id))
+        kubectl.get("secret", names.member_secret(cluster["metadata"]["name"], member_id))
     )
     with (
         kubectl.forward(f"pod/{leader}", ADMIN_PORT) as port,

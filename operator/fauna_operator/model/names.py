@@ -94,6 +94,11 @@ def digest(manifest: object) -> str:
     return hashlib.sha256(msgspec.json.encode(manifest, order="deterministic")).hexdigest()[:12]
 
 
+def ca(cluster: str) -> str:
+    """Return the name of the Secret with a cluster's CA, and of the ConfigMap that publishes it."""
+    return f"{cluster}-ca"
+
+
 def member_secret(cluster: str, member_id: int) -> str:
     """Return the name of the Secret with a member's certificate and private key."""
     return f"{cluster}-member-tls-{member_id}"

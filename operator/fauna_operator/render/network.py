@@ -39,7 +39,7 @@ def ca_config_map(desired: Desired, certificate: str) -> Manifest:
     return {
         "apiVersion": "v1",
         "kind": "ConfigMap",
-        "metadata": _metadata(desired, f"{desired.name}-ca"),
+        "metadata": _metadata(desired, names.ca(desired.name)),
         "data": {"ca.crt": certificate},
     }
 

@@ -20,9 +20,9 @@ async def issue_certificate(
     now: float,
 ) -> None:
     """Sign and store a certificate. Raises `Stale`, `Refused` or `Unreachable`."""
-    stored = await kube.get("Secret", desired.namespace, f"{desired.name}-ca")
+    stored = await kube.get("Secret", desired.namespace, names.ca(desired.name))
     if stored is None or not belongs_to_cluster(stored, desired.name):
-        raise Stale(f"the CA Secret {desired.name}-ca no longer exists")
+        raise Stale(f"the CA Secret {names.ca(desired.name)} no longer exists")
     ca_secret = secret_data(stored)
     ca, bundle = pki.signer(ca_secret), pki.bundle(ca_secret)
     issued = pki.issue(ca, cluster_id=action.cluster_id, names=(), now=now, role=action.role)

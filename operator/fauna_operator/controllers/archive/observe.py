@@ -31,7 +31,7 @@ async def observe(
     namespace = desired.namespace
     try:
         async with asyncio.TaskGroup() as group:
-            ca = group.create_task(kube.get("Secret", namespace, f"{desired.name}-ca"))
+            ca = group.create_task(kube.get("Secret", namespace, names.ca(desired.name)))
             certificates = group.create_task(_read_certificates(kube, desired))
             replayer = group.create_task(
                 kube.get("Deployment", namespace, names.replayer(desired.name))

@@ -328,7 +328,7 @@ class Actor:
 
     async def _read_ca(self, action: IssueCertificate | RotateCa) -> dict[str, bytes]:
         """Return the data of the CA Secret. Raises `Stale` unless it is the observed version."""
-        name, observed = f"{self.desired.name}-ca", self.observed.inventory.ca
+        name, observed = names.ca(self.desired.name), self.observed.inventory.ca
         secret = await self.kube.get("Secret", self.desired.namespace, name)
         version = secret["metadata"]["resourceVersion"] if secret else None
         if secret is None or observed is None or version != observed.resource_version:

@@ -12,7 +12,7 @@ Clients load the CA only when they start. The first phase therefore also lasts u
 been published for `spec.tls.caRotation.publishPeriod`.
 """
 
-from fauna_operator.model import Authorities, Certificate, Desired, Observed
+from fauna_operator.model import Authorities, Certificate, Desired, Observed, names
 from fauna_operator.model.api.cluster.status import ClusterStatus, TlsStatus
 from fauna_operator.model.api.units import iso, seconds
 from fauna_operator.model.certificates import TRUSTING, CertificateUser, LoadedCertificates
@@ -62,10 +62,10 @@ def unpublished(desired: Desired, observed: Observed, now: float) -> list[str]:
         or desired.spec.tls.mode != "SelfSigned"
     ):
         return []
-    config_map = inventory.objects.get(f"ConfigMap/{desired.name}-ca", {})
+    config_map = inventory.objects.get(f"ConfigMap/{names.ca(desired.name)}", {})
     missing = []
     if config_map.get("data", {}).get("ca.crt") != ca.pem:
-        missing.append(f"ConfigMap {desired.name}-ca")
+        missing.append(f"ConfigMap {names.ca(desired.name)}")
     if publish_period_s(desired, requested=ca.requested) and now < ca.not_after - LAST_SWITCH_S:
         missing += [f"Secret {name}" for name in inventory.outdated_key_secrets]
     return missing

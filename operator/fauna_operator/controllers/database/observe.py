@@ -187,7 +187,7 @@ class Observer:
             return Blocked(Reason.CLUSTER_UNAVAILABLE, message)
         tls, ip = cluster.spec.tls, leaders[0]
         if tls.mode == "SelfSigned":
-            ca = await self._kube.get("Secret", cluster.namespace, f"{cluster.name}-ca")
+            ca = await self._kube.get("Secret", cluster.namespace, names.ca(cluster.name))
             entries = _entries(if_own(ca, cluster.name))
             ca_pem = pki.bundle({key: text.encode() for key, text in entries.items()}).decode()
             connected = Connection(ip, root_secret, ca_pem, _service_host(cluster)), ca_pem

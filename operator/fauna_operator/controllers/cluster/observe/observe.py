@@ -280,7 +280,7 @@ async def _read_inventory(
     owned = [item for item in found["Secret"] if is_owned_by(item, desired.uid)]
     issued = {item["metadata"]["name"] for item in owned}
     versions = {i["metadata"]["name"]: i["metadata"]["resourceVersion"] for i in own("Secret")}
-    ca_secret = secrets.get(f"{desired.name}-ca", {})
+    ca_secret = secrets.get(names.ca(desired.name), {})
     objects = {
         f"{kind}/{item['metadata']['name']}": item for kind in applied_kinds for item in found[kind]
     }
@@ -309,7 +309,7 @@ async def _read_inventory(
         certificates=parse.certificates(desired, {name: secrets[name] for name in issued}),
         client_certificates=parse.client_certificates(desired, secrets),
         certificate_users=parse.certificate_users(desired, listed["Pod"].result()),
-        ca=pki.authorities(ca_secret, versions.get(f"{desired.name}-ca", "")),
+        ca=pki.authorities(ca_secret, versions.get(names.ca(desired.name), "")),
         server_secret_error=server_secret_error,
         root_secret=parse.root_secret(desired, root_secret.result(), found["Secret"]),
         nodes=nodes.result(),
@@ -342,7 +342,7 @@ async def _read_client_tls(kube: KubernetesReader, desired: Desired) -> tuple[Ob
     """
     namespace, tls = desired.namespace, desired.spec.tls
     if tls.mode == "SelfSigned":
-        config_map = await kube.get("ConfigMap", namespace, f"{desired.name}-ca")
+        config_map = await kube.get("ConfigMap", namespace, names.ca(desired.name))
         return if_own(config_map, desired.name), ""
     if tls.mode == "Secret":
         secret = await kube.get("Secret", namespace, tls.secret_name)

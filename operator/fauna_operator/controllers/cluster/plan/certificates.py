@@ -13,7 +13,7 @@ from functools import partial
 
 from fauna_operator.controllers.cluster import ca_rotation
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
-from fauna_operator.model import Annotate, Authorities, RotateCa
+from fauna_operator.model import Annotate, Authorities, RotateCa, names
 from fauna_operator.model.certificates import DROPPING, REISSUING, TRUSTING
 from fauna_operator.model.names import CERTIFICATE_REFRESH
 
@@ -49,7 +49,7 @@ def rotate_ca(view: View) -> Outcome:
 
 
 def _begin(view: View, ca: Authorities) -> RotateCa | None:
-    begin = partial(RotateCa, f"{view.desired.name}-ca", ca.resource_version, "begin")
+    begin = partial(RotateCa, names.ca(view.desired.name), ca.resource_version, "begin")
     request, left_s = view.desired.spec.tls.ca_rotation.requested_at, ca.not_after - view.now
     # A request replaces a new CA that is not in use yet, because its key may have leaked as well.
     if request and request != ca.request and (ca.phase in ("", TRUSTING) or left_s <= 0):
@@ -63,7 +63,7 @@ def _begin(view: View, ca: Authorities) -> RotateCa | None:
 
 def _advance(view: View, ca: Authorities) -> RotateCa | None:
     desired, observed, now = view.desired, view.observed, view.now
-    step = partial(RotateCa, f"{desired.name}-ca", ca.resource_version)
+    step = partial(RotateCa, names.ca(desired.name), ca.resource_version)
     if ca.phase == TRUSTING and now >= ca.not_after:
         return step("switch", "the old CA has expired")
     if ca.phase == TRUSTING and not ca.published_at:

@@ -34,6 +34,7 @@ from fauna_operator.model import (
     Pod,
     Pvc,
     ResizePvc,
+    names,
 )
 from fauna_operator.model.actions import Event
 from fauna_operator.model.api.units import iso, quantity, seconds
@@ -78,10 +79,10 @@ def ensure_secrets(view: View) -> Outcome:
     actions: list[Action] = []
     blockers: list[Blocked] = []
     if inventory.ca is None and not inventory.certificates:
-        actions.append(CreateCa(f"{desired.name}-ca"))
+        actions.append(CreateCa(names.ca(desired.name)))
     elif inventory.ca is None:
         message = (
-            f"Secret {desired.name}-ca is missing: members keep serving, but no member can "
+            f"Secret {names.ca(desired.name)} is missing: members keep serving, but no member can "
             "join and the operator cannot query them; restore the Secret"
         )
         blockers.append(Blocked(Reason.CA_SECRET_MISSING, message))
