@@ -43,12 +43,6 @@ def run(member: MemberProcess, text: str) -> Any:
     return response.data
 
 
-def metric(member: MemberProcess, name: str) -> float:
-    found = re.search(rf"^faunadb_{name} (\S+)$", member.admin("/metrics").body, re.MULTILINE)
-    assert found, name
-    return float(found[1])
-
-
 @contextlib.contextmanager
 def repeating(action: Callable[[], object], pause_s: float) -> Iterator[None]:
     """Repeat `action` on a thread during the block, and raise its exception if it fails."""
@@ -83,7 +77,9 @@ def stable_leader(members: Cluster, cpu_s_max: float = LOOP_CPU_S_MAX) -> Iterat
     def scrape() -> None:
         for member in members.alive:
             for kind, before_s in longest_s.items():
-                longest_s[kind] = max(before_s, metric(member, f"event_loop_{kind}_max_seconds"))
+                longest_s[kind] = max(
+                    before_s, member.metric(f"faunadb_event_loop_{kind}_max_seconds")
+                )
 
     with repeating(write, 0.05), repeating(scrape, 30):
         yield leader

@@ -3,7 +3,6 @@
 import contextlib
 import http.client
 import json
-import re
 import select
 import time
 from collections.abc import Iterator
@@ -41,11 +40,6 @@ def probe(member: MemberProcess) -> str:
         return "down"
 
 
-def metric(member: MemberProcess, name: str) -> float:
-    [value] = re.findall(rf"^faunadb_{name} (\S+)$", member.admin("/metrics").body, re.MULTILINE)
-    return float(value)
-
-
 def prepare(members: Cluster) -> None:
     create = 'Collection.byName("Note") ?? Collection.create({ name: "Note" })'
     wait_until(lambda: members.leader().query(create).status == 200, "the collection exists")
@@ -72,7 +66,7 @@ def clients_that_must_move(member: MemberProcess) -> Iterator[None]:
         stream = streaming.getresponse()
         assert 200 == stream.status
         yield
-        wait_until(lambda: metric(member, "streams") == 0, "the stream is closed")
+        wait_until(lambda: member.metric("faunadb_streams") == 0, "the stream is closed")
         with pytest.raises(http.client.IncompleteRead):  # drivers reconnect only after an abort
             stream.read()
         assert select.select([idle.sock], [], [], 0)[0]
@@ -94,10 +88,10 @@ def test_member_whose_disk_hangs_is_not_ready_and_moves_its_clients(tmp_path: Pa
             assert (429, "close") == timed_out_read(victim)
 
         assert ["ready", "ready"] == [probe(members[1]), probe(members[2])]
-        assert 1 == metric(victim, "behind")
-        assert metric(victim, "leader_commit_index") > metric(victim, "commit_index")
-        assert metric(victim, "replication_lag_seconds") > 0
-        assert metric(victim, "election_timeout_seconds") >= 0.5
+        assert 1 == victim.metric("faunadb_behind")
+        assert victim.metric("faunadb_leader_commit_index") > victim.metric("faunadb_commit_index")
+        assert victim.metric("faunadb_replication_lag_seconds") > 0
+        assert victim.metric("faunadb_election_timeout_seconds") >= 0.5
 
 
 @needs_root

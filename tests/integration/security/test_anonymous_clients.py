@@ -1,7 +1,6 @@
 """Floods from peers without a secret or certificate, against a real member."""
 
 import contextlib
-import re
 import socket
 import ssl
 import time
@@ -11,7 +10,7 @@ import pytest
 from hyperframe.frame import HeadersFrame, PingFrame, RstStreamFrame, SettingsFrame
 
 from integration.security.test_descriptors import anonymous_context
-from support.process.cluster import SECRET, MemberProcess, cluster
+from support.process.cluster import SECRET, cluster
 
 pytestmark = [pytest.mark.process, pytest.mark.extended]
 MIB = 1024 * 1024
@@ -48,10 +47,6 @@ def flood(
             sock.sendall(data)
 
 
-def metric(member: MemberProcess, name: str) -> float:
-    return float(re.findall(rf"(?m)^faunadb_{name} (\S+)", member.admin("/metrics").body)[0])
-
-
 def test_floods_on_every_port_leave_memory_time_and_log_unchanged() -> None:
     with cluster(1) as members, contextlib.ExitStack() as stack:
         member = members.leader()
@@ -76,15 +71,15 @@ def test_floods_on_every_port_leave_memory_time_and_log_unchanged() -> None:
             assert member.rss_bytes() - rss_bytes < 64 * MIB
 
         time.sleep(1.5)  # the timestamp ceiling runs out
-        index = metric(member, "last_index")
+        index = member.metric("faunadb_last_index")
         ahead = str(int((time.time() + 58) * 1e6))
         for _ in range(20):
             headers = {"authorization": f"Bearer {MADE_UP}", "x-last-txn-ts": ahead}
             assert 401 == member.query("1", 30, headers).status
             time.sleep(0.15)
-        assert metric(member, "last_index") <= index + 1  # a periodic hash entry
+        assert member.metric("faunadb_last_index") <= index + 1  # a periodic hash entry
         now_s = member.query("Time.now().toSeconds()", 30, {"x-last-txn-ts": ahead}).data
         assert now_s < time.time() + 5
-        cpu_s = metric(member, "event_loop_cpu_max_seconds")
+        cpu_s = member.metric("faunadb_event_loop_cpu_max_seconds")
         print(f"growth {(member.rss_bytes() - rss_bytes) / MIB:.0f} MiB, longest CPU {cpu_s:.3f} s")
         assert cpu_s < 0.25

@@ -6,7 +6,7 @@ import os
 import socket
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
@@ -31,6 +31,7 @@ from fauna_client.retry import OVERDUE_S, Call, execute_query, new_request_id
 from fauna_client.steps import NoResponse, NotSent, Outcome, Responded, Send
 from fauna_client.transport import request_arguments
 from support.fake_member import FakeMember, error, members, ok
+from support.http_client import wait_until
 
 HANG_S = 20.0
 
@@ -45,13 +46,6 @@ def servers() -> Iterator[list[FakeMember]]:
 def server() -> Iterator[FakeMember]:
     with members(1) as started:
         yield started[0]
-
-
-def wait_until(condition: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + HANG_S
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.005)
 
 
 def all_request_ids(started: list[FakeMember]) -> list[str]:

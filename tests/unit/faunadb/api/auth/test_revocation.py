@@ -2,13 +2,13 @@
 
 import json
 import socket
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from typing import Any
 
 import httpx
 import pytest
 
+from support.http_client import wait_until
 from support.http_server import ServerThread, running_server
 
 HANG_S = 20.0
@@ -24,13 +24,6 @@ def server() -> Iterator[ServerThread]:
 
 def set_root_secrets(server: ServerThread, *secrets: str) -> None:
     server.on_loop(lambda: server.authenticator.set_root_secrets(secrets))
-
-
-def wait_until(condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + HANG_S
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.002)
 
 
 def bearer(secret: str) -> dict[str, str]:

@@ -3,7 +3,6 @@
 import contextlib
 import json
 import socket
-import time
 from collections.abc import Callable, Iterator
 from random import Random
 from typing import Any
@@ -22,6 +21,7 @@ from faunadb.fql.wire.event_cursors import encode_position
 from faunadb.model.codec import QueryResponse
 from faunadb.node.query.internal_error import INTERNAL_ERROR_RESPONSE
 from faunadb.store.history.changes import ORDINAL_MAX
+from support.http_client import wait_until
 from support.http_server import ServerThread, running_server
 
 HANG_S = 20.0
@@ -34,13 +34,6 @@ REQUEST = (
         BODY,
     )
 )
-
-
-def wait_until(condition: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + HANG_S
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.002)
 
 
 class Http1Stream:
