@@ -18,7 +18,7 @@ import pytest
 
 LIST = Path(__file__).parent.parent / "tests/slow_tests.txt"
 HEADER = "# Written by `make slow-tests`. Each number is how many cases `make test` runs."
-NEVER_LISTED = ("tests/lint/", "tests/unit/corpus/")
+NEVER_LISTED = ("tests/lint/", "tests/unit/corpus/", "tests/unit/faunadb/fql/test_specification.py")
 # The limits are shares of the time of all unit tests, so that they suit a machine of any speed.
 FUNCTION_SHARE_MAX = 1 / 3000
 TABLE_CASE_SHARE_MAX = 1 / 30_000  # A table of cases that are this quick always runs completely.

@@ -1,1 +1,1 @@
-"""Support code for the FQL tests: an in-memory fake store, the real store and the case runner."""
+"""Support code for the FQL tests: the store and the case runner."""

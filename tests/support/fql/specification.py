@@ -1,4 +1,4 @@
-"""Runner for the FQL case tables in `tests/unit/faunadb/fql/cases`, on any `View` implementation.
+"""Runner for the FQL case tables in `tests/unit/faunadb/fql/cases`.
 
 Each YAML file has this format:
 
@@ -56,7 +56,6 @@ class Case(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     summary: str = ""
     abort: Any = msgspec.UNSET
     read_only: bool | None = None
-    real_only: bool = False  # needs an index on a computed field, which the fake store lacks
 
     @property
     def texts(self) -> list[str]:

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from faunadb.fql.syntax.diagnostics import InvalidQuery
-from support.fql.memory_view import MemoryDatabase
+from support.fql.real_store import RealStore
 from support.fql.specification import evaluate
 
 P = {"@mod": "P"}
@@ -13,14 +13,9 @@ ROLE = {"@mod": "Role"}
 MATH = {"@mod": "Math"}
 
 
-class _Committing(MemoryDatabase):
-    def commit(self, view: Any) -> None:
-        view.commit()
-
-
 @pytest.fixture(scope="module")
-def database() -> _Committing:
-    database = _Committing()
+def database() -> RealStore:
+    database = RealStore()
     evaluate(database, 'Collection.create({ name: "P" })', "admin", bytes)
     return database
 
@@ -34,7 +29,7 @@ def database() -> _Committing:
         {"@doc": {"coll": P, "id": "7", "name": "Ada"}},
     ],
 )
-def test_document_is_accepted_in_every_tagged_form(database: _Committing, value: Any) -> None:
+def test_document_is_accepted_in_every_tagged_form(database: RealStore, value: Any) -> None:
     """Drivers send documents back as they received them. Old drivers use the string form."""
     text = "let d = $0\nd.id.toString() + d.coll"
     result = evaluate(database, text, "admin", bytes, [value])
@@ -60,7 +55,7 @@ def test_document_is_accepted_in_every_tagged_form(database: _Committing, value:
     ],
 )
 def test_value_that_is_not_in_the_schema_is_rejected(
-    database: _Committing, value: Any, text: str
+    database: RealStore, value: Any, text: str
 ) -> None:
     """The messages match Fauna's."""
     with pytest.raises(InvalidQuery) as caught:

@@ -19,15 +19,15 @@ from faunadb.fql.runtime.budget import Budget
 from faunadb.fql.runtime.state import Context
 from faunadb.fql.wire.result import PageResult
 from faunadb.model.codec import decode_value, encode_value
-from support.fql.memory_view import MemoryDatabase
+from support.fql.real_store import RealStore
 
 KEY = b"k" * 32
 CONTEXT = Context(cursor_key=KEY, incarnation=b"one")
 
 
 @pytest.fixture(name="database")
-def _database() -> MemoryDatabase:
-    database = MemoryDatabase()
+def _database() -> RealStore:
+    database = RealStore()
     for text in (
         'Collection.create({ name: "N" })',
         "Array.sequence(0, 5).forEach(i => N.create({ id: i, n: i }))",
@@ -36,38 +36,38 @@ def _database() -> MemoryDatabase:
     return database
 
 
-def run_query(database: MemoryDatabase, text: str, context: Context = CONTEXT) -> Any:
-    view: Any = database.view()
+def run_query(database: RealStore, text: str, context: Context = CONTEXT) -> Any:
+    view = database.view()
     evaluation = run(compile_query(text, view.schema), [], view, context, Budget(1_000_000))
-    view.commit()
+    database.commit(view)
     return evaluation.result
 
 
-def first_cursor(database: MemoryDatabase) -> str:
+def first_cursor(database: RealStore) -> str:
     page = run_query(database, "N.all().pageSize(2).map(.n)")
     assert isinstance(page, PageResult)
     assert page.after is not None
     return page.after.text
 
 
-def first_cursor_of_documents(database: MemoryDatabase) -> str:
+def first_cursor_of_documents(database: RealStore) -> str:
     page = run_query(database, "N.all().pageSize(2)")
     assert isinstance(page, PageResult)
     assert page.after is not None
     return page.after.text
 
 
-def resume(database: MemoryDatabase, cursor: str, context: Context = CONTEXT) -> Any:
+def resume(database: RealStore, cursor: str, context: Context = CONTEXT) -> Any:
     return run_query(database, f'Set.paginate("{cursor}")', context)["data"]
 
 
-def test_later_pages_read_the_snapshot_of_the_first_page(database: MemoryDatabase) -> None:
+def test_later_pages_read_the_snapshot_of_the_first_page(database: RealStore) -> None:
     cursor = first_cursor(database)
     run_query(database, "N(2)!.update({ n: 100 })")
     assert [2, 3] == resume(database, cursor)
 
 
-def test_later_pages_follow_references_without_history_read(database: MemoryDatabase) -> None:
+def test_later_pages_follow_references_without_history_read(database: RealStore) -> None:
     """Reading at the cursor's snapshot time does not require the `history_read` privilege."""
     run_query(database, 'Collection.create({ name: "Owner" })')
     run_query(database, "Owner.create({ id: 1, n: 9 })")
@@ -78,7 +78,7 @@ def test_later_pages_follow_references_without_history_read(database: MemoryData
           { resource: "N", actions: { read: true } },
           { resource: "Owner", actions: { read: true } }] })""",
     )
-    view: Any = database.view()
+    view = database.view()
     compiler = compiler_of(view.schema)
     reader = authenticate(view, CONTEXT, compiler, None, "@role/reader", 1_000_000)
     page = run_query(database, "N.all().pageSize(2).map(n => n.owner?.n)", reader)
@@ -87,7 +87,7 @@ def test_later_pages_follow_references_without_history_read(database: MemoryData
 
 
 def test_write_to_a_document_of_a_later_page_uses_its_current_version(
-    database: MemoryDatabase,
+    database: RealStore,
 ) -> None:
     """The snapshot time selects the documents, but updates apply to their latest version."""
     cursor = first_cursor_of_documents(database)
@@ -99,13 +99,13 @@ def test_write_to_a_document_of_a_later_page_uses_its_current_version(
     assert [5, 5] == run_query(database, read_own_write)
 
 
-def test_cursor_from_a_write_query_sees_its_writes(database: MemoryDatabase) -> None:
+def test_cursor_from_a_write_query_sees_its_writes(database: RealStore) -> None:
     """The cursor is created before the commit timestamp exists, so its first use fixes the time."""
     page = run_query(database, "N.create({ id: 7, n: 7 })\nN.all().pageSize(5).map(.n)")
     assert [7] == resume(database, page.after.text)
 
 
-def test_cursor_from_a_write_query_keeps_its_order(database: MemoryDatabase) -> None:
+def test_cursor_from_a_write_query_keeps_its_order(database: RealStore) -> None:
     """A document whose sort key changes between two pages is neither skipped nor repeated."""
     ordered = "N.all().order(desc(.n)).map(.id.toString())"
     page = run_query(
@@ -116,7 +116,7 @@ def test_cursor_from_a_write_query_keeps_its_order(database: MemoryDatabase) -> 
 
 
 @pytest.mark.parametrize("offset", range(0, 90, 7))
-def test_cursor_with_a_flipped_bit_is_rejected(database: MemoryDatabase, offset: int) -> None:
+def test_cursor_with_a_flipped_bit_is_rejected(database: RealStore, offset: int) -> None:
     raw = bytearray(base64.b64decode(first_cursor(database)))
     raw[offset % len(raw)] ^= 1
     with pytest.raises(QueryError) as caught:
@@ -132,7 +132,7 @@ def test_cursor_with_a_flipped_bit_is_rejected(database: MemoryDatabase, offset:
     ],
 )
 def test_cursor_from_another_cluster_or_incarnation_is_rejected(
-    database: MemoryDatabase, context: Context
+    database: RealStore, context: Context
 ) -> None:
     """This is safety rule 25."""
     with pytest.raises(QueryError) as caught:
@@ -147,7 +147,7 @@ def rewritten(cursor: str, change: Callable[[list[Any]], object]) -> str:
     return base64.b64encode(AESSIV(KEY).encrypt(encode_value(body), None)).decode()
 
 
-def test_element_added_to_a_cursor_is_ignored(database: MemoryDatabase) -> None:
+def test_element_added_to_a_cursor_is_ignored(database: RealStore) -> None:
     cursor = rewritten(first_cursor(database), lambda body: body.append("later"))
 
     assert [2, 3] == resume(database, cursor)
@@ -165,21 +165,21 @@ def test_element_added_to_a_cursor_is_ignored(database: MemoryDatabase) -> None:
     ids=["version", "kind of set", "field of a set", "module", "kind of value"],
 )
 def test_cursor_that_needs_a_later_version_is_invalid(
-    database: MemoryDatabase, change: Callable[[list[Any]], object]
+    database: RealStore, change: Callable[[list[Any]], object]
 ) -> None:
     with pytest.raises(QueryError) as caught:
         resume(database, rewritten(first_cursor(database), change))
     assert "invalid_cursor" == caught.value.code
 
 
-def test_cursor_grants_no_privileges(database: MemoryDatabase) -> None:
+def test_cursor_grants_no_privileges(database: RealStore) -> None:
     """The next page is read with the privileges of the caller that requests it."""
     client = Context(role="client", cursor_key=KEY, incarnation=b"one")
     assert [] == resume(database, first_cursor(database), client)
 
 
 @pytest.mark.parametrize("shape", ["", ".map(.n)", ".concat(N.all())", ".where(.n > 0).take(9)"])
-def test_index_cursor_requires_the_read_privilege(database: MemoryDatabase, shape: str) -> None:
+def test_index_cursor_requires_the_read_privilege(database: RealStore, shape: str) -> None:
     """The caller gets the same error as for a direct lookup in the index."""
     run_query(database, 'N.definition.update({ indexes: { all2: { values: [{ field: "n" }] } } })')
     page = run_query(database, f"N.all2(){shape}.pageSize(2)")
@@ -187,12 +187,12 @@ def test_index_cursor_requires_the_read_privilege(database: MemoryDatabase, shap
         resume(database, page.after.text, msgspec.structs.replace(CONTEXT, role="client"))
 
 
-def test_page_size_is_validated_before_the_cursor(database: MemoryDatabase) -> None:
+def test_page_size_is_validated_before_the_cursor(database: RealStore) -> None:
     with pytest.raises(QueryError, match="expected `size` to be between 1 and 16000"):
         run_query(database, 'Set.paginate("x", 0)')
 
 
-def test_event_source_token_is_rejected_as_a_cursor(database: MemoryDatabase) -> None:
+def test_event_source_token_is_rejected_as_a_cursor(database: RealStore) -> None:
     token = run_query(database, "N.all().eventSource()").token
     with pytest.raises(QueryError) as caught:
         resume(database, token)

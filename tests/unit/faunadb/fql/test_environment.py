@@ -1,22 +1,21 @@
 """The type environment that describes a database to editors."""
 
 import re
-from typing import Any
 
 from faunadb.fql.runtime.registry import FIELDS, INSTANCES, METHODS, STATIC_FIELDS, STATICS
 from faunadb.fql.syntax.parser import parse_type
 from faunadb.fql.typecheck.environment import environment
 from faunadb.fql.typecheck.signatures import instance_members, module_members
-from support.fql.memory_view import MemoryDatabase
+from support.fql.real_store import RealStore
 from support.fql.specification import evaluate
 
 
 def test_collection_is_a_global_with_collection_and_document_types() -> None:
     """The collection type lists the indexes, and the document type lists the fields."""
-    database = MemoryDatabase()
+    database = RealStore()
     text = 'Collection.create({ name: "P", fields: { a: { signature: "Int" } }, indexes: { byA: '
-    evaluate(_Committing(database), text + '{ terms: [{ field: "a" }] } } })', "admin", bytes)
-    env = environment(database.schema())
+    evaluate(database, text + '{ terms: [{ field: "a" }] } } })', "admin", bytes)
+    env = environment(database.view().schema)
 
     assert "PCollection" == env["globals"]["P"]
     overloads = ("((a: Int) => Set<P>)", "((a: Int, range: { *: Any }) => Set<P>)")
@@ -25,14 +24,14 @@ def test_collection_is_a_global_with_collection_and_document_types() -> None:
 
 
 def test_collection_and_function_aliases_are_globals() -> None:
-    database = MemoryDatabase()
+    database = RealStore()
     index = 'indexes: { i: { terms: [{ field: "n" }] } }'
     for text in (
         f'Collection.create({{ name: "P", alias: "Sums", {index} }})',
         'Function.create({ name: "f", alias: "g", body: "x => x" })',
     ):
-        evaluate(_Committing(database), text, "admin", bytes)
-    env = environment(database.schema())
+        evaluate(database, text, "admin", bytes)
+    env = environment(database.view().schema)
     names, types = env["globals"], env["types"]
 
     assert ["PCollection", "SumsCollection"] == [names["P"], names["Sums"]]
@@ -43,7 +42,7 @@ def test_collection_and_function_aliases_are_globals() -> None:
 
 def test_missing_document_has_a_null_type() -> None:
     """The type is an alias of Null that keeps the ID or name of the document."""
-    types = environment(MemoryDatabase().schema())["types"]
+    types = environment(RealStore().view().schema)["types"]
     fields = {"coll": "KeyCollection", "exists": "() => false", "id": "ID"}
     assert {
         "self": "NullKey", "alias": "Null", "fields": {**fields, "toString": "() => String"},
@@ -52,14 +51,14 @@ def test_missing_document_has_a_null_type() -> None:
 
 
 def test_key_and_token_types_list_their_fields() -> None:
-    types = environment(MemoryDatabase().schema())["types"]
+    types = environment(RealStore().view().schema)["types"]
     assert {"role", "database", "ttl", "data"} <= types["Key"]["fields"].keys()
     assert {"document", "ttl", "data"} <= types["Token"]["fields"].keys()
 
 
 def test_every_type_in_the_environment_parses() -> None:
     """Apart from a leading list of type variables, each one is valid FQL type syntax."""
-    for shape in environment(MemoryDatabase().schema())["types"].values():
+    for shape in environment(RealStore().view().schema)["types"].values():
         members = [*shape.get("fields", {}).values(), *shape.get("ops", {}).values(), shape["self"]]
         for text in (*members, shape.get("apply", "Any"), shape.get("access", "Any")):
             parse_type(re.sub(r"^<[A-Z, ]+> ", "", text))
@@ -76,11 +75,3 @@ def test_signatures_match_the_implemented_members() -> None:
         if declared is not None:
             implemented = {*STATICS[owner], *STATIC_FIELDS.get(owner, {})}
             assert not implemented - {*declared, "toString", "Deleted"}, owner
-
-
-class _Committing:
-    def __init__(self, database: MemoryDatabase) -> None:
-        self.view = database.view
-
-    def commit(self, view: Any) -> None:
-        view.commit()

@@ -1,14 +1,12 @@
 """Source locations in the errors of a schema push."""
 
-from typing import Any
-
 import pytest
 
 from faunadb.errors import QueryError
 from faunadb.fql.compile import compiler_of
 from faunadb.fql.runtime.state import Context
 from faunadb.fql.schema_api.endpoints import SchemaRequest, handle_schema_request
-from support.fql.memory_view import MemoryDatabase
+from support.fql.real_store import RealStore
 
 FILES = {
     "access.fsl": "role clerk {\n  privileges Gone { read }\n  membership hello\n}\n",
@@ -36,7 +34,7 @@ at access.fsl:2:14
 
 
 def push(files: dict[str, str]) -> None:
-    view: Any = MemoryDatabase().view()
+    view = RealStore().view()
     request = SchemaRequest("validate", tuple(files.items()))
     handle_schema_request(request, view, Context(), compiler_of(view.schema), 1_000_000)
 

@@ -1,7 +1,5 @@
 """Performance hints, which a client enables with `x-performance-hints: true`."""
 
-from typing import Any
-
 import pytest
 
 from faunadb.errors import QueryError
@@ -10,7 +8,7 @@ from faunadb.fql.evaluate import run
 from faunadb.fql.runtime.budget import Budget
 from faunadb.fql.runtime.state import Context, LogLine
 from faunadb.fql.runtime.summary import summarize_error, summarize_log
-from support.fql.memory_view import MemoryDatabase
+from support.fql.real_store import RealStore
 
 LINK = '"Make queries use indexes" in the manual (docs/how-to/query-plans.md#'
 SETUP = (
@@ -54,7 +52,7 @@ def uncovered_field(name: str, index: str = "Book.byAuthor") -> str:
 
 
 def log_lines(text: str, *, hints: bool = True, role: str = "admin") -> tuple[LogLine, ...]:
-    database = MemoryDatabase()
+    database = RealStore()
     for setup in SETUP:
         _run(database, setup, Context())
     roles = () if role == "admin" else (role,)
@@ -62,10 +60,10 @@ def log_lines(text: str, *, hints: bool = True, role: str = "admin") -> tuple[Lo
     return _run(database, text, context)
 
 
-def _run(database: MemoryDatabase, text: str, context: Context) -> tuple[LogLine, ...]:
-    view: Any = database.view()
+def _run(database: RealStore, text: str, context: Context) -> tuple[LogLine, ...]:
+    view = database.view()
     evaluation = run(compile_query(text, view.schema), [], view, context, Budget(100_000))
-    view.commit()
+    database.commit(view)
     return evaluation.log
 
 
@@ -123,7 +121,7 @@ def test_hint_for_a_computed_field_points_into_its_body() -> None:
 def test_hints_follow_the_log_in_the_summary() -> None:
     """They are rendered like `dbg` output, with the prefix `performance_hint`."""
     text = "let n = Book.all().count()\nlog(n)\nn"
-    rendered = summarize_log(log_lines(text), text, MemoryDatabase().view().schema)
+    rendered = summarize_log(log_lines(text), text, RealStore().view().schema)
 
     assert rendered == (
         f"info at *query*:2: 2\n\nperformance_hint: {full_set_read('count')}\n"
@@ -135,9 +133,7 @@ def test_hints_follow_the_log_in_the_summary() -> None:
 def test_error_summary_includes_hints() -> None:
     with pytest.raises(QueryError) as caught:
         log_lines("Book.all().count() / 0")
-    summary = summarize_error(
-        caught.value, "Book.all().count() / 0", MemoryDatabase().view().schema
-    )
+    summary = summarize_error(caught.value, "Book.all().count() / 0", RealStore().view().schema)
     assert full_set_read("count") in summary
 
 

@@ -11,13 +11,12 @@ from faunadb.fql.runtime.budget import STEPS_ON_LOOP, Budget, OverBudget
 from faunadb.fql.runtime.state import Context
 from faunadb.fql.runtime.summary import summarize_log
 from faunadb.fql.syntax.error_summary import SourceText, summary
-from support.fql.memory_view import MemoryDatabase
 from support.fql.real_store import RealStore
 from support.fql.schemas import EMPTY_SCHEMA
 
 
 def evaluate(text: str, steps: int = STEPS_ON_LOOP) -> EvaluationResult:
-    view: Any = MemoryDatabase().view()
+    view = RealStore().view()
     return run(compile_query(text, view.schema), [], view, Context(), Budget(steps))
 
 
@@ -133,13 +132,13 @@ def test_large_document_is_charged_to_the_budget(text: str) -> None:
         A.create({ id: 1, s: twice(twice, "0123456789abcdef", 14), deep: many.map(n => [n]) })
         A.create({ id: 2, many: Object.fromEntries(many.map(n => [n.toString(), n])) })"""
     )
-    view: Any = store.view()
+    view = store.view()
     with pytest.raises(OverBudget):
         run(compile_query(text, view.schema), [], view, Context(role="admin"), Budget())
 
 
 def test_budget_records_the_steps_of_a_failed_query() -> None:
-    view: Any = MemoryDatabase().view()
+    view = RealStore().view()
     budget = Budget(1000)
     with pytest.raises(QueryError):
         run(compile_query("[1, 2].map(x => abort(x))", view.schema), [], view, Context(), budget)
@@ -148,11 +147,11 @@ def test_budget_records_the_steps_of_a_failed_query() -> None:
 
 def test_schema_write_is_charged_by_schema_size() -> None:
     """Validating a change takes time in proportion to the entire schema."""
-    database = MemoryDatabase()
-    view: Any = database.view()
+    database = RealStore()
+    view = database.view()
     text = 'Array.sequence(0, 200).forEach(n => Function.create({ name: "F#{n}", body: "x => 1" }))'
     run(compile_query(text, view.schema), [], view, Context(role="admin"), Budget(1_000_000))
-    view.commit()
+    database.commit(view)
     later: Any = database.view()
     program = compile_query('Collection.create({ name: "C" })', later.schema)
     with pytest.raises(OverBudget):

@@ -11,7 +11,7 @@ from faunadb.fql.evaluate import run
 from faunadb.fql.runtime.budget import Budget
 from faunadb.fql.runtime.state import Context
 from faunadb.fql.stdlib.spare_copies import SpareCopies
-from support.fql.memory_view import MemoryDatabase
+from support.fql.real_store import RealStore
 
 PUT = "let put = (object, key, value) => Object.assign(object, Object.fromEntries([[key, value]]))"
 GROUP = """{}, (all, n) => {
@@ -33,7 +33,7 @@ FOLDS = [
 
 
 def steps_of(text: str) -> int:
-    view: Any = MemoryDatabase().view()
+    view = RealStore().view()
     budget = Budget(10_000_000)
     run(compile_query(text, view.schema), [], view, Context(), budget)
     return budget.spent

@@ -6,7 +6,6 @@ Every mutated query must return a result, raise a `QueryError` or exceed its bud
 import itertools
 import random
 import re
-from typing import Any
 
 import pytest
 
@@ -16,7 +15,7 @@ from faunadb.fql.evaluate import run
 from faunadb.fql.runtime.budget import Budget, OverBudget
 from faunadb.fql.runtime.state import Context
 from faunadb.fql.wire.tagged import Format, encode_error, encode_result
-from support.fql.memory_view import MemoryDatabase
+from support.fql.real_store import RealStore
 from support.fql.specification import load
 
 MUTATIONS_PER_SEED = 400
@@ -88,21 +87,21 @@ TOKENS = [TOKEN.findall(text) for text in TEXTS]
 MEMBERS = sorted({b for text in TOKENS for a, b in itertools.pairwise(text) if a == "."})
 
 
-def database() -> MemoryDatabase:
-    store = MemoryDatabase()
+def database() -> RealStore:
+    store = RealStore()
     for text in {text for _, topic, _ in LOADED for text in topic.setup}:
         run_query(store, text)
     return store
 
 
-def run_query(database: MemoryDatabase, text: str) -> None:
-    view: Any = database.view()
+def run_query(database: RealStore, text: str) -> None:
+    view = database.view()
     try:
         program = compile_query(text, view.schema)
         evaluation = run(program, [], view, CONTEXT, Budget(20_000))
         for form in Format:
             encode_result(evaluation.result, form)
-        view.commit()
+        database.commit(view)
     except QueryError as error:
         encode_error(error, Format.TAGGED)
     except OverBudget:

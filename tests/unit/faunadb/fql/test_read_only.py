@@ -13,7 +13,7 @@ from faunadb.fql.compile import compile_query
 from faunadb.fql.evaluate import run
 from faunadb.fql.runtime.budget import Budget
 from faunadb.fql.runtime.state import Context
-from support.fql.memory_view import MemoryDatabase
+from support.fql.real_store import RealStore
 
 SETUP = (
     'Collection.create({ name: "C" })',
@@ -26,11 +26,11 @@ SETUP = (
 
 @pytest.fixture(name="schema", scope="module")
 def _schema() -> Any:
-    database = MemoryDatabase()
+    database = RealStore()
     for text in SETUP:
-        view: Any = database.view()
+        view = database.view()
         run(compile_query(text, view.schema), [], view, Context(), Budget(100_000))
-        view.commit()
+        database.commit(view)
     return database.view().schema
 
 
@@ -57,8 +57,8 @@ def test_possible_writes_are_never_classified_as_read_only(schema: Any, text: st
 
 
 def test_misclassified_query_fails_instead_of_writing(schema: Any) -> None:
-    database = MemoryDatabase()
-    view: Any = database.view()
+    database = RealStore()
+    view = database.view()
     program = compile_query('Collection.create({ name: "C" })', view.schema)
     misclassified = msgspec.structs.replace(program, read_only=True)
     with pytest.raises(QueryError) as caught:

@@ -67,7 +67,6 @@ cases:
       - 'Memo.create({})'
       - 'Memo.byTag("teal").count()'
     is: 1
-    real_only: true
   - queries:
       - 'Memo.definition.update({ constraints: [{ unique: [{ field: ".tags", mva: true }] }] })'
       - 'Memo.create({ tags: [["red"]] })'

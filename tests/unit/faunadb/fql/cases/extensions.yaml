@@ -53,4 +53,3 @@ cases:
       - 'Tag.upsert({ slug: "a" }, { name: " A" })'
       - '[Tag.upsert({ slug: "a" }, { name: "a " }).name, Tag.all().count()]'
     is: ["a ", 1]
-    real_only: true

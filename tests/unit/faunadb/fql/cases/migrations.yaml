@@ -174,8 +174,7 @@ cases:
       - "F.definition.update({ fields: { a: { signature: \"Int\" }, s: { signature: \"String?\" } }, migrations: [{ split: { field: \".a\", to: [\".a\", \".s\"] } }, { backfill: { field: \".a\", value: \"0\" } }] })"
       - "[F.byA(\"x\").count(), F.byA(0).map(.s).toArray()]"
     is: [0, [x]]
-  - real_only: true
-    queries:
+  - queries:
       - "F.definition.update({ computed_fields: { t: { body: \"d => d.b\" } }, indexes: { byT: { terms: [{ field: \".t\" }] } } })"
       - "F.definition.update({ fields: { b: { signature: \"Int\", default: \"0\" }, c: { signature: \"Int?\" } }, migrations: [{ move: { field: \".b\", to: \".c\" } }] })"
       - "[F.byT(7).count(), F.byT(0).count()]"

@@ -79,7 +79,6 @@ cases:
       - "B.create({ id: 1, s: \"ABC\" })"
       - "[B.byLow(\"abc\").count(), B.byBad(0).count()]"
     is: [1, 0]
-    real_only: true
   # Field definitions
   - queries:
       - "Collection.create({ name: \"F\", fields: { s: { signature: \"String\" }, i: { signature: \"Int?\", default: \"7\" }, o: { signature: \"{ a: Int, b: String? }?\" }, l: { signature: \"Array<Int>?\" }, u: { signature: \"\\\"x\\\" | 1 | Null\" }, r: { signature: \"Ref<A>?\" } } })"
@@ -247,7 +246,6 @@ cases:
       - "Set.sequence(0, 200).forEach(i => A.create({ z: i }))"
       - "A.definition.update({ indexes: { byZ: { terms: [{ field: \"z\" }] } }, constraints: [{ unique: [\"z\"] }] }) { indexes, constraints }"
     is: {indexes: {byZ: {terms: [{field: z}], queryable: false, status: building}}, constraints: [{unique: [z], status: pending}]}
-    real_only: true
   - {query: "Collection.create({ name: \"NullA\" })", fails: invalid_schema, message_lines: ["Invalid database schema update.", "The collection name `NullA` generates types that conflict with the following existing types: NullA"]}
   - {queries: ["Collection.create({ name: \"NullB\" })", "A.definition.update({ name: \"B\" })"], fails: invalid_schema}
   # A syntax error in a stored function is reported with a source excerpt.

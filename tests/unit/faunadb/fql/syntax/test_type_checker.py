@@ -20,7 +20,7 @@ from faunadb.model.schema import (
     Schema,
 )
 from faunadb.model.schema import Path as FieldPath
-from support.fql.memory_view import MemoryDatabase
+from support.fql.real_store import RealStore
 from support.fql.specification import Case, Topic, evaluate, load
 from support.yaml_text import load_yaml
 
@@ -86,21 +86,16 @@ def test_size_limit_applies_to_the_result_type_of_calls() -> None:
     assert 100_000 > len(check(DecodedQuery("\n".join(lines), (), {}), SCHEMA).type)
 
 
-class _Committing(MemoryDatabase):
-    def commit(self, view: Any) -> None:
-        view.commit()
-
-
 SUCCESSFUL_CASES = [
     pytest.param(topic, case, id=name)
     for name, topic, case in load()
-    if not case.fails and not case.real_only and case.texts[-1] not in ILL_TYPED
+    if not case.fails and case.texts[-1] not in ILL_TYPED
 ]
 
 
 @pytest.mark.parametrize(("topic", "case"), SUCCESSFUL_CASES)
 def test_successful_specification_queries_pass_the_type_check(topic: Topic, case: Case) -> None:
-    database, numbers = _Committing(), itertools.count(1)
+    database, numbers = RealStore(), itertools.count(1)
     for text in (*topic.setup, *case.texts[:-1]):
         evaluate(database, text, "admin", lambda count: next(numbers).to_bytes(count, "big"))
     text = case.texts[-1]

@@ -1,7 +1,5 @@
 """Tests for the query engine's responses to programs and schema requests."""
 
-from typing import Any
-
 import msgspec
 import pytest
 
@@ -11,7 +9,7 @@ from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.model.codec import QueryResponse
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.requests import Caller, Fql, Query, SchemaCall
-from support.fql.memory_view import MemoryDatabase
+from support.fql.real_store import RealStore
 from support.node.cluster import reraise
 
 
@@ -21,7 +19,7 @@ def engine() -> QueryEngine:
 
 
 def execute(engine: QueryEngine, query: Query) -> QueryResponse:
-    view: Any = MemoryDatabase().view()
+    view = RealStore().view()
     return engine.execute(query, view, Budget(1_000_000))[0]
 
 
