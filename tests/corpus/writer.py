@@ -154,7 +154,6 @@ class Scenario:
         pages = [
             {
                 "query": f'Set.paginate("{run(census.first_cursor(each))}").data',
-                "uses_text_index": ".search(" in each,
             }
             for each in DATASET["paginated"]
         ]

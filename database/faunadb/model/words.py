@@ -5,8 +5,8 @@ consists of letters, digits and combining marks. A token is in lower case but ke
 which the stemmers need. A text is decomposed by single characters, which takes linear time, unlike
 the normalization of a whole text.
 
-Note: the results are stored. They depend on this module, on Python's Unicode data and on the
-stemmer, so each text index records the `analyzer_version` that it was built with.
+Note: the results are stored. They depend on this module and on the pinned versions of Unicode and
+the stemmer, so each text index records the `analyzer_version` that it was built with.
 """
 
 import re
@@ -19,6 +19,8 @@ from itertools import accumulate, pairwise
 from typing import NamedTuple
 
 import Stemmer
+
+from faunadb import unicode
 
 RULES_VERSION = 3  # Increase it with any change to the words or to the entries of a text index.
 WORD_CHARS_MAX = 64  # A longer word is truncated.
@@ -65,7 +67,7 @@ class LocatedWord(NamedTuple):
 
 def analyzer_version(language: str) -> str:
     """Return the versions of everything that determines the words of a text in `language`."""
-    version = f"rules {RULES_VERSION}, Unicode {unicodedata.unidata_version}"
+    version = f"rules {RULES_VERSION}, Unicode {unicode.VERSION}"
     return version if language == NO_LANGUAGE else f"{version}, stemmer {Stemmer.version()}"
 
 
@@ -156,7 +158,7 @@ def _decomposed(char: str) -> str:
         return ""
     if char in _SIGNS:
         return unicodedata.normalize("NFKD", char)
-    if unicodedata.category(char)[0] not in "LMN":
+    if unicodedata.category(unicode.masked(char))[0] not in "LMN":
         return " "
     if char == "\u0130":  # The dot of the Turkish capital I is not an accent.
         return "i"

@@ -17,7 +17,6 @@ from support.process.cluster import SECRET, Cluster, cluster, make_certificates,
 from support.process.standby import administer
 
 pytestmark = [pytest.mark.process, pytest.mark.gate]
-REBUILD = "Collection.all().forEach(c => c.update({}))"  # as docs/how-to/upgrade.md describes
 
 
 def cases(section: str) -> list[Any]:
@@ -26,13 +25,11 @@ def cases(section: str) -> list[Any]:
 
 
 def check_answers(members: Cluster, corpus: Corpus, stage: str, *groups: str) -> None:
-    """Ask the recorded questions, after rebuilding the text indexes if this Python requires it."""
+    """Ask the recorded questions, without rebuilding any index."""
     answers = corpus.read("answers")
     questions = [each for group in groups for each in answers["stages"][f"{stage} {group}"]]
     with closing(Session(members.leader())) as session:
-        if answers["analyzer"] != analyzer_version(DEFAULT_LANGUAGE):
-            session.run(REBUILD)
-            questions = [each for each in questions if not each.get("uses_text_index")]
+        assert answers["analyzer"] == analyzer_version(DEFAULT_LANGUAGE)
         session.wait_for_builds(questions)
         for question in questions:
             assert question["answer"] == session.answer(question), question

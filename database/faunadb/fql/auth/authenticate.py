@@ -32,6 +32,7 @@ from faunadb.fql.runtime.state import READ, Compiler, Context, Doc, Runtime
 from faunadb.fql.runtime.view import View
 from faunadb.model.schema import CollectionDefinition, Document, SystemCollection
 from faunadb.model.values import Ref
+from faunadb.unicode import masked
 
 DOCUMENT_SCOPES = ("@doc/", "collections/")
 
@@ -103,7 +104,11 @@ def _scope_document(rt: Runtime, path: str) -> Ref:
     """Resolve `Coll/ID` to a reference. Raises `Unauthorized` unless the document exists."""
     name, _, text = path.partition("/")
     definition = rt.schema.names.get(name)
-    if not isinstance(definition, CollectionDefinition) or not text.isdecimal() or len(text) > 19:
+    if (
+        not isinstance(definition, CollectionDefinition)
+        or len(text) > 19
+        or not masked(text).isdecimal()
+    ):
         raise unauthorized()
     if rt.view.get(definition.id, int(text)) is None:
         raise unauthorized()

@@ -14,6 +14,7 @@ from decimal import Decimal
 from faunadb.errors import QueryError
 from faunadb.model.doubles import java_double, parse_double
 from faunadb.model.values import INT_MAX, INT_MIN, LONG_MAX, LONG_MIN, Long
+from faunadb.unicode import masked
 
 POWER_BITS_MAX = 1100  # An integer of this many bits exceeds the range of a Double.
 Number = int | float
@@ -152,7 +153,7 @@ def parse_integer(text: str, radix: int, low: int, high: int) -> int | None:
         return None
     body = text[1:] if text[:1] in ("+", "-") else text
     if not body or not all(
-        char.isdecimal() or (char.isascii() and char.isalpha()) for char in body
+        char.isdecimal() or (char.isascii() and char.isalpha()) for char in masked(body)
     ):
         return None
     if not all(int(char, 36) < radix for char in body):

@@ -34,6 +34,7 @@ from faunadb.fql.runtime.state import (
     UserFunction,
 )
 from faunadb.model.values import Date, Long, Time, TransactionTime, Uuid
+from faunadb.unicode import masked
 
 COMPARED_CHARS_PER_STEP = 1024
 _INTEGERS = frozenset({int, Long})
@@ -88,7 +89,7 @@ def as_id(value: Any) -> int | None:
     kind = type(value)
     if kind is Id:
         return int(value.value)
-    if kind is str and len(value) <= 20 and value.lstrip("+-").isdecimal():
+    if kind is str and len(value) <= 20 and masked(value).lstrip("+-").isdecimal():
         try:
             return int(value)
         except ValueError:

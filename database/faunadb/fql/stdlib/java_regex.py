@@ -8,6 +8,7 @@ The translator reads the pattern once and preserves Java's defaults: character c
 - A class intersection becomes a lookahead: `[a-z&&[^b]]` is `(?:(?=[a-z])[^b])`.
 - Each alternative of a look-behind becomes its own look-behind, because `re` requires a fixed
   width.
+- Word boundaries and `(?iu)` exclude the letters that are newer than `faunadb.unicode.VERSION`.
 - A leading `\G` is reported to the caller as `Translation.contiguous`.
 
 Constructs that `re` cannot express raise `disabled_feature`. They are never approximated.
@@ -17,13 +18,21 @@ import re
 import sys
 import unicodedata
 from collections.abc import Callable
+from contextlib import suppress
 from functools import lru_cache
 
 import msgspec
 
 from faunadb.errors import QueryError
 from faunadb.fql.runtime.errors import not_supported
-from faunadb.fql.unicode import code_points_with
+from faunadb.unicode import (
+    class_ranges,
+    code_points_with,
+    is_unassigned,
+    later_cased_characters,
+    later_word_characters,
+    masked,
+)
 
 _LINE_END = r"\n\r\u0085\u2028\u2029"
 _ANY = r"[\s\S]"
@@ -46,8 +55,6 @@ _ANCHORS = {
     "A": r"(?:\A)",
     "z": r"(?:\Z)",
     "Z": rf"(?=(?:\r\n|[{_LINE_END}])?\Z)",
-    "b": r"(?u:\b)",  # Only word boundaries are Unicode-aware by default in Java.
-    "B": r"(?u:\B)",
     "R": rf"(?:\r\n|[{_LINE_END}\x0b\f])",
 }
 _BINARY: dict[str, Callable[[str], bool]] = {
@@ -135,6 +142,7 @@ class _Group(msgspec.Struct):
 class _Translator:
     def __init__(self, pattern: str) -> None:
         self.pattern = pattern
+        self.masked = masked(pattern)  # Digits are recognized in this copy.
         self.at = 0
         self.out: list[str] = []
         self.flags: frozenset[str] = frozenset()
@@ -144,6 +152,7 @@ class _Translator:
         self.repeatable = False  # Whether a quantifier may follow.
         self.atom = 0  # The index in `out` of the atom that a quantifier would repeat.
         self.contiguous = False
+        self.caseless = ""  # The ranges that `re` must not fold, once `(?iu)` has appeared.
 
     def run(self) -> str:
         while self.at < len(self.pattern):
@@ -182,7 +191,7 @@ class _Translator:
             self._escape()
         elif char == "[":
             self.at += 1
-            self._emit(self._class(), 0)
+            self._emit(self._folded(self._class()), 0)
         else:
             self._emit(self._literal(char), 1)
 
@@ -199,7 +208,16 @@ class _Translator:
                 return r"(?:(?=[\r\u0085\u2028\u2029])|(?<!\r)(?=\n)|\Z)"
             case "$":
                 return _ANCHORS["Z"]
-        return re.escape(char)
+        return self._quoted(char)
+
+    def _quoted(self, text: str) -> str:
+        return "".join(re.escape(char) if char.isascii() else self._folded(char) for char in text)
+
+    def _folded(self, atom: str) -> str:
+        """Make a pattern for one character compare the `caseless` letters exactly."""
+        if not self.caseless:
+            return atom
+        return f"(?:(?-i:(?![{self.caseless}])){atom}|(?-i:(?=[{self.caseless}]){atom}))"
 
     # ------------------------------------------------------------ quantifiers and groups
 
@@ -218,7 +236,7 @@ class _Translator:
         self._emit(text, width, repeatable=False)
 
     def _count(self) -> None:
-        found = _COUNT.match(self.pattern, self.at)
+        found = _COUNT.match(self.masked, self.at)
         if found is None:
             digits = self.pattern[self.at + 1 : self.at + 2].isdigit()
             if digits:
@@ -275,6 +293,8 @@ class _Translator:
         if "U" in added:
             raise not_supported("The regular expression flag U")
         change = "-i" if "i" not in after else "iu" if "u" in after else "i"
+        if change == "iu":
+            self.caseless = later_cased_characters()
         opening = "(?:" if before & {"i", "u"} == after & {"i", "u"} else f"(?{change}:"
         if found[3] == ":":
             self.groups.append(_Group(before, [], len(self.out)))
@@ -304,7 +324,11 @@ class _Translator:
         if following == "Q":
             end = self.pattern.find("\\E", self.at + 2)
             end = len(self.pattern) if end < 0 else end
-            self._emit(re.escape(self.pattern[self.at + 2 : end]), end + 2 - self.at)
+            self._emit(self._quoted(self.pattern[self.at + 2 : end]), end + 2 - self.at)
+        elif following == "b":
+            self._emit(_word_boundary(), 2)
+        elif following == "B":  # It never matches an empty text, unlike that of Python 3.14.
+            self._emit(rf"(?:(?!\A\Z|{_word_boundary()}))", 2)
         elif following in _ANCHORS:
             self._emit(_ANCHORS[following], 2)
         elif following == "G" and not self.out:
@@ -325,13 +349,13 @@ class _Translator:
             self._reference()
         else:
             inside, width, _ = self._character()
-            self._emit(inside if inside.startswith("(") else f"[{inside}]", width)
+            self._emit(self._folded(inside if inside.startswith("(") else f"[{inside}]"), width)
 
     def _reference(self) -> None:
         """Translate a backreference, consuming digits while they form an existing group number."""
         self.groups[-1].unbounded = True
         end = self.at + 2
-        while self.pattern[end : end + 1].isdigit() and (
+        while self.masked[end : end + 1].isdigit() and (
             int(self.pattern[self.at + 1 : end + 1]) <= self.captures
         ):
             end += 1
@@ -366,11 +390,11 @@ class _Translator:
             if self.pattern[self.at + 2 : self.at + 3] == "{":
                 raise invalid_regex("Unclosed character name escape sequence", len(self.pattern))
             raise invalid_regex("Illegal character name escape sequence", self.at + 1)
-        try:
-            code = ord(unicodedata.lookup(found[1].strip()))
-        except (KeyError, TypeError):
-            raise invalid_regex(f"Unknown character name [{found[1]}]", found.end() - 1) from None
-        return re.escape(chr(code)), len(found[0]), code
+        with suppress(KeyError):
+            char = unicodedata.lookup(found[1].strip())
+            if len(char) == 1 and not is_unassigned(char):
+                return re.escape(char), len(found[0]), ord(char)
+        raise invalid_regex(f"Unknown character name [{found[1]}]", found.end() - 1)
 
     def _code(self, letter: str) -> tuple[int, int]:
         if letter in _CONTROLS:
@@ -467,6 +491,14 @@ class _Translator:
         return inside, code
 
 
+def _word_boundary() -> str:
+    """Return the pattern of a word boundary, which in Java is Unicode-aware by default."""
+    if not (later := later_word_characters()):
+        return r"(?u:\b)"
+    word = rf"[^\W{later}]"
+    return f"(?u-i:(?<={word})(?!{word})|(?<!{word})(?={word}))"
+
+
 def _class_union(plain: str, others: list[str]) -> list[str]:
     """Return a list with one pattern for the union, or an empty list if the union is empty."""
     every = ([f"[{plain}]"] if plain else []) + others
@@ -497,10 +529,4 @@ def _unicode_ranges(name: str) -> str | None:
         if not re.fullmatch("[CLMNPSZ][a-z]?", name):
             return None
         test = lambda char: unicodedata.category(char).startswith(name)  # noqa: E731
-    ranges: list[list[int]] = []
-    for code in code_points_with(test):
-        if ranges and ranges[-1][1] == code - 1:
-            ranges[-1][1] = code
-        else:
-            ranges.append([code, code])
-    return "".join(f"\\U{low:08x}-\\U{high:08x}" for low, high in ranges) or None
+    return class_ranges(code_points_with(test)) or None

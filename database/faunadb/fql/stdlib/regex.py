@@ -32,7 +32,8 @@ class Pattern:
 
 def _pattern_bytes(pattern: str) -> int:
     r"""Estimate the memory of a compiled pattern. `\p{L}` alone expands to 600 ranges."""
-    return 1024 + 256 * len(pattern) + 32 * 1024 * (pattern.count("\\") + pattern.count("["))
+    char_bytes = 256 if pattern.isascii() else 2048  # `(?iu)` can put two classes around a letter.
+    return 1024 + char_bytes * len(pattern) + 32 * 1024 * (pattern.count("\\") + pattern.count("["))
 
 
 @memoized(_pattern_bytes)

@@ -20,9 +20,9 @@ from faunadb.fql.runtime.display import (
 from faunadb.fql.runtime.errors import invalid_argument, out_of_bounds
 from faunadb.fql.runtime.registry import declare, getter, method
 from faunadb.fql.runtime.state import STRING_UNITS_MAX, Runtime
-from faunadb.fql.unicode import pinned
 from faunadb.model.doubles import parse_double
 from faunadb.model.values import INT_MAX, INT_MIN, LONG_MAX, LONG_MIN, Long
+from faunadb.unicode import pinned
 
 # `executor.member_access.get_index` implements indexing.
 declare(

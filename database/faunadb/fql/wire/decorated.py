@@ -34,6 +34,7 @@ from faunadb.fql.wire.result import (
 from faunadb.model.doubles import java_double
 from faunadb.model.times import format_date, format_time
 from faunadb.model.values import Date, Long, Time, TransactionTime, Uuid
+from faunadb.unicode import masked
 
 NON_FINITE_DOUBLES = {
     "NaN": math.nan,
@@ -68,7 +69,8 @@ def quote(text: str) -> str:
 
 def format_key(name: str) -> str:
     """Quote an object key, unless it is a letter followed by letters, digits or `_`."""
-    return name if name[:1].isalpha() and name.replace("_", "a").isalnum() else quote(name)
+    known = masked(name)
+    return name if known[:1].isalpha() and known.replace("_", "a").isalnum() else quote(name)
 
 
 def decorate(value: Result, indent: str = "") -> Iterator[str | None]:

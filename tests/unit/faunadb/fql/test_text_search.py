@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 import Stemmer
 
+from faunadb import unicode
 from faunadb.errors import QueryError
 from faunadb.fql.fsl.files import InvalidSchemaFiles
 from faunadb.model import words
@@ -116,10 +117,10 @@ def test_words_are_independent_of_normalization_form_and_case() -> None:
         return [*map(words.folded, words.split_tokens(text))]
 
     for char in map(chr, range(0x80, 0x3100)):
-        if unicodedata.category(char)[0] == "L":
+        if unicodedata.category(unicode.masked(char))[0] == "L":
             expected = analyzed(f"a{char}b")
             assert expected == analyzed(unicodedata.normalize("NFD", f"a{char}b")), char
-            assert expected == analyzed(f"a{char}b".upper()), char
+            assert expected == analyzed(unicode.pinned(str.upper, f"a{char}b")), char
 
 
 def test_every_language_keeps_names_with_signs_apart() -> None:
@@ -562,7 +563,7 @@ def test_stemmer_reports_the_version_of_its_package() -> None:
 
 @pytest.mark.parametrize(
     ("library", "name", "version"),
-    [(Stemmer, "version", lambda: "99"), (unicodedata, "unidata_version", "99")],
+    [(Stemmer, "version", lambda: "99"), (unicode, "VERSION", "99")],
 )
 def test_upgrade_of_a_library_makes_searches_fail_until_the_index_is_rebuilt(
     monkeypatch: pytest.MonkeyPatch, library: Any, name: str, version: Any

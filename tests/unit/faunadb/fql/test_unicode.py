@@ -3,12 +3,19 @@
 import hashlib
 import sys
 import unicodedata
+from collections.abc import Callable
 from functools import partial
 
 import pytest
 
-from faunadb.fql import unicode
-from faunadb.fql.unicode import code_points_with, is_unassigned, pinned
+from faunadb import unicode
+from faunadb.errors import QueryError
+from faunadb.fql.runtime.arithmetic import parse_integer
+from faunadb.fql.runtime.comparison import as_id
+from faunadb.fql.stdlib.regex import _find_all, compile_pattern
+from faunadb.fql.wire.decorated import format_key
+from faunadb.model import words
+from faunadb.unicode import code_points_with, is_unassigned, pinned
 from support.fql.engine_store import EngineStore
 
 MAPPINGS = {
@@ -26,6 +33,76 @@ def test_every_character_has_its_recorded_mapping(name: str) -> None:
     mapping, digest = MAPPINGS[name]
 
     assert digest == hashlib.sha256(pinned(mapping, CASED_PLANES).encode()).hexdigest()[:16]
+
+
+def digest_of(value: object) -> str:
+    return hashlib.sha256(ascii(value).encode()).hexdigest()[:16]
+
+
+def spans(pattern: str, text: str) -> list[tuple[int, int]]:
+    return [found.span() for found in _find_all(compile_pattern(pattern), text)]
+
+
+def case_pairs(text: str) -> list[str]:
+    """Return each two letters that match under `(?iu)`, as a literal and in each other syntax."""
+    pairs = [char + other for char in text if char != (other := char.swapcase()[0])]
+    return [
+        form % pair
+        for pair in pairs
+        for form in ("%s", "[%s]", r"\Q%s\E")
+        if spans("(?iu)" + form % pair[0], pair[1])
+    ]
+
+
+# The digests are those of Python 3.11, and must never change.
+OPERATIONS: dict[str, tuple[Callable[[str], object], str]] = {
+    "words": (
+        lambda text: [*map(words.folded, words.split_tokens(" a".join(text)))],
+        "11bdca1607270316",
+    ),
+    "final sigma": (lambda text: pinned(str.lower, "Σ a".join(text)), "b95de5b8ef789bd2"),
+    "integers": (lambda text: [parse_integer(char, 10, 0, 9) for char in text], "522af9d0c70a4083"),
+    "IDs": (lambda text: [*map(as_id, text)], "522af9d0c70a4083"),
+    "keys": (lambda text: [*map(format_key, text)], "e15ed68c63d3849e"),
+    "case pairs": (case_pairs, "5d9d79afb0e84cbf"),
+    "boundaries": (partial(spans, r"\b"), "2b5459ca5ad78ce0"),
+    "non-boundaries": (partial(spans, r"(?!\B)"), "2b5459ca5ad78ce0"),
+    "lower case": (partial(spans, r"\p{IsLowercase}+"), "d24994d413a220fb"),
+    "upper case": (partial(spans, r"\p{IsUppercase}+"), "9c7a9cf64bcc0ed3"),
+    "categories": (
+        lambda text: [*map(unicodedata.category, unicode.masked(text))],
+        "2cd008aceff63245",
+    ),
+}
+
+
+@pytest.mark.parametrize("name", OPERATIONS)
+def test_operation_has_its_recorded_result_for_all_code_points(name: str) -> None:
+    operation, digest = OPERATIONS[name]
+
+    assert digest == digest_of(operation("".join(map(chr, range(sys.maxunicode + 1)))))
+
+
+def test_later_and_corrected_characters_have_their_former_properties() -> None:
+    """A quick sample of the digests, with the cases that they cannot cover."""
+    assert ["a", "b"] == words.split_tokens("a\u1c89b")
+    assert parse_integer("\U00011f57", 10, 0, 9) is None
+    assert "a\U0001171eς" == pinned(str.lower, "A\U0001171eΣ")
+    assert [(0, 1)] == spans(r"a\b", "a\u1c89")
+    assert [(1, 2)] == spans("(?iu)[\u0263-\u0264]", "\ua7cb\u0264")
+    assert [] == spans(r"\B", "")
+    with pytest.raises(QueryError, match="Unknown character name"):
+        compile_pattern(r"\N{PINK HEART}")
+
+
+def test_stemmers_have_their_recorded_results() -> None:
+    text = (
+        "generously universities evening skis häusern informações continuellement книгами evlerde"
+    )
+    stems = {name: [words.stems(word, name) for word in text.split()] for name in words.LANGUAGES}
+
+    assert "rules 3, Unicode 14.0.0, stemmer 3.1.0" == words.analyzer_version("english")
+    assert "8fd57a6c37b401e9" == digest_of(stems)
 
 
 def test_table_has_the_characters_of_its_version() -> None:

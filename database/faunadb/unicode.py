@@ -1,21 +1,26 @@
-"""The Unicode version of FQL's string functions, which is 14.0 on every version of Python.
+"""The Unicode version of string functions and text indexes, which is 14.0 on every Python.
 
 An index can store the result of `toLowerCase` or `casefold`, and a write computes that result again
 to delete the entry. All members and all releases must therefore agree on it. Unicode keeps the case
 mappings and the normalization of its characters stable, so it is enough to treat the characters of
-later versions as unassigned.
+later versions as unassigned, and to undo the few corrections of other properties.
 """
 
 import re
 import sys
 import unicodedata
 from bisect import bisect_right
-from collections.abc import Callable, Iterator
-from itertools import accumulate
+from collections.abc import Callable, Iterable, Iterator
+from functools import cache
+from itertools import accumulate, groupby
 
 VERSION = "14.0.0"  # that of Python 3.11
 _IS_NATIVE = unicodedata.unidata_version == VERSION
 _NEVER_ASSIGNED = "\uffff"
+_LETTERS_END = 0x40000  # The planes from here on have no letters or digits.
+_AHOM_RA, _AHOM_LA = "\U0001171e", "\U0001171d"  # Only the second is still a nonspacing mark.
+# The characters that Unicode 15.0 to 16.0 corrected, each with one that has its former properties.
+_CORRECTED = {_AHOM_RA: _AHOM_LA} | dict.fromkeys("\u10fc\ua7f2\ua7f3\ua7f4\uab69", "\u02b9")
 # The lengths of the runs of code points from U+0000 on, which are assigned and unassigned in turn.
 _RUNS = """
 888 2 6 4 7 1 1 1 20 1 397 1 38 2 50 2 3 1 55 8 27 4 6 11 270 1 60 2 101 14 59 2 49 2 15 1 28 2 1 1
@@ -66,23 +71,71 @@ def is_unassigned(char: str) -> bool:
     return bisect_right(_RUN_ENDS, ord(char)) % 2 == 1
 
 
+def masked(text: str) -> str:
+    """Return a text whose characters have the properties that `VERSION` gives to those of `text`.
+
+    >>> masked("7").isdecimal(), masked("\\U00011f57").isdecimal()
+    (True, False)
+    """
+    if _IS_NATIVE or text.isascii():
+        return text
+    return text.translate({ord(char): _stand_in(char) for char in set(text)})
+
+
+def _stand_in(char: str) -> str:
+    return _NEVER_ASSIGNED if is_unassigned(char) else _CORRECTED.get(char, char)
+
+
 def code_points_with(has_property: Callable[[str], bool]) -> Iterator[int]:
     """Yield the code points that have a property, in order."""
     for run in map(range, (0, *_RUN_ENDS), (*_RUN_ENDS, sys.maxunicode + 1)):
         if not is_unassigned(chr(run.start)):
-            yield from (code for code in run if has_property(chr(code)))
+            yield from (ord(c) for c in map(chr, run) if has_property(_CORRECTED.get(c, c)))
         elif has_property(_NEVER_ASSIGNED):
             yield from run
+
+
+def class_ranges(codes: Iterable[int]) -> str:
+    """Return ascending code points as the inside of a character class of `re`."""
+    ranges: list[list[int]] = []
+    for code in codes:
+        if ranges and ranges[-1][1] == code - 1:
+            ranges[-1][1] = code
+        else:
+            ranges.append([code, code])
+    return "".join(f"\\U{low:08x}-\\U{high:08x}" for low, high in ranges)
+
+
+@cache
+def later_word_characters() -> str:
+    """Return the `class_ranges` of the letters and digits that Python has and `VERSION` lacks."""
+    return class_ranges(map(ord, _later_letters()))
+
+
+@cache
+def later_cased_characters() -> str:
+    """Return the `class_ranges` of the letters that have another case only after `VERSION`."""
+    pairs = [char + char.swapcase() for char in _later_letters() if char != char.swapcase()]
+    return class_ranges(sorted({*map(ord, "".join(pairs))}))
+
+
+def _later_letters() -> Iterator[str]:
+    if not _IS_NATIVE:
+        for start, end in zip(_RUN_ENDS[::2], _RUN_ENDS[1::2], strict=False):
+            yield from filter(str.isalnum, map(chr, range(start, min(end, _LETTERS_END))))
 
 
 def pinned(mapping: Callable[[str], str], text: str) -> str:
     """Apply a case mapping or a normalization to `text`, with the result that `VERSION` defines."""
     if _IS_NATIVE or text.isascii():
         return mapping(text)
+    if _AHOM_RA in text:  # No mapping changes it, but it decides whether a sigma ends its word.
+        marks = re.finditer(f"[{_AHOM_RA}{_AHOM_LA}]", text)
+        mapped = pinned(mapping, text.replace(_AHOM_RA, _AHOM_LA))
+        return re.sub(_AHOM_LA, lambda _: next(marks)[0], mapped)
     # An old letter can also gain a new counterpart in the other case.
-    kept = "".join([char for char in set(text) if any(map(is_unassigned, char + mapping(char)))])
+    kept = {char for char in set(text) if any(map(is_unassigned, char + mapping(char)))}
     if not kept:
         return mapping(text)
-    parts = re.split(f"([{kept}]+)", text)
-    parts[::2] = map(mapping, parts[::2])
-    return "".join(parts)
+    runs = ((is_kept, "".join(run)) for is_kept, run in groupby(text, kept.__contains__))
+    return "".join([run if is_kept else mapping(run) for is_kept, run in runs])
