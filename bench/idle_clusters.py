@@ -28,7 +28,7 @@ from typing import Any
 
 from bench import calibrate
 
-from faunadb.server.process.system import cpu_time_s
+from faunadb.syscalls import cpu_time_s
 from support.k8s.apiserver import ApiServer, free_ports, process, standalone_api_server
 from support.k8s.fake_admin_api import FakeAdminApi, fake_admin_api
 from support.k8s.fake_cluster import NAME, resource

@@ -15,7 +15,7 @@ from bench.compare.other_load import recording_other_load
 from bench.compare.programs import LOADGEN, install
 from bench.compare.systems import System
 
-from faunadb.server.process.system import cpu_time_s
+from faunadb.syscalls import cpu_time_s
 from support.process.cluster import DIE_WITH_PARENT
 
 Row = dict[str, Any]  # one measurement in the result file

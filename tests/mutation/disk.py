@@ -581,7 +581,7 @@ MUTATIONS = (
     Mutation(
         name="removed file is truncated while a reader has it open",
         file="disk/files.py",
-        old="        fcntl.fcntl(file.fd, fcntl.F_SETLEASE, fcntl.F_WRLCK)\n",
+        old="        syscalls.take_write_lease(file.fd)\n",
         new="",
         test=f"{TESTS}/test_files.py::test_file_that_is_being_read_is_not_truncated",
     ),

@@ -18,6 +18,7 @@ from faunadb.cli.serve import (
 )
 from faunadb.server.process.exit_codes import fail
 from faunadb.server.settings import Address
+from faunadb.syscalls import die_with_parent
 
 
 @click.command()
@@ -61,8 +62,8 @@ from faunadb.server.settings import Address
     default=1,
     show_default=True,
     metavar="COUNT",
-    help="Number of members. Several members run as separate processes on consecutive loopback "
-    "addresses, each with the port of --listen and the next two.",
+    help="Number of members. Several members run as separate processes on the address of "
+    "--listen. Each takes three consecutive ports, and serves clients on the first of them.",
 )
 def dev(
     data_dir: Path | None,
@@ -116,8 +117,6 @@ def dev(
 @click.argument("settings")
 def dev_member(parent: int, settings: str) -> None:
     """Run one member for `faunadb dev --members`. Do not run this command by hand."""
-    from faunadb.orphans import die_with_parent  # noqa: PLC0415 - keeps --help fast
-
     die_with_parent(parent)
     from faunadb.cli.dev_cluster import decode_settings  # noqa: PLC0415 - keeps --help fast
     from faunadb.server.server import serve_member  # noqa: PLC0415 - keeps --help fast

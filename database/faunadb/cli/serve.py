@@ -15,6 +15,7 @@ from faunadb.raft.entries import MemberId
 from faunadb.server.process.exit_codes import USAGE, fail
 from faunadb.server.process.log import LEVELS, Logger
 from faunadb.server.settings import Address, FencingSettings, MemberSettings, RecoverSingle, Tuning
+from faunadb.syscalls import missing_guarantees
 
 
 class _AddressType(click.ParamType[Address]):
@@ -349,6 +350,13 @@ def serve(**options: Any) -> None:
     from faunadb.server.server import serve_member  # noqa: PLC0415 - keeps --help fast
 
     settings = _parse_options(options)
+    if missing := missing_guarantees():
+        fail(
+            USAGE,
+            "usage",
+            f"this system lacks {' and '.join(missing)}; run `faunadb serve` on Linux, for example "
+            "in a container, or use `faunadb dev` for development",
+        )
     run_program(lambda: uvloop.run(serve_member(settings)))
 
 

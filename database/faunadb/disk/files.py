@@ -8,27 +8,20 @@ so its presence does not mean that the directory is in use.
 """
 
 import contextlib
-import ctypes
 import errno
 import fcntl
 import os
 import shutil
-import signal
 from collections.abc import Iterator
 from pathlib import Path
 
+from faunadb import syscalls
 from faunadb.disk.ports import PACE_BYTES
 from faunadb.errors import Unavailable
 
 ZEROS = bytes(1024 * 1024)
 # Larger files are truncated in steps: freeing 1 GiB at once stalled WAL fsyncs for 0.3 s.
 FREED_AT_ONCE_BYTES_MAX = 64 * 1024 * 1024
-_WRITE_OUT = 1 | 2 | 4  # SYNC_FILE_RANGE: WAIT_BEFORE, WRITE, WAIT_AFTER
-_KEEP_SIZE = 1  # FALLOC_FL_KEEP_SIZE
-_EXCHANGE = 2  # RENAME_EXCHANGE
-_WORKING_DIRECTORY = -100  # AT_FDCWD
-_UNSUPPORTED = frozenset((errno.ENOSYS, errno.EINVAL, errno.ESPIPE, errno.EPERM, errno.EOPNOTSUPP))
-_LIBC = ctypes.CDLL(None, use_errno=True)
 
 
 class DirectoryInUse(Unavailable):
@@ -66,19 +59,18 @@ class DirectoryFile:
             view = view[written:]
 
     def fdatasync(self) -> None:
-        os.fdatasync(self.fd)
+        syscalls.sync_data(self.fd)
 
     def write_out(self, length: int, offset: int) -> None:
         """Wait until a range has been written to the device, to shorten a later fdatasync.
 
         This does not guarantee durability. It does nothing where `sync_file_range` is unavailable.
         """
-        extent = ctypes.c_int64(offset), ctypes.c_int64(length)
-        _call_if_supported("sync_file_range", self.fd, *extent, _WRITE_OUT)
+        syscalls.write_out(self.fd, offset, length)
 
     def drop_cache(self, length: int, offset: int) -> None:
         """Let the page cache drop a range that is on the device."""
-        os.posix_fadvise(self.fd, offset, length, os.POSIX_FADV_DONTNEED)
+        syscalls.advise(self.fd, offset, length, "DONTNEED")
 
     def allocate(self, length: int) -> None:
         at = self.size()
@@ -88,9 +80,8 @@ class DirectoryFile:
             at += len(part)
 
     def reserve(self, length: int, offset: int) -> bool:
-        extent = ctypes.c_int64(offset), ctypes.c_int64(length)
         try:
-            _call_if_supported("fallocate", self.fd, _KEEP_SIZE, *extent)
+            syscalls.reserve(self.fd, offset, length)
         except OSError as error:
             if error.errno not in {errno.ENOSPC, errno.EDQUOT}:
                 raise
@@ -141,13 +132,7 @@ class DirectoryFiles:
         (self.root / old).rename(self.root / new)
 
     def exchange(self, old: str, new: str) -> None:
-        names = (
-            _WORKING_DIRECTORY,
-            bytes(self.root / old),
-            _WORKING_DIRECTORY,
-            bytes(self.root / new),
-        )
-        if not ((self.root / new).exists() and _call_if_supported("renameat2", *names, _EXCHANGE)):
+        if not ((self.root / new).exists() and syscalls.exchange(self.root / old, self.root / new)):
             self.rename(old, new)
 
     def remove(self, path: str) -> None:
@@ -179,7 +164,7 @@ class DirectoryFiles:
     def fsync_directory(self, path: str) -> None:
         fd = os.open(self.root / path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
-            os.fsync(fd)
+            syscalls.sync(fd)
         finally:
             os.close(fd)
 
@@ -198,19 +183,6 @@ class DirectoryFiles:
             self._lock = -1
 
 
-def _call_if_supported(name: str, *arguments: object) -> bool:
-    """Call a function of the C library, or return False if the system lacks it. Raises OSError."""
-    if not hasattr(_LIBC, name):
-        return False
-    while getattr(_LIBC, name)(*arguments):
-        code = ctypes.get_errno()
-        if code in _UNSUPPORTED:
-            return False
-        if code != errno.EINTR:
-            raise OSError(code, os.strerror(code))
-    return True
-
-
 def _open_large_files(directory: Path) -> Iterator[DirectoryFile]:
     for path in directory.iterdir():
         is_large = path.is_file() and path.lstat().st_size > FREED_AT_ONCE_BYTES_MAX
@@ -221,14 +193,11 @@ def _open_large_files(directory: Path) -> Iterator[DirectoryFile]:
 def _shrink(file: DirectoryFile) -> None:
     """Truncate an unlinked file in steps, unless it is still open or mapped elsewhere.
 
-    The kernel grants a write lease only if there is no other user of the file (fcntl(2)). Errors
-    are ignored, because the last `close` frees the remaining space anyway.
+    Errors are ignored, because the last `close` frees the remaining space anyway.
     """
-    if os.fstat(file.fd).st_nlink or not hasattr(fcntl, "F_SETLEASE"):
+    if os.fstat(file.fd).st_nlink:
         return
     with contextlib.suppress(OSError):
-        # A lease break sends SIGIO by default, which would kill the process.
-        fcntl.fcntl(file.fd, fcntl.F_SETSIG, signal.SIGURG)
-        fcntl.fcntl(file.fd, fcntl.F_SETLEASE, fcntl.F_WRLCK)
+        syscalls.take_write_lease(file.fd)
         for size in reversed(range(0, file.size(), PACE_BYTES)):
             file.truncate(size)

@@ -42,6 +42,7 @@ from weakref import proxy
 import lmdb
 from crc32c import crc32c
 
+from faunadb import syscalls
 from faunadb.disk.files import DirectoryFile
 from faunadb.disk.lmdb_pages import (
     LMDB_MAJOR_VERSION,
@@ -124,7 +125,7 @@ class LmdbEngine:
             # Linux reports a write error to the descriptors that were open when it happened.
             self._file = DirectoryFile(os.open(root / path / DATA_NAME, os.O_RDWR | os.O_CLOEXEC))
             on_error.callback(self._file.close)
-            os.posix_fadvise(self._file.fd, 0, 0, os.POSIX_FADV_RANDOM)  # no read-ahead here either
+            syscalls.advise(self._file.fd, 0, 0, "RANDOM")  # no read-ahead here either
             self._size_min = self._file.size()
             self._direct = open_direct(root / path / DATA_NAME)
             on_error.pop_all()

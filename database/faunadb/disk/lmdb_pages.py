@@ -26,6 +26,7 @@ from itertools import groupby
 from pathlib import Path
 from typing import Any
 
+from faunadb import syscalls
 from faunadb.disk.files import DirectoryFile
 from faunadb.errors import Corrupt
 from faunadb.store.keyspace.ports import AFTER_ALL_KEYS
@@ -146,10 +147,10 @@ class PageScan:
                 yield data[offset - start : offset - start + length]
 
     def _read_spans(self, extents: list[_Extent]) -> list[bytes]:
-        contents = [self._read_cached(*extent) for extent in extents]
+        contents = [syscalls.read_cached(self._fd, *extent) for extent in extents]
         missing = [extent for extent, data in zip(extents, contents, strict=True) if data is None]
         for offset, length in missing:
-            os.posix_fadvise(self._fd, offset, length, os.POSIX_FADV_WILLNEED)
+            syscalls.advise(self._fd, offset, length, "WILLNEED")
         read = [
             os.pread(self._fd, length, offset) if data is None else data
             for (offset, length), data in zip(extents, contents, strict=True)
@@ -157,17 +158,8 @@ class PageScan:
         for offset, length in missing:  # the kernel drops whole pages, unless they are mapped
             before = offset % self._page_bytes
             length_in_pages = -(-(before + length) // self._page_bytes) * self._page_bytes
-            os.posix_fadvise(self._fd, offset - before, length_in_pages, os.POSIX_FADV_DONTNEED)
+            syscalls.advise(self._fd, offset - before, length_in_pages, "DONTNEED")
         return read
-
-    def _read_cached(self, offset: int, length: int) -> bytes | None:
-        """Return an extent, or None if it is not in memory or the file system cannot tell."""
-        buffer = bytearray(length)
-        try:
-            count = os.preadv(self._fd, [buffer], offset, os.RWF_NOWAIT)
-        except (OSError, AttributeError):  # Some builds of Python lack the flag.
-            return None
-        return bytes(buffer) if count == length else None
 
 
 class DirectPageScan(PageScan):
@@ -202,7 +194,7 @@ def open_direct(path: Path) -> DirectoryFile | None:
     """Open a file for `DirectPageScan`, or return None if its file system does not support that."""
     with ExitStack() as on_error:
         try:
-            file = DirectoryFile(os.open(path, os.O_RDONLY | os.O_DIRECT | os.O_CLOEXEC))
+            file = DirectoryFile(syscalls.open_uncached(path))
             on_error.callback(file.close)
             os.preadv(file.fd, [mmap.mmap(-1, mmap.PAGESIZE)], 0)
         except OSError as error:
@@ -293,7 +285,7 @@ class ReadAhead:
 
     def _request(self, first: int, count: int) -> None:
         size = self._page_bytes
-        os.posix_fadvise(self._fd, first * size, count * size, os.POSIX_FADV_WILLNEED)
+        syscalls.advise(self._fd, first * size, count * size, "WILLNEED")
 
 
 def _runs(numbers: list[int]) -> Iterator[tuple[int, int]]:

@@ -57,7 +57,7 @@ from faunadb.server.process.memory import (
     configure_collector,
     current_plan,
 )
-from faunadb.server.process.system import SystemClock, SystemRandom, cpu_time_s
+from faunadb.server.process.system import SystemClock, SystemRandom
 from faunadb.server.settings import MemberSettings
 from faunadb.server.storage.checkpoint_thread import CheckpointThread
 from faunadb.server.storage.log_retention import LogRetention, default_bytes_max
@@ -65,6 +65,7 @@ from faunadb.server.storage.manager import StorageManager, Transfer
 from faunadb.server.storage.wal_reader import WalReaderThread
 from faunadb.server.time_keeper import TimeKeeper, current_boot_id
 from faunadb.store.keyspace.ports import KeyValue
+from faunadb.syscalls import cpu_time_s
 
 TRANSFER_TIMEOUT_S = 1.0
 POLL_S = 0.005

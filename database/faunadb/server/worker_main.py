@@ -11,10 +11,7 @@ reduces that factor from 2.0 to 1.2. The worker of an idle member hardly sleeps.
 Note: standard output carries protocol frames. Nothing else may be printed there.
 """
 
-import contextlib
 import ctypes
-import os
-import resource
 import sys
 import threading
 import time
@@ -47,18 +44,12 @@ from faunadb.node.workers.protocol import (
     encode_result,
     split_result,
 )
-from faunadb.orphans import die_with_parent
 from faunadb.server.process.log import InternalErrorLog, Logger
-from faunadb.server.process.memory import (
-    MIB,
-    configure_collector,
-    configure_malloc,
-    current_plan,
-    trim_heap,
-)
-from faunadb.server.process.system import SystemClock, SystemRandom, cpu_time_s
+from faunadb.server.process.memory import MIB, configure_collector, configure_malloc, current_plan
+from faunadb.server.process.system import SystemClock, SystemRandom
 from faunadb.store.keyspace.ids import IdSource
 from faunadb.store.schema import SchemaCache
+from faunadb.syscalls import allowed_cpus, cpu_time_s, die_with_parent, limit_memory, trim_heap
 
 _CACHE_BYTES_MAX = 8 * 1024 * 1024  # of each cache between jobs; the rest is for the next job
 _RUN_SLICE_S = 0.015  # run time between two sleeps
@@ -75,11 +66,8 @@ def run_worker(
     logger.stop_blocking()
     configure_malloc()  # the limit also counts the heap that a growing buffer has left behind
     bytes_max = current_plan(parent).worker_bytes_max
-    data_bytes_max = STACK_BYTES_DEEP + bytes_max
     MEMO.bytes_max = bytes_max // 2  # while a job runs; it must not compile its code repeatedly
-    resource.setrlimit(resource.RLIMIT_DATA, (data_bytes_max, data_bytes_max))
-    with contextlib.suppress(OSError):  # If the kernel has to kill a process, it chooses a worker.
-        Path("/proc/self/oom_score_adj").write_text("1000")
+    limit_memory(STACK_BYTES_DEEP + bytes_max)
     sys.setrecursionlimit(RECURSION_LIMIT_DEEP)
     threading.stack_size(STACK_BYTES_DEEP)
     cursor_key = sys.stdin.buffer.read(KEY_BYTES)
@@ -116,7 +104,7 @@ def _supervise(worker: "_Worker", thread: threading.Thread, parent: int) -> None
         worker.needs_supervision.wait()
         thread.join(_RUN_SLICE_S)
         worker.release_if_expired()
-        if worker.is_evaluating and len(os.sched_getaffinity(0)) == 1:
+        if worker.is_evaluating and len(allowed_cpus()) == 1:
             last_own_s, last_member_s = own_s, member_s
             own_s, member_s = time.process_time(), cpu_time_s(parent)
             usleep(round(sleep_time_s(own_s - last_own_s, member_s - last_member_s) * 1e6))

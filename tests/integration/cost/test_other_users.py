@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from faunadb.server.process.system import cpu_time_s
+from faunadb.syscalls import cpu_time_s
 from support.process.cluster import TIMEOUT_S, MemberProcess, cluster
 
 pytestmark = [pytest.mark.process, pytest.mark.extended]

@@ -37,6 +37,7 @@ import obstore
 from obstore.exceptions import AlreadyExistsError, BaseError, NotSupportedError, PreconditionError
 from obstore.store import AzureStore, GCSStore, S3Store
 
+from faunadb import syscalls
 from faunadb.backup.stores.store_errors import error_code, summarize
 from faunadb.disk.files import DirectoryFile
 from faunadb.disk.ports import PACE_BYTES
@@ -602,7 +603,7 @@ class FolderObjectStore:
                 for start in range(0, len(data), PACE_BYTES):
                     file.pwrite(memoryview(data)[start : start + PACE_BYTES], start)
                     file.write_out(PACE_BYTES, start)
-                os.fsync(file.fd)
+                syscalls.sync(file.fd)
             yield temporary
         finally:
             temporary.unlink(missing_ok=True)
@@ -644,6 +645,6 @@ def _remove_if_empty(folder: Path) -> bool:
 def _sync_folder(folder: Path) -> None:
     fd = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
-        os.fsync(fd)
+        syscalls.sync(fd)
     finally:
         os.close(fd)

@@ -1,10 +1,9 @@
 """The implementation of `faunadb workload`. Its options are described in `command.py`."""
 
 import asyncio
-import resource
 import signal
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import dataclass
 from random import Random
 from typing import Any
@@ -24,6 +23,7 @@ from faunadb.cli.workload.job_queue import Queue
 from faunadb.cli.workload.orders import Orders
 from faunadb.cli.workload.tallies import Summary, table_heading, table_row
 from faunadb.cli.workload.teams import Teams
+from faunadb.syscalls import raise_open_files_limit
 
 MIX: tuple[type[Application], ...] = (Orders, Teams, Queue)
 
@@ -47,9 +47,7 @@ class Options:
 def run(connection: Connection, workload: str, child: str, **values: Any) -> None:
     options = Options(**values)
     kinds = _select(workload, options.selection)
-    with suppress(ValueError, OSError):  # Each client may have a connection to every member.
-        _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
-        resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
+    raise_open_files_limit()  # Each client may have a connection to every member.
     schema = {f"{kind.name}.fsl": kind.source("schema.fsl") for kind in MIX}
     secret = prepare_database(connection, child, schema)
 

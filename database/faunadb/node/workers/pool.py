@@ -34,7 +34,6 @@ worker also exits with the thread that started it, so that thread must live as l
 
 import asyncio
 import contextlib
-import os
 import signal
 import socket
 import subprocess
@@ -72,6 +71,7 @@ from faunadb.node.workers.protocol import (
 from faunadb.node.workers.scheduler import WAIT_S, Scheduled, WorkerScheduler
 from faunadb.ports import Clock
 from faunadb.store.writes.dead_ranges import DeadRanges
+from faunadb.syscalls import allowed_cpus, restrict_cpus
 
 START_TIMEOUT_S = 120.0  # a start needs about 0.4 s of CPU time
 RESULT_WAIT_S, RESULT_POLL_S = 2.0, 0.01
@@ -342,7 +342,7 @@ class WorkerPool(Workers):
             raise
         writer.write(self._cursor_key)
         with contextlib.suppress(OSError):  # the worker may have exited, or this may be denied
-            os.sched_setaffinity(process.pid, worker_cpus(os.sched_getaffinity(0)))
+            restrict_cpus(process.pid, worker_cpus(allowed_cpus()))
         return _Worker(process, reader, writer)
 
     def _start(self, pipe: socket.socket) -> subprocess.Popen[bytes]:

@@ -4,12 +4,11 @@ A failed `open` in the WAL is fatal, so the ports together may use only what rem
 (see `docs/internals/safety.md`).
 """
 
-import contextlib
-import resource
 from typing import NamedTuple
 
 from faunadb.net.listener import CLOSING_MAX, INTERNAL_CONNECTIONS_MAX
 from faunadb.server.process.exit_codes import USAGE, fail
+from faunadb.syscalls import raise_open_files_limit
 
 CONNECTIONS_MAX = 4096
 DESCRIPTORS_MIN = 128
@@ -34,10 +33,7 @@ def connection_limits(descriptors: int) -> ConnectionLimits:
 
 def claim_descriptors() -> ConnectionLimits:
     """Raise the soft limit on open files to the hard one, and divide it. Exit if it is too low."""
-    _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    with contextlib.suppress(OSError, ValueError):  # denied by a sandbox
-        resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
-    descriptors, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+    descriptors = raise_open_files_limit()
     if descriptors < DESCRIPTORS_MIN:
         fail(
             USAGE,

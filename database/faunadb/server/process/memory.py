@@ -11,10 +11,8 @@ were half of the event loop's cost of sending it.
 """
 
 import asyncio
-import ctypes
 import gc
 import mmap
-import os
 from pathlib import Path
 from typing import NamedTuple
 
@@ -23,6 +21,7 @@ from faunadb.disk.wal.writer import LOG_MEMORY_BYTES
 from faunadb.node.tenants.budget import BACKLOG_BYTES_MAX, BACKLOG_BYTES_MIN, MemoryBudget
 from faunadb.server.process.cgroups import Cgroups
 from faunadb.store.replicated.overlay import WINDOW_BYTES_MAX
+from faunadb.syscalls import allowed_cpus, set_malloc_thresholds, trim_heap
 
 MIB = 1024 * 1024
 LIMIT_BYTES_MIN = 512 * MIB  # the smallest supported limit
@@ -41,9 +40,7 @@ TRIM_THRESHOLD_BYTES = 8 * MIB  # free heap to retain: enough for a few snapshot
 # Requests create almost no cycles, and Python's default of 700 costs a fifth of a write's CPU time.
 GC_THRESHOLDS = (50_000, 20, 50)
 GROWTH_BYTES_MAX = 16 * MIB  # of the process between two collections of its young objects
-_M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD = -1, -3
 _OWN_CGROUPS = Cgroups()
-_LIBC = ctypes.CDLL(None)
 
 
 class Share(NamedTuple):
@@ -120,7 +117,7 @@ def _workers_count(limit_bytes: int, cpus_count: int) -> int:
 
 def current_plan(pid: int = 0, cgroups: Cgroups = _OWN_CGROUPS) -> MemoryPlan:
     """Return the plan of the member `pid`, which is this process or is in its cgroup."""
-    cpus_count = min(len(os.sched_getaffinity(pid)), cgroups.cpus_count())
+    cpus_count = min(len(allowed_cpus(pid)), cgroups.cpus_count())
     return MemoryPlan(cgroups.memory_bytes(), cpus_count)
 
 
@@ -160,16 +157,8 @@ def anonymous_bytes(pid: int | str = "self") -> int:
 
 
 def configure_malloc() -> None:
-    """Make glibc reuse large buffers. This does nothing if the C library lacks `mallopt`."""
-    if hasattr(_LIBC, "mallopt"):
-        _LIBC.mallopt(_M_MMAP_THRESHOLD, MMAP_THRESHOLD_BYTES)
-        _LIBC.mallopt(_M_TRIM_THRESHOLD, TRIM_THRESHOLD_BYTES)
-
-
-def trim_heap() -> None:
-    """Release free heap memory. This does nothing if the C library lacks `malloc_trim`."""
-    if hasattr(_LIBC, "malloc_trim"):
-        _LIBC.malloc_trim(0)
+    """Make glibc reuse large buffers."""
+    set_malloc_thresholds(mmap_bytes=MMAP_THRESHOLD_BYTES, trim_bytes=TRIM_THRESHOLD_BYTES)
 
 
 async def trim_heap_periodically() -> None:

@@ -1,22 +1,17 @@
-"""The operating system's clock and randomness, which implement `ports`, and CPU time."""
+"""The operating system's clock and randomness, which implement `ports`."""
 
 import os
 import random
 import time
 
-
-def cpu_time_s(pid: int) -> float:
-    """Return the CPU time of all threads of a process. Raises `OSError` if it does not exist."""
-    return time.clock_gettime(~pid << 3 | 2)  # the result of clock_getcpuclockid(3)
+from faunadb import syscalls
 
 
 class SystemClock:
     """Implements `ports.Clock`."""
 
     monotonic_s = staticmethod(time.monotonic)
-
-    def uptime_us(self) -> int:
-        return time.clock_gettime_ns(time.CLOCK_BOOTTIME) // 1000
+    uptime_us = staticmethod(syscalls.uptime_us)
 
     def wall_us(self) -> int:
         return time.time_ns() // 1000

@@ -10,7 +10,7 @@ import pytest
 from faunadb.disk.lmdb_engine import LmdbEngine
 from faunadb.disk.lmdb_pages import DIRTY_PAGES_MAX
 from faunadb.disk.scrub.batches import hash_state
-from faunadb.server.process.memory import trim_heap
+from faunadb.syscalls import trim_heap
 
 PAGES = 4 * DIRTY_PAGES_MAX
 VALUE = bytes(1900)  # two fill a page

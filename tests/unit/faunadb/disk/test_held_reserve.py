@@ -102,7 +102,7 @@ def test_checkpoint_is_replaced_on_any_file_system(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, can_exchange: bool
 ) -> None:
     if not can_exchange:
-        monkeypatch.setattr("faunadb.disk.files._LIBC", object())
+        monkeypatch.setattr("faunadb.syscalls._LIBC", object())
     with closing(DirectoryFiles(tmp_path)) as files:
         for state in range(1, 5):
             write_checkpoint(files, Checkpoint(state))

@@ -93,6 +93,7 @@ def test_scan_drops_only_the_pages_that_were_not_in_memory(
         if advice == os.POSIX_FADV_DONTNEED:
             dropped.extend(range(offset, offset + length, PAGE_BYTES))
 
+    monkeypatch.setattr(os, "RWF_NOWAIT", 8, raising=False)
     monkeypatch.setattr(os, "preadv", read_cached)
     monkeypatch.setattr(os, "posix_fadvise", advise)
     with engine.read_in_bulk() as reader:
@@ -126,6 +127,7 @@ def test_short_scan_of_large_values_needs_few_requests(
         offsets.append(offset)
         raise BlockingIOError
 
+    monkeypatch.setattr(os, "RWF_NOWAIT", 8, raising=False)
     monkeypatch.setattr(os, "preadv", read_cached)
     with engine.read_in_bulk() as reader:
         assert 32 == len(list(islice(reader.scan(b"%0200d" % 500, None), 32)))
