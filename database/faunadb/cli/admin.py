@@ -2,7 +2,7 @@
 
 They call the endpoints of `docs/reference/admin-api.md` over mutual TLS and print the JSON
 response. A request that needs the leader can be sent to any member. `call` follows a
-`not_leader` response to the leader's host, using the same port.
+`not_leader` response to the leader's `sibling_address`.
 """
 
 import asyncio
@@ -22,7 +22,7 @@ from faunadb.cli.options import Duration
 from faunadb.cli.output import json_only_option
 from faunadb.model.role import LEASE_S_MAX, LEASE_S_MIN
 from faunadb.model.times import format_micros
-from faunadb.net.tls import client_context, with_port
+from faunadb.net.tls import client_context, sibling_address
 from faunadb.server.process.exit_codes import IO_ERROR, fail
 
 TIMEOUT_S = 15.0
@@ -427,7 +427,7 @@ def leader_status(endpoint: str, tls_dir: Path, server_name: str | None) -> dict
         if report["configuration"] is not None or not leader:
             break
         if leader["id"] != report["member_id"]:
-            endpoint, server_name = member_endpoint(endpoint, leader["name"]), None
+            endpoint, server_name = member_endpoint(endpoint, report, leader), None
     if report["configuration"] is None:
         hint = f"member {leader['id']} at {leader['name']}" if leader else "unknown"
         fail(
@@ -451,13 +451,15 @@ def _call_with_redirects(
         leader = response.get("leader") if code == 409 and isinstance(response, dict) else None
         if not leader or response["error"]["code"] != "not_leader":
             break
-        endpoint, server_name = member_endpoint(endpoint, leader["name"]), None
+        report = call(endpoint, tls_dir, server_name, "/cluster")
+        endpoint, server_name = member_endpoint(endpoint, report, leader), None
     return code, response
 
 
-def member_endpoint(endpoint: str, name: str) -> str:
-    """Return the admin URL of member `name`, assuming that it uses the port of `endpoint`."""
-    return f"https://{with_port(name, urlsplit(endpoint).port or 443)}"
+def member_endpoint(endpoint: str, report: dict[str, Any], member: dict[str, Any]) -> str:
+    """Return the admin URL of `member`. `report` is the `GET /cluster` response of `endpoint`."""
+    port = urlsplit(endpoint).port or 443
+    return f"https://{sibling_address(member['name'], report['name'], port)}"
 
 
 def print_json(response: Any) -> None:

@@ -1,7 +1,8 @@
-"""The supervisor behind `faunadb dev --members`: several real members on loopback addresses.
+"""The supervisor behind `faunadb dev --members`: several real members on one address.
 
-Each member is a child process that runs the same server as `faunadb serve`. Clients expect all
-members to use one port, so the members take consecutive loopback addresses.
+Each member is a child process that runs the same server as `faunadb serve`. It has three
+consecutive ports, for clients, the admin API and its peers. Only the first can be exposed beyond
+the loopback interface. A cluster that 0.1.0 created keeps its address for each member.
 
     {directory}/members.json    the members' peer addresses, which the cluster has recorded
     {directory}/member-N/       the data directory of member N, and member-N.log its log
@@ -9,7 +10,7 @@ members to use one port, so the members take consecutive loopback addresses.
     {directory}/root-secret
 
 Invariants:
-- No member outlives the supervisor. The kernel kills the members if the supervisor is killed.
+- No member outlives the supervisor. The members are killed if the supervisor is killed.
 - Each step of forming the cluster is derived from the leader's status, so a start that was
   interrupted is completed by the next one.
 """
@@ -37,12 +38,14 @@ import msgspec
 from faunadb.cli.dev_ca import OPERATOR, write_dev_ca
 from faunadb.disk.identity import NAME as IDENTITY_NAME
 from faunadb.net.admin_client import AdminClient
-from faunadb.net.tls import client_context
+from faunadb.net.tls import client_context, split_name, with_port
 from faunadb.raft.entries import MemberId
-from faunadb.server.dev import MEMBERS_FILE
+from faunadb.server.dev import MEMBERS_FILE, exposure_warning
 from faunadb.server.process.exit_codes import IDENTITY_OR_CORRUPTION, IO_ERROR, USAGE, fail
 from faunadb.server.settings import Address, MemberSettings
 
+PORTS_PER_MEMBER = 3
+ALL_ADDRESSES = ("", "0.0.0.0")  # noqa: S104 - only if --listen asks for it
 POLL_S = 0.25
 STATUS_TIMEOUT_S = 2.0  # a frozen member must not delay the reports about the others for long
 CHANGE_TIMEOUT_S = 15.0
@@ -56,41 +59,50 @@ def member_settings(base: MemberSettings, count: int) -> list[MemberSettings]:
 
     Exits if the address cannot be used.
     """
-    listen = base.client_listen
-    try:
-        first = ipaddress.IPv4Address("127.0.0.1" if listen.host == "localhost" else listen.host)
-        hosts = [first + offset for offset in range(count)]
-    except ValueError:
-        hosts = []
-    if not (hosts and all(host.is_loopback for host in hosts) and 0 < listen.port <= 65533):
+    listen, port_max = base.client_listen, 2**16 - PORTS_PER_MEMBER * count
+    is_exposed = listen.host in ALL_ADDRESSES
+    host = "127.0.0.1" if is_exposed or listen.host == "localhost" else listen.host
+    if not (_is_loopback(host) and 0 < listen.port <= port_max):
         fail(
             USAGE,
             "usage",
-            "with --members, --listen must be an IPv4 loopback address and a port between 1 and "
-            f"65533, such as 127.0.0.1:8443, but it is {listen}",
+            "with --members, --listen must be 0.0.0.0 or an IPv4 loopback address, and a port "
+            f"between 1 and {port_max}, such as 127.0.0.1:8443, but it is {listen}",
         )
-    peers = _recorded_peers(base.data_dir) or [Address(str(h), listen.port + 2) for h in hosts]
-    if [peer.host for peer in peers] != [str(host) for host in hosts]:
+    peers = _recorded_peers(base.data_dir) or [
+        Address(host, listen.port + PORTS_PER_MEMBER * index + 2) for index in range(count)
+    ]
+    if (len(peers), peers[0].host) != (count, host) or (is_exposed and peers[-1].host != host):
         fail(
             USAGE,
             "usage",
             f"{base.data_dir} belongs to a cluster with --members {len(peers)} that starts at "
             f"{peers[0].host}; use these values or choose another --data-dir",
         )
+    to_client_port = listen.port - peers[0].port
     return [
         replace(
             base,
             data_dir=base.data_dir / f"member-{number}",
             member_id=MemberId(number),
             name=str(peer),
-            client_listen=Address(peer.host, listen.port),
-            admin_listen=Address(peer.host, listen.port + 1),
+            client_listen=Address(
+                listen.host if is_exposed else peer.host, peer.port + to_client_port
+            ),
+            admin_listen=Address(peer.host, peer.port + to_client_port + 1),
             peer_listen=peer,
             tls_dir=base.data_dir / "tls" / f"member-{number}",
             root_secret_file=base.data_dir / "root-secret",
         )
         for number, peer in enumerate(peers, 1)
     ]
+
+
+def _is_loopback(host: str) -> bool:
+    try:
+        return ipaddress.IPv4Address(host).is_loopback
+    except ValueError:
+        return False
 
 
 def _recorded_peers(directory: Path) -> list[Address]:
@@ -120,6 +132,10 @@ class _Member:
     @property
     def log(self) -> Path:
         return self.settings.data_dir.with_suffix(".log")
+
+    @property
+    def endpoint(self) -> str:
+        return f"http://{with_port(self.settings.name, self.settings.client_listen.port)}"
 
     @property
     def pid(self) -> int:
@@ -187,7 +203,7 @@ class _Supervisor:
         """Return the list of members, with instructions for causing a failover."""
         assert self._leader is not None
         lines = [
-            f"  member {number}  http://{member.settings.client_listen}  PID {member.pid}"
+            f"  member {number}  {member.endpoint}  PID {member.pid}"
             + ("  leader" if number == self._leader else "")
             for number, member in enumerate(self._members, 1)
         ]
@@ -272,6 +288,8 @@ def run_dev_cluster(
 ) -> None:
     """Run `count` members until SIGTERM or SIGINT. `on_ready` gets the first member's URL."""
     members = [_Member(settings) for settings in member_settings(base, count)]
+    if warning := exposure_warning(base, secret):
+        click.echo(warning, err=True)
     with _locked(base.data_dir):
         _check_ports(members)
         _write_files(base, members, secret)
@@ -296,7 +314,7 @@ async def _supervise(
                 member.start()
             supervisor = _Supervisor(members, client)
             await supervisor.form()
-            endpoint = f"http://{members[0].settings.client_listen}"
+            endpoint = members[0].endpoint
             await asyncio.to_thread(on_ready, endpoint)
             click.echo(supervisor.describe())
             click.echo(
@@ -345,9 +363,9 @@ def _check_ports(members: list[_Member]) -> None:
                 fail(
                     IO_ERROR,
                     "io",
-                    f"cannot listen on {address}: {os.strerror(error.errno or 0)}. Each member "
-                    "needs the port of --listen and the next two. Stop the process that uses it, "
-                    "or choose another port with --listen.",
+                    f"cannot listen on {address}: {os.strerror(error.errno or 0)}. The members "
+                    f"need {PORTS_PER_MEMBER * len(members)} ports from that of --listen on. Stop "
+                    "the process that uses this one, or choose another port with --listen.",
                 )
 
 
@@ -360,6 +378,6 @@ def _write_files(base: MemberSettings, members: list[_Member], secret: str) -> N
     (directory / "root-secret").touch(mode=0o600)
     (directory / "root-secret").write_text(secret)
     shutil.rmtree(directory / "tls", ignore_errors=True)
-    hosts = {each.data_dir.name: [each.client_listen.host] for each in all_settings}
+    hosts = {each.data_dir.name: [split_name(each.name)[0]] for each in all_settings}
     now = dt.datetime.fromtimestamp(time.time(), dt.UTC)
     write_dev_ca(directory / "tls", base.cluster_id.hex(), hosts, now=now)

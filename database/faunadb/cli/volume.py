@@ -61,8 +61,9 @@ def compact(*, local: bool, **connection: Any) -> None:
 def _member_connections(connection: dict[str, Any]) -> dict[int, dict[str, Any]]:
     """Return the connection to each member by its ID, with the leader last."""
     status, found = leader_status(**connection), {}
+    report = call(**connection, path="/cluster")
     for member in sorted(status["members"], key=lambda each: each["id"] == status["member_id"]):
-        endpoint = member_endpoint(connection["endpoint"], member["name"])
+        endpoint = member_endpoint(connection["endpoint"], report, member)
         found[member["id"]] = connection | {"endpoint": endpoint, "server_name": None}
     return found
 

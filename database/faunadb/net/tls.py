@@ -200,6 +200,19 @@ def with_port(name: str, port: int | str) -> str:
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
+def sibling_address(name: str, known_name: str, known_port: int) -> str:
+    """Return where member `name` serves the API that member `known_name` serves on `known_port`.
+
+    Members on different hosts use the same ports. All ports of two members on one host are as far
+    apart as their peer ports.
+
+    >>> sibling_address("b:7600", "a:7500", 8444), sibling_address("a:7600", "a:7500", 8444)
+    ('b:8444', 'a:8544')
+    """
+    (host, peer_port), (known_host, known_peer_port) = split_name(name), split_name(known_name)
+    return with_port(name, known_port + (peer_port - known_peer_port if host == known_host else 0))
+
+
 def _uri_suffixes(certificate: dict[str, Any] | None, prefix: str) -> frozenset[str]:
     names = _alternative_names(certificate, "URI")
     return frozenset(name.removeprefix(prefix) for name in names if name.startswith(prefix))

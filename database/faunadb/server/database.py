@@ -11,7 +11,7 @@ from functools import partial
 
 from faunadb.api.query_statistics import QueryStatistics
 from faunadb.errors import TooManyPending
-from faunadb.net.tls import with_port
+from faunadb.net.tls import sibling_address
 from faunadb.node.activity.models import Activity, ActivityRequest
 from faunadb.node.admin.models import ClientCluster, ClientMember, ClusterStatus
 from faunadb.node.driver import MemberDriver
@@ -109,17 +109,17 @@ class MemberDatabase:
         return self.running.node.member.callers.now_us()
 
     def members(self) -> ClientCluster | None:
-        """Return the members for client discovery, assuming that all use the same client port."""
+        """Return the members for client discovery."""
         running = self.running
         configuration = running.state.configuration if running is not None else None
         if running is None or configuration is None:
             return None
-        leader = running.node.member.leadership.leader_id
+        leader, own = running.node.member.leadership.leader_id, running.settings.name
         members = tuple(
             ClientMember(
                 id=peer.id,
                 name=peer.name,
-                endpoint=f"{self._scheme}://{with_port(peer.name, self._client_port)}",
+                endpoint=f"{self._scheme}://{sibling_address(peer.name, own, self._client_port)}",
                 role="voter" if configuration.is_voter(peer.id) else "learner",
                 leader=peer.id == leader,
             )

@@ -1,5 +1,6 @@
 """Tests of `faunadb dev --demo` and `faunadb dev --members`."""
 
+import json
 import os
 import re
 import shutil
@@ -11,9 +12,13 @@ import httpx
 import pytest
 
 from faunadb.cli.demo import EXAMPLES, load_demo
+from faunadb.cli.dev_cluster import member_settings
+from faunadb.server.dev import dev_settings
 from faunadb.server.process.exit_codes import IO_ERROR, USAGE
+from faunadb.server.settings import Address
 from support.process.cluster import SECRET, TIMEOUT_S, run_program, wait_until
 from support.process.dev_server import DevServer, dev_server, free_listen_address
+from support.process.interpreters import LIKE_MACOS
 
 pytestmark = pytest.mark.process
 COUNTS = "[Author, Book, Customer, Order].map(each => each.all().count())"
@@ -111,6 +116,31 @@ def test_member_that_exits_with_an_error_does_not_stop_the_others(tmp_path: Path
         server.await_output("member 3 has stopped; restarting it")
 
         assert 2 == server.query("1 + 1")
+
+
+def test_members_without_linux_calls_serve_all_addresses_and_end_with_the_supervisor(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("PYTHONPATH", str(LIKE_MACOS), prepend=os.pathsep)
+    port = int(free_listen_address().partition(":")[2])
+    with dev_server(tmp_path, "--members", "3", listen=f"0.0.0.0:{port}") as server:
+        endpoints, pids = zip(*members_of(server).values(), strict=True)
+        assert tuple(f"http://127.0.0.1:{port + offset}" for offset in (0, 3, 6)) == endpoints
+        assert 2 == server.query("1 + 1", endpoint=f"http://127.0.0.9:{port + 3}")
+        headers = {"authorization": f"Bearer {SECRET}"}
+        listed = httpx.get(f"{endpoints[1]}/cluster/1", headers=headers, trust_env=False).json()
+        assert endpoints == tuple(each["endpoint"] for each in listed["members"])
+
+    wait_until(lambda: not any(map(is_running, pids)), "members exit")
+
+
+def test_cluster_with_an_address_for_each_member_keeps_them(tmp_path: Path) -> None:
+    hosts = ["127.0.0.1", "127.0.0.2"]
+    (tmp_path / "members.json").write_text(json.dumps([{"host": h, "port": 8445} for h in hosts]))
+
+    members = member_settings(dev_settings(tmp_path, Address("localhost", 9000), SECRET), 2)
+
+    assert [Address(host, 9000) for host in hosts] == [each.client_listen for each in members]
 
 
 def test_busy_port_is_named(tmp_path: Path) -> None:

@@ -178,7 +178,7 @@ def test_queries_of_shell_commands_can_be_repeated(name: str, tmp_path: Path) ->
         shutil.copytree(EXAMPLE, tmp_path, dirs_exist_ok=True)
     page = (PAGES[CONTINUES[name]] if name in CONTINUES else "") + PAGES[name]
     if " --members 3\n" in page:  # Further members of `faunadb dev` would not save their queries.
-        page = re.sub(r"127\.0\.0\.\d", "127.0.0.1", page.replace(" --members 3\n", "\n"))
+        page = re.sub(r":844[69]\b", ":8443", page.replace(" --members 3\n", "\n"))
 
     run_with_repetition(page, tmp_path)
 

@@ -16,6 +16,7 @@ from support.process.cluster import (
     SECRET,
     TIMEOUT_S,
     free_addresses,
+    is_free,
     wait_until,
 )
 from support.process.failure_logs import watch_log
@@ -61,8 +62,10 @@ class DevServer:
 
 def free_listen_address() -> str:
     """Return a value for --listen that leaves room for three members."""
-    first = free_addresses(3)[0]
-    return f"{first.host}:{first.client_port}"
+    while True:
+        [first] = free_addresses(1)
+        if all(is_free("", first.client_port + offset) for offset in range(9)):
+            return f"{first.host}:{first.client_port}"
 
 
 @contextlib.contextmanager

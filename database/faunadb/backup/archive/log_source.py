@@ -6,8 +6,8 @@ committed configuration. Survey results are never cached. `rank_members` prefers
 follower to the leader. `read` fetches entries with `GET /log?from=INDEX`, and `read_point` sends
 `GET /read-point`. `replay` sends `POST /cluster/replay` to the leader of a standby.
 
-Note: member names in the configuration refer to the peer port. Every discovered member is assumed
-to use the same admin port as the first configured address.
+Note: member names in the configuration refer to the peer port. `sibling_address` derives the admin
+address of a discovered member from that of the member that reported it.
 """
 
 import asyncio
@@ -26,7 +26,7 @@ from faunadb.backup.snapshot_source import admin_address
 from faunadb.errors import Malformed
 from faunadb.model.role import Role
 from faunadb.net.admin_client import AdminClient
-from faunadb.net.tls import RenewingContext, with_port
+from faunadb.net.tls import RenewingContext, sibling_address, split_name
 from faunadb.node.admin.models import AdminError, ReadPointReport, ReplayRequest, ReplayResponse
 from faunadb.raft.entries import Entry
 from faunadb.raft.membership import MEMBERS_MAX
@@ -94,7 +94,6 @@ class LogSource:
 
     def __init__(self, members: Sequence[str], tls_dir: Path, cluster_id: str) -> None:
         self._configured = tuple(admin_address(each) for each in members)
-        self._port = self._configured[0].rpartition(":")[2]
         self._discovered: tuple[str, ...] = ()
         self._tls_dir, self._cluster_id = tls_dir, cluster_id
         self._client: AdminClient | None = None
@@ -127,7 +126,7 @@ class LogSource:
                 unreachable.append(address)
             elif report["state"] == "member" and report["cluster_id"] == self._cluster_id:
                 members.append(_parse_status(address, report))
-                self._discover(report)
+                self._discover(address, report)
         return Survey(tuple(members), tuple(unreachable))
 
     async def read(self, address: str, start: int, bytes_max: int) -> LogBatch:
@@ -199,17 +198,18 @@ class LogSource:
             )
         return self._client
 
-    def _discover(self, report: dict[str, Any]) -> None:
+    def _discover(self, source: str, report: dict[str, Any]) -> None:
         """Learn the membership from a leader's report, or the leader from a follower's report."""
+
+        def address_of(peer: dict[str, Any]) -> str:
+            return sibling_address(peer["name"], report["name"], split_name(source)[1])
+
         configuration, leader = report["configuration"], report["leader"]
         if configuration is not None:
             peers = (*configuration["voters"], *configuration["learners"])
-            self._discovered = tuple(self._address(peer) for peer in peers)
-        elif leader is not None and (address := self._address(leader)) not in self._discovered:
+            self._discovered = tuple(address_of(peer) for peer in peers)
+        elif leader is not None and (address := address_of(leader)) not in self._discovered:
             self._discovered = (*self._discovered, address)[-MEMBERS_MAX:]
-
-    def _address(self, peer: dict[str, Any]) -> str:
-        return with_port(peer["name"], self._port)
 
 
 def _parse_status(address: str, report: dict[str, Any]) -> MemberLogStatus:
