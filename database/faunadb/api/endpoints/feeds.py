@@ -15,6 +15,7 @@ from faunadb.api.request import Request
 from faunadb.api.responses import Respond, Response, contained, error_response
 from faunadb.errors import FaunaError, InvalidRequest, Malformed, Unauthorized
 from faunadb.fql.wire.event_cursors import decode_position
+from faunadb.fql.wire.request_body import check_nesting
 from faunadb.model.codec import QueryResponse
 from faunadb.node.requests import Caller, FeedRequest, Outcome, Query
 from faunadb.store.history.changes import ORDINAL_MAX
@@ -86,6 +87,7 @@ def _query(request: FeedRequest, options: Options, caller: Caller) -> Query:
 def _decode(body: bytes) -> _Body:
     if not body:
         raise InvalidRequest("No request body provided")
+    check_nesting(body)
     try:
         request = msgspec.json.decode(body, type=_Body)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:

@@ -18,6 +18,7 @@ stack of `STACK_BYTES_DEEP` and a recursion limit of `RECURSION_LIMIT_DEEP`. Wit
 recursive query is over budget just like a long one.
 """
 
+import sys
 from collections.abc import Callable
 
 import msgspec
@@ -25,7 +26,8 @@ import msgspec
 from faunadb.fql.wire.plans import PlanSample
 
 RECURSION_LIMIT_DEEP = 60_000  # 2,048 FQL frames of at most 20 Python frames each, plus a margin.
-STACK_BYTES_DEEP = 512 * 1024 * 1024
+# From Python 3.14 on, C code such as a JSON decoder ignores that limit and may fill the stack.
+STACK_BYTES_DEEP = (512 if sys.version_info < (3, 14) else 64) * 1024 * 1024
 FRAMES_MAX = 2048  # The maximum call depth, as in Fauna.
 STEPS_ON_LOOP = 4_000  # The budget on the event loop: about 1 ms.
 CLOCK_STEPS = 128  # On the event loop, the time limit is checked after this many steps.

@@ -15,9 +15,9 @@ Note: msgspec keeps only the last of two duplicate keys. A body that may have lo
 
 import json
 import re
-import sys
 from collections import Counter
 from collections.abc import Iterable
+from itertools import accumulate
 from typing import Any, NoReturn
 
 import msgspec
@@ -36,10 +36,11 @@ from faunadb.fql.wire.tagged import (
     decode_tagged,
 )
 
-# Python's default. The higher limit that is set for query evaluation would let deeply nested JSON
-# waste 20 ms before it fails.
-_RECURSION_LIMIT = 1000
+# The decoder's own limit depends on the version of Python and on the size of the stack.
+_JSON_LEVELS_MAX = 1000
 _NESTING_CHECK_BYTES = 8 * 1024
+_LEVEL_CHANGES = bytes.maketrans(b"[{]}", b"\x01\x01\xff\xff")  # as signed bytes
+_NOT_STRUCTURE = bytes(set(range(256)) - set(b'"[]{}'))
 _PLACEHOLDERS = re.compile("\0[0-9]+\0")
 _decode_json = msgspec.json.Decoder().decode
 _encode_json = msgspec.json.Encoder().encode
@@ -104,25 +105,34 @@ class _Object(dict[str, Any]):
 
 
 def check_nesting(body: bytes) -> None:
-    """Reject a large body whose first bytes are nested too deeply, before it is forwarded.
+    """Reject a body whose first bytes are nested too deeply, without decoding it.
 
     Raises `InvalidRequest`. Errors later in the body are found when it is fully decoded.
     """
-    try:
-        msgspec.json.decode(memoryview(body)[:_NESTING_CHECK_BYTES])
-    except RecursionError:
-        raise bad_body(TOO_DEEP) from None
-    except (msgspec.MsgspecError, ValueError):
-        return  # Expected, because the prefix is truncated JSON.
+    _check_levels(bytes(body[:_NESTING_CHECK_BYTES]))
+
+
+def _check_levels(body: bytes) -> None:
+    """Reject JSON with more than `_JSON_LEVELS_MAX` levels, without recursion."""
+    if body.count(b"[") + body.count(b"{") <= _JSON_LEVELS_MAX:
+        return
+    unescaped = body.replace(b"\\\\", b"").replace(b'\\"', b"")
+    structure = unescaped.translate(_LEVEL_CHANGES, _NOT_STRUCTURE).replace(b'""', b"")
+    level = quotes = 0
+    for start in range(0, len(structure), _NESTING_CHECK_BYTES):
+        parts = structure[start : start + _NESTING_CHECK_BYTES].split(b'"')
+        outside_strings = memoryview(b"".join(parts[quotes % 2 :: 2])).cast("b")
+        levels = list(accumulate(outside_strings, initial=level))
+        if max(levels) > _JSON_LEVELS_MAX:
+            raise bad_body(TOO_DEEP)
+        level, quotes = levels[-1], quotes + len(parts) - 1
 
 
 def _parse(body: bytes) -> Any:
     if not body:
         raise InvalidRequest("No request body provided")
-    saved_limit = sys.getrecursionlimit()
-    is_limited = saved_limit > _RECURSION_LIMIT and len(body) > _RECURSION_LIMIT
-    if is_limited:
-        sys.setrecursionlimit(_RECURSION_LIMIT)
+    if len(body) > _JSON_LEVELS_MAX:
+        _check_levels(body)
     try:
         document = _decode_json(body)
         # A dropped field takes the quotes of its key with it. Only an escape could add others.
@@ -134,9 +144,6 @@ def _parse(body: bytes) -> Any:
         raise bad_body(TOO_DEEP) from None
     except (msgspec.MsgspecError, ValueError):
         raise InvalidRequest("Invalid request body") from None
-    finally:
-        if is_limited:
-            sys.setrecursionlimit(saved_limit)
     return document
 
 

@@ -18,6 +18,7 @@ import pytest
 from faunadb.api.limits import Limits
 from faunadb.errors import InvalidRequest, TooManyPending
 from faunadb.fql.wire.event_cursors import encode_position
+from faunadb.fql.wire.tagged import TOO_DEEP
 from faunadb.model.codec import QueryResponse
 from faunadb.node.query.internal_error import INTERNAL_ERROR_RESPONSE
 from faunadb.store.history.changes import ORDINAL_MAX
@@ -266,7 +267,7 @@ INVALID_REQUESTS = [
     (b"{}", "Invalid request body: Object missing required field `token`", None),
     (
         b'{"token": "t", "x": ' + b"[" * 100_000 + b"}",
-        "Invalid request body: maximum recursion depth exceeded while deserializing an object",
+        f"Invalid request body: {TOO_DEEP}",
         None,
     ),
     (b'{"token": 1}', "Invalid request body: Expected `str`, got `int` - at `$.token`", None),

@@ -11,7 +11,12 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from faunadb.errors import InvalidRequest
-from faunadb.fql.wire.request_body import DecodedQuery, InvalidTemplateValue, decode_request
+from faunadb.fql.wire.request_body import (
+    DecodedQuery,
+    InvalidTemplateValue,
+    check_nesting,
+    decode_request,
+)
 from faunadb.fql.wire.tagged import TOO_DEEP, Format
 from faunadb.model.values import Long
 
@@ -182,3 +187,15 @@ def test_duplicate_field_is_found_despite_escaped_quotes() -> None:
 
     with pytest.raises(InvalidRequest, match="Duplicate object field `a`"):
         decode_request(body, Format.TAGGED)
+
+
+@pytest.mark.parametrize("text", ["", "[", "]", '"[', "\\", '\\"]'])
+def test_nesting_limit_counts_only_the_brackets_outside_strings(text: str) -> None:
+    """The limit is the same on every Python, and also applies to a field that is ignored."""
+    start = json.dumps({"query": "1", "a": [text * 9000, [[text]] * 3000]})[:-1].encode()
+
+    assert "1" == decode_request(start + b"}", Format.SIMPLE).text
+    with pytest.raises(InvalidRequest, match=TOO_DEEP):
+        decode_request(start + b', "b": ' + b"[" * 1000 + b"]" * 1000 + b"}", Format.SIMPLE)
+    with pytest.raises(InvalidRequest, match=TOO_DEEP):
+        check_nesting(b"[" * 1001 + start)
