@@ -21,13 +21,17 @@ jobs:
   test-fast:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
+    strategy:
+      fail-fast: false
+      matrix:
+        python: ["3.11", "3.12", "3.13", "3.14"] # the supported range; the images have the first
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11" # the version in the product images
+          python-version: ${{ matrix.python }}
           cache: pip
           cache-dependency-path: requirements/dev.txt
       - uses: ./.github/actions/tools
@@ -39,10 +43,24 @@ jobs:
         if: failure()
         uses: actions/upload-artifact@v6
         with:
-          name: test-fast-attempt-${{ github.run_attempt }}
+          name: test-fast-${{ matrix.python }}-attempt-${{ github.run_attempt }}
           path: |
             .run/failures
             .run/logs
           include-hidden-files: true # .run is a hidden directory
           if-no-files-found: ignore
           retention-days: 14
+
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.14"
+      - run: pip install -c constraints.txt .
+      - run: bash "$GITHUB_WORKSPACE/tests/integration/clients/first_hour.sh" 127.0.0.1 8443
+        working-directory: ${{ runner.temp }}

@@ -16,6 +16,7 @@ import traceback
 from collections import deque
 from collections.abc import Iterable, Iterator
 from concurrent.futures import Future, ProcessPoolExecutor
+from multiprocessing import get_context
 
 import msgspec
 
@@ -86,7 +87,8 @@ def _run_many(seeds: Iterable[int], jobs: int, events: float | None, *, fail_fas
 
 
 def _run_parallel(seeds: Iterable[int], jobs: int) -> Iterator[SeedRun]:
-    pool, futures = ProcessPoolExecutor(jobs), deque[Future[SeedRun]]()
+    # With another start method, the workers would not find the functions of `__main__`.
+    pool, futures = ProcessPoolExecutor(jobs, get_context("fork")), deque[Future[SeedRun]]()
     try:
         for seed in seeds:
             futures.append(pool.submit(_run_and_verify, seed))

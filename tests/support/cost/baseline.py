@@ -75,7 +75,7 @@ def updated(baseline: Baseline, profiles: Mapping[str, Profile], reason: str) ->
     for name, profile in profiles.items():
         old, new = baseline.operations.get(name), summarize(profile, reason)
         operations[name] = old if old and not _changed_kinds(old, new) else new
-    return Baseline(PYTHON, operations)
+    return Baseline(baseline.python, operations)
 
 
 def describe_change(old: Cost, profile: Profile) -> str:

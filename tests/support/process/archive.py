@@ -100,6 +100,9 @@ class ArchiveProcess:
         try:
             with urllib.request.urlopen(f"http://{self.listen}/readyz", timeout=10) as response:
                 return bool(response.status == 200)
+        except urllib.error.HTTPError as refusal:
+            refusal.close()  # Python 3.14 warns otherwise.
+            return False
         except OSError:
             return False
 

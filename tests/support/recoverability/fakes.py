@@ -38,6 +38,11 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         self._elapsed_s = 0.0
         self._selector.select = self._skip  # type: ignore[attr-defined]
 
+    def close(self) -> None:
+        if not self.is_closed():  # Abandoned generators are finalized in tasks, which must run.
+            self.run_until_complete(self.shutdown_asyncgens())
+        super().close()
+
     def _skip(self, timeout_s: float) -> list[object]:
         self._elapsed_s += timeout_s
         return []

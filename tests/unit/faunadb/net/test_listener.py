@@ -21,7 +21,7 @@ class Clients:
     def __init__(self, *, anonymous: bool) -> None:
         self.anonymous = anonymous
         self.port = 0
-        self.transports: list[asyncio.BaseTransport] = []
+        self.transports: list[asyncio.BaseTransport | asyncio.StreamWriter] = []
 
     def protocol(self, on_authenticated: OnAuthenticated) -> asyncio.Protocol:
         transports, anonymous = self.transports, self.anonymous
@@ -40,7 +40,7 @@ class Clients:
     async def connect(self, source: str = "127.0.0.1") -> tuple[bytes, Stream]:
         """Return the greeting, which is empty if the connection was refused, and the stream."""
         stream = await asyncio.open_connection("127.0.0.1", self.port, local_addr=(source, 0))
-        self.transports.append(stream[1].transport)
+        self.transports.append(stream[1])
         return await stream[0].read(1), stream
 
 
