@@ -29,7 +29,9 @@ ENTRY_BYTES = 400  # the cache's own bookkeeping for one entry
 SPARED_MAX = 32  # an eviction spares one entry for each 32 in the cache, but at most 32
 KEPT_ENTRIES = 2  # that the sum never evicts; a query needs its schema and that of the root
 _BYTES_PER_CHAR = 12  # up to three copies, with up to four bytes for each character
-_BYTES_PER_TOKEN = 1000  # a syntax node, its closures, and its description for the planner
+# A syntax node, its closures, and its description for the planner. From Python 3.14 on, each
+# closure has a second function for its annotations.
+_BYTES_PER_TOKEN = 1000 if sys.version_info < (3, 14) else 1400
 _DELETE_WORD_CHARS = dict.fromkeys(map(ord, string.ascii_letters + string.digits + "_"))
 
 

@@ -442,7 +442,8 @@ def test_reading_deep_document_near_recursion_limit_is_stack_overflow() -> None:
             codes.add(error.code)
         except RecursionError:
             break
-    assert {"stack_overflow"} == codes
+    # From Python 3.12 on, the decoder does not count towards the limit, so each read succeeds.
+    assert ({"stack_overflow"} if sys.version_info < (3, 12) else set()) == codes
 
 
 def test_index_paths_traverse_objects_arrays_and_references() -> None:
