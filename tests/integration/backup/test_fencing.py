@@ -140,7 +140,9 @@ def test_superseded_primary_stops_and_stays_stopped(tmp_path: Path) -> None:
         record.unlink()
         east[1].kill()
         east[1].start()
-        assert "read_only_standby" == write_error(east)
+        # A member that has just started may first ask for a retry. It must apply no write.
+        [code] = wait_until(lambda: {write_error(east)} - {"limit_exceeded"}, "a final response")
+        assert "read_only_standby" == code
         assert "only in the east" == east.leader().query(READ_MARK).data
         assert "" == write_error(west)
 
