@@ -337,6 +337,7 @@ def test_fenced_failover_stops_a_running_primary_with_three_members_in_each_site
         sites.run(guide.SHORTEN_LEASE)
         sites.run(guide.SHORTEN_LEASE.splitlines()[0].replace("east", "west"))
         await_status(west, "the record", lambda status: status.get("fencing", {}).get("required"))
+        sites.run(guide.ROTATE_FENCING_KEY)
 
         with clients(east) as workload:
             switch(sites, workload, guide.SWITCH_OVER, west)

@@ -49,9 +49,14 @@ ENDPOINT = "http://minio.storage.svc:9000"
     CONFIRM_BY_MANIFEST,
 ) = re.findall(r"```sh\n(.*?)```", GUIDE, re.DOTALL)
 FENCING_GUIDE = (REPOSITORY / "docs/how-to/fencing.md").read_text()
-(TURN_FENCING_ON, SHOW_FENCING, OVERRIDE_LEASE, RECLAIM_RECORD, SHORTEN_LEASE) = re.findall(
-    r"```sh\n(.*?)```", FENCING_GUIDE, re.DOTALL
-)
+(
+    TURN_FENCING_ON,
+    SHOW_FENCING,
+    OVERRIDE_LEASE,
+    RECLAIM_RECORD,
+    ROTATE_FENCING_KEY,
+    SHORTEN_LEASE,
+) = re.findall(r"```sh\n(.*?)```", FENCING_GUIDE, re.DOTALL)
 
 
 @dataclass(frozen=True)
