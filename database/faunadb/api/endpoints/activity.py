@@ -6,6 +6,7 @@ from faunadb.api.ports import Audit, Database
 from faunadb.api.request import Request
 from faunadb.api.responses import Respond, Response, contained
 from faunadb.errors import InvalidRequest
+from faunadb.model.audit import Actor
 from faunadb.node.activity.models import Activity, ActivityRequest, CancelRequest
 from faunadb.node.requests import Caller
 
@@ -21,6 +22,12 @@ def parse_activity_request(body: bytes) -> ActivityRequest:
         raise InvalidRequest(f"Invalid request body: {error}") from None
 
 
+def _administrator(caller: Caller) -> Actor:
+    """Describe a caller that was allowed to cancel, and so has the root secret or an admin key."""
+    key = caller.claim
+    return Actor("key", str(key.id), "admin", caller.requested_role) if key else Actor("root")
+
+
 class ActivityEndpoint:
     """Decodes a request, and writes a cancellation that found a query to the audit log."""
 
@@ -32,7 +39,8 @@ class ActivityEndpoint:
 
         def reply(activity: Activity) -> None:
             if isinstance(action, CancelRequest) and (count := activity.count):
-                self._audit("query.cancel", {"source": source, "name": action.id, "count": count})
+                origin = {"actor": msgspec.to_builtins(_administrator(caller)), "source": source}
+                self._audit("query.cancel", {**origin, "name": action.id, "count": count})
             respond(Response(200, msgspec.json.encode(activity)))
 
         self._database.activity(caller, action, contained(respond, reply))

@@ -42,6 +42,7 @@ def _top(activity: Activity) -> Iterator[str]:
         details.append({"query": each.query, "plan": each.plan, "hint": each.hint})
     yield from _table("SHAPE CALLS CPU WAIT KEYS ERRORS REFUSALS TIMEOUTS DATABASE", rows, details)
     yield f"Showing {len(rows)} of {activity.count} shapes."
+    yield "A query is counted when it ends. Use `query list` for those that are still running."
 
 
 def _list(activity: Activity) -> Iterator[str]:

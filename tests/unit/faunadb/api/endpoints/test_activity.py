@@ -33,7 +33,8 @@ def test_cancellation_that_finds_a_query_is_audited(body: bytes, count: int, rec
 
     ActivityEndpoint(database, audit).handle(request, Caller(), lambda _: None)
 
-    record = mock.call("query.cancel", {"source": "10.0.0.1", "name": "s0123456789ab", "count": 2})
+    origin = {"actor": {"type": "root"}, "source": "10.0.0.1"}
+    record = mock.call("query.cancel", {**origin, "name": "s0123456789ab", "count": 2})
     assert [record] * records == audit.mock_calls
 
 
