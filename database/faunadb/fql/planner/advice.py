@@ -1,10 +1,11 @@
 """Advice on indexes: the one that a hint suggests, and the warnings about read predicates."""
 
 from collections.abc import Callable, Iterator, Sequence
+from itertools import dropwhile
 
 from msgspec.structs import replace
 
-from faunadb.fql.fsl.index_text import index_text, path_text
+from faunadb.fql.fsl.index_text import aggregates_text, index_text, path_text
 from faunadb.fql.planner.choice import BY_ID, Chooser, is_in_id_order, names_a_term
 from faunadb.fql.planner.conditions import AllOf, AnyOf, Comparison, Condition, Guard, condition_of
 from faunadb.fql.planner.constraints import (
@@ -21,7 +22,10 @@ from faunadb.fql.planner.constraints import (
     members_of,
 )
 from faunadb.fql.planner.fields import follows_reference
+from faunadb.fql.runtime.program import walk_nodes
 from faunadb.fql.runtime.state import LambdaCode
+from faunadb.fql.syntax.parameter_uses import parameter_uses
+from faunadb.fql.syntax.parser import parse_lambda
 from faunadb.model.schema import (
     CollectionDefinition,
     IndexDefinition,
@@ -120,6 +124,7 @@ class RoleIndexes:
         self._alternatives = [one for one in own_fields(predicate) if ID not in one]
         self._of_peers = [one for code in peers for one in own_fields(code)]
         self._guarded = {path.parts for one in self._of_peers for path in one}
+        self._has_totals = bool(coll.aggregates) and _uses_only(predicate, self._alternatives)
 
     def warning(self, before: CollectionDefinition | None) -> str | None:
         """Return each index that a caller cannot use with its replacement, or None if it can.
@@ -149,20 +154,31 @@ class RoleIndexes:
         own = {path.parts for path in fields}
         for index in self._coll.indexes:
             terms = {path.parts for path in index.terms}
-            if not own.isdisjoint(terms):
+            if not own.isdisjoint(terms) or self._has_counterpart(index, fields):
                 continue
             if index.text or (index.values and not terms):
                 use = ""
             elif not self._guarded.isdisjoint(terms - {ID.parts}):
                 use = " for the terms of other callers"
-            elif index.values:
+            elif any(value.path.parts not in own for value in index.values):
                 use = " for a range"
             else:
-                continue
-            if remedy := self._remedy(index, fields):
+                use = None
+            if use is not None and (remedy := self._remedy(index, fields)):
                 yield f"It cannot use `{index.name or index_text(index)}`{use}: {remedy}."
+            elif remedy := self._totals_remedy(index, fields):
+                yield f"It cannot use the aggregates of `{index.name}`: {remedy}."
         if loses_scan and (remedy := self._remedy(replace(BY_ID, terms=()), fields)):
             yield f"A list without `order` can no longer stop at the end of its page: {remedy}."
+
+    def _has_counterpart(self, index: IndexDefinition, fields: Sequence[Path]) -> bool:
+        """Return whether `index` is a replacement for another alternative, and `fields` have one."""
+        rest = tuple(dropwhile(lambda path: path.parts in self._guarded, index.terms))
+        if index.text or rest in ((), index.terms):
+            return False
+        self._charge(len(self._indexes))
+        wanted = (*fields, *rest), index.values, None
+        return any((one.terms, one.values, one.text) == wanted for one in self._coll.indexes)
 
     def _remedy(self, index: IndexDefinition, fields: Sequence[Path]) -> str:
         """Return how to replace `index`, or "" if the planner already uses a replacement."""
@@ -174,10 +190,39 @@ class RoleIndexes:
             is_alike = (other.values, other.text) == (index.values, index.text)
             if is_alike and {*index.terms} < {*other.terms} <= {*index.terms, *fields}:
                 return "" if is_planned else f"call `{other.name}` instead"
-        wanted = replace(index, terms=(fields[0], *index.terms))
+        return self._addition(index, fields) + ("" if is_planned else " and call it instead")
+
+    def _totals_remedy(self, index: IndexDefinition, fields: Sequence[Path]) -> str:
+        """Return how to give a caller the totals of `index`, or "" if no change would help."""
+        coll, terms = self._coll, {*fields, *index.terms}
+        if not self._has_totals or (totals := coll.aggregates_of(index.name)) is None:
+            return ""
+        self._charge(len(self._indexes) * (len(totals.paths) + len(fields)))
+        sums = {one.name: {*one.values} for one in coll.aggregates}
+        alike = [one.name for one in coll.indexes if {*one.terms[: len(terms)]} == terms]
+        if any(sums[name] >= sums[index.name] for name in alike if name in sums):
+            return ""
+        for other in self._indexes:
+            if other.name and not other.text and other.terms == (*fields, *index.terms):
+                return f"add `{aggregates_text(totals.values)}` to `{other.name}`"
+        return self._addition(index, fields)
+
+    def _addition(self, index: IndexDefinition, fields: Sequence[Path]) -> str:
+        """Return the advice to add a copy of `index` that begins with the caller's terms."""
+        totals = self._coll.aggregates_of(index.name)
+        leading = fields if totals and self._has_totals else fields[:1]
+        wanted = replace(index, terms=(*leading, *index.terms))
         wanted = replace(wanted, name=unused_name(wanted.paths, self._indexes))
         self._indexes.append(wanted)
-        return f"add `{index_text(wanted)}`{'' if is_planned else ' and call it instead'}"
+        return f"add `{index_text(wanted, aggregates_text(totals.values) if totals else '')}`"
+
+
+def _uses_only(predicate: LambdaCode, alternatives: _OwnFields) -> bool:
+    """Return whether `predicate` uses only fields that its alternatives can supply as terms."""
+    function = parse_lambda(predicate.text())
+    uses = parameter_uses(function, [*walk_nodes(function)], 0)
+    names = {path.parts[0] for one in alternatives for path in one if not path.can_be_irregular}
+    return uses is not None and not uses.calls and uses.fields <= names
 
 
 def _own_fields(coll: CollectionDefinition, condition: Condition) -> _OwnFields | None:
@@ -194,6 +239,7 @@ def _own_fields(coll: CollectionDefinition, condition: Condition) -> _OwnFields 
     if isinstance(condition, AnyOf):
         return None if None in parts else [one for part in parts for one in part or ()]
     common = tuple([path for part in parts if part and len(part) == 1 for path in part[0]])
+    common = tuple(dict.fromkeys(common))
     return [common] if common else next(filter(None, parts), [] if [] in parts else None)
 
 

@@ -2,12 +2,14 @@
 
     .a == x     [x, y].includes(.a)     .a.includes(x)     .a < x     .a.startsWith(x)
 
-A role can also test a field by itself, as in `.a`. Conditions can be combined with `&&`, `||` and
-`if`, and can follow `let`. An operand, such as `x`, is an expression that has the same value for
-every document. This module is pure.
+A role can also test a field by itself, as in `.a`, and two lists for a common element, as in
+`.a.any(e => x.includes(e))`. Conditions can be combined with `&&`, `||` and `if`, and can follow
+`let`. An operand, such as `x`, is an expression that has the same value for every document. This
+module is pure.
 """
 
 from collections.abc import Sequence
+from itertools import permutations
 from typing import Literal
 
 import msgspec
@@ -81,7 +83,7 @@ class Comparison(msgspec.Struct, frozen=True, gc=False):
     "above" and "below" include their bound, so they may accept more than the predicate does.
     """
 
-    path: Path  # It is `mva` for "includes".
+    path: Path  # It is `mva` if the relation applies to an element, as "includes" does.
     relation: Relation
     operand: Operand
 
@@ -185,14 +187,39 @@ class _Scope:
                 found = found or self._compared(right, "is in", left)
             case MethodCall("startsWith", left, (right,)):
                 found = self._compared(left, "starts with", right)
-            case Opaque(nodes.Chain(base, (*links, nodes.Method("includes", (item,))), span)):
-                items = nodes.Chain(base, tuple(links), span) if links else base
-                found = self._compared(self._term(item), "is in", Opaque(items))
+            case Opaque(nodes.Chain(_, (*_, nodes.Method("includes", (item,)))) as call):
+                found = self._compared(self._term(item), "is in", Opaque(receiver_of(call)))
+            case MethodCall("any", left, (Opaque(test),)) if self._is_role:
+                found = self._overlap(left, test)
+            case Opaque(nodes.Chain(_, (*_, nodes.Method("any", (test,)))) as call) if (
+                self._is_role
+            ):
+                found = self._overlap(self._term(receiver_of(call)), test)
             case FieldPath() as field if field.names and self._is_role:  # In `where`, it can fail.
                 found = self._compared(field, "equals", Constant(value=True))
             case _:
                 return None
         return AllOf((found, None)) if found and isinstance(term, Opaque) else found
+
+    def _overlap(self, items: Term, test: nodes.Expr) -> Condition:
+        """Return the condition of `items.any(e => others.includes(e))` if one list is a field."""
+        match test:
+            case nodes.Lambda(
+                parameters=(element,),
+                body=nodes.Chain(
+                    _, (*_, nodes.Method("includes", (nodes.Variable(name),)))
+                ) as call,
+            ) if name == element.name and test.variadic is None:
+                others = receiver_of(call)
+            case _:
+                return None
+        if any(isinstance(one, nodes.Variable) and one.name == name for one in walk_nodes(others)):
+            return None
+        for one, other in permutations((items, self._term(others))):
+            match self._without_assertions(one):
+                case FieldPath((field,)) if field != "id" and (operand := self._operand(other)):
+                    return AllOf((Comparison(Path((field,), mva=True), "is in", operand), None))
+        return None
 
     def _compared(self, term: Term, relation: Relation, other: Term) -> Condition:
         field = self._without_assertions(term)
@@ -250,6 +277,11 @@ class _Scope:
             case nodes.Chain(_, others):
                 return all(map(_is_cheap, others))
         return isinstance(node, _PLAIN_NODES)
+
+
+def receiver_of(chain: nodes.Chain) -> nodes.Expr:
+    """Return `chain` without its last link."""
+    return nodes.Chain(chain.base, chain.links[:-1], chain.span) if chain.links[1:] else chain.base
 
 
 def _is_cheap(link: nodes.Link) -> bool:

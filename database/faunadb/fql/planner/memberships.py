@@ -4,7 +4,7 @@
 
 Everything that does not use the document is evaluated. Variables and functions are followed, and a
 search in a set becomes one alternative for each element. This reads more than `conditions.py` does,
-so the planner uses it only where it would otherwise scan the collection.
+so the planner uses it only if that finds no lookup of the caller's own documents.
 
 Invariants: the predicate implies the result. None, which admits every document, is always correct.
 """
@@ -19,7 +19,15 @@ from msgspec.structs import replace
 from faunadb.errors import QueryError
 from faunadb.fql.executor.member_access import resolve_callee
 from faunadb.fql.executor.scans import is_stored_field
-from faunadb.fql.planner.conditions import AllOf, AnyOf, Comparison, Condition, Operand, Relation
+from faunadb.fql.planner.conditions import (
+    AllOf,
+    AnyOf,
+    Comparison,
+    Condition,
+    Operand,
+    Relation,
+    receiver_of,
+)
 from faunadb.fql.planner.constraints import UNKNOWN, Formula, any_of
 from faunadb.fql.planner.fields import Fields
 from faunadb.fql.planner.operands import Resolver, concealing
@@ -27,7 +35,6 @@ from faunadb.fql.planner.predicates import helper_text, syntax_of
 from faunadb.fql.runtime.authorization import Grant, as_predicate
 from faunadb.fql.runtime.calls import call_value
 from faunadb.fql.runtime.program import walk_nodes
-from faunadb.fql.runtime.stack_traces import NO_SPAN
 from faunadb.fql.runtime.state import Collection, Lambda, LambdaCode, Runtime, SetValue
 from faunadb.fql.syntax import nodes
 from faunadb.fql.syntax.nodes import Binary, Chain, Expr, Literal, Method
@@ -131,7 +138,7 @@ class _Evaluator:
             case Binary("==", _, left, right):
                 return self._compared(value(left), value(right), "equals", "equals")
             case Chain(_, (*_, Method("includes", (item,)))):
-                return self._compared(value(_receiver(node)), value(item), "includes", "is in")
+                return self._compared(value(receiver_of(node)), value(item), "includes", "is in")
             case Chain(_, (*_, nodes.Field())):
                 return Comparison(self._path(value(node)), "equals", Operand(Constant(value=True)))
         return self._found(_Dependent(node, variables), ("any", "nonEmpty"))
@@ -150,7 +157,7 @@ class _Evaluator:
             case _Dependent(None):
                 return Path(())
             case _Dependent(Chain(_, (*_, nodes.Field() | nodes.Bang() as link)) as node, outer):
-                parts = self._path(self._value(_receiver(node), outer)).parts
+                parts = self._path(self._value(receiver_of(node), outer)).parts
                 return Path((*parts, link.name) if isinstance(link, nodes.Field) else parts)
         raise _Unsupported
 
@@ -161,7 +168,7 @@ class _Evaluator:
             node, variables = source
             if not isinstance(node, Chain) or not isinstance(link := node.links[-1], Method):
                 return None
-            source = self._value(_receiver(node), variables)
+            source = self._value(receiver_of(node), variables)
             if link.name in methods:
                 tests += [(one, variables) for one in link.arguments]
             elif "where" in methods and type(source) is Collection:
@@ -234,10 +241,6 @@ def _names(rt: Runtime, root: Expr) -> list[str]:
     inner = set(map(id, walk_nodes(tuple(nested))))
     names = [one.name for one in tree if isinstance(one, nodes.Variable)]
     return names + [THIS for one in tree if isinstance(one, nodes.This) and id(one) not in inner]
-
-
-def _receiver(chain: Chain) -> Expr:
-    return Chain(chain.base, chain.links[:-1], NO_SPAN) if chain.links[1:] else chain.base
 
 
 def _split(function: Expr) -> list[Expr]:

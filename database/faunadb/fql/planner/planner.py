@@ -83,6 +83,7 @@ from faunadb.fql.runtime.state import (
 )
 from faunadb.fql.syntax.simple import FieldPath, MethodCall
 from faunadb.model.schema import Bound, IndexDefinition, Path, are_all_null
+from faunadb.text import MESSAGE
 
 FILTERS_MAX = 8  # The consecutive calls of `where` that are planned together.
 PLANS_KEPT_MAX = 16
@@ -183,10 +184,10 @@ class IndexPlanner(Planner):
             return scan()
         cause = ""
         if coll.aggregates and (asking := self._question(rt, source, report)):
-            selection, question = asking
-            if (index := totals.choose_totals(rt, question)) is not None:
+            selection, questions = asking
+            if (index := totals.choose_totals(rt, questions[0])) is not None:
                 try:
-                    found = totals.answer(rt, question, index)
+                    found = totals.answer(rt, questions)
                 except totals.NeedsScan as error:
                     cause = f"The aggregates of {index.name} were not used, because {error}."
                 else:
@@ -195,17 +196,17 @@ class IndexPlanner(Planner):
         reads, found = rt.own_reads, scan()
         is_large = rt.hints is not None and rt.own_reads - reads >= LARGE_SCAN_DOCUMENTS
         if is_large and (asking := self._question(rt, source, report)):
-            asking[0].advise_aggregates(asking[1], cause)
+            asking[0].advise_aggregates(asking[1][0], cause)
         return found
 
     def _question(
         self, rt: Runtime, source: SetValue, report: Report
-    ) -> "tuple[_Selection, totals.Question] | None":
+    ) -> "tuple[_Selection, list[totals.Question]] | None":
         source, report = _with_selector(source, report)
         selection = self._selection(rt, source)
-        if selection is None or (question := selection.question(report)) is None:
+        if selection is None or not (questions := selection.questions(report)):
             return None
-        return selection, question
+        return selection, questions
 
     def _ordered_parts(
         self,
@@ -555,17 +556,17 @@ class _Selection:
         self._on_index_chosen()
         return index_sets(base, plan)
 
-    def question(self, report: Report) -> totals.Question | None:
-        """Return a report on these documents in the terms of totals, or None if that fails."""
+    def questions(self, report: Report) -> list[totals.Question]:
+        """Return a report on these documents in the terms of totals, or [] if that fails."""
         self._rt.charge(len(report.aggregates))
         is_additive = all(kind in totals.KINDS for _, kind, _ in report.aggregates)
         if not is_additive or not (self._fields.is_free or self._fields.coll.aggregates):
-            return None
+            return []
         if not all(self._sees_index(function, report.at) for function in report.functions):
-            return None
+            return []
         question = totals.question_of(self._rt, self._source(), report)
         if question is None or self._fields.is_free:
-            return question
+            return [question] if question else []
         return totals.authorized(self._rt, question, partial(self._role_for, question.source))
 
     def terms(self, function: Any, at: int | None) -> list[Any] | None:
@@ -608,7 +609,10 @@ class _Selection:
         chooser = Chooser(self._indexes_for(role, formula), is_ordered, allows_whole=allows_whole)
         if not role.is_open:
             formula = all_of([role, formula])
-            if (choice := chooser.confine(role, formula)) is not None:
+            # Memberships do not confine, so they take turns with any index of the filters.
+            confines = role is self._role(self._rt, self._fields)
+            confines = confines or not self._is_indexed(source.formula.walk())
+            if confines and (choice := chooser.confine(role, formula)) is not None:
                 return choice, True
         return chooser.choose(formula), False
 
@@ -627,17 +631,26 @@ class _Selection:
         return indexes
 
     def _role_for(self, source: Source) -> Formula:
-        """Return the formula of the reader's privilege. To avoid a scan, follow its memberships."""
+        """Return the formula of the reader's privilege, with its memberships if they can help."""
         rt, fields = self._rt, self._fields
-        role, indexed = self._role(rt, fields), fields.coll.indexed_paths
+        role = self._role(rt, fields)
         if role is EVERYTHING or role is NOTHING or not isinstance(source.base, AllSet):
             return role
-        known = (*filter(_is_specific, role.walk()), *source.formula.walk())
-        if any(one.path == ID or one.path.parts in indexed for one in known):
+        if self._is_indexed(filter(_is_specific, role.walk())):
+            return role
+        indexes = self._indexes_for(EVERYTHING, source.formula)
+        choice = Chooser(indexes, is_in_id_order).choose(source.formula)
+        # Each write would repeat the evaluation, and memberships would conceal a caller's plans.
+        has_drawback = rt.writes or (rt.hints is not None and not rt.exact_stats)
+        if choice and (choice.finds_one_document or has_drawback):
             return role
         found = self._role(rt, fields, membership_formula)
         is_narrower = found is NOTHING or any(map(_is_specific, found.walk()))
         return all_of([role, found]) if is_narrower else role
+
+    def _is_indexed(self, constraints: Iterator[Constraint]) -> bool:
+        indexed = self._fields.coll.indexed_paths
+        return any(one.path == ID or one.path.parts in indexed for one in constraints)
 
     def _indexes(self) -> list[IndexDefinition]:
         """Return the indexes without text that are complete at the time of the read."""
@@ -729,7 +742,7 @@ class _Selection:
         order: Sequence[Any],
         functions: Sequence[Any],
     ) -> None:
-        """Add a hint with an index that is missing, at the call that received `functions`.
+        """Add a hint with the indexes that are missing, at the call that received `functions`.
 
         Each alternative of `role` needs an index of its own.
         """
@@ -739,13 +752,14 @@ class _Selection:
             return
         suits = self._fields.suits_new_index
         order = order if all(suits(one.path, is_term=False) for one in order) else ()
+        missing = []
         for alternative in role.choices[0] if role.choices else [EVERYTHING]:
             wanted = (*role.constraints, *alternative.constraints, *constraints)
             rt.charge(len(wanted) + len(coll.indexes))
             usable = [one for one in wanted if suits(one.path, is_term=type(one) is OneOf)]
-            if (definition := missing_index(coll.indexes, usable, order)) is not None:
-                rt.hints.on_missing_index(self._base, coll.name, definition, site)
-                return
+            missing.append(missing_index(coll.indexes, usable, order))
+        if text := MESSAGE.join("; ", filter(None, dict.fromkeys(missing))):
+            rt.hints.on_missing_index(self._base, coll.name, text, site)
 
 
 def _is_specific(one: Constraint) -> bool:

@@ -18,7 +18,7 @@ from faunadb.fql.executor.scans import is_stored_field
 from faunadb.fql.executor.sets import LOOKUP_STEPS, AllSet, IndexSet
 from faunadb.fql.fsl.index_text import aggregates_text, index_text, path_text
 from faunadb.fql.planner.advice import unused_name
-from faunadb.fql.planner.constraints import Formula, OneOf
+from faunadb.fql.planner.constraints import EVERYTHING, Constraint, Formula, OneOf
 from faunadb.fql.planner.operands import concealing
 from faunadb.fql.planner.reading import ENTRY_STEPS, Source
 from faunadb.fql.runtime.arithmetic import narrow, to_double
@@ -42,7 +42,9 @@ from faunadb.model.values import Value
 
 KINDS = frozenset({"count", "sum", "average"})  # A total cannot keep a minimum after a deletion.
 LOOKUPS_MAX = 1000  # With more, the values of the last terms filter the totals that are read.
+ALTERNATIVES_MAX = 8  # The alternatives of the read predicates for which totals are read.
 _NUMBERS_PER_SUM = 3  # See `store/indexes/totals.py`.
+_Group = tuple[Value, list[int]]  # A key, with its count and the numbers of a question's `sums`.
 
 
 class NeedsScan(Exception):
@@ -92,23 +94,34 @@ def question_of(rt: Runtime, source: Source, report: Report) -> Question | None:
     return Question(source, report, given, key, tuple(found))
 
 
-def authorized(rt: Runtime, question: Question, role: Callable[[], Formula]) -> Question | None:
-    """Return `question` for the documents that its reader may read, or None if no totals have it.
+def authorized(rt: Runtime, question: Question, role: Callable[[], Formula]) -> list[Question]:
+    """Return questions that together select the readable documents, or [] if one has no totals.
 
     `role` returns the formula of the read predicates, which can supply terms that the query omits.
+    Each of its alternatives may need a question of its own.
     """
     if _is_granted(rt, question):
-        return question
+        return [question]
+    formula = role()
+    common = _narrowed(rt, question, formula.constraints)
+    for alternatives in ((EVERYTHING,), *formula.choices):
+        if len(alternatives) <= ALTERNATIVES_MAX:
+            parts = [_narrowed(rt, common, one.constraints) for one in alternatives]
+            if all(_is_granted(rt, part) for part in parts):
+                return parts
+    return []
+
+
+def _narrowed(rt: Runtime, question: Question, constraints: Sequence[Constraint]) -> Question:
     given = dict(question.given)
-    for one in role().constraints:
+    for one in constraints:
         if type(one) is OneOf and not one.patterns and not one.path.can_be_irregular:
             rt.charge(len(one.members))
             if all(map(is_counted_term, one.members.values())):
                 values = {encode_value(value): value for value in one.members.values()}
                 wanted = given.get(one.path, values)
                 given[one.path] = {key: values[key] for key in wanted if key in values}
-    narrowed = question._replace(given=given)
-    return narrowed if _is_granted(rt, narrowed) else None
+    return question._replace(given=given)
 
 
 def _is_granted(rt: Runtime, question: Question) -> bool:
@@ -185,36 +198,50 @@ def _leading(question: Question, totals: IndexDefinition) -> list[list[Value]]:
     return columns
 
 
-def answer(rt: Runtime, question: Question, totals: IndexDefinition) -> Any:
-    """Return the groups of a report, or its number if it has no key. Raises `NeedsScan`."""
-    summed = [value.path for value in totals.values]
-    places = [1 + _NUMBERS_PER_SUM * summed.index(path) for path in question.sums]
-    key_place = None if question.key is None else totals.terms.index(question.key)
-    groups: dict[bytes, tuple[Value, list[int]]] = {}
-    for terms, numbers in _selected(rt, question, totals):
-        for path, place in zip(question.sums, places, strict=True):
-            if numbers[place + 2]:
-                raise NeedsScan(f"`{path_text(path)}` has a value that is not an integer")
-        key = None if key_place is None else terms[key_place]
-        known = groups.get(identity := encode_value(key))
-        groups[identity] = key, [*map(add, known[1], numbers)] if known else numbers
-        if len(groups) > GROUPS_MAX:
-            raise NeedsScan("there are too many groups")
-    aggregates = question.report.aggregates
+def answer(rt: Runtime, questions: Sequence[Question]) -> Any:
+    """Return the groups of a report, or its number if it has no key. Raises `NeedsScan`.
+
+    Each question must have totals. They can overlap, so only one of them may select documents.
+    """
+    question, found = questions[0], filter(None, (_groups(rt, one) for one in questions))
+    groups, aggregates = next(found, list[_Group]()), question.report.aggregates
+    if any(found):
+        raise NeedsScan("several alternatives of the read predicates select documents")
 
     def results(numbers: list[int]) -> dict[str, Any]:
-        pairs = zip(aggregates, places, strict=True)
-        return {name: _result(kind, *numbers[at : at + 2]) for (name, kind, _), at in pairs}
+        columns = zip(aggregates, numbers[1::2], numbers[2::2], strict=True)
+        return {name: _result(kind, total, count) for (name, kind, _), total, count in columns}
 
     if question.key is None:
-        zeros = [0] * (1 + _NUMBERS_PER_SUM * len(summed))
-        numbers = next((numbers for _, numbers in groups.values()), zeros)
+        numbers = groups[0][1] if groups else [0] * (1 + 2 * len(aggregates))
         return next(iter(results(numbers).values()), numbers[0])
     rt.charge(len(groups) * GROUP_STEPS * (1 + len(aggregates)))
     return [
         {"key": key, "count": numbers[0], **results(numbers)}
-        for key, numbers in _sorted(rt, question.source, question.key, [*groups.values()])
+        for key, numbers in _sorted(rt, question.source, question.key, groups)
     ]
+
+
+def _groups(rt: Runtime, question: Question) -> list[_Group]:
+    """Add up the totals for each key. Each sum has two numbers: its value and its count."""
+    totals = choose_totals(rt, question)
+    assert totals is not None
+    summed = [value.path for value in totals.values]
+    places = [1 + _NUMBERS_PER_SUM * summed.index(path) for path in question.sums]
+    key_place = None if question.key is None else totals.terms.index(question.key)
+    groups: dict[bytes, _Group] = {}
+    for terms, numbers in _selected(rt, question, totals):
+        wanted = numbers[:1]
+        for path, place in zip(question.sums, places, strict=True):
+            if numbers[place + 2]:
+                raise NeedsScan(f"`{path_text(path)}` has a value that is not an integer")
+            wanted += numbers[place : place + 2]
+        key = None if key_place is None else terms[key_place]
+        known = groups.get(identity := encode_value(key))
+        groups[identity] = key, [*map(add, known[1], wanted)] if known else wanted
+        if len(groups) > GROUPS_MAX:
+            raise NeedsScan("there are too many groups")
+    return [*groups.values()]
 
 
 def _selected(
@@ -249,7 +276,7 @@ def _result(kind: str, total: int, integers: int) -> Any:
 
 
 def _sorted(
-    rt: Runtime, source: Source, path: Path, groups: Sequence[tuple[Value, list[int]]]
+    rt: Runtime, source: Source, path: Path, groups: Sequence[_Group]
 ) -> list[tuple[Any, list[int]]]:
     """Return the groups in order, each with its key as a query sees it. Raises `NeedsScan`."""
     ranked, field = {}, f"`{path_text(path)}`"

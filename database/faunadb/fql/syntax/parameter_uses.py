@@ -18,6 +18,7 @@ class ParameterUses(NamedTuple):
     """
 
     calls: frozenset[tuple[str, int]]
+    fields: frozenset[str]
     optional_fields: frozenset[str]
 
 
@@ -47,7 +48,8 @@ def parameter_uses(
         return None
     compared = set(map(id, _compared_in_alternatives(function.body)))
     required = {field for use, field in fields.items() if calls or use not in compared}
-    return ParameterUses(frozenset(calls.values()), frozenset(fields.values()) - required)
+    names = frozenset(fields.values())
+    return ParameterUses(frozenset(calls.values()), names, names - required)
 
 
 def _compared_in_alternatives(node: nodes.Node | None) -> Iterator[nodes.Expr]:

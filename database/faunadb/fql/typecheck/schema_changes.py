@@ -253,7 +253,8 @@ def _collection(number: int, data: Any, charge: _Charge) -> CollectionDefinition
 def _summed_fields(data: Any, charge: _Charge) -> Iterator[IndexDefinition]:
     """Yield an index for each `aggregates`, with only the summed fields as its values."""
     for name, index in data.get("indexes", {}).items():
-        if sums := [one for one in index.get("aggregates", ()) if "field" in one]:
+        if aggregates := index.get("aggregates"):
+            sums = [one for one in aggregates if "field" in one]
             yield from _indexes({"indexes": {name: {"values": sums}}}, charge)
 
 

@@ -147,6 +147,27 @@ def test_index_at_most_triples_the_keys_of_a_query_unless_the_push_warns(seeds: 
     assert 0 < outcomes["warned"] < outcomes["cheap"] / 5
 
 
+@pytest.mark.parametrize(
+    ("team", "index", "condition"),
+    [
+        ("t9", "terms [.kind]", ".kind == 'k0'"),
+        ("t9", "values [.n]", ".n > 3"),
+        ("t1", "values [.n]", ".n > 147"),
+    ],
+)
+def test_memberships_take_turns_with_the_index_of_a_filter(
+    team: str, index: str, condition: str
+) -> None:
+    app = Application(Random(0), [f"['{team}'].any(t => t == d.team)"], ["terms [.team]"])
+    text = f"C.where({condition}).map(.post).toArray()"
+    before = app.work(text)
+
+    app.add([index])
+
+    assert before.response["data"] == app.work(text).response["data"]
+    assert app.work(text).keys <= 3 * min(before.keys, app.work(text, "admin").keys) + KEYS_CONSTANT
+
+
 @pytest.mark.parametrize("number", range(len(TESTS)))
 @pytest.mark.parametrize("values", ["", "; values [.x]"])
 def test_repeated_exact_lookups_stay_cheap_with_the_index_of_a_role(

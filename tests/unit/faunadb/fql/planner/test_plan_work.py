@@ -291,7 +291,7 @@ def test_caller_with_several_roles_is_advised_of_an_index_for_each() -> None:
         summary = store.query("C.s('x').first()", "@doc/U/1")["summary"]
         indexes += re.findall(r"missing_index - .* has `(.*)`", summary)
 
-    assert ["index byAS { terms [.a, .s] }", "index byBS { terms [.b, .s] }"] == sorted(indexes[3:])
+    assert ["index byAS { terms [.a, .s] }; index byBS { terms [.b, .s] }"] == indexes[3:]
 
 
 def test_search_without_its_terms_covers_every_tenant_and_gets_a_hint(store: EngineStore) -> None:

@@ -38,7 +38,7 @@ collection Item {{
   index byTeam {{ terms [.team]; values [.n]; aggregates [count, sum(.n)] }}
   index byProject {{ terms [.project]; aggregates [count, sum(.n)] }}
   index byKind {{ terms [.kind, .team]; aggregates [count] }}
-  index byOwner {{ terms [.owner] }}
+  index byOwner {{ terms [.owner]; aggregates [count, sum(.n)] }}
   index byReader {{ terms [mva(.readers)]; aggregates [count, sum(.n)] }}
 }}
 function myTeams() {{ {MINE}.map(.team) }}
@@ -118,6 +118,11 @@ OTHERS = (
     "Member.all().map(.level).includes(d.kind)",
     "Set.paginate([1, 2].toSet().map(_ => d.n).paginate(1).after).data[0] > 3",
     "Time.now().second % 2 == 0",
+    f"d.owner == {ME} || d.team == Team(2)",
+    f"d.readers.any(r => [{ME}, User(9)].includes(r))",
+    f"{MINE}.map(.user).any(u => d.readers!.includes(u))",
+    "{ let r = User(9); d.readers.any(r => [r].includes(r)) }",
+    "d.readers.any(r => [d.owner].includes(r))",
 )
 READS = (
     "Item.all().map(.n).toArray()",
@@ -212,6 +217,17 @@ def test_role_supplies_the_terms_of_totals(teams: EngineStore, rule: str) -> Non
 
     assert 2 * ROWS == work.response["data"]
     assert work.documents <= 4 * MEMBERSHIPS  # Two lookups, the team and its total.
+
+
+@pytest.mark.parametrize(("index", "keys_each"), [("byUser", 2), ("teams", 1)])
+def test_first_page_reads_each_membership_once(
+    teams: EngineStore, index: str, keys_each: int
+) -> None:
+    set_rule(teams, f"Member.{index}({ME}).map(.team).includes(d.team)")
+    text = "Item.byTeam(Team(30)).pageSize(20)"
+    admin, user = (measure(teams, text, who, hints=False) for who in ("admin", USER))
+
+    assert user.keys <= admin.keys + keys_each * MEMBERSHIPS + 4
 
 
 def test_writes_to_another_collection_keep_the_memberships(teams: EngineStore) -> None:

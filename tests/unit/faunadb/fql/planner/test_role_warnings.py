@@ -82,10 +82,12 @@ def test_predicates_of_the_guide_hide_orphans_and_use_their_index() -> None:
     predicates = re.findall(r"^\| .* \| `(doc => .*)` \|$", page, re.MULTILINE)
     schema = """collection U {}\ncollection Member { index byUser { terms [.user] } }
       collection C { index a { terms [.owner] }; index b { terms [.org] }
-        index c { terms [.team] }; index d { terms [mva(.members)] } }"""
+        index c { terms [.team] }; index d { terms [mva(.members)] }
+        index e { terms [mva(.teams)] } }"""
     store = EngineStore(typechecked=False)
     push(store, schema)
     store.data("""[U(1), U(9)].forEach(u => C.create({ owner: u, org: u, team: u, members: [u] }))
+      C.all().forEach(doc => doc.update({ teams: doc.members }))
       U.create({ id: 1, org: U(1), teams: [U(1)], isAdmin: false })
       U.create({ id: 2, teams: [], isAdmin: false })
       Member.create({ user: U(1), team: U(1) }).id""")
@@ -116,6 +118,9 @@ def test_shipped_schema_is_safe_for_a_caller_without_an_identity(folder: str) ->
         ("terms [.a, .org]; values [.b]", "", ""),
         ("values [desc(.b)]", "terms [.org]; values [desc(.b)]", ""),
         ("terms [.a]; values [.b]", "terms [.org, .a]; values [.b]", ""),
+        ("terms [.a]; values [.org]", "", ""),
+        ("terms [.a]; aggregates [count]", "terms [.org, .a]; aggregates [count]", ""),
+        ("values [.b]; aggregates [count]", "terms [.org]; values [.b]; aggregates [count]", ""),
         ("text [.b]", "terms [.org]; text [.b]", "call `new` instead"),
     ],
 )
@@ -131,3 +136,23 @@ def test_push_names_an_unusable_index_and_its_replacement(
     if replacement:
         remaining = warnings(f"index new {{ {replacement} }}")
         assert afterwards == "".join(re.findall(r"cannot use .*?: (.*?)\. See", remaining))
+
+
+def test_one_round_of_advice_gives_each_alternative_its_totals() -> None:
+    def pushed(*more: str) -> str:
+        indexes = "; ".join(["index x { terms [.x]; aggregates [sum(.n)] }", *more])
+        rule = role(f"d => d.a == {ME} || d.b == {ME}")
+        return push(store, f"collection U {{}}\ncollection C {{ {indexes} }}{rule}")
+
+    store, own = EngineStore(), ["index a { terms [.a] }", "index b { terms [.b] }"]
+    assert "add `aggregates [count, sum(.n)]` to `i`" in pushed(*own, "index i { terms [.a, .x] }")
+    assert "" == pushed(*own, *re.findall(r"add `(index .*?)`", pushed(*own)))
+    store.data("[1, 2, 3, 4].forEach(n => U.create({ id: n }))")
+    store.data("""[[1, 2, 1], [1, 3, 10], [3, 3, 100]].forEach(row =>
+      C.create({ x: 'x', a: U(row[0]), b: U(row[1]), n: row[2] }))""")
+
+    for user, total in {1: 11, 2: 1, 3: 110, 4: 0}.items():
+        response = store.query("C.x('x').sum(.n)", f"@doc/U/{user}", explain=True)
+        operations = {plan["operation"] for plan in response["stats"]["plans"]}
+        assert total == response["data"]
+        assert (user != 3) == (operations == {"aggregates"})  # Its alternatives overlap.
