@@ -43,7 +43,7 @@ SMALL_TAKE_MAX = 99  # A set that `take` limits to this many elements gets no hi
 LARGE_SCAN_DOCUMENTS = 500
 _EXAMINED_PARTS_MAX = 64
 REFERENCE_FIELDS = frozenset(("id", "coll", "name"))  # Available without reading the document.
-_PLAIN_DEFINITION = re.compile(r"(?: \[|[\w .,(){}\]])+")  # No path has a subscript.
+_PLAIN_DEFINITION = re.compile(r"(?: \[|[\w .,;(){}\]])+")  # No path has a subscript.
 _GUIDE = 'See "Make queries use indexes" in the manual (docs/how-to/query-plans.md#{code}).'
 _CONCEALED = (
     "plan_concealed - The plans and hints of this query are not shown, because a role predicate "

@@ -172,7 +172,7 @@ class RoleIndexes:
             yield f"A list without `order` can no longer stop at the end of its page: {remedy}."
 
     def _has_counterpart(self, index: IndexDefinition, fields: Sequence[Path]) -> bool:
-        """Return whether `index` is a replacement for another alternative, and `fields` have one."""
+        """Return whether `index` is for another alternative, and `fields` have one like it."""
         rest = tuple(dropwhile(lambda path: path.parts in self._guarded, index.terms))
         if index.text or rest in ((), index.terms):
             return False

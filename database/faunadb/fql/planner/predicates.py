@@ -18,7 +18,7 @@ from typing import Any, NoReturn, TypeVar
 
 from faunadb.cache import code_bytes, memoized
 from faunadb.fql.executor.member_access import global_value
-from faunadb.fql.executor.scans import is_stored_field
+from faunadb.fql.executor.scans import IndexScan, is_stored_field
 from faunadb.fql.executor.sets import AllSet, Elements, IndexSet, read_time
 from faunadb.fql.runtime.authorization import predicate_holds, read_grant
 from faunadb.fql.runtime.documents import from_stored
@@ -141,9 +141,18 @@ class PredicateCache:
             return
         known = self.read(rt, source.coll, (key, plan, repr(after)), _Prefix)
         entries, reader, count = self._entries, rt.context_for(source.author), 0
+        scan = None
+        if known.elements and isinstance(source, IndexSet) and (index := source.definition(rt)):
+            scan = IndexScan(rt, reader, source.coll, None, index, source.terms)
         for doc, after in known.elements:  # noqa: PLR1704 - the read resumes there
             rt.charge(1)
             count += 1
+            if doc.version is None and scan is not None:
+                # The entry may cover the fields that are used. If not, the copy keeps its version.
+                copy = Doc(doc.coll, doc.id, author=reader, scan=scan, values=doc.values)
+                known.elements[count - 1] = copy, after
+                yield copy, after
+                continue
             if doc.version is None or doc.version_at is not None:
                 doc.version, doc.version_at = rt.view.get(doc.coll, doc.id), None
                 rt.charge_bytes_read()

@@ -106,6 +106,8 @@ OTHERS = (
     f"{MINE}.any(m => m.team.id == d.team.id)",
     f"{MINE}.where(.team == d.team).isEmpty()",
     f"{MINE}.reverse().first()?.team == d.team",
+    f"Member.teams({ME}).any(m => m.team == d.team && m.level == d.kind)",
+    f"Member.teams({ME}).any(m => m.team == d.team && (at (THEN) {{ m.team }}) == m.team)",
     f"{MINE}.take(1).any(.team == d.team)",
     f"Member.byPair({ME}, d.team).first()?.level == 1",
     f"Member.byPair({ME}, d.team).first()?.level != 1",
