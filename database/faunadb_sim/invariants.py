@@ -21,7 +21,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 
 from faunadb.model.codec import decode_payload, transactions_in
-from faunadb.node.tenants.admission import REQUESTS_IN_FLIGHT_MAX
+from faunadb.node.admission import REQUESTS_IN_FLIGHT_MAX
 from faunadb.raft.core import Core
 from faunadb.raft.entries import Configuration, Entry, EntryKind, Index, MemberId
 from faunadb.raft.events import Role, Write

@@ -38,7 +38,7 @@ MUTATIONS = (
     Mutation(
         name="write is resent at once to every leader",
         file="node/routing/router.py",
-        old=" or pending.is_held_back(leader, now_s):",
+        old=" or leader.is_too_new(write, now_s):",
         new=":",
         test=f"{TESTS}/node/routing/test_router.py"
         "::test_write_that_outlived_two_leaders_is_resent_with_growing_delays",

@@ -132,8 +132,8 @@ MUTATIONS = (
     ),
     Mutation(
         name="check of a secret issues a timestamp",
-        file="node/routing/router.py",
-        old="count = len(queries) - sum(map(_is_probe, queries))",
+        file="node/routing/read_points.py",
+        old="count = len(reads) - sum(map(_is_probe, reads))",
         new="count = len(reads)",
         test="tests/unit/faunadb/api/auth/test_gate.py::test_rejected_secret_leaves_no_log_entry",
     ),
@@ -170,8 +170,8 @@ MUTATIONS = (
     Mutation(
         name="read misses applied entries that are not flushed",
         file="node/state/reads.py",
-        old="self._state.when_readable(partial(self._read_batch, reads), tenant_path(reads[0]))",
-        new="self._read_batch(reads)",
+        old="_state.when_readable(partial(self._read_batch, reads), reads[0].query.tenant.path)",
+        new="_read_batch(reads)",
         test=f"{BOUNDED}::test_large_entry_is_stored_in_slices_and_reads_wait_for_it",
     ),
     Mutation(
@@ -184,7 +184,7 @@ MUTATIONS = (
     Mutation(
         name="worker reads before the deferred entries are stored",
         file="node/state/reads.py",
-        old="self._state.when_stored(start, tenant_path(read))",
+        old="self._state.when_stored(start, read.query.tenant.path)",
         new="start()",
         test=f"{TESTS}/state/test_deferred_store.py::test_worker_sees_entries_that_were_deferred",
     ),
@@ -353,7 +353,7 @@ MUTATIONS = (
     Mutation(
         name="unproven read runs in a worker that discards its writes",
         file="node/state/reads.py",
-        old="if self._is_read_only_at(read.query, read.ts) else",
+        old="if self._is_read_only_at(read) else",
         new="if True else",
         test=f"{BOUNDED}::test_large_schema_is_loaded_in_bounded_steps",
     ),
@@ -403,15 +403,15 @@ MUTATIONS = (
     Mutation(
         name="router replaces the client's request ID",
         file="node/routing/router.py",
-        old="without = [pending for pending in writes if pending.query.request is None]",
-        new="without = writes",
+        old="needs_id = write.query.request is None",
+        new="needs_id = True",
         test=f"{TESTS}/routing/test_router_outcomes.py"
         "::test_write_is_resent_to_new_leader_with_same_request_id",
     ),
     Mutation(
         name="rejection of a resent write is reported as not applied",
         file="node/routing/router.py",
-        old="if pending.send_count > 1 and not isinstance(",
+        old="if call.send_count > 1 and not isinstance(",
         new="if False and not isinstance(",
         test=f"{TESTS}/routing/test_router.py::test_rejection_by_second_leader_is_unknown_outcome",
     ),
@@ -426,7 +426,7 @@ MUTATIONS = (
     Mutation(
         name="proposed write is reported as not applied",
         file="node/routing/router.py",
-        old="if not pending.read_only and (pending.proposed or pending.sent_to):",
+        old="if call.send_count:",
         new="if False:",
         test=f"{TESTS}/routing/test_router_outcomes.py::test_query_gets_exactly_one_accurate_outcome",
     ),
@@ -454,7 +454,7 @@ MUTATIONS = (
     Mutation(
         name="expired reads are kept while the WAL is stalled",
         file="node/member.py",
-        old="            self.reads.pending.drop_expired(self._clock.monotonic_s())\n",
+        old="            self.reads.drop_expired(self._clock.monotonic_s())\n",
         new="",
         test=f"{TESTS}/state/test_pending_reads.py::test_pending_reads_expire_at_deadline",
     ),

@@ -31,17 +31,17 @@ MUTATIONS = (
         test=f"{TESTS}/fql/planner/test_plans.py::test_case",
     ),
     Mutation(
-        name="ended query keeps its callback",
+        name="ended query stays in the router",
         file="node/routing/router.py",
-        old="reply, pending.reply = pending.reply, _ignore",
-        new="reply = pending.reply",
+        old="        del self._calls[call.id]\n",
+        new="",
         test=f"{MEMBER}::test_live_queries_release_everything[disconnected during a job]",
     ),
     Mutation(
         name="ended query keeps its memory charge",
-        file="node/tenants/admission.py",
-        old="release(tenant.path, REQUEST_BYTES + body_bytes)",
-        new="release(tenant.path, REQUEST_BYTES)",
+        file="node/admission.py",
+        old="release(path, call.charged_bytes)",
+        new="release(path, REQUEST_BYTES)",
         test=f"{MEMBER}::test_query_releases_everything[read-completed-leader]",
     ),
     Mutation(

@@ -45,7 +45,7 @@ MUTATIONS = (
     ),
     Mutation(
         name="standby reads beyond its replayed timestamp",
-        file="node/routing/router.py",
+        file="node/routing/read_points.py",
         old="ts += not (is_probe or point.is_shared)",
         new="ts += not is_probe",
         test=f"{READS}::test_reads_of_one_batch_share_the_replayed_timestamp",
@@ -60,8 +60,8 @@ MUTATIONS = (
     Mutation(
         name="secrets on a standby expire by the replayed time",
         file="node/state/callers.py",
-        old="        if self._state.record.standby is not None:\n",
-        new="        if False:\n",
+        old="            if now_us:\n",
+        new="            if False:\n",
         test=f"{READS}::test_open_stream_loses_access_when_its_key_expires",
     ),
     Mutation(

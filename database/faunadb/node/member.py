@@ -16,9 +16,8 @@ Otherwise they would not get the log indexes that the tip has already assigned t
 from collections.abc import Callable
 from functools import partial
 
-from faunadb.errors import Corrupt, Malformed, TooManyPending
-from faunadb.failures import FAILURES, Boundary
-from faunadb.node.activity.running import RunningQueries
+from faunadb.errors import Corrupt, Malformed
+from faunadb.node.admission import Admission
 from faunadb.node.audit import audited
 from faunadb.node.cluster.clock import ClusterClock
 from faunadb.node.cluster.disk_admission import DiskAdmission, append_cost
@@ -31,7 +30,6 @@ from faunadb.node.fencing.enforcer import Enforcer
 from faunadb.node.leader.forwarded_writes import ForwardedWrites
 from faunadb.node.leader.leadership import Leadership
 from faunadb.node.query.engine import QueryEngine
-from faunadb.node.requests import Cancel, Outcome, Query, Reply
 from faunadb.node.routing.messages import (
     NODE_MESSAGE_KIND,
     CancelForward,
@@ -45,10 +43,10 @@ from faunadb.node.routing.messages import (
 )
 from faunadb.node.routing.messenger import Messenger
 from faunadb.node.routing.router import Router
+from faunadb.node.routing.running import RunningQueries
 from faunadb.node.state.applied import AppliedState
 from faunadb.node.state.callers import Callers
-from faunadb.node.state.reads import LocalReads, no_state_error
-from faunadb.node.tenants.admission import TenantAdmission
+from faunadb.node.state.reads import LocalReads
 from faunadb.node.tenants.budget import SMALL_BYTES, MemoryBudget, Refusal
 from faunadb.node.workers.jobs import Workers
 from faunadb.ports import Clock, Identity, Log, Peers, Random, StoredLog
@@ -110,12 +108,12 @@ class Member:
         self.on_audited: Callable[[Entry], None] = lambda _: None  # see `node/audit.py`
         self.identity, self.own_id, self.core, self.state = identity, core.member, core, state
         self._log, self._stored_log, self._snapshots = log, stored_log, snapshots
-        self._clock, self._random, self._workers = clock, random, workers
+        self._clock, self._random = clock, random
         cluster_clock = ClusterClock(core, clock, saved_time)
-        self.readiness, self.tenant_admission = Readiness(), TenantAdmission(memory)
+        self.readiness = Readiness()
         self.disk_admission = DiskAdmission(self.own_id, core, snapshots)
         self.callers = callers = Callers(state, engine, clock, cluster_clock)
-        self.running = RunningQueries(engine.totals, clock.monotonic_s)
+        self.admission = Admission(core, callers, state.run_queue, workers, memory)
         self.reads = LocalReads(state, callers, engine, workers, clock, core=core, memory=memory)
         self.leadership = Leadership(
             core=core,
@@ -131,8 +129,11 @@ class Member:
         )
         self.fencing = Enforcer(identity, state, self.leadership, clock, random)
         self._messenger = Messenger(core, peers, clock)
-        self._forwarded = ForwardedWrites(self.leadership, self._messenger, memory, self._overload)
+        self._forwarded = ForwardedWrites(
+            self.leadership, self._messenger, memory, engine.totals, self.admission.overload
+        )
         self.router = Router(
+            admission=self.admission,
             leadership=self.leadership,
             reads=self.reads,
             messenger=self._messenger,
@@ -140,6 +141,9 @@ class Member:
             random=random,
             run_queue=state.run_queue,
         )
+        self.submit = self.router.submit
+        self.running = RunningQueries(engine.totals, self.router.admitted, clock.monotonic_s)
+        engine.totals.in_use = self.router.shapes_in_use
         self._effects = EffectRunner(core, log, peers, self.leadership, self)
         self.coordinator = Coordinator(
             core=core,
@@ -152,7 +156,7 @@ class Member:
             cluster_clock=cluster_clock,
             disk_admission=self.disk_admission,
             snapshots=snapshots,
-            rates=self.tenant_admission.rates,
+            rates=self.admission.rates,
             fencing=self.fencing,
         )
         self._changes: dict[int, Callable[[ChangeResult], None]] = {}
@@ -161,29 +165,6 @@ class Member:
         peers.set_peers(core.configuration.value)
 
     # ------------------------------------------------------------ events from the driver
-
-    def submit(self, query: Query, reply: Reply) -> Cancel | None:
-        """Accept a client's query if the load and its tenant's limits allow it. Reply once."""
-        if not self.core.storage.has_state:
-            reply(no_state_error())
-            return None
-        query = self.callers.with_tenant(query)
-        call = self.running.begin(query)
-        tenant, body_bytes = query.tenant, len(query.kind.body)
-        now_s = self._clock.monotonic_s()
-        if error := self._overload(query) or self.tenant_admission.admit(tenant, body_bytes, now_s):
-            reply(self.running.end(call, error))
-            return None
-
-        def finish(outcome: Outcome) -> None:
-            self.tenant_admission.release(tenant, body_bytes)
-            try:
-                reply(self.running.end(call, outcome))
-            except Exception as error:  # noqa: BLE001 - a failure boundary
-                FAILURES.contain(Boundary.REQUEST, error)
-
-        call.cancel = self.router.submit(query, finish)
-        return call.cancel
 
     def flush_batch(self) -> None:
         """End the current batch: route its queries, propose its writes and confirm its reads.
@@ -195,6 +176,7 @@ class Member:
             self.state.unstored.continue_flush()
             self.leadership.check_lease()
         self._pace_apply()
+        self.router.admit()  # against the queue that the queries met on arrival
         self.state.run_queue.next_slice()
         self.router.flush_batch()
         self._effects.flush()
@@ -249,7 +231,7 @@ class Member:
             self._messenger.replies.tick()
             self._update_readiness()
             self.router.tick(is_behind=self.readiness.is_behind)
-            self.reads.pending.drop_expired(self._clock.monotonic_s())
+            self.reads.drop_expired(self._clock.monotonic_s())
             self.reads.probe()
             self.state.run_queue.costs.forget_old()
             self.leadership.tick()
@@ -288,7 +270,7 @@ class Member:
             case ReadPointRequest():
                 self.leadership.read_point(message, partial(self._messenger.replies.reply, sender))
             case ReadPoint():
-                self.router.on_read_point(message)
+                self.router.read_points.received(message)
             case _:
                 self.coordinator.received(sender, message)
 
@@ -368,19 +350,6 @@ class Member:
     @property
     def _is_starting_to_lead(self) -> bool:
         return self.core.role is Role.LEADER and self.leadership.leader is None
-
-    def _overload(self, query: Query) -> TooManyPending | None:
-        """Return the error with which a queue would refuse `query`, before any work is done for it.
-
-        A retry may have a stored response, for which it needs no worker.
-        """
-        run_queue = self.state.run_queue
-        if run_queue.backlog.count and (refusal := run_queue.refusal(query)):
-            return refusal
-        may_wait = self._workers.waiting_count and query.attempt == 1
-        if may_wait and run_queue.costs.expects_worker(query):
-            return self._workers.refusal(query)
-        return None
 
     def _update_readiness(self) -> None:
         core = self.core

@@ -1,4 +1,4 @@
-"""The internal form of a client request, and the types that carry it through a member.
+"""The internal form of a client request and of its outcome.
 
 A `Query` is an envelope around one `Kind`. The envelope holds what admission, routing and retries
 need. The kind holds its own fields and declares how a member must treat it (`RequestKind`), and
@@ -25,7 +25,7 @@ from faunadb.fql.auth.credentials import SecretClaim
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.fql.wire.exports import ExportRequest
 from faunadb.model.codec import QueryResponse, RequestId
-from faunadb.node.tenants.tenant import ROOT_TENANT, Tenant, TenantPath
+from faunadb.node.tenants.tenant import ROOT_TENANT, Tenant
 from faunadb.store.catalog.index_builds import BuildStep
 from faunadb.store.writes.effects import Effects, ReadSet
 
@@ -367,31 +367,6 @@ class NotLeader(Exception):
 
 
 Done = Callable[[Outcome | NotLeader], None]
-ReadDone = Callable[[Outcome | NotReadOnly], None]
-
-
-class Write(msgspec.Struct):
-    """A query for the leader to evaluate. `done` is called exactly once."""
-
-    query: Query
-    deadline_s: float
-    done: Done
-    has_waited: bool = False  # for a reservation; see `leader/reservations.py`
-    is_recorded: bool = False  # an earlier attempt has recorded that this request wrote nothing
-    part: "Evaluated | None" = None  # of a build step; see `leader/index_builder.py`
-
-
-class Read(msgspec.Struct):
-    """A read-only query to evaluate at `ts` microseconds. `done` is called at most once."""
-
-    query: Query
-    ts: int
-    deadline_s: float
-    done: ReadDone
-
-
-def tenant_path(call: Write | Read) -> TenantPath:
-    return call.query.tenant.path
 
 
 class Evaluated(msgspec.Struct, frozen=True):

@@ -13,34 +13,27 @@ preconditions when it runs.
 
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
-from typing import Protocol, TypeVar
 
 from faunadb.errors import Overloaded
+from faunadb.node.call import Call
 from faunadb.node.overload.backlog import TARGET_S, Backlog, Lane
 from faunadb.node.overload.costs import LoopCosts, lane_of_kind
-from faunadb.node.requests import Query, Read, Write
 from faunadb.node.tenants.fair_queue import QUANTUM_S, FairQueue
 from faunadb.node.tenants.tenant import TenantPath
 
 SLICE_S = 0.01
 Work = Callable[[], None]
-_EVALUATIONS = (Read, Write)
+Stage = Callable[[Sequence[Call]], None]
 
 
-class _Call(Protocol):
-    query: Query
+class _Turn(list[Call]):
+    """Calls of one lane and tenant that have waited together."""
 
-
-T = TypeVar("T", bound=_Call)
-
-
-class _Turn(list[T]):
-    """Items of one lane and tenant that have waited together."""
-
-    def __init__(self, lane: Lane, tenant: TenantPath, since_s: float) -> None:
+    def __init__(self, lane: Lane, tenant: TenantPath, since_s: float, *, may_refuse: bool) -> None:
+        self.may_refuse = may_refuse
         self.lane, self.tenant, self.since_s = lane, tenant, since_s
         self.path = tenant if lane is Lane.CHEAP else (lane, *tenant)  # in the `FairQueue`
-        self.rest: Sequence[T] = ()  # those that did not fit into the turn
+        self.rest: Sequence[Call] = ()  # those that did not fit into the turn
 
 
 class RunQueue:
@@ -71,37 +64,39 @@ class RunQueue:
         else:
             self._waiting.push(tenant, work, first=True)
 
-    def refusal(self, query: Query) -> Overloaded | None:
+    def refusal(self, call: Call) -> Overloaded | None:
         """Return the error for a query whose evaluation would wait too long, or None."""
-        return self.backlog.refusal(*self.costs.place(query), query, self._now_s())
+        return self.backlog.refusal(*self.costs.place(call), call.query, self._now_s())
 
-    def in_slice(self, items: Sequence[T], resume: Callable[[Sequence[T]], None]) -> Iterator[T]:
-        """Yield the items that the caller may process now. The caller must take them all.
+    def in_slice(
+        self, calls: Sequence[Call], resume: Stage, *, may_refuse: bool = True
+    ) -> Iterator[Call]:
+        """Yield the calls that the caller may process now. The caller must take them all.
 
         The others wait in one group for each lane and tenant, which `resume` gets in its turn.
-        A `Read` or `Write` can be refused instead, through its `done` in a later slice.
+        With `may_refuse`, a call can be refused instead, through its `done` in a later slice.
         """
         now_s, outer_until_s, count = self._now_s, self._until_s, 0
-        is_continuation = outer_until_s is not None and (len(items) == 1 or type(items) is _Turn)
+        is_continuation = outer_until_s is not None and (len(calls) == 1 or type(calls) is _Turn)
         if is_continuation or not self._waiting.count:
             started_s = at_s = now_s()
             until_s = self._until_s = outer_until_s or started_s + self._left_s
             if is_continuation:
                 until_s = min(until_s, started_s + QUANTUM_S)
             try:
-                for item in items:
+                for call in calls:
                     if at_s >= until_s:
                         break
-                    yield item
+                    yield call
                     count, at_s = count + 1, now_s()
             finally:
                 self._until_s = outer_until_s
             if outer_until_s is None:
                 self._left_s -= at_s - started_s
-        if type(items) is _Turn:
-            items.rest = items[count:]
-        elif count < len(items):
-            for turn in self._admit(items[count:]):
+        if type(calls) is _Turn:
+            calls.rest = calls[count:]
+        elif count < len(calls):
+            for turn in self._admit(calls[count:], may_refuse=may_refuse):
                 work = partial(self._take_turn, turn, resume)
                 self._waiting.push(turn.path, work, first=is_continuation)
 
@@ -117,27 +112,27 @@ class RunQueue:
             self._run(work)
             self._waiting.charge(tenant, before_s - self._left_s)
 
-    def _admit(self, items: Sequence[T]) -> list[_Turn[T]]:
-        turns: dict[tuple[Lane, TenantPath], _Turn[T]] = {}
+    def _admit(self, calls: Sequence[Call], *, may_refuse: bool) -> list[_Turn]:
+        turns: dict[tuple[Lane, TenantPath], _Turn] = {}
         now_s = self._now_s()
-        for item in items:
-            query = item.query
-            if isinstance(item, _EVALUATIONS):
-                lane, tenant = self.costs.place(query)
+        for call in calls:
+            query = call.query
+            if may_refuse:
+                lane, tenant = self.costs.place(call)
                 if refusal := self.backlog.refusal(lane, tenant, query, now_s):
-                    self.defer(partial(item.done, refusal), (Lane.RESERVED,))
+                    self.defer(partial(call.done, refusal), (Lane.RESERVED,))
                     continue
             else:
                 lane, tenant = lane_of_kind(query), query.tenant.path
             if (turn := turns.get((lane, tenant))) is None:
-                turn = turns[lane, tenant] = _Turn(lane, tenant, now_s)
-            turn.append(item)
+                turn = turns[lane, tenant] = _Turn(lane, tenant, now_s, may_refuse=may_refuse)
+            turn.append(call)
             self.backlog.enter(lane, tenant, now_s)
         return list(turns.values())
 
-    def _take_turn(self, turn: _Turn[T], resume: Callable[[Sequence[T]], None]) -> None:
+    def _take_turn(self, turn: _Turn, resume: Stage) -> None:
         count, waited_s = len(turn), self._now_s() - turn.since_s
-        if waited_s > TARGET_S and self._refuse_first_if_late(turn, waited_s):
+        if turn.may_refuse and waited_s > TARGET_S and self._refuse_first_if_late(turn, waited_s):
             turn.rest = turn[1:]
         else:
             resume(turn)
@@ -149,9 +144,8 @@ class RunQueue:
         if turn:
             self._waiting.push(turn.path, partial(self._take_turn, turn, resume), first=True)
 
-    def _refuse_first_if_late(self, turn: _Turn[T], waited_s: float) -> bool:
-        if not isinstance(first := turn[0], _EVALUATIONS):
-            return False
+    def _refuse_first_if_late(self, turn: _Turn, waited_s: float) -> bool:
+        first = turn[0]
         spare_s = first.deadline_s - self._now_s()
         if refusal := self.backlog.late_refusal(turn.lane, first.query, waited_s, spare_s):
             first.done(refusal)

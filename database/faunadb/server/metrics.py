@@ -389,7 +389,7 @@ def _queue_metrics(running: RunningMember) -> Iterator[Metric]:
 
 
 def _tenant_metrics(running: RunningMember) -> Iterator[Metric]:
-    admission, workers = running.node.member.tenant_admission, running.workers
+    admission, workers = running.node.member.admission, running.workers
     reservations = running.node.member.leadership.reservation_counts
     for name, help_text, value in (
         (
@@ -548,7 +548,7 @@ def _member_metrics(running: RunningMember) -> Iterator[Metric]:
     yield _counter(
         "stale_reads",
         "Bounded-staleness reads that were served without contacting the leader.",
-        member.router.stale_reads.served_total,
+        member.router.read_points.stale.served_total,
     )
     yield from _cache_metrics(running)
     yield _gauge(

@@ -101,6 +101,7 @@ class RunningMember:
         logger = self.logger = Logger(settings.log_format, settings.name, settings.log_level)
         key, incarnation = identity.cursor_key, incarnation_bytes(identity)
         assert len(key) == KEY_BYTES, "`DirectoryOpener.open` ensures a cursor key"
+        self.engine = _create_engine(settings, key, incarnation, plan)
         self.workers = WorkerPool(
             worker_command(settings, incarnation),
             key,
@@ -111,8 +112,8 @@ class RunningMember:
             ended=self._release_stale_readers,
             crashed=self._on_worker_crash,
             memory=memory,
+            totals=self.engine.totals,
         )
-        self.engine = _create_engine(settings, key, incarnation, plan)
         self.state = self._create_state(clock, random)
         on_loop, wal = self._loop.call_soon_threadsafe, self.directory.wal
         self.wal = WalThread(wal, on_loop, self._on_persisted, self.fatal, output.defer)
@@ -183,7 +184,7 @@ class RunningMember:
     async def run(self) -> None:
         """Run the Raft ticker, the worker pool and the snapshot manager until cancelled."""
         FAILURES.on_fatal = self.fatal
-        self.workers.on_job, self.workers.cpu_time_s = self.engine.totals.add_job, cpu_time_s
+        self.workers.cpu_time_s = cpu_time_s
         configure_collector()
         if (limit_bytes := self.memory_plan.limit_bytes) < LIMIT_BYTES_MIN:
             message = (

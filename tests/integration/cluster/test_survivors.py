@@ -42,7 +42,7 @@ OF_A_TERM = {"Leader", "LeaderTip", "Proposals", "Reservations", "IndexBuilder"}
 # The classes whose instances belong to one term, one client connection or one copy.
 SHORT_LIVED = {
     *OF_A_TERM,
-    *("Write", "Runtime", "QueryView", "LmdbReader"),
+    *("Call", "Runtime", "QueryView", "LmdbReader"),
     *("Http1", "Http2", "PacedTransport", "Upload", "Stream", "LiveRequest"),
     *("Transfer", "BlockRead", "Block", "Receiver", "OutgoingSnapshot"),
 }

@@ -28,6 +28,7 @@ from faunadb.errors import (
     TooManyPending,
 )
 from faunadb.model.codec import QueryResponse
+from faunadb.node.activity.totals import ShapeTotals
 from faunadb.node.requests import Evaluated, Fql, Query
 from faunadb.node.tenants.budget import MemoryBudget, Refusal
 from faunadb.node.tenants.tenant import Tenant
@@ -91,6 +92,7 @@ class Pool:
             ended=self._on_exit,
             crashed=lambda: None,
             memory=self.memory,
+            totals=ShapeTotals(),
         )
 
     @staticmethod

@@ -1,8 +1,11 @@
 """Constants and helpers shared by the tests that run an in-memory cluster."""
 
 import json
+import math
 
 from faunadb.model.codec import QueryResponse, RequestId
+from faunadb.node.call import Call
+from faunadb.node.requests import Query
 from support.node.cluster import Host
 
 US_PER_HOUR = 3_600_000_000
@@ -33,3 +36,10 @@ def run_workers(host: Host) -> None:
     while host.workers.jobs:
         host.workers.evaluate()()
         host.cluster.pump()
+
+
+def identified(host: Host, query: Query) -> Call:
+    """Return a call with the tenant and the shape that the host's admission would give it."""
+    call = Call(query, math.inf, lambda *_: None)
+    host.member.callers.identify([call])
+    return call

@@ -90,8 +90,8 @@ def charge_evaluations(host: Host) -> None:
             raise OverBudget
         return evaluate(*arguments)
 
-    vars(costs)["attempt"] = lambda query, cache, *rest: attempt(
-        query, cache, charged, query, *rest
+    vars(costs)["attempt"] = lambda call, cache, *rest: attempt(
+        call, cache, charged, call.query, *rest
     )
 
 

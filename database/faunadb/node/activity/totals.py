@@ -17,10 +17,10 @@ import msgspec
 
 from faunadb.failures import FAILURES, Boundary
 from faunadb.fql.typecheck.arguments import mask_literals
-from faunadb.fql.wire.query_shape import query_text, template_of, text_shape
+from faunadb.fql.wire.query_shape import TRUNCATED, query_text, template_of, text_shape
 from faunadb.model.schema import ROOT
 from faunadb.node.activity.models import Shape
-from faunadb.node.requests import Cancel, Query
+from faunadb.node.requests import Query
 from faunadb.node.tenants.tenant import databases_of
 
 SHAPES_MAX, SHAPES_KEPT = 1000, 900  # before and after an eviction
@@ -35,11 +35,17 @@ Scope = tuple[int, ...]  # database numbers from the top down; empty for the roo
 _Alias = tuple[Scope, int]  # has only the hash of a template or a text, which can contain literals
 
 
-class Entry(msgspec.Struct, eq=False, gc=False):
-    """A shape with the state that only this member needs."""
+class ShapeEntry(msgspec.Struct, eq=False, gc=False):
+    """A shape with what this member has learned about it. Admission puts it into each `Call`.
+
+    It is also the key of the predicted costs (`overload/costs.py`).
+    """
 
     shape: Shape
     scope: Scope
+    is_complete: bool  # `shape.query` has all the code of its queries
+    is_read_only: bool = False  # a prediction, which each evaluation checks
+    mentions_login: tuple[int, bool] = (-1, False)  # with the schema version for which it holds
     is_large: bool = False
     next_sample_s: float = 0.0
 
@@ -47,55 +53,40 @@ class Entry(msgspec.Struct, eq=False, gc=False):
         return self.scope[: len(scope)] == scope
 
 
-class Call(msgspec.Struct, eq=False):
-    """One query in progress. The member sets `cancel` once the router has accepted it."""
-
-    query: Query
-    entry: Entry
-    began_s: float
-    cancel: Cancel | None = None
-    is_cancelled: bool = False
-
-    @property
-    def id(self) -> str:
-        return f"q{hash((id(self), self.began_s)) % (1 << 48):012x}"
-
-
 class ShapeTotals:
     """The totals of one member. With the default clocks, it measures no time and takes no samples.
 
-    `RunningQueries` keeps the queries in progress in `calls`, by `id(query)` and oldest first.
+    `in_use` returns the entries of the queries in progress, which are evicted last.
     """
 
     def __init__(
         self, now_s: Callable[[], float] = float, cpu_time_s: Callable[[], float] = float
     ) -> None:
         self._now_s, self._cpu_time_s = now_s, cpu_time_s
-        self._entries: dict[tuple[Scope, str], Entry] = {}
-        self._aliases: dict[_Alias, Entry] = {}
+        self._entries: dict[tuple[Scope, str], ShapeEntry] = {}
+        self._aliases: dict[_Alias, ShapeEntry] = {}
         self._lookup_s, self._window_end_s = defaultdict[Scope, float](float), 0.0
-        self.calls: dict[int, Call] = {}
+        self.in_use: Callable[[], set[ShapeEntry | None]] = set
         self.evictions_total = 0
         self._began_s = 0.0  # the CPU time when the current evaluation began
 
-    def find(self, query: Query) -> Entry:
+    def find(self, query: Query) -> ShapeEntry:
         """Return the entry for the shape and the database of `query`."""
-        template = query.kind.label or template_of(query.kind.body)
+        try:
+            template = query.kind.label or template_of(query.kind.body)
+        except Exception as error:  # noqa: BLE001 - a failure boundary
+            FAILURES.contain(Boundary.QUERY, error)
+            template = None
         try:
             return self._aliases[query.tenant.path[:-1], hash(template)]
         except KeyError:
             return self._look_up(query, template)
 
-    def begin(self, query: Query) -> Entry:
-        """Start to measure an evaluation on the event loop. Pass the result to `end`."""
-        try:
-            entry = self.calls[id(query)].entry
-        except KeyError:
-            entry = self.find(query)
+    def begin(self) -> None:
+        """Start to measure an evaluation on the event loop."""
         self._began_s = self._cpu_time_s()
-        return entry
 
-    def end(self, entry: Entry, keys: int) -> bool:
+    def end(self, entry: ShapeEntry, keys: int) -> bool:
         """Count an evaluation on the event loop, even if it failed. Return whether to sample it."""
         entry.shape.cpu_s += self._cpu_time_s() - self._began_s
         entry.shape.keys += keys
@@ -114,18 +105,18 @@ class ShapeTotals:
         entry.shape.cpu_s += cpu_s
         entry.shape.keys += keys
 
-    def snapshot(self, scope: Scope) -> dict[Entry, Shape]:
+    def snapshot(self, scope: Scope) -> dict[ShapeEntry, Shape]:
         """Return copies of the totals of a database and of its descendants."""
         return {each: copy(each.shape) for each in self._entries.values() if each.is_within(scope)}
 
-    def since(self, scope: Scope, earlier: dict[Entry, Shape]) -> list[Shape]:
+    def since(self, scope: Scope, earlier: dict[ShapeEntry, Shape]) -> list[Shape]:
         """Return the increase since the snapshot `earlier`, for the shapes that have one."""
         current = self.snapshot(scope)
         for entry in current.keys() & earlier.keys():
             current[entry].add(earlier[entry], -1)
         return [shape for shape in current.values() if shape.calls or shape.cpu_s or shape.keys]
 
-    def _look_up(self, query: Query, template: Hashable) -> Entry:
+    def _look_up(self, query: Query, template: Hashable) -> ShapeEntry:
         scope = () if query.tenant.database == ROOT else databases_of(query.tenant.path)
         if (now_s := self._now_s()) >= self._window_end_s:
             self._window_end_s = now_s + LOOKUP_WINDOW_S
@@ -147,7 +138,7 @@ class ShapeTotals:
         self._lookup_s[scope[:1]] += self._cpu_time_s() - began_s
         return entry
 
-    def _by_text(self, scope: Scope, body: bytes) -> Entry:
+    def _by_text(self, scope: Scope, body: bytes) -> ShapeEntry:
         """Return the entry of an FQL query. Other literals in a known text need no lexer."""
         text, is_complete = query_text(body)
         alias = scope, hash((mask_literals(text), is_complete))
@@ -156,17 +147,19 @@ class ShapeTotals:
             self._aliases[alias] = entry
         return entry
 
-    def _entry(self, scope: Scope, text: str) -> Entry:
+    def _entry(self, scope: Scope, text: str) -> ShapeEntry:
         if (entry := self._entries.get((scope, text))) is None:
             if len(self._entries) >= SHAPES_MAX:
                 self._evict()
             database = str(scope[-1] if scope else ROOT)
             digest = blake2b(f"{database} {text}".encode(), digest_size=6).hexdigest()
-            entry = self._entries[scope, text] = Entry(Shape(f"s{digest}", database, text), scope)
+            shape = Shape(f"s{digest}", database, text)
+            is_complete = text != OTHER and not text.endswith(TRUNCATED)
+            entry = self._entries[scope, text] = ShapeEntry(shape, scope, is_complete)
         return entry
 
     def _evict(self) -> None:
-        used = {call.entry for call in self.calls.values()}
+        used = self.in_use()
         entries = sorted(
             self._entries.values(),
             key=lambda each: (each not in used, -max(each.shape.cpu_s, each.shape.total_s)),
@@ -177,12 +170,12 @@ class ShapeTotals:
         self._aliases = {key: each for key, each in self._aliases.items() if each not in evicted}
 
 
-def _in_turns(entries: list[Entry], depth: int) -> list[Entry]:
+def _in_turns(entries: list[ShapeEntry], depth: int) -> list[ShapeEntry]:
     """Reorder entries so that a database at `depth` and each of its children take turns.
 
     The last entries then belong to the tenant that has the most, however many databases it creates.
     """
-    groups = defaultdict[Scope, list[Entry]](list)
+    groups = defaultdict[Scope, list[ShapeEntry]](list)
     for entry in entries:
         groups[entry.scope[depth : depth + 1]].append(entry)
     turns = [_in_turns(group, depth + 1) if child else group for child, group in groups.items()]

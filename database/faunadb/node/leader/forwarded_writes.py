@@ -5,17 +5,17 @@ The responses that become ready during one batch return to each member in one me
 
 from collections import defaultdict
 from collections.abc import Callable, Sequence
-from functools import partial
 
 from faunadb.errors import TooManyPending
 from faunadb.model.codec import QueryResponse
+from faunadb.node.activity.totals import ShapeTotals
+from faunadb.node.call import Call
 from faunadb.node.leader.leadership import Leadership
-from faunadb.node.requests import NotLeader, Outcome, Query, Write
+from faunadb.node.requests import NotLeader, Outcome, Query
 from faunadb.node.routing.error_codec import encode_refusal
 from faunadb.node.routing.messages import Forward, Forwarded
 from faunadb.node.routing.messenger import Messenger
 from faunadb.node.tenants.budget import REQUEST_BYTES, SMALL_BYTES, MemoryBudget, Refusal
-from faunadb.node.tenants.tenant import TenantPath
 from faunadb.raft.entries import MemberId
 
 
@@ -27,9 +27,10 @@ class ForwardedWrites:
         leadership: Leadership,
         messenger: Messenger,
         memory: MemoryBudget,
-        overload: Callable[[Query], TooManyPending | None],
+        totals: ShapeTotals,
+        overload: Callable[[Call], TooManyPending | None],
     ) -> None:
-        self._overload = overload
+        self._totals, self._overload = totals, overload
         self._leadership, self._messenger, self._memory = leadership, messenger, memory
         memory.watch(lambda: messenger.replies.queued_bytes)
         self._queries: dict[tuple[MemberId, int], Query] = {}  # by sender and call
@@ -43,16 +44,17 @@ class ForwardedWrites:
         query_bytes = message_bytes // max(1, len(forwards))
         size_bytes = REQUEST_BYTES + 2 * query_bytes  # with the copy for a worker
         for forward in forwards:
-            key, query = (sender, forward.call), forward.query
-            if refusal := self._overload(query):
-                self._respond(key, refusal)
+            query = forward.query
+            write = Call(query, now_s + query.timeout_ms / 1000, self._respond, forward.call)
+            write.peer, write.shape = sender, self._totals.find(query)
+            if refusal := self._overload(write):
+                write.done(refusal)
             elif memory.fits(query.tenant.path, size_bytes, is_small=query_bytes <= SMALL_BYTES):
                 memory.clients.take(query.tenant.path, size_bytes)
-                self._queries[key] = query
-                done = partial(self._done, key, query.tenant.path, size_bytes)
-                writes.append(Write(query, now_s + query.timeout_ms / 1000, done))
+                self._queries[sender, write.id], write.charged_bytes = query, size_bytes
+                writes.append(write)
             else:
-                self._respond(key, memory.refuse(Refusal.REQUEST))
+                write.done(memory.refuse(Refusal.REQUEST))
         self._leadership.write(writes)
 
     def cancel(self, sender: MemberId, call: int) -> None:
@@ -75,19 +77,10 @@ class ForwardedWrites:
             for response in responses[self._messenger.send_all(to, responses) :]:
                 self._messenger.replies.reply(to, response)
 
-    def _done(
-        self,
-        key: tuple[MemberId, int],
-        tenant: TenantPath,
-        size_bytes: int,
-        outcome: Outcome | NotLeader,
-    ) -> None:
-        self._queries.pop(key, None)
-        self._memory.clients.release(tenant, size_bytes)
-        self._respond(key, outcome)
-
-    def _respond(self, key: tuple[MemberId, int], outcome: Outcome | NotLeader) -> None:
-        sender, call = key
+    def _respond(self, write: Call, outcome: Outcome | NotLeader) -> None:
+        sender, call = write.peer, write.id
+        self._queries.pop((sender, call), None)
+        self._memory.clients.release(write.query.tenant.path, write.charged_bytes)
         if isinstance(outcome, QueryResponse):
             response = Forwarded(call, outcome)
         elif isinstance(outcome, NotLeader):

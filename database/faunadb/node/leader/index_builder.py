@@ -19,9 +19,10 @@ import msgspec
 
 from faunadb.errors import InvalidRequest, QuotaExceeded
 from faunadb.model.codec import QueryResponse
+from faunadb.node.call import Call
 from faunadb.node.leader.reservations import Attempt
 from faunadb.node.leader.tip import EMPTY_RESPONSE, LeaderTip
-from faunadb.node.requests import Evaluated, IndexBuild, NotLeader, Outcome, Query, Write
+from faunadb.node.requests import Evaluated, IndexBuild, NotLeader, Outcome, Query
 from faunadb.node.tenants.shares import Shares
 from faunadb.node.tenants.tenant import Tenant
 from faunadb.node.workers.jobs import BUILD_CONTINUES, BUILD_FAILED, JobTooSlow, WorkerDied
@@ -77,7 +78,7 @@ class IndexBuilder:
                 self._shares.take(tenant.path, 1)
                 self._builds[step.database] = _Build(step, tenant)
 
-    def due_steps(self) -> list[Write]:
+    def due_steps(self) -> list[Call]:
         """Return the steps that the caller must now pass to `Leader.write`."""
         now_s, writes = self._clock.monotonic_s(), []
         for build in self._builds.values():
@@ -90,10 +91,10 @@ class IndexBuilder:
                     attempts_max=1,
                     tenant=build.tenant,
                 )
-                writes.append(Write(query, now_s + STEP_TIMEOUT_S, partial(self._done, build)))
+                writes.append(Call(query, now_s + STEP_TIMEOUT_S, partial(self._done, build)))
         return writes
 
-    def _done(self, build: _Build, outcome: Outcome | NotLeader) -> None:
+    def _done(self, build: _Build, _step: Call, outcome: Outcome | NotLeader) -> None:
         if not isinstance(outcome, QueryResponse) or outcome.http_status != 200:
             self._retry(build, outcome)
             return
@@ -131,8 +132,8 @@ class StepParts:
     backlog: Shares
 
     def split(
-        self, write: Write, step: Evaluated, validate: Callable[[Attempt, Evaluated], None]
-    ) -> tuple[Write, Evaluated]:
+        self, write: Call, step: Evaluated, validate: Callable[[Attempt, Evaluated], None]
+    ) -> tuple[Call, Evaluated]:
         """Return the first part of a step, and a write that then passes the rest to `validate`.
 
         The leader evaluates that write again if it has to wait for a reservation, so it is a retry.
@@ -146,13 +147,13 @@ class StepParts:
         def validate_rest() -> None:
             self.backlog.release(*share)
             now_s = self.clock.monotonic_s()
-            rest = Write(query, now_s + STEP_TIMEOUT_S, write.done)
+            rest = Call(query, now_s + STEP_TIMEOUT_S, write.on_done)
             rest, following = self.split(
                 rest, Evaluated(response, next_part(later_parts)), validate
             )
             validate(Attempt(rest, 1, now_s), following)
 
-        def done(outcome: Outcome | NotLeader) -> None:
+        def done(_part: Call, outcome: Outcome | NotLeader) -> None:
             if isinstance(outcome, QueryResponse) and outcome.data == EMPTY_RESPONSE.data:
                 self.tip.when_stored(validate_rest)
             else:  # The part is the last one or has failed, or this is the outcome of the retry.
@@ -160,7 +161,7 @@ class StepParts:
                 write.done(outcome)
 
         self.backlog.take(*share)
-        return Write(query, write.deadline_s, done, part=part), part
+        return Call(query, write.deadline_s, done, part=part), part
 
 
 def _failure_reason(outcome: Outcome | NotLeader) -> str:

@@ -49,6 +49,7 @@ from faunadb.model.codec import (
     RoleEntry,
     Transaction,
 )
+from faunadb.node.call import Call
 from faunadb.node.cluster.clock import ClusterClock
 from faunadb.node.cluster.disk_admission import DiskAdmission
 from faunadb.node.cluster.feature_level import FeatureLevels
@@ -65,7 +66,7 @@ from faunadb.node.leader.reservations import Attempt, Conflict, ReservationCount
 from faunadb.node.leader.timestamps import LeaderTimestamps
 from faunadb.node.leader.tip import LeaderTip
 from faunadb.node.query.responses import fill_txn_time
-from faunadb.node.requests import Done, Evaluated, NotLeader, Outcome, Query, Write, tenant_path
+from faunadb.node.requests import Done, Evaluated, NotLeader, Outcome, Query
 from faunadb.node.run_queue import RunQueue, Work
 from faunadb.node.tenants.audit_budget import AuditBudget
 from faunadb.node.tenants.budget import (
@@ -158,7 +159,7 @@ _NOW_WRITES = QueryResponse(
 
 
 class _WriteWaitingForSpace(msgspec.Struct):
-    write: Write
+    write: Call
     cost: WriteCost
     only_deletes: bool
 
@@ -205,11 +206,11 @@ class Leader:
         )
         self.has_lease = False
         self._resigned = False
-        self.successor: Callable[[Sequence[Write]], None] | None = None  # gets the held writes
+        self.successor: Callable[[Sequence[Call]], None] | None = None  # gets the held writes
 
     # -------------------------------------------------------------- client requests
 
-    def write(self, writes: Iterable[Write]) -> None:
+    def write(self, writes: Iterable[Call]) -> None:
         """Evaluate each write at the tip and propose its effects."""
         now_us = self._cluster_clock.now_us()
         for write in writes:
@@ -303,9 +304,9 @@ class Leader:
             self.reservations.expire(now_s)
         decided = self.reservations.advance(now_s)
         for write in decided.resumed:
-            defer(partial(self.write, [write]), tenant_path(write))
+            defer(partial(self.write, [write]), write.query.tenant.path)
         for attempt in decided.started:
-            defer(partial(self._retry_in_worker, attempt), tenant_path(attempt.write))
+            defer(partial(self._retry_in_worker, attempt), attempt.write.query.tenant.path)
         for write, error in decided.refused:
             write.done(error)
 
@@ -368,7 +369,7 @@ class Leader:
 
     # -------------------------------------------------------------- evaluation
 
-    def _handle_retry(self, write: Write, now_us: int | None) -> bool:
+    def _handle_retry(self, write: Call, now_us: int | None) -> bool:
         """Handle a request whose ID is already known or is outside the deduplication window.
 
         Return False if the request must be evaluated, because it is new or has written nothing.
@@ -394,7 +395,7 @@ class Leader:
         known = self._tip.find(query)
         return known is not None and self._replay(write, known)
 
-    def _replay(self, write: Write, known: IdempotencyRecord) -> bool:
+    def _replay(self, write: Call, known: IdempotencyRecord) -> bool:
         """Respond to a request that is in the log, or return False if it has written nothing."""
         if self.proposals.join(write):
             return True
@@ -419,7 +420,7 @@ class Leader:
         done(withheld_acknowledgement() if is_withheld else outcome)
 
     def _evaluate(
-        self, write: Write, now_us: int | None, attempts_left: int, conflict: Conflict | None = None
+        self, write: Call, now_us: int | None, attempts_left: int, conflict: Conflict | None = None
     ) -> None:
         """Make one attempt, at the tip if possible.
 
@@ -432,7 +433,7 @@ class Leader:
                 write.done(NotLeader())
                 return
             ts = self.timestamps.issue(now_us)
-            evaluated = self._tip.evaluate(query, ts, after_conflict=conflict is not None)
+            evaluated = self._tip.evaluate(write, ts, after_conflict=conflict is not None)
         except InvalidRequest as error:
             write.done(error)
         except OverBudget:
@@ -521,7 +522,7 @@ class Leader:
         else:
             write.done(Contended(_CONTENDED.format(retries=retries)))
 
-    def _finish_write(self, write: Write, evaluated: Evaluated, ts: int) -> None:
+    def _finish_write(self, write: Call, evaluated: Evaluated, ts: int) -> None:
         query, done, writes = write.query, write.done, evaluated.writes
         if evaluated.response.http_status == Unauthorized.http_status:
             # It reveals no timestamp, and must not cause a log entry (safety rule 10).
@@ -552,7 +553,7 @@ class Leader:
         else:
             self._propose_admitted(write, evaluated, ts, share)
 
-    def _propose_admitted(self, write: Write, evaluated: Evaluated, ts: int, share: Share) -> None:
+    def _propose_admitted(self, write: Call, evaluated: Evaluated, ts: int, share: Share) -> None:
         """Propose a write that has passed all checks but that of the disk space."""
         writes = evaluated.writes
         if writes and 0 < len(evaluated.effects.increments) <= PART_INCREMENTS_MAX:
@@ -566,13 +567,13 @@ class Leader:
         else:
             self._propose_alone(write, evaluated, ts, _cost(evaluated))
 
-    def _propose_alone(self, write: Write, evaluated: Evaluated, ts: int, cost: WriteCost) -> None:
+    def _propose_alone(self, write: Call, evaluated: Evaluated, ts: int, cost: WriteCost) -> None:
         """Propose a write in an entry of its own, or hold it back or refuse it (safety rule 21)."""
         self.proposals.close_entry()
         only_deletes, done = evaluated.effects.only_deletes or not evaluated.writes, write.done
         charge = evaluated.effects.audit_charge
         if refusal := self._audit_budget.refusal(
-            charge, self._clock.monotonic_s(), tenant_path(write)
+            charge, self._clock.monotonic_s(), write.query.tenant.path
         ):
             done(refusal)
             return
@@ -646,7 +647,7 @@ class Leader:
 
     def _propose_write(
         self,
-        write: Write,
+        write: Call,
         evaluated: Evaluated,
         ts: int,
         cost: WriteCost,

@@ -9,6 +9,7 @@ from functools import partial
 
 from faunadb.errors import InvalidRequest, TooManyPending
 from faunadb.model.codec import Command, EnableWrites, LeaseWorker
+from faunadb.node.call import Call
 from faunadb.node.cluster.clock import ClusterClock
 from faunadb.node.cluster.disk_admission import DiskAdmission
 from faunadb.node.cluster.write_permit import WritePermit, withheld_acknowledgement
@@ -19,10 +20,10 @@ from faunadb.node.leader.standby import StandbyLeader
 from faunadb.node.leader.timestamps import LeaderTimestamps
 from faunadb.node.leader.tip import LeaderTip
 from faunadb.node.query.engine import QueryEngine
-from faunadb.node.requests import NotLeader, Query, Write
+from faunadb.node.requests import NotLeader, Query
 from faunadb.node.routing.error_codec import encode_refusal
 from faunadb.node.routing.messages import ReadPoint, ReadPointRequest
-from faunadb.node.routing.router import PointDone
+from faunadb.node.routing.read_points import PointDone
 from faunadb.node.state.applied import AppliedState
 from faunadb.node.tenants.audit_budget import AuditBudget
 from faunadb.node.tenants.budget import MemoryBudget
@@ -88,7 +89,7 @@ class Leadership:
             return None
         return leader if leader.role == self._state.record.role else None
 
-    def write(self, writes: Sequence[Write]) -> None:
+    def write(self, writes: Sequence[Call]) -> None:
         """Evaluate writes at the tip, or end them with `NotLeader`."""
         if self.leader is None or self._core.transferring_to:
             for write in writes:

@@ -23,8 +23,9 @@ from faunadb.model.codec import (
     encode_payload,
     payload_of,
 )
+from faunadb.node.call import Call
 from faunadb.node.cluster.disk_admission import DiskAdmission
-from faunadb.node.requests import Done, NotLeader, Write
+from faunadb.node.requests import Done, NotLeader
 from faunadb.node.run_queue import RunQueue
 from faunadb.node.tenants.shares import Shares
 from faunadb.node.tenants.tenant import TenantPath
@@ -104,7 +105,7 @@ class Proposals:
         self,
         transaction: Transaction,
         cost: WriteCost,
-        write: Write,
+        write: Call,
         response: QueryResponse,
         share: Share,
     ) -> Index:
@@ -140,7 +141,7 @@ class Proposals:
         payloads, self._payloads, self.payload_bytes = self._payloads, [], 0
         return payloads
 
-    def join(self, write: Write) -> bool:
+    def join(self, write: Call) -> bool:
         """Let a retry wait for the proposal with its request ID. Return False if there is none."""
         proposal = self._requests.get(write.query.request) if write.query.request else None
         if proposal is not None:

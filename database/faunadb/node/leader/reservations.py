@@ -26,7 +26,8 @@ import msgspec
 
 from faunadb.errors import Contended, DeadlineExceeded, FaunaError, TooManyPending
 from faunadb.model.schema import USER_COLLECTION_MIN, SystemCollection
-from faunadb.node.requests import CANCELLED, Evaluated, Query, Write, tenant_path
+from faunadb.node.call import Call
+from faunadb.node.requests import CANCELLED, Evaluated, Query
 from faunadb.node.tenants.shares import Shares
 from faunadb.store.keyspace import keys
 from faunadb.store.writes.effects import PART_PAIRS_MAX, Effects, ReadSet, conflict_test
@@ -58,7 +59,7 @@ class Attempt(msgspec.Struct, frozen=True):
     A pinned attempt reads at a fixed timestamp. It cannot conflict unless it turns out to write.
     """
 
-    write: Write
+    write: Call
     attempts_left: int
     started_s: float
     is_pinned: bool = False
@@ -84,15 +85,15 @@ class ReservationCounts:
 class Decisions:
     """The writes to evaluate again, the attempts to start in a worker, and the writes to fail."""
 
-    resumed: list[Write] = field(default_factory=list)
+    resumed: list[Call] = field(default_factory=list)
     started: list[Attempt] = field(default_factory=list)
-    refused: list[tuple[Write, FaunaError]] = field(default_factory=list)
+    refused: list[tuple[Call, FaunaError]] = field(default_factory=list)
 
 
 class _Request(msgspec.Struct, frozen=True, eq=False):
     """A long write's request to reserve `reads` for `duration_s`."""
 
-    write: Write
+    write: Call
     attempts_left: int
     reads: ReadSet
     duration_s: float
@@ -106,7 +107,7 @@ class _Reservation:
     covers_any: Callable[[Iterable[bytes]], bool]
     granted_s: float
     until_s: float
-    held: list[Write] = field(default_factory=list)
+    held: list[Call] = field(default_factory=list)
     first_held_s: float | None = None
 
 
@@ -131,7 +132,7 @@ class Reservations:
         self._decided = Decisions()
         self._cancelled: dict[int, Query] = {}  # by `id`, until the next `expire`
 
-    def blocks(self, write: Write, evaluated: Evaluated, ts: int) -> bool:
+    def blocks(self, write: Call, evaluated: Evaluated, ts: int) -> bool:
         """Return whether proposing `evaluated` at `ts` would break another write's reservation."""
         effects = evaluated.effects
         database = self._databases.get(effects.database)
@@ -145,7 +146,7 @@ class Reservations:
             prefixes = [each for each in prefixes if int.from_bytes(each[keys.OWNER]) in owners]
         return reservation.covers_any(prefixes) and not _changes_catalog(effects)
 
-    def hold(self, write: Write, evaluated: Evaluated, ts: int, now_s: float) -> bool:
+    def hold(self, write: Call, evaluated: Evaluated, ts: int, now_s: float) -> bool:
         """Take over a write that was evaluated at the tip, or return False if it may be proposed.
 
         A write waits for at most one reservation.
@@ -186,7 +187,7 @@ class Reservations:
         current = database.reservation
         if current is not None and current.request.write is write:
             # The attempt read more than it had reserved, or a change to the catalog overtook it.
-            self._shares.take(tenant_path(write), size_bytes - current.request.size_bytes)
+            self._shares.take(write.query.tenant.path, size_bytes - current.request.size_bytes)
             current.request, current.covers_any = request, conflict_test(reads)
             current.until_s = _end_s(request, current.granted_s, now_s)
             self._decided.started.append(attempt)
@@ -195,7 +196,7 @@ class Reservations:
         elif self._admit(write, size_bytes, now_s):
             database.requests.append(request)
 
-    def release(self, write: Write) -> None:
+    def release(self, write: Call) -> None:
         """Let the next `advance` end the reservation of `write`, unless `request` renews it."""
         for database in self._databases.values():
             if database.reservation is not None and database.reservation.request.write is write:
@@ -240,7 +241,7 @@ class Reservations:
         decided, self._decided = self._decided, Decisions()
         return decided
 
-    def close(self) -> list[Write]:
+    def close(self) -> list[Call]:
         """End all reservations, and return the writes that are waiting."""
         databases, self._databases = self._databases, {}
         decided = self.advance(0.0)
@@ -261,20 +262,22 @@ class Reservations:
         database.reservation = None
         if reservation.first_held_s is not None:
             database.pause_until_s = now_s + (now_s - reservation.first_held_s)
-        self._shares.release(tenant_path(reservation.request.write), reservation.request.size_bytes)
+        self._shares.release(
+            reservation.request.write.query.tenant.path, reservation.request.size_bytes
+        )
         for write in reservation.held:
-            self._shares.release(tenant_path(write), WRITE_BYTES)
+            self._shares.release(write.query.tenant.path, WRITE_BYTES)
         self._decided.resumed += reservation.held
 
-    def _admit(self, write: Write, size_bytes: int, now_s: float) -> bool:
+    def _admit(self, write: Call, size_bytes: int, now_s: float) -> bool:
         """Charge a write that has to wait to its tenant, or refuse it and return False."""
-        if not self._shares.allows(tenant_path(write), size_bytes):
+        if not self._shares.allows(write.query.tenant.path, size_bytes):
             self._refuse(write, TooManyPending(_TOO_MANY_WAITING, retry_after_s=1))
             return False
-        self._shares.take(tenant_path(write), size_bytes)
+        self._shares.take(write.query.tenant.path, size_bytes)
         return self._keeps_waiting(write, size_bytes, now_s)
 
-    def _keeps_waiting(self, write: Write, size_bytes: int, now_s: float) -> bool:
+    def _keeps_waiting(self, write: Call, size_bytes: int, now_s: float) -> bool:
         """Return whether a write may go on waiting, and refuse it otherwise."""
         if id(write.query) in self._cancelled:
             self._decided.refused.append((write, DeadlineExceeded(CANCELLED)))
@@ -282,10 +285,10 @@ class Reservations:
             self._refuse(write, Contended(_WAITED_TOO_LONG))
         else:
             return True
-        self._shares.release(tenant_path(write), size_bytes)
+        self._shares.release(write.query.tenant.path, size_bytes)
         return False
 
-    def _refuse(self, write: Write, error: FaunaError) -> None:
+    def _refuse(self, write: Call, error: FaunaError) -> None:
         self._counts.writes_refused += 1
         self._decided.refused.append((write, error))
 

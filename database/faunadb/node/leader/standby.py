@@ -27,11 +27,12 @@ from faunadb.model.codec import (
 )
 from faunadb.model.role import Branch, Operation, RoleChange, Tenure
 from faunadb.model.times import format_micros
+from faunadb.node.call import Call
 from faunadb.node.cluster.write_permit import FENCED
 from faunadb.node.leader.leader import Leader, response_error
 from faunadb.node.leader.reservations import Conflict
 from faunadb.node.query.responses import fill_txn_time
-from faunadb.node.requests import Evaluated, NotLeader, Write
+from faunadb.node.requests import Evaluated, NotLeader
 from faunadb.ports import SpaceVerdict, WriteCost
 from faunadb.raft.entries import Index
 from faunadb.store.replicated.metadata import StateMetadata
@@ -93,7 +94,7 @@ class StandbyLeader(Leader):
 
     def _evaluate(
         self,
-        write: Write,
+        write: Call,
         now_us: int | None,  # noqa: ARG002 - the snapshot is fixed
         attempts_left: int,  # noqa: ARG002 - and so there is no conflict
         conflict: Conflict | None = None,  # noqa: ARG002
@@ -105,7 +106,7 @@ class StandbyLeader(Leader):
         )
         self.read_index.join(lambda is_applied: start() if is_applied else write.done(NotLeader()))
 
-    def _respond(self, write: Write, ts: int, outcome: Evaluated | FaunaError) -> None:
+    def _respond(self, write: Call, ts: int, outcome: Evaluated | FaunaError) -> None:
         if isinstance(outcome, FaunaError):
             write.done(outcome)
         elif outcome.writes:

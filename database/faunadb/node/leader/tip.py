@@ -19,6 +19,7 @@ from faunadb.errors import FaunaError, QuotaExceeded
 from faunadb.fql.runtime.budget import OverBudget
 from faunadb.model.codec import Command, QueryResponse, RemoveVersions, Standby, Transaction
 from faunadb.model.role import Role
+from faunadb.node.call import Call
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.query.metered_reader import MeteredReader
 from faunadb.node.query.program_cache import is_large
@@ -93,29 +94,28 @@ class LeaderTip:
         self._claims: deque[tuple[int, int, int]] = deque()  # (log index, database, bytes)
         self._claimed_bytes = Counter[int]()
 
-    def evaluate(self, query: Query, ts: int, *, after_conflict: bool = False) -> Evaluated:
+    def evaluate(self, write: Call, ts: int, *, after_conflict: bool = False) -> Evaluated:
         """Evaluate a query on the event loop. Raises `OverBudget` if that takes too long.
 
         Only `after_conflict` is it tried although it is known to need a worker.
         """
-        if is_large(query.kind):
+        if is_large(write.query.kind):
             raise OverBudget
         if after_conflict:
-            return self._evaluate(query, ts)
-        return self._state.run_queue.costs.attempt(query, self._schemas, self._evaluate, query, ts)
+            return self._evaluate(write, ts)
+        return self._state.run_queue.costs.attempt(write, self._schemas, self._evaluate, write, ts)
 
-    def _evaluate(self, query: Query, ts: int) -> Evaluated:
-        reader = _metered(self._view().tip, self._clock)
-        counted = self._engine.totals.begin(query)
-        try:
-            response, effects = self._engine.execute_with_effects(
-                query, self._root(reader, ts), reader.budget, self._overlay.last, self._term
-            )
-        finally:
-            if self._engine.totals.end(counted, reader.keys_read):
-                reader = _metered(self._view().tip, self._clock)
-                root = partial(self._root, reader, ts)
-                self._engine.sample(query, counted.shape, reader.budget, root)
+    def _evaluate(self, write: Call, ts: int) -> Evaluated:
+        engine, tip, root_of = self._engine, self._view().tip, partial(self._root, ts=ts)
+        (response, effects), _ = engine.metered(
+            write,
+            tip,
+            self._clock,
+            root_of,
+            engine.execute_with_effects,
+            self._overlay.last,
+            self._term,
+        )
         self._overlay.add_dead_ranges(effects)
         return Evaluated(response, effects)
 

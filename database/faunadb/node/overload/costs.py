@@ -1,18 +1,18 @@
 """The recent costs of query shapes, which select a request's lane and where it is evaluated.
 
-A shape is a query without its values and literals, in one database. It is taken from the undecoded
-request, so that a refusal needs no compilation. A cost is only a prediction: it never changes the
-result of a query.
+A shape is a query without its values and literals, in one database. Admission finds it in the
+undecoded request (`activity/totals.py`), so that a refusal needs no compilation. A cost is only a
+prediction: it never changes the result of a query.
 """
 
-import re
 from collections.abc import Callable
 from typing import TypeVar, TypeVarTuple
 
 import msgspec
 
 from faunadb.fql.runtime.budget import OverBudget
-from faunadb.fql.wire.query_shape import template_of
+from faunadb.node.activity.totals import ShapeEntry, ShapeTotals
+from faunadb.node.call import Call
 from faunadb.node.overload.backlog import Lane
 from faunadb.node.requests import FeedRequest, Fql, LiveQuery, Query
 from faunadb.node.tenants.tenant import LIMITED, TenantPath, group_of
@@ -27,16 +27,6 @@ SHAPES_MAX, TENANTS_PER_SHAPE_MAX, JOBS_MAX = 256, 16, 4096
 K = TypeVar("K")
 V = TypeVar("V")
 Arguments = TypeVarTuple("Arguments")
-_STRING = re.compile(rb"""\\"[^"]*"|'[^']*'""")  # a literal of FQL within JSON
-
-
-def shape_of(query: Query) -> int:
-    """Return a hash of the query's shape. Large and invalid bodies have one shape together."""
-    try:
-        text = msgspec.json.encode(template_of(query.kind.body))
-    except RecursionError:
-        text = b"null"
-    return hash((query.tenant.database, _STRING.sub(b"", text).translate(None, b"0123456789")))
 
 
 def lane_of_kind(query: Query) -> Lane:
@@ -95,32 +85,32 @@ class LoopCosts:
 
     def __init__(self, now_s: Callable[[], float]) -> None:
         self._now_s = now_s
-        self._shapes: dict[int, _Shape] = {}
+        self._shapes: dict[ShapeEntry | None, _Shape] = {}
         self.skips_total = 0
 
-    def place(self, query: Query) -> tuple[Lane, TenantPath]:
-        """Return the lane and the branch in which `query` waits for its evaluation.
+    def place(self, call: Call) -> tuple[Lane, TenantPath]:
+        """Return the lane and the branch in which `call` waits for its evaluation.
 
         A shape that is not cheap has a branch below its tenant, and does not delay the others.
         """
-        lane, tenant = lane_of_kind(query), query.tenant.path
+        lane, tenant = lane_of_kind(call.query), call.query.tenant.path
         if lane is Lane.CHEAP and self._shapes:
-            shape = self._shapes.get(key := shape_of(query))
+            shape = self._shapes.get(call.shape)
             if shape is not None and (lane := shape.lane) is not Lane.CHEAP:
-                return lane, (*tenant, lane, key)
+                return lane, (*tenant, lane, id(call.shape))
         return lane, tenant
 
-    def expects_worker(self, query: Query) -> bool:
-        """Return whether `query` has needed a worker, or every recent call of its shape has."""
-        shape, now_s = self._shapes.get(shape_of(query)), self._now_s()
+    def expects_worker(self, call: Call) -> bool:
+        """Return whether the query has needed a worker, or every recent call of its shape has."""
+        shape, now_s = self._shapes.get(call.shape), self._now_s()
         if shape is None:
             return False
         is_uniform = shape.streak >= VARIED_OVERRUNS and now_s >= shape.mixed_until_s
-        return is_uniform or shape.has_overrun(query, now_s)
+        return is_uniform or shape.has_overrun(call.query, now_s)
 
     def attempt(
         self,
-        query: Query,
+        call: Call,
         schemas: SchemaCache,
         evaluate: Callable[[*Arguments], V],
         *arguments: *Arguments,
@@ -130,8 +120,8 @@ class LoopCosts:
         An overrun during a load of `schemas` does not count, because the next attempt continues it.
         """
         began_s, is_overrun, loads = self._now_s(), False, schemas.interrupted_loads
-        shape = self._shapes.get(shape_of(query)) if self._shapes else None
-        if shape is not None and shape.skips < SKIPS_MAX and shape.has_overrun(query, began_s):
+        shape = self._shapes.get(call.shape)
+        if shape is not None and shape.skips < SKIPS_MAX and shape.has_overrun(call.query, began_s):
             shape.skips += 1
             self.skips_total += 1
             raise OverBudget
@@ -142,10 +132,11 @@ class LoopCosts:
             raise
         finally:
             took_s = self._now_s() - began_s
-            if shape is None and (took_s >= MODERATE_ON_LOOP_S or is_overrun) and query.kind.body:
-                _put(self._shapes, shape_of(query), shape := _Shape(), SHAPES_MAX)
+            is_costly = took_s >= MODERATE_ON_LOOP_S or is_overrun
+            if is_costly and shape is None and call.shape and call.query.kind.body:
+                _put(self._shapes, call.shape, shape := _Shape(), SHAPES_MAX)
             if shape is not None:
-                shape.record(query, began_s, took_s, is_overrun=is_overrun)
+                shape.record(call.query, began_s, took_s, is_overrun=is_overrun)
 
     def forget_old(self) -> None:
         """Drop the shapes that are no longer costly."""
@@ -159,12 +150,13 @@ class LoopCosts:
 class JobCosts:
     """The time for which each tenant's shapes have held a worker."""
 
-    def __init__(self) -> None:
-        self._runs_s: dict[tuple[TenantPath, int], tuple[float, float]] = {}
+    def __init__(self, totals: ShapeTotals) -> None:
+        self._totals = totals
+        self._runs_s: dict[tuple[TenantPath, str], tuple[float, float]] = {}
 
     def expected_s(self, query: Query) -> float:
         """Return the shorter of the last two times, or 0 if the shape has not run."""
-        return min(self._runs_s.get((query.tenant.path, shape_of(query)), (0.0,)))
+        return min(self._runs_s.get(self._key(query), (0.0,)))
 
     def lane(self, query: Query) -> Lane:
         """Return the lane in which `query` waits for a worker."""
@@ -173,8 +165,11 @@ class JobCosts:
         return Lane.COSTLY if is_costly else lane
 
     def record(self, query: Query, run_s: float) -> None:
-        key = query.tenant.path, shape_of(query)
+        key = self._key(query)
         _put(self._runs_s, key, (self._runs_s.get(key, (run_s,))[-1], run_s), JOBS_MAX)
+
+    def _key(self, query: Query) -> tuple[TenantPath, str]:
+        return query.tenant.path, self._totals.find(query).shape.id
 
 
 def _put(entries: dict[K, V], key: K, value: V, entries_max: int) -> None:

@@ -12,6 +12,7 @@ import sys
 from collections.abc import Callable
 from contextlib import suppress
 from functools import lru_cache, partial
+from typing import TypeVar, TypeVarTuple
 
 import msgspec
 
@@ -30,6 +31,7 @@ from faunadb.fql.wire.plans import PlanSample
 from faunadb.model.codec import PasswordCheck, QueryResponse
 from faunadb.model.schema import ROOT, CollectionDefinition, Schema
 from faunadb.node.activity.totals import ShapeTotals
+from faunadb.node.call import Call
 from faunadb.node.query.audit_record import with_audit_record, with_denial
 from faunadb.node.query.caller_cache import CallerCache, WatchedView
 from faunadb.node.query.feeds import CachedChanges
@@ -46,6 +48,7 @@ from faunadb.node.query.responses import (
 )
 from faunadb.node.requests import Access, Fql, NotReadOnly, Query
 from faunadb.node.tenants.logins import handles_passwords, plain_call
+from faunadb.ports import Clock
 from faunadb.store.indexes.entries import Compute
 from faunadb.store.keyspace.ports import Reader
 from faunadb.store.transaction import QueryView, SchemaOf
@@ -54,6 +57,8 @@ from faunadb.store.writes.dead_ranges import DeadRanges
 from faunadb.store.writes.effects import Effects, ReadSet
 
 CONTEXTS_CACHED_MAX = 64
+T = TypeVar("T")
+Arguments = TypeVarTuple("Arguments")
 
 
 class QueryEngine:
@@ -218,6 +223,30 @@ class QueryEngine:
         Raises `NotReadOnly` if the query may write, and lets `INTERNAL_ERRORS` propagate.
         """
         return self._execute(query, view, budget, cached_changes, revision, is_read=True)[0]
+
+    def metered(
+        self,
+        call: Call,
+        stored: Reader,
+        clock: Clock,
+        root_of: Callable[[Reader], QueryView],
+        evaluate: Callable[[Query, QueryView, Budget, *Arguments], T],
+        *arguments: *Arguments,
+    ) -> tuple[T, QueryView]:
+        """Call `evaluate` within the limits of the event loop, and count it for the call's shape.
+
+        Return its result, and its view of the root database.
+        """
+        entry = call.shape or self.totals.find(call.query)
+        reader = MeteredReader(stored, clock.monotonic_s)
+        self.totals.begin()
+        try:
+            root = root_of(reader)
+            return evaluate(call.query, root, reader.budget, *arguments), root
+        finally:
+            if self.totals.end(entry, reader.keys_read):
+                reader = MeteredReader(stored, clock.monotonic_s)
+                self.sample(call.query, entry.shape, reader.budget, partial(root_of, reader))
 
     def sample(
         self, query: Query, into: PlanSample, budget: Budget, root: Callable[[], QueryView]

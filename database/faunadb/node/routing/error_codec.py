@@ -59,3 +59,11 @@ def decode_refusal(data: bytes) -> FaunaError:
     if issubclass(error_type, TooManyPending):  # The delay is not encoded.
         return error_type(refusal.message, retry_after_s=1)
     return error_type(refusal.message)
+
+
+def parse_refusal(data: bytes) -> FaunaError:
+    """Like `decode_refusal`, but return an unknown outcome for malformed data."""
+    try:
+        return decode_refusal(data)
+    except Malformed as error:
+        return OutcomeUnknown(f"Cannot decode the leader's response: {error}")

@@ -4,11 +4,11 @@ That state may be stale, so the answers decide only how a request is admitted, r
 `QueryEngine.enter` authenticates the caller again in the snapshot that the query reads.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from functools import partial
 
-import msgspec
+from msgspec.structs import replace
 
 from faunadb.errors import Unauthorized
 from faunadb.failures import FAILURES, Boundary
@@ -18,13 +18,20 @@ from faunadb.model.codec import (
     QueryResponse,
 )
 from faunadb.model.schema import Document, Schema, database_path
+from faunadb.node.activity.totals import ShapeEntry
+from faunadb.node.call import Call
 from faunadb.node.cluster.clock import ClusterClock
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.query.internal_error import INTERNAL_ERRORS
 from faunadb.node.query.metered_reader import MeteredReader
 from faunadb.node.requests import Caller, Fql, NotReadOnly, Query
 from faunadb.node.state.applied import AppliedState
-from faunadb.node.tenants.logins import LOGIN_BYTES_MAX, is_login
+from faunadb.node.tenants.logins import (
+    LOGIN_BYTES_MAX,
+    handles_passwords,
+    mentions_login,
+    plain_call,
+)
 from faunadb.node.tenants.tenant import (
     LOGINS,
     ROOT_TENANT,
@@ -131,35 +138,43 @@ class Callers:
         """Return the cluster time, or this member's wall clock while that is unknown."""
         return self._cluster_clock.follower_now_us() or self._clock.wall_us()
 
-    def with_tenant(self, query: Query) -> Query:
-        """Return `query` with the tenant of its caller, and within that tenant's timeout.
+    def identify(self, calls: Iterable[Call]) -> None:
+        """Give each call its shape, the tenant of its caller, and at most that tenant's timeout.
 
-        On a standby, whose snapshots are in the past, it also gets the current time.
+        On a standby, whose snapshots are in the past, its query also gets the current time.
         """
-        if self._state.record.standby is not None:
-            query = msgspec.structs.replace(query, now_us=self.now_us())
-        tenant = UNVERIFIED if query.is_probe else self.tenant_of(query.caller)
-        if tenant is ROOT_TENANT:
-            return query
-        if self._is_login(query, tenant):
-            tenant = msgspec.structs.replace(tenant, path=in_group(tenant.path, LOGINS))
-        if 0 < tenant.timeout_ms < query.timeout_ms:
-            return msgspec.structs.replace(query, tenant=tenant, timeout_ms=tenant.timeout_ms)
-        return msgspec.structs.replace(query, tenant=tenant)
+        now_us = 0 if self._state.record.standby is None else self.now_us()
+        caller, own, find = None, ROOT_TENANT, self._engine.totals.find
+        for call in calls:
+            query = call.query
+            if query.caller is not caller and not query.is_probe:
+                caller, own = query.caller, self.tenant_of(query.caller)
+            tenant = UNVERIFIED if query.is_probe else own
+            if now_us:
+                query = replace(query, now_us=now_us)
+            if tenant is not ROOT_TENANT:
+                query = replace(query, tenant=tenant)
+            if 0 < tenant.timeout_ms < query.timeout_ms:
+                query = replace(query, timeout_ms=tenant.timeout_ms)
+                call.deadline_s = call.began_s + tenant.timeout_ms / 1000
+            call.query, call.shape = query, find(query)
+            if tenant is not ROOT_TENANT and self._is_login(query, call.shape):
+                logins = replace(tenant, path=in_group(tenant.path, LOGINS))
+                call.query = replace(query, tenant=logins)
 
-    def _is_login(self, query: Query, tenant: Tenant) -> bool:
-        kind, group = query.kind, group_of(tenant.path)
+    def _is_login(self, query: Query, entry: ShapeEntry) -> bool:
+        kind, group = query.kind, group_of(query.tenant.path)
         if group == USERS or not isinstance(kind, Fql) or len(kind.body) > LOGIN_BYTES_MAX:
             return False
-        if (database := tenant.database) is None:
+        if (database := query.tenant.database) is None:
             return False
         try:
             schema = self._state.schemas.cached_latest(database)
             if schema is None and self._clock.monotonic_s() >= self._next_load_s:
                 self._next_load_s = self._clock.monotonic_s() + _LOAD_INTERVAL_S
                 schema = self.schema_at(query.caller, self._state.last_ts)
-            if schema is not None:
-                return is_login(kind.body, kind.format, schema, is_trusted=not group)
+            if schema is not None and _mentions_login(entry, kind.body, schema):
+                return not group or handles_passwords([plain_call(kind.body, kind.format)], schema)
         except OverBudget:
             pass
         except Exception as error:  # noqa: BLE001 - a failure boundary
@@ -182,6 +197,14 @@ class Callers:
             except INTERNAL_ERRORS as error:
                 self._engine.on_internal_error(error)
                 return None
+
+
+def _mentions_login(entry: ShapeEntry, body: bytes, schema: Schema) -> bool:
+    if not entry.is_complete:
+        return mentions_login(body.decode("latin-1").replace("\\n", " "), schema)
+    if entry.mentions_login[0] != schema.version:
+        entry.mentions_login = schema.version, mentions_login(entry.shape.query, schema)
+    return entry.mentions_login[1]
 
 
 @contextmanager

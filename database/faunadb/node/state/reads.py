@@ -1,7 +1,8 @@
 """The evaluation of read-only queries against a member's applied state.
 
 A read waits until the member has applied the log entry of its read point. It then runs on the event
-loop. If it exceeds its budget there, it runs in a worker once the store has that entry.
+loop. If it exceeds its budget there, it runs in a worker once the store has that entry. The safety
+rules are listed in `docs/internals/safety.md`.
 """
 
 import contextlib
@@ -15,6 +16,7 @@ from faunadb.fql.runtime.budget import Budget, OverBudget
 from faunadb.fql.wire.request_body import check_nesting
 from faunadb.model.codec import QueryResponse
 from faunadb.model.schema import Schema
+from faunadb.node.call import Call
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.query.internal_error import INTERNAL_ERROR_RESPONSE, INTERNAL_ERRORS
 from faunadb.node.query.metered_reader import MeteredReader, TimeLimit
@@ -28,12 +30,9 @@ from faunadb.node.requests import (
     NotReadOnly,
     Outcome,
     Query,
-    Read,
-    tenant_path,
 )
 from faunadb.node.state.applied import AppliedState
 from faunadb.node.state.callers import Callers, defer_id_to_leader, defer_id_to_worker
-from faunadb.node.state.pending_reads import PendingReads
 from faunadb.node.tenants.budget import MemoryBudget, Refusal
 from faunadb.node.workers.jobs import Workers, check_snapshot_is_kept
 from faunadb.ports import Clock
@@ -42,6 +41,7 @@ from faunadb.raft.events import Role
 from faunadb.store.catalog.usage import usage_by_path
 from faunadb.store.keyspace.ports import Reader
 from faunadb.store.replicated.metadata import read_metadata
+from faunadb.store.transaction import QueryView
 
 DATABASES_REPORTED_MAX = 500
 
@@ -68,7 +68,7 @@ class LocalReads:
     ) -> None:
         self._state, self._callers, self._clock, self._core = state, callers, clock, core
         self._engine, self._workers, self._memory = engine, workers, memory
-        self.pending = PendingReads[Read]()
+        self.pending = list[tuple[int, Call]]()  # with the index that each one waits for
         self.is_suspended = False
         self._suspensions = 0
         self._probed_failures = FAILURES.total
@@ -94,16 +94,16 @@ class LocalReads:
         state = self._state
         return state.readable, max(state.last_ts, state.record.replayed_us)
 
-    def is_read_only(self, query: Query) -> bool:
-        """Return whether the query is known not to write. Raises `InvalidRequest`.
-
-        The query must be a result of `Callers.with_tenant`.
-        """
+    def is_read_only(self, call: Call) -> bool:
+        """Return whether an admitted query is expected not to write. Raises `InvalidRequest`."""
+        query = call.query
+        if call.shape is not None and call.shape.is_read_only and not is_large(query.kind):
+            return True
         database = query.tenant.database
         schema = None if database is None else self._state.schemas.cached_latest(database)
         if schema is not None:
             try:
-                return self._is_read_only_in(schema, query)
+                return self._is_read_only_in(schema, call)
             except InvalidRequest:
                 pass  # The tenant can outlive its secret, and an invalid secret takes precedence.
         try:
@@ -113,33 +113,35 @@ class LocalReads:
         if schema is None:
             # Do not compile for an invalid secret. `read_at` makes the authoritative check.
             return True
-        return self._is_read_only_in(schema, query)
+        return self._is_read_only_in(schema, call)
 
-    def read_at(self, index: int, reads: Sequence[Read]) -> None:
+    def read_at(self, index: int, reads: Sequence[Call]) -> None:
         """Evaluate one or more read-only queries once the log entry `index` is applied."""
         if index <= self._state.applied:
             self._read_applied(reads)
         else:
-            self.pending.add(index, reads)
+            self.pending += [(index, read) for read in reads]  # safety rule 8
 
     def resume(self) -> None:
         """Evaluate the waiting reads whose log entry has been applied."""
-        if self.pending and (reads := self.pending.take_ready(self._state.applied)):
+        applied = self._state.applied
+        if self.pending and (reads := [read for index, read in self.pending if index <= applied]):
+            self.pending = [each for each in self.pending if each[0] > applied]
             self._read_applied(reads)
+
+    def drop_expired(self, now_s: float) -> None:
+        """Discard the waiting reads that are past their deadline. The router responds to them."""
+        self.pending = [each for each in self.pending if each[1].deadline_s > now_s]
 
     def read_here(self, query: Query, done: Callable[[Outcome], None]) -> Cancel:
         """Serve a feed request as of the last locally applied transaction, without a read point."""
         assert isinstance(query.kind, FeedRequest), "only feed requests may skip the read point"
-        query = self._callers.with_tenant(query)
-
-        def on_outcome(outcome: Outcome | NotReadOnly) -> None:
-            assert not isinstance(outcome, NotReadOnly)
-            done(outcome)
-
-        deadline_s = self._clock.monotonic_s() + query.timeout_ms / 1000
-        ts = max(self._state.last_ts, self._state.record.replayed_us)
-        self._read_applied([Read(query, ts, deadline_s, on_outcome)])
-        return partial(self.cancel, query)
+        now_s = self._clock.monotonic_s()
+        read = Call(query, now_s + query.timeout_ms / 1000, lambda _, o: done(o), began_s=now_s)
+        self._callers.identify([read])
+        _, read.ts = self.readable
+        self._read_applied([read])
+        return partial(self.cancel, read.query)
 
     def cancel(self, query: Query) -> None:
         """Fail `query` if it is waiting for a worker or running in one."""
@@ -154,8 +156,8 @@ class LocalReads:
             found.extend(islice(usage_by_path(reader), DATABASES_REPORTED_MAX))
         return found
 
-    def _is_read_only_in(self, schema: Schema, query: Query) -> bool:
-        kind = query.kind
+    def _is_read_only_in(self, schema: Schema, call: Call) -> bool:
+        kind = call.query.kind
         if not isinstance(kind, Fql):
             return kind.access is Access.READ
         if is_large(kind):
@@ -167,27 +169,29 @@ class LocalReads:
         except OverBudget:
             return False  # too long to compile here, so the leader passes it to a worker
         is_read_only = isinstance(prepared, QueryResponse) or prepared.program.read_only
+        if call.shape and call.shape.is_complete and not isinstance(prepared, QueryResponse):
+            call.shape.is_read_only = is_read_only
         if is_read_only or self._core.role is Role.LEADER:  # The leader evaluates any other query.
             self._engine.programs.keep(kind, schema, prepared)
         return is_read_only
 
-    def _is_read_only_at(self, query: Query, ts: int) -> bool:
-        """Return whether a query that ran out of budget is proven not to write at `ts`.
+    def _is_read_only_at(self, call: Call) -> bool:
+        """Return whether a query that ran out of budget is proven not to write at its `ts`.
 
         It may have run out before it was compiled, and a worker discards the writes of a read.
         """
-        if query.kind.access is Access.READ:
+        if call.query.kind.access is Access.READ:
             return True
         try:
-            schema = self._callers.schema_at(query.caller, ts)
-            return schema is not None and self._is_read_only_in(schema, query)
+            schema = self._callers.schema_at(call.query.caller, call.ts)
+            return schema is not None and self._is_read_only_in(schema, call)
         except (OverBudget, InvalidRequest):
             return False
 
-    def _read_applied(self, reads: Sequence[Read]) -> None:
-        self._state.when_readable(partial(self._read_batch, reads), tenant_path(reads[0]))
+    def _read_applied(self, reads: Sequence[Call]) -> None:
+        self._state.when_readable(partial(self._read_batch, reads), reads[0].query.tenant.path)
 
-    def _read_batch(self, reads: Sequence[Read]) -> None:
+    def _read_batch(self, reads: Sequence[Call]) -> None:
         """Evaluate reads with one store reader.
 
         Their callbacks run after it is closed. They may start a flush, and an older reader would
@@ -199,7 +203,7 @@ class LocalReads:
             return
         revision = self._state.revision
         due = self._state.run_queue.in_slice(reads, self._read_batch)
-        outcomes: list[tuple[Read, Outcome | NotReadOnly | None]] = []
+        outcomes: list[tuple[Call, Outcome | NotReadOnly | None]] = []
         try:
             with self._state.read() as stored:
                 for read in due:
@@ -219,14 +223,14 @@ class LocalReads:
             else:
                 read.done(self._memory.refuse(Refusal.RESULT))
 
-    def _read_in_worker(self, read: Read) -> None:
+    def _read_in_worker(self, read: Call) -> None:
         done = partial(self._on_worker_outcome, read, self._suspensions)
         dead_ranges = self._state.dead_ranges
         start = partial(self._workers.read, read.query, read.ts, read.deadline_s, done, dead_ranges)
-        self._state.when_stored(start, tenant_path(read))  # Workers see only the store.
+        self._state.when_stored(start, read.query.tenant.path)  # Workers see only the store.
 
     def _on_worker_outcome(
-        self, read: Read, suspensions: int, outcome: Outcome | NotReadOnly
+        self, read: Call, suspensions: int, outcome: Outcome | NotReadOnly
     ) -> None:
         read.done(outcome if suspensions == self._suspensions else no_state_error())
 
@@ -237,42 +241,36 @@ class LocalReads:
         return self._memory.fits_result(query.tenant.path, len(outcome.data))
 
     def _try_read(
-        self, stored: Reader, revision: object, read: Read
+        self, stored: Reader, revision: object, read: Call
     ) -> Outcome | NotReadOnly | None:
         """Return the outcome of a read, or None if it needs a worker."""
         if self._clock.monotonic_s() >= read.deadline_s:
             return DeadlineExceeded("The deadline passed before the query began.")
         try:
             check_snapshot_is_kept(self._state.record, read.ts)
-            query, state = read.query, self._state
-            return state.run_queue.costs.attempt(
-                query, state.schemas, self._read, stored, revision, query, read.ts
-            )
+            costs, schemas = self._state.run_queue.costs, self._state.schemas
+            return costs.attempt(read, schemas, self._read, stored, revision, read)
         except OverBudget:
-            return None if self._is_read_only_at(read.query, read.ts) else NotReadOnly()
+            return None if self._is_read_only_at(read) else NotReadOnly()
         except (InvalidRequest, NotReadOnly, TooManyPending) as error:
             error.__context__ = None  # The frames refer to the batch, which keeps this outcome.
             return error.with_traceback(None)
 
-    def _read(self, stored: Reader, revision: object, query: Query, ts: int) -> QueryResponse:
-        reader = MeteredReader(stored, self._clock.monotonic_s)
-        state, kind = self._state, query.kind
-        schema_of = partial(state.schema, reader, ts)
-        defer_id = defer_id_to_worker if kind.access is Access.READ else defer_id_to_leader
-        counted = self._engine.totals.begin(query)
+    def _read(self, stored: Reader, revision: object, read: Call) -> QueryResponse:
+        state, engine, root_of = self._state, self._engine, partial(self._root, read)
         try:
-            dead = state.dead_ranges
-            root = self._engine.view(reader, schema_of, ts, defer_id, known_dead=dead.at(ts))
-            response = self._engine.read(query, root, reader.budget, state.cached_changes, revision)
+            response, root = engine.metered(
+                read, stored, self._clock, root_of, engine.read, state.cached_changes, revision
+            )
             if root.found_dead:
-                dead.add(root.found_dead, ts)
+                state.dead_ranges.add(root.found_dead, read.ts)
         except INTERNAL_ERRORS as error:
-            self._engine.on_internal_error(error)
+            engine.on_internal_error(error)
             response = INTERNAL_ERROR_RESPONSE
-        finally:
-            if self._engine.totals.end(counted, reader.keys_read):
-                reader = MeteredReader(stored, self._clock.monotonic_s)
-                schema_of = partial(state.schema, reader, ts)
-                new_root = partial(self._engine.view, reader, schema_of, ts, defer_id)
-                self._engine.sample(query, counted.shape, reader.budget, new_root)
-        return fill_txn_time(response, ts) if kind.has_txn_time else response
+        return fill_txn_time(response, read.ts) if read.query.kind.has_txn_time else response
+
+    def _root(self, read: Call, reader: Reader) -> QueryView:
+        ts, is_local = read.ts, read.query.kind.access is Access.READ
+        schema_of, dead = partial(self._state.schema, reader, ts), self._state.dead_ranges.at(ts)
+        defer_id = defer_id_to_worker if is_local else defer_id_to_leader
+        return self._engine.view(reader, schema_of, ts, defer_id, known_dead=dead)

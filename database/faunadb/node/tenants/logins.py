@@ -37,12 +37,9 @@ _PLAIN_CALL = re.compile(
 )
 
 
-def is_login(body: bytes, form: str, schema: Schema, *, is_trusted: bool) -> bool:
-    """Return whether the body of a query, of at most `LOGIN_BYTES_MAX`, is a login."""
-    text = body.decode("latin-1").replace("\\n", " ")
-    if not (_PASSWORDS.search(text) or handles_passwords(_CALLED.findall(text), schema)):
-        return False
-    return is_trusted or handles_passwords([plain_call(body, form)], schema)
+def mentions_login(text: str, schema: Schema) -> bool:
+    """Return whether a query's text has a call that handles passwords."""
+    return bool(_PASSWORDS.search(text)) or handles_passwords(_CALLED.findall(text), schema)
 
 
 def plain_call(body: bytes, form: str) -> str:

@@ -46,6 +46,7 @@ import msgspec
 
 from faunadb.errors import Corrupt, DeadlineExceeded, FaunaError, Malformed, TooManyPending
 from faunadb.failures import FAILURES, Boundary
+from faunadb.node.activity.totals import ShapeTotals
 from faunadb.node.overload.costs import JobCosts
 from faunadb.node.requests import CANCELLED, Query
 from faunadb.node.routing.error_codec import decode_refusal
@@ -132,6 +133,7 @@ class WorkerPool(Workers):
         ended: Callable[[], object],
         crashed: Callable[[], None],
         memory: MemoryBudget,
+        totals: ShapeTotals,
     ) -> None:
         """Create a pool that starts up to `workers_max` workers with `command`.
 
@@ -145,13 +147,12 @@ class WorkerPool(Workers):
         self._on_worker_crash = crashed
         self._workers_max, self._memory = workers_max, memory
         self._scheduler = WorkerScheduler[_Task](workers_max)
-        self.backlog, self._costs = self._scheduler.backlog, JobCosts()
+        self.backlog, self._costs = self._scheduler.backlog, JobCosts(totals)
         self.workers_max, self.busy_s_total = workers_max, 0.0
         self._tasks: dict[int, _Task] = {}  # those without an outcome, by the identity of the query
         self._preempted: set[_Task] = set()  # jobs whose workers are about to be stopped
         self.preemptions_total = self.cancellations_total = self.exhaustions_total = 0
-        # `on_job` gets the CPU seconds and the keys of each job, even if its worker is killed.
-        self.on_job: Callable[[Query, float, int], None] = lambda *_: None
+        self._totals = totals  # counts each job, even if its worker is killed
         self.cpu_time_s: Callable[[int], float] = lambda _pid: 0.0
         self._workers_count = 0
         self._busy_count = 0  # workers that run a job
@@ -402,7 +403,7 @@ class WorkerPool(Workers):
             message = WORKER_FAILED
         finally:
             with contextlib.suppress(OSError):  # the worker may have exited
-                self.on_job(query, self.cpu_time_s(worker.process.pid) - cpu_s, keys)
+                self._totals.add_job(query, self.cpu_time_s(worker.process.pid) - cpu_s, keys)
         return WorkerDied(message)
 
     async def _wait_for_memory(self, task: _Task, size: _Size) -> Refusal | None:

@@ -111,7 +111,7 @@ class ActivityCollector:
         running, scope = self._member.running, message.scope
         match message.request:
             case ListRequest(limit):
-                done(running.oldest(scope, limit))
+                done(self._node.act(running.oldest, scope, limit) or Activity())
             case CancelRequest(target):
                 done(self._node.act(running.cancel, scope, target) or Activity())
             case TopRequest(interval_s=interval_s):

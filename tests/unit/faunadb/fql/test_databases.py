@@ -19,6 +19,7 @@ from faunadb.model.codec import QueryResponse
 from faunadb.node.requests import FeedRequest, Query
 from support.node import Cluster, Host
 from support.node.cluster import query
+from support.node.helpers import identified
 from support.yaml_text import load_yaml
 
 AUTHENTICATOR = Authenticator("secret")
@@ -93,8 +94,7 @@ def test_query_is_compiled_per_database() -> None:
         request, caller=AUTHENTICATOR.caller("Bearer secret:a:admin")
     )
     assert [True, False] == [
-        host.member.reads.is_read_only(host.member.callers.with_tenant(each))
-        for each in (request, child_request)
+        host.member.reads.is_read_only(identified(host, each)) for each in (request, child_request)
     ]
 
 

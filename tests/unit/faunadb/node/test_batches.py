@@ -17,8 +17,9 @@ from faunadb.model.codec import (
     decode_payload,
     transactions_in,
 )
+from faunadb.node.call import Call
 from faunadb.node.leader.proposals import SHARED_COST_MAX
-from faunadb.node.requests import Outcome, Query, Read
+from faunadb.node.requests import Outcome, Query
 from faunadb.node.routing.messages import (
     BATCH_BYTES_MAX,
     ForwardBatch,
@@ -246,14 +247,14 @@ def test_batch_that_exceeds_the_slice_waits_by_tenant() -> None:
     now_s, done, group_sizes = [0.0], list[str](), list[int]()
     queue = RunQueue(lambda: now_s[0])
 
-    def process(items: Sequence[Read]) -> None:
+    def process(items: Sequence[Call]) -> None:
         group_sizes.append(len(items))
         for item in queue.in_slice(items, process):
             now_s[0] += SLICE_S * 0.3
             done.append(chr(*item.query.tenant.path))
 
     queries = [query("0", tenant=Tenant((ord(name),))) for name in "a" * 20 + "b"]
-    process([Read(each, 0, 60.0, lambda _: None) for each in queries])
+    process([Call(each, 60.0, lambda *_: None) for each in queries])
     assert 4 == len(done)
     queue.next_slice()
     assert (8, True) == (len(done), "b" in done)

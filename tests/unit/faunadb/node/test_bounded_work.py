@@ -16,11 +16,12 @@ from faunadb.fql import compile as compile_module
 from faunadb.fql.runtime.budget import FORECAST_ELEMENTS
 from faunadb.fql.syntax.parser import parse_lambda
 from faunadb.model.codec import QueryResponse, Transaction
+from faunadb.node.call import Call
 from faunadb.node.leader import leadership
 from faunadb.node.member import FLUSH_AFTER_TICKS, TICK_S
 from faunadb.node.query import metered_reader
 from faunadb.node.query.metered_reader import KEYS_ON_LOOP, TIME_ON_LOOP_S
-from faunadb.node.requests import Outcome, Write
+from faunadb.node.requests import Outcome
 from faunadb.node.routing.messages import ReadPointRequest
 from faunadb.node.run_queue import SLICE_S
 from faunadb.node.state.flush_queue import BACKLOG_ENTRIES_MAX
@@ -482,7 +483,7 @@ def test_queries_wait_while_large_transaction_is_staged(
     if deliver is not None:
         deliver()
     elif "update" in text:  # as if forwarded, because routing would outlast the staging
-        leader.member.leadership.write([Write(query(text), math.inf, later.append)])
+        leader.member.leadership.write([Call(query(text), math.inf, lambda _, o: later.append(o))])
     else:
         later = leader.submit(query(text))
 

@@ -7,8 +7,9 @@ import pytest
 
 from faunadb.errors import InvalidRequest, OutcomeUnknown, ResponseNotStored, TooManyPending
 from faunadb.model.codec import QueryResponse, RequestId
+from faunadb.node.call import Call
 from faunadb.node.leader.leader import PROPOSALS_PENDING_MAX
-from faunadb.node.requests import NotReadOnly, Outcome, Read
+from faunadb.node.requests import NotReadOnly, Outcome
 from faunadb.raft.log import READY_ENTRIES_MAX
 from faunadb.raft.state import CoreConfig
 from faunadb.store.replicated.idempotency import REQUEST_HORIZON_US
@@ -128,7 +129,7 @@ def test_read_point_before_schema_change_sees_old_schema(one: Host) -> None:
     for ts in (before, one.state.last_ts):
         deadline_s = one.clock.monotonic_s() + 1
         one.member.reads.read_at(
-            0, [Read(query("B.all().count()"), ts, deadline_s, responses.append)]
+            0, [Call(query("B.all().count()"), deadline_s, lambda _, o: responses.append(o), ts=ts)]
         )
 
     assert [400, 200] == [a.http_status for a in responses if isinstance(a, QueryResponse)]

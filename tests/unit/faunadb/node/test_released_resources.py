@@ -59,7 +59,7 @@ def releases_everything(cluster: Cluster) -> Iterator[None]:
             host.member.flush_batch()
             assert 0 == host.member.memory.client_bytes
             assert 0 == host.member.memory.backlog.used
-            assert 0 == host.member.tenant_admission._in_flight.used
+            assert 0 == host.member.admission._in_flight.used
             assert {} == host.state.watches.clients
             assert {} == host.state.watches._index._reads
 

@@ -2,6 +2,7 @@
 
 import base64
 import json
+from functools import partial
 from typing import Any
 
 import msgspec
@@ -13,6 +14,7 @@ from faunadb.model.codec import QueryResponse
 from faunadb.node.requests import Caller, Fql
 from support.node import Cluster, Host
 from support.node.cluster import query
+from support.node.helpers import identified
 
 WRONG_SECRET = key_secret(1, b"w" * 20)
 LONG = "Set.sequence(0, 20000).fold(0, (a, b) => a + b)"
@@ -80,7 +82,7 @@ def test_query_with_wrong_secret_is_treated_as_read(three: Cluster) -> None:
     leader = three.elect()
     secret = leader.data('Key.create({role: "server"}).secret')
     for host in three.hosts:
-        reads, admitted = host.member.reads, host.member.callers.with_tenant
+        reads, admitted = host.member.reads, partial(identified, host)
         assert reads.is_read_only(admitted(as_key(WRONG_SECRET, "A.create({})")))
         assert not reads.is_read_only(admitted(as_key(secret, "A.create({})")))
 

@@ -28,11 +28,12 @@ from faunadb.model.codec import (
 )
 from faunadb.model.codec import decode_payload as decode
 from faunadb.model.role import Role
+from faunadb.node.call import Call
 from faunadb.node.cluster.write_permit import WritePermit
 from faunadb.node.leader.leader import UNCOMMITTED_BYTES_MAX, Leader
 from faunadb.node.leader.reservations import ReservationCounts
 from faunadb.node.leader.timestamps import LeaderTimestamps
-from faunadb.node.requests import Evaluated, Fql, NotLeader, Outcome, Query, Write
+from faunadb.node.requests import Evaluated, Fql, NotLeader, Outcome, Query
 from faunadb.node.tenants.audit_budget import AuditBudget
 from faunadb.node.tenants.budget import MemoryBudget
 from faunadb.node.workers.jobs import RESPONSE_BYTES_MAX
@@ -66,7 +67,7 @@ class FakeTip:
         self.removal_steps: list[Evaluated | RemoveVersions] = []
         self.entries: list[tuple[Index, Payload]] = []
 
-    def evaluate(self, query: Query, ts: int, *, after_conflict: bool = False) -> Evaluated:
+    def evaluate(self, write: Call, ts: int, *, after_conflict: bool = False) -> Evaluated:
         if self.result is None:
             raise OverBudget
         if isinstance(self.result, FaunaError):
@@ -185,7 +186,7 @@ class LeaderHarness:
 
     def submit(self, query: Query = QUERY, *, seconds: float = 10.0) -> list[Outcome | NotLeader]:
         outcomes: list[Outcome | NotLeader] = []
-        self.leader.write([Write(query, self.clock.s + seconds, outcomes.append)])
+        self.leader.write([Call(query, self.clock.s + seconds, lambda _, o: outcomes.append(o))])
         return outcomes
 
     def commit(self) -> list[Payload]:

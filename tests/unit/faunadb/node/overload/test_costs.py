@@ -6,6 +6,8 @@ import json
 import pytest
 
 from faunadb.fql.runtime.budget import OverBudget
+from faunadb.node.activity.totals import ShapeTotals
+from faunadb.node.call import Call
 from faunadb.node.overload.backlog import Lane
 from faunadb.node.overload.costs import (
     REMEMBER_S,
@@ -14,7 +16,6 @@ from faunadb.node.overload.costs import (
     VARIED_OVERRUNS,
     JobCosts,
     LoopCosts,
-    shape_of,
 )
 from faunadb.node.requests import Fql, Query
 from faunadb.node.tenants.tenant import Tenant
@@ -22,6 +23,13 @@ from faunadb.node.workers.scheduler import Scheduled, WorkerScheduler
 from faunadb.store.schema import SchemaCache
 from support.node.cluster import Host, query
 from support.node.helpers import run_workers, value
+
+shape_of = ShapeTotals().find
+
+
+def call(text: str, secret: int = -2) -> Call:
+    sent = query(text, tenant=Tenant((1, secret)))
+    return Call(sent, 0.0, lambda *_: None, shape=shape_of(sent))
 
 
 def is_tried(costs: LoopCosts, argument: int, *, secret: int = -2, fits: bool = False) -> bool:
@@ -33,12 +41,12 @@ def is_tried(costs: LoopCosts, argument: int, *, secret: int = -2, fits: bool = 
             raise OverBudget
 
     with contextlib.suppress(OverBudget):
-        costs.attempt(query(f"f({argument})", tenant=Tenant((1, secret))), SchemaCache(), evaluate)
+        costs.attempt(call(f"f({argument})", secret), SchemaCache(), evaluate)
     return bool(tried)
 
 
 def test_shape_ignores_values_and_literals() -> None:
-    def shapes(function: str, text: str) -> set[int]:
+    def shapes(function: str, text: str) -> set[object]:
         bodies = [
             {"query": f"{function}({len(text)}, \"{text}\", '{text}')"},
             {"query": f"{function}(a)", "arguments": {"a": text}},
@@ -89,18 +97,18 @@ def test_usual_time_selects_the_lane(times_s: tuple[float, ...], lane: Lane) -> 
     spent_s: list[float] = []
     costs = LoopCosts(lambda: sum(spent_s))
     for time_s in times_s:
-        costs.attempt(query("f()"), SchemaCache(), spent_s.append, time_s)
+        costs.attempt(call("f()"), SchemaCache(), spent_s.append, time_s)
 
-    assert lane is costs.place(query("f()"))[0]
+    assert lane is costs.place(call("f()"))[0]
 
 
 def test_each_slow_shape_has_its_own_branch() -> None:
     spent_s: list[float] = []
     costs = LoopCosts(lambda: sum(spent_s))
     for text in "fgfg":
-        costs.attempt(query(text), SchemaCache(), spent_s.append, 0.001)
+        costs.attempt(call(text), SchemaCache(), spent_s.append, 0.001)
 
-    assert costs.place(query("f")) != costs.place(query("g"))
+    assert costs.place(call("f")) != costs.place(call("g"))
 
 
 def test_overruns_are_forgotten() -> None:
@@ -126,7 +134,7 @@ def test_member_passes_a_known_long_query_straight_to_a_worker(one: Host, prefix
 
 @pytest.mark.parametrize(("arrival_s", "first"), [(1.0, Lane.CHEAP), (3.0, Lane.COSTLY)])
 def test_short_job_overtakes_a_long_one_for_a_while(arrival_s: float, first: Lane) -> None:
-    costs, scheduler = JobCosts(), WorkerScheduler[Scheduled](1)
+    costs, scheduler = JobCosts(ShapeTotals()), WorkerScheduler[Scheduled](1)
     for text, run_s, since_s in (("long", 0.1, 0.0), ("short", 0.001, arrival_s)):
         costs.record(query(text), run_s)
         scheduler.add(Scheduled(tenant=(), since_s=since_s, lane=costs.lane(query(text))))

@@ -4,7 +4,7 @@ import pytest
 
 from faunadb.api.responses import error_headers
 from faunadb.errors import FaunaError, Overloaded
-from faunadb.node.tenants import admission
+from faunadb.node import admission
 from support.node.cluster import Cluster, Host, query
 from support.node.helpers import request, stall_log
 
@@ -15,8 +15,10 @@ REFUSAL = Overloaded("Overloaded.", retry_after_s=1)
 def test_refused_write_has_a_retry_delay(monkeypatch: pytest.MonkeyPatch, place: str) -> None:
     leader = Cluster(3).elect()
     follower = leader.cluster.others(leader)[0]
-    refuser = leader.member._forwarded if place == "leader" else follower.member
-    monkeypatch.setattr(refuser, "_overload", lambda _: REFUSAL)
+    if place == "leader":
+        monkeypatch.setattr(leader.member._forwarded, "_overload", lambda _: REFUSAL)
+    else:
+        monkeypatch.setattr(follower.member.admission, "overload", lambda _: REFUSAL)
     write = 'Collection.create({ name: "A" })'
     outcome = follower.execute(write)
 

@@ -83,6 +83,7 @@ def test_worker_reports_internal_error(three: Cluster, errors: list[Exception]) 
     assert 1 == len(errors)
 
 
+@pytest.mark.injects("query")
 def test_internal_error_before_compilation_is_reported(
     three: Cluster, errors: list[Exception]
 ) -> None:

@@ -9,10 +9,12 @@ import pytest
 
 from faunadb.errors import DeadlineExceeded, OutcomeUnknown
 from faunadb.model.codec import QueryResponse
-from faunadb.node.requests import Fql, Outcome, Query, Read, Write
+from faunadb.node.call import Call
+from faunadb.node.requests import Fql, Outcome, Query
 from faunadb.node.routing.error_codec import encode_refusal
 from faunadb.node.routing.messages import Forward, Forwarded, ReadPointRequest
-from faunadb.node.routing.router import RESEND_DELAY_S, PointDone, Router
+from faunadb.node.routing.read_points import PointDone
+from faunadb.node.routing.router import RESEND_DELAY_S, Router
 from faunadb.node.run_queue import RunQueue
 from faunadb.raft.entries import MemberId
 
@@ -47,16 +49,19 @@ class Follower:
         self.leader_id = MemberId(2)
         self.sent: list[Forward] = []
 
-    def is_read_only(self, query: Query) -> bool:
+    def admit(self, calls: Sequence[Call]) -> None:
+        """Refuse nothing."""
+
+    def is_read_only(self, call: Call) -> bool:
         return False
 
-    def write(self, writes: Sequence[Write]) -> None:
+    def write(self, writes: Sequence[Call]) -> None:
         raise AssertionError("this member is not the leader")
 
     def read_point(self, request: ReadPointRequest, done: PointDone) -> None:
         raise AssertionError("this member is not the leader")
 
-    def read_at(self, index: int, reads: Sequence[Read]) -> None:
+    def read_at(self, index: int, reads: Sequence[Call]) -> None:
         raise AssertionError("unexpected read")
 
     def now_us(self) -> int:
@@ -72,6 +77,7 @@ def make_router(
 ) -> tuple[Router, Follower, list[Outcome], Callable[[], None]]:
     follower, responses = Follower(), list[Outcome]()
     router = Router(
+        admission=follower,
         leadership=follower,
         reads=follower,
         messenger=follower,

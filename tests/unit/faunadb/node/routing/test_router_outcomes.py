@@ -17,6 +17,7 @@ from faunadb.errors import (
     TooManyPending,
 )
 from faunadb.model.codec import QueryResponse, RequestId
+from faunadb.node.call import Call, Result
 from faunadb.node.requests import (
     Done,
     Fql,
@@ -24,9 +25,6 @@ from faunadb.node.requests import (
     NotReadOnly,
     Outcome,
     Query,
-    Read,
-    ReadDone,
-    Write,
 )
 from faunadb.node.routing.error_codec import decode_refusal, encode_refusal
 from faunadb.node.routing.messages import (
@@ -36,7 +34,8 @@ from faunadb.node.routing.messages import (
     ReadPoint,
     ReadPointRequest,
 )
-from faunadb.node.routing.router import PointDone, Router
+from faunadb.node.routing.read_points import PointDone
+from faunadb.node.routing.router import Router
 from faunadb.node.run_queue import RunQueue
 from faunadb.raft.entries import MemberId
 
@@ -61,10 +60,11 @@ class FakeMember:
         self.sent: list[tuple[MemberId, NodeMessage]] = []
         self.writes: list[tuple[Query, Done]] = []
         self.points: list[tuple[int, int, PointDone]] = []
-        self.reads: list[tuple[Query, ReadPoint, ReadDone]] = []
+        self.reads: list[tuple[Query, ReadPoint, Callable[[Result], None]]] = []
         self.responses: dict[str, list[Outcome]] = {}
         self.generated_count = 0
         self.router = Router(
+            admission=self,
             leadership=self,
             reads=self,
             messenger=self,
@@ -88,12 +88,15 @@ class FakeMember:
         self.generated_count += 1
         return self.generated_count.to_bytes(count, "big")
 
-    def is_read_only(self, query: Query) -> bool:
-        if query.kind.body == BAD:
-            raise InvalidRequest("not a query")
-        return query.kind.body == READ
+    def admit(self, calls: Sequence[Call]) -> None:
+        """Refuse nothing."""
 
-    def write(self, writes: Sequence[Write]) -> None:
+    def is_read_only(self, call: Call) -> bool:
+        if call.query.kind.body == BAD:
+            raise InvalidRequest("not a query")
+        return call.query.kind.body == READ
+
+    def write(self, writes: Sequence[Call]) -> None:
         self.writes += [(write.query, write.done) for write in writes]
 
     def read_point(self, request: ReadPointRequest, done: PointDone) -> None:
@@ -102,7 +105,7 @@ class FakeMember:
 
         self.points.append((request.count, request.last_txn_ts, respond))
 
-    def read_at(self, index: int, reads: Sequence[Read]) -> None:
+    def read_at(self, index: int, reads: Sequence[Call]) -> None:
         self.reads += [(read.query, ReadPoint(0, read.ts, index), read.done) for read in reads]
 
     def now_us(self) -> int:
@@ -311,6 +314,18 @@ def test_late_local_result_does_not_cause_second_response() -> None:
     assert 1 == len(member.forwards)
 
 
+def test_result_of_an_earlier_local_attempt_is_ignored() -> None:
+    member = FakeMember(ME)
+    member.submit(WRITE)
+    member.elect(NO_LEADER)
+    member.elect(ME)
+    (_, first), (_, second) = member.writes
+    first(QueryResponse(400, b"{}", "", 4, 1))
+    second(SUCCESS)
+
+    assert [SUCCESS] == member.responses["q"]
+
+
 def test_reads_in_one_batch_share_read_point_request() -> None:
     """Each read gets its own timestamp, in order of arrival."""
     member = FakeMember()
@@ -318,7 +333,7 @@ def test_reads_in_one_batch_share_read_point_request() -> None:
         member.submit(READ, name)
     member.router.flush_batch()
     (request,) = member.read_point_requests
-    member.router.on_read_point(ReadPoint(request.call, 50, 9))
+    member.router.read_points.received(ReadPoint(request.call, 50, 9))
 
     assert 3 == request.count
     assert [(50, 9), (51, 9), (52, 9)] == [(p.ts, p.index) for _, p, _ in member.reads]
@@ -336,7 +351,7 @@ def test_future_last_txn_ts_fails_only_its_own_read() -> None:
         seen += 1
         error = encode_refusal(InvalidRequest("later than any transaction"))
         is_rejected = request.last_txn_ts > 1000
-        member.router.on_read_point(
+        member.router.read_points.received(
             ReadPoint(request.call, 0, 0, error) if is_rejected else ReadPoint(request.call, 50, 9)
         )
     for _, _, done in member.reads:
@@ -358,8 +373,8 @@ def test_lost_read_point_request_is_retried(lost: Step) -> None:
     member.router.tick()
     member.router.flush_batch()
     first, second = member.read_point_requests
-    member.router.on_read_point(ReadPoint(first.call, 40, 8))
-    member.router.on_read_point(ReadPoint(second.call, 50, 9))
+    member.router.read_points.received(ReadPoint(first.call, 40, 8))
+    member.router.read_points.received(ReadPoint(second.call, 50, 9))
 
     assert [50] == [point.ts for _, point, _ in member.reads]
 
@@ -369,7 +384,7 @@ def test_read_point_from_former_leader_is_retried() -> None:
     member = FakeMember()
     member.submit(READ)
     member.router.flush_batch()
-    member.router.on_read_point(ReadPoint(member.read_point_requests[0].call, 0, 0))
+    member.router.read_points.received(ReadPoint(member.read_point_requests[0].call, 0, 0))
     member.elect(THIRD)
     member.router.flush_batch()
 
@@ -382,7 +397,7 @@ def test_read_that_turns_out_to_write_is_forwarded() -> None:
     member = FakeMember()
     member.submit(READ)
     member.router.flush_batch()
-    member.router.on_read_point(ReadPoint(member.read_point_requests[0].call, 50, 9))
+    member.router.read_points.received(ReadPoint(member.read_point_requests[0].call, 50, 9))
     member.reads[0][2](NotReadOnly())
     member.router.flush_batch()
     respond(member)
@@ -459,7 +474,7 @@ def test_read_point_request_without_a_response_is_forgotten() -> None:
     member.advance_time(11)
     member.advance_time(1)
 
-    assert {} == member.router._read_batches
+    assert {} == member.router.read_points._requests
 
 
 @pytest.mark.parametrize(("body", "error"), [(READ, TooManyPending), (WRITE, OutcomeUnknown)])

@@ -53,7 +53,7 @@ def test_age_of_a_read_point_counts_from_its_request() -> None:
     follower.member.flush_batch()
     cluster.now_s += 0.9  # the leader's response is delayed
     for host in cluster.hosts:
-        host.member.router.stale_reads.is_renewing = False
+        host.member.router.read_points.stale.is_renewing = False
     cluster.pump()
     cluster.isolate(follower)
     cluster.now_s += 0.2
@@ -90,7 +90,7 @@ def test_client_that_alternates_between_members_never_waits_for_the_leader() -> 
         seen = ts
         cluster.tick()
 
-    assert [150, 150] == [each.member.router.stale_reads.served_total for each in followers]
+    assert [150, 150] == [each.member.router.read_points.stale.served_total for each in followers]
 
 
 def test_renewal_ends_after_the_last_read() -> None:
@@ -98,12 +98,12 @@ def test_renewal_ends_after_the_last_read() -> None:
     follower.data(READ, max_staleness_ms=4000)
     cluster.tick(10 * SECONDS)
     follower.data(READ, max_staleness_ms=4000)
-    assert 1 == follower.member.router.stale_reads.served_total
+    assert 1 == follower.member.router.read_points.stale.served_total
     cluster.now_s += RENEW_FOR_S
     cluster.tick(10)
 
-    assert not follower.member.router.stale_reads.is_renewing
-    assert not leader.member.router.stale_reads.is_renewing
+    assert not follower.member.router.read_points.stale.is_renewing
+    assert not leader.member.router.read_points.stale.is_renewing
 
 
 def test_expired_document_disappears_within_the_bound_on_an_idle_cluster() -> None:
@@ -114,7 +114,7 @@ def test_expired_document_disappears_within_the_bound_on_an_idle_cluster() -> No
     cluster.tick(4 * SECONDS + 1)
 
     assert not follower.data(exists, max_staleness_ms=1000)
-    assert 1 == follower.member.router.stale_reads.served_total
+    assert 1 == follower.member.router.read_points.stale.served_total
 
 
 def test_write_with_a_bound_reads_current_data() -> None:

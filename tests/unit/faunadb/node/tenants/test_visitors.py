@@ -18,6 +18,7 @@ from faunadb.node.tenants.shares import Shares
 from faunadb.node.tenants.tenant import LOGINS, ROLE_KEYS, USERS, Tenant, TenantPath, group_of
 from faunadb.node.workers.scheduler import Scheduled, WorkerScheduler
 from support.node import Cluster, Host
+from support.node.helpers import identified
 
 PUBLIC, LOGIN, USER = (1, ROLE_KEYS, -1), (1, LOGINS, -1), (1, USERS, -1)
 BACKEND, SERVER = (1, ROLE_KEYS, -2), (1, -3)
@@ -44,7 +45,7 @@ def host() -> Host:
 def is_login(host: Host, role: str, text: object, **arguments: object) -> bool:
     caller = Caller("", claim=decode_secret(host.data(f"Key.create({{role: '{role}'}}).secret")))
     body = json.dumps({"query": text, "arguments": arguments}).encode()
-    return LOGINS == group_of(host.member.callers.with_tenant(Query(Fql(body), caller)).tenant.path)
+    return LOGINS == group_of(identified(host, Query(Fql(body), caller)).query.tenant.path)
 
 
 @pytest.mark.parametrize(
