@@ -417,8 +417,8 @@ MUTATIONS = (
     ),
     Mutation(
         name="refused retry is reported as not applied",
-        file="api/transport/server_state.py",
-        old="response = refusal_for(headers, response)",
+        file="api/transport/upload.py",
+        old="response = refusal_for(self.headers, response)",
         new="pass",
         test="tests/unit/faunadb/api/transport/test_server.py"
         "::test_refused_retry_has_an_unknown_outcome",

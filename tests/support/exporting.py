@@ -12,7 +12,7 @@ import httpx
 from faunadb.api.endpoints.exports import (
     PAGE_PATH,
     START_PATH,
-    ExportResponses,
+    ExportEndpoints,
     parse_export_request,
 )
 from faunadb.api.responses import Response, protocol_error
@@ -33,7 +33,7 @@ class EngineHttp:
     def __init__(self, store: EngineStore, who: str = "admin") -> None:
         self.store, self._caller = store, caller_of(who)
         self.audit: list[tuple[str, dict[str, object]]] = []
-        self._exports = ExportResponses(lambda *entry: self.audit.append(entry))
+        self._exports = ExportEndpoints(lambda *entry: self.audit.append(entry))
 
     def client(self) -> httpx.Client:
         return httpx.Client(base_url=ENDPOINT_DEFAULT, transport=httpx.MockTransport(self.handle))

@@ -6,7 +6,7 @@ the request never reached the query engine, includes only `error` and any query 
 
 from collections.abc import Callable, Mapping
 from math import ceil
-from typing import Protocol, TypeVar, TypeVarTuple
+from typing import Protocol
 
 import msgspec
 
@@ -20,7 +20,6 @@ from faunadb.errors import (
     Unauthorized,
     Unavailable,
 )
-from faunadb.failures import FAILURES, Boundary
 from faunadb.fql.syntax.diagnostics import InvalidQuery
 from faunadb.fql.syntax.error_summary import SourceText, summary
 from faunadb.fql.wire.request_body import InvalidTemplateValue
@@ -44,8 +43,6 @@ INTERNAL_ERROR = (
     "internal_error",
     "The request failed because of an internal error. See the member's log.",
 )
-_Result = TypeVar("_Result")
-_Arguments = TypeVarTuple("_Arguments")
 
 
 class Response(msgspec.Struct, frozen=True):
@@ -109,7 +106,8 @@ class StreamingResponse(msgspec.Struct, frozen=True):
         return (JSON_TYPE, _UNBUFFERED, ("x-fauna-stream-id", self.stream.id), *self.more_headers)
 
 
-Respond = Callable[[Response | StreamingResponse], None]
+AnyResponse = Response | StreamingResponse
+Respond = Callable[[AnyResponse], None]
 
 
 def query_response(outcome: Outcome, form: Format, tags: str, took_ms: int = 0) -> Response:
@@ -213,17 +211,3 @@ def _query_error_response(error: QueryError, form: Format, tags: str) -> Respons
     if tags:
         body["query_tags"] = tags
     return Response(error.http_status, _encode(body))
-
-
-def contain(respond: Respond, step: Callable[[*_Arguments], None], *arguments: *_Arguments) -> None:
-    """Call a step of a request. If it fails, respond with 500, or the request would never end."""
-    try:
-        step(*arguments)
-    except Exception as error:  # noqa: BLE001 - a failure boundary
-        FAILURES.contain(Boundary.REQUEST, error)
-        respond(protocol_error(500, *INTERNAL_ERROR))
-
-
-def contained(respond: Respond, reply: Callable[[_Result], None]) -> Callable[[_Result], None]:
-    """Return `reply` as a step of a request, for the database to call later."""
-    return lambda result: contain(respond, reply, result)

@@ -23,36 +23,45 @@ from faunadb.api.cors import BrowserPolicy
 from faunadb.api.endpoints.activity import ActivityEndpoint
 from faunadb.api.endpoints.cluster import ClusterEndpoints
 from faunadb.api.endpoints.console import Console
-from faunadb.api.endpoints.environment import EnvironmentEndpoint, environment_response
-from faunadb.api.endpoints.exports import PAGE_PATH, START_PATH, ExportEndpoints, ExportResponses
-from faunadb.api.endpoints.feeds import FeedEndpoint, feed_response
+from faunadb.api.endpoints.environment import (
+    environment_query,
+    environment_response,
+)
+from faunadb.api.endpoints.exports import (
+    PAGE_PATH,
+    START_PATH,
+    ExportEndpoints,
+    refusal_reply,
+    refuse_export,
+)
+from faunadb.api.endpoints.feeds import feed_response, page_query
 from faunadb.api.endpoints.imports import ImportEndpoint
 from faunadb.api.endpoints.legacy import (
     UNSUPPORTED_RESPONSES,
-    ProbeEndpoint,
     is_probe,
+    probe_query,
     probe_response,
 )
 from faunadb.api.endpoints.live import LiveEndpoint
 from faunadb.api.endpoints.query import QueryEndpoint
-from faunadb.api.endpoints.schema import SchemaEndpoints, schema_error_response
+from faunadb.api.endpoints.schema import schema_error_response, schema_query, schema_reply
 from faunadb.api.endpoints.streams import StreamEndpoint, Streams
 from faunadb.api.limits import Limits
 from faunadb.api.live.scheduler import LiveQueries
 from faunadb.api.ports import Audit, Database, no_audit
 from faunadb.api.query_statistics import QueryStatistics
-from faunadb.api.request import Request
+from faunadb.api.request import Request, Step
 from faunadb.api.responses import (
+    AnyResponse,
     Respond,
     Response,
-    StreamingResponse,
-    contain,
     error_response,
     protocol_error,
 )
 from faunadb.errors import FaunaError
 from faunadb.fql.auth.database_scope import unauthorized
-from faunadb.node.requests import Bulk, Caller, Import
+from faunadb.model.codec import QueryResponse
+from faunadb.node.requests import Bulk, Caller, Import, Outcome, Query
 from faunadb.node.tenants.budget import MemoryBudget
 from faunadb.node.tenants.tenant import TenantPath
 
@@ -71,13 +80,16 @@ _ANY_METHOD = ()  # the handler checks the method, if it matters
 class Endpoint:
     """An endpoint that requires a secret.
 
-    `handle` may raise `FaunaError` before it responds or submits a query. `on_error` returns the
-    response to that error, and to a rejected secret.
+    `handle` returns a response, a query to submit, or None if it responds by itself. It may raise
+    `FaunaError` instead. `on_error` returns the response to that error, and to a rejected secret.
+    The outcome of the query goes to `count` at once, and to `reply` when the client may have it.
     """
 
     methods: tuple[str, ...]
-    handle: Callable[[Request, Caller, Respond], None]
-    on_error: Callable[[FaunaError], Response | StreamingResponse] = error_response
+    handle: Callable[[Request, Caller], Query | Response | None]
+    reply: Step[Outcome] | None = None
+    on_error: Callable[[FaunaError], AnyResponse] = error_response
+    count: Callable[[Request, Outcome], None] | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,6 +98,15 @@ class PublicEndpoint:
 
     methods: tuple[str, ...]
     handle: Callable[[Request], Response]
+
+
+def _plain(
+    methods: tuple[str, ...],
+    query: Callable[[Request, Caller], Query],
+    response: Callable[[Outcome], Response],
+) -> Endpoint:
+    """Return an endpoint whose response depends only on the outcome or the error."""
+    return Endpoint(methods, query, lambda _, outcome: response(outcome), response)
 
 
 class Routes:
@@ -113,42 +134,39 @@ class Routes:
         self.live = LiveQueries(database, memory or MemoryBudget(), asyncio.get_running_loop())
         authenticator.on_change.append(self.live.wake_all)
         self.queries = QueryStatistics()
-        self.exports = ExportResponses(audit)
         timeout_ms_max = round(query_s * 1000)
-        self.imports = ImportEndpoint(database, self.failures, timeout_ms_max)
+        self.exports = export = ExportEndpoints(audit, timeout_ms_max)
+        self.imports = imports = ImportEndpoint(timeout_ms_max)
 
-        query = QueryEndpoint(database, self.queries, self.failures, timeout_ms_max)
-        feed = FeedEndpoint(database, self.failures)
+        query = QueryEndpoint(self.queries, timeout_ms_max)
         stream = StreamEndpoint(streams, authenticator)
         live = LiveEndpoint(self.live, authenticator, self.failures, timeout_ms_max)
-        schema = SchemaEndpoints(database, self.failures)
-        environment = EnvironmentEndpoint(database)
-        export = ExportEndpoints(database, self.exports, self.failures, timeout_ms_max)
+        schema = Endpoint(_ANY_METHOD, schema_query, schema_reply, schema_error_response)
         cluster = ClusterEndpoints(database)
         console = Console(is_enabled=self.browsers.has_console)
         # A path that ends with "*" is a prefix. It applies if no other path is an exact match.
         self._endpoints: dict[str, Endpoint | PublicEndpoint] = {
-            "/query/1": Endpoint(_POST, query.handle),
-            "/feed/1": Endpoint(_POST, feed.handle, feed_response),
-            "/stream/1": Endpoint(_POST, stream.handle, streams.rejection),
+            "/query/1": Endpoint(_POST, query.handle, query.reply, count=query.count),
+            "/feed/1": _plain(_POST, page_query, feed_response),
+            "/stream/1": Endpoint(_POST, stream.handle, on_error=streams.rejection),
             "/live/1": Endpoint(_POST, live.handle),
             "/live/1/change": Endpoint(_POST, live.change),
-            "/schema/1": Endpoint(_ANY_METHOD, schema.handle, schema_error_response),
-            "/schema/1/*": Endpoint(_ANY_METHOD, schema.handle, schema_error_response),
-            "/environment/1": Endpoint(_GET, environment.handle, environment_response),
-            START_PATH: Endpoint(_POST, export.handle),
-            PAGE_PATH: Endpoint(_POST, export.handle),
-            "/export/1*": Endpoint(_ANY_METHOD, export.refuse),
-            "/import/1": Endpoint(_POST, partial(self.imports.handle, Import)),
-            "/bulk/1": Endpoint(_POST, partial(self.imports.handle, Bulk)),
-            "/cluster/1": Endpoint(_GET, cluster.members),
+            "/schema/1": schema,
+            "/schema/1/*": schema,
+            "/environment/1": _plain(_GET, environment_query, environment_response),
+            START_PATH: Endpoint(_POST, export.handle, export.reply),
+            PAGE_PATH: Endpoint(_POST, export.handle, export.reply),
+            "/export/1*": Endpoint(_ANY_METHOD, refuse_export, refusal_reply),
+            "/import/1": Endpoint(_POST, partial(imports.handle, Import), imports.reply),
+            "/bulk/1": Endpoint(_POST, partial(imports.handle, Bulk), imports.reply),
+            "/cluster/1": Endpoint(_GET, cluster.members, cluster.members_reply),
             "/cluster/1/status": Endpoint(_GET, cluster.status),
             "/activity/1": Endpoint(_POST, ActivityEndpoint(database, audit).handle),
             "/ping": PublicEndpoint(("GET", "HEAD"), cluster.ping),
             "/console": PublicEndpoint(_ANY_METHOD, console.handle),
             "/console/*": PublicEndpoint(_ANY_METHOD, console.handle),
         }
-        self._probe = Endpoint(_POST, ProbeEndpoint(database).handle, probe_response)
+        self._probe = _plain(_POST, probe_query, probe_response)
 
     def handle(self, request: Request, respond: Respond) -> None:
         """Handle `request` and call `respond`, a second time only if the first call raises."""
@@ -159,20 +177,56 @@ class Routes:
             respond(self.browsers.preflight(request.headers))
             return
         headers, allow = request.headers, self.browsers.with_headers
-        send = (lambda a: respond(allow(a, headers))) if "origin" in headers else respond
-        path = request.target.partition("?")[0]
-        endpoint = self._endpoints.get(path) or self._match(path, request)
-        if request.caller is not None or isinstance(endpoint, PublicEndpoint):
-            contain(send, self._route, endpoint, request, send)
-            return
+        request.respond = (lambda a: respond(allow(a, headers))) if "origin" in headers else respond
+        request.run(self._route, self._endpoints.get(request.target) or self._match(request))
 
-        def on_result(caller: Caller | FaunaError) -> None:
-            request.caller = caller
-            if isinstance(caller, Caller) and request.on_authenticated is not None:
-                request.on_authenticated(self.tenant(caller))
-            contain(send, self._route, endpoint, request, send)
+    def _route(
+        self, request: Request, endpoint: Endpoint | PublicEndpoint | None
+    ) -> AnyResponse | None:
+        if request.caller is None and not isinstance(endpoint, PublicEndpoint):
+            resume = request.then(partial(self._on_authenticated, endpoint))
+            self.gate.authenticate(request.headers.get("authorization"), resume)
+            return None
+        if endpoint is None:
+            return UNSUPPORTED_RESPONSES.get((request.method, request.path), _NOT_FOUND)
+        if endpoint.methods and request.method not in endpoint.methods:
+            return _NOT_ALLOWED
+        if len(request.target) > TARGET_BYTES_MAX:
+            return _TARGET_TOO_LONG
+        if isinstance(endpoint, PublicEndpoint):
+            return endpoint.handle(request)
+        return self._start(request, endpoint)
 
-        contain(send, self.gate.authenticate, request.headers.get("authorization"), on_result)
+    def _start(self, request: Request, endpoint: Endpoint) -> AnyResponse | None:
+        try:
+            result = endpoint.handle(request, self._caller(request))
+        except FaunaError as error:
+            return endpoint.on_error(error)
+        if not isinstance(result, Query):
+            return result
+        request.kind = result.kind
+        request.cancel = self._database.submit(result, request.then(partial(self._reply, endpoint)))
+        return None
+
+    def _reply(self, endpoint: Endpoint, request: Request, outcome: Outcome) -> AnyResponse | None:
+        """Audit a denial, and delay the response to a query that has checked a password."""
+        assert endpoint.reply is not None, "an endpoint that returns a query needs `reply`"
+        if endpoint.count is not None:
+            endpoint.count(request, outcome)
+        if outcome.http_status != 200:
+            self.failures.count_denial(outcome, request.source)
+        if isinstance(outcome, QueryResponse) and outcome.password_checks:
+            self.failures.throttle(outcome, request.source, request.then(endpoint.reply))
+            return None
+        return endpoint.reply(request, outcome)
+
+    def _on_authenticated(
+        self, endpoint: Endpoint | None, request: Request, caller: Caller | FaunaError
+    ) -> AnyResponse | None:
+        request.caller = caller
+        if isinstance(caller, Caller) and request.on_authenticated is not None:
+            request.on_authenticated(self.tenant(caller))
+        return self._route(request, endpoint)
 
     def is_revoked(self, request: Request) -> bool:
         """Return whether `request` was accepted with a root secret that is no longer valid."""
@@ -185,38 +239,25 @@ class Routes:
         """Return the tenant that an authenticated caller's resources are charged to."""
         return self._database.tenant(caller) if caller.claim is not None or caller.path else ()
 
-    def _match(self, path: str, request: Request) -> Endpoint | PublicEndpoint | None:
-        """Return the endpoint for a path that is not in the table, or None if there is none."""
+    def _match(self, request: Request) -> Endpoint | PublicEndpoint | None:
+        """Return the endpoint for a target that is not in the table, or None if there is none."""
+        if (path := request.path) in self._endpoints:
+            return self._endpoints[path]
         for pattern, endpoint in self._endpoints.items():
             if pattern.endswith("*") and path.startswith(pattern[:-1]):
                 return endpoint
         return self._probe if is_probe(request.method, path, request.body) else None
 
-    def _route(
-        self, endpoint: Endpoint | PublicEndpoint | None, request: Request, respond: Respond
-    ) -> None:
-        if endpoint is None:
-            respond(UNSUPPORTED_RESPONSES.get((request.method, request.path), _NOT_FOUND))
-        elif endpoint.methods and request.method not in endpoint.methods:
-            respond(_NOT_ALLOWED)
-        elif len(request.target) > TARGET_BYTES_MAX:
-            respond(_TARGET_TOO_LONG)
-        elif isinstance(endpoint, Endpoint):
-            try:
-                endpoint.handle(request, self._caller(request), respond)
-            except FaunaError as error:
-                respond(endpoint.on_error(error))
-        else:
-            respond(endpoint.handle(request))
-
     def _caller(self, request: Request) -> Caller:
         """Return the request's caller. Raises `FaunaError` if its credentials are rejected."""
-        assert request.caller is not None, "`handle` authenticates before it routes"
-        if isinstance(request.caller, TokenRefused):
-            self.failures.count_refused_jwt(request.caller.reason, request.source)
-        if isinstance(request.caller, FaunaError):
-            # Raising the stored error would tie the request and its body into a reference cycle.
-            raise copy(request.caller)
-        if self.is_revoked(request):  # the body may have arrived long after the headers
-            raise unauthorized()
-        return request.caller
+        caller = request.caller
+        if isinstance(caller, Caller):
+            # The body may have arrived long after the headers.
+            if self.authenticator.is_revoked(caller, request.headers.get("authorization")):
+                raise unauthorized()
+            return caller
+        assert caller is not None, "`_route` authenticates first"
+        if isinstance(caller, TokenRefused):
+            self.failures.count_refused_jwt(caller.reason, request.source)
+        # Raising the stored error would tie the request and its body into a reference cycle.
+        raise copy(caller)

@@ -128,7 +128,7 @@ class LiveCluster:
         return response.status
 
     def _send(
-        self, handle: Callable[..., None], host: Host, body: object, secret: str, last_txn_ts: int
+        self, handle: Callable[..., Any], host: Host, body: object, secret: str, last_txn_ts: int
     ) -> Client:
         headers = {"authorization": f"Bearer {secret}", "x-last-txn-ts": str(last_txn_ts)}
         request = Request(
@@ -136,7 +136,9 @@ class LiveCluster:
         )
         endpoint = LiveEndpoint(self.live[host], self.authenticator, self.failures, 60_000)
         client = Client(host)
-        handle(endpoint, request, self.authenticator.caller(f"Bearer {secret}"), client.respond)
+        request.respond, caller = client.respond, self.authenticator.caller(f"Bearer {secret}")
+        if (response := handle(endpoint, request, caller)) is not None:
+            client.respond(response)
         return client
 
     def subscribe(self, host: Host, secret: str = "secret", **queries: str) -> Client:

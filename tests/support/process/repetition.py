@@ -62,29 +62,27 @@ def _save_queries(queue: Path) -> None:
     from faunadb.api.endpoints.query import QueryEndpoint  # noqa: PLC0415
     from faunadb.node.leader.leader import Leader  # noqa: PLC0415
 
-    handle, propose = QueryEndpoint.handle, Leader._propose_write
+    reply, propose = QueryEndpoint.reply, Leader._propose_write
     written = set[bytes]()  # The statistics of a user omit the writes of functions with a role.
 
     def propose_and_note(self: Leader, write: Any, *arguments: Any, **options: Any) -> Any:
         written.add(write.query.kind.body)
         return propose(self, write, *arguments, **options)
 
-    def handle_and_save(self: QueryEndpoint, request: Any, caller: Any, respond: Any) -> None:
+    def reply_and_save(self: QueryEndpoint, request: Any, outcome: Any) -> Any:
         headers = {"host": "127.0.0.1:8443"}  # HTTP/2 has no such header.
         headers |= {key: value for key, value in request.headers.items() if key in _SAVED_HEADERS}
         saved = json.dumps([headers, request.body.decode()])
         path = queue / hashlib.sha256(saved.encode()).hexdigest()
-
-        def save(response: Any) -> None:
-            if request.body not in written and is_repeatable(saved, json.loads(response.body)):
-                path.write_text(saved)
-                path.with_suffix(".due").touch()
-            respond(response)
-
-        handle(self, request, caller, respond if path.exists() else save)
+        response = reply(self, request, outcome)
+        is_new_read = not path.exists() and request.body not in written
+        if is_new_read and is_repeatable(saved, json.loads(response.body)):
+            path.write_text(saved)
+            path.with_suffix(".due").touch()
+        return response
 
     Leader._propose_write = propose_and_note  # type: ignore[method-assign]
-    QueryEndpoint.handle = handle_and_save  # type: ignore[method-assign]
+    QueryEndpoint.reply = reply_and_save  # type: ignore[method-assign]
 
 
 def is_repeatable(query: str, response: dict[str, Any]) -> bool:

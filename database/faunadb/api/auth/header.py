@@ -6,7 +6,7 @@
 The root secret is compared here, in constant time. Any other secret is reduced to a claim: the key
 it refers to and a digest of its random part. The claim is verified, and the database path resolved,
 in the snapshot in which the query runs. A caller is therefore authenticated only once a query has
-accepted it. Requests that run no query must use `verify_caller`.
+accepted it. A request without a query of its own must run the query `null`.
 
 Note: a secret cannot contain a colon, so the first colon always starts the scope. Unlike in Fauna,
 an invalid scope is rejected. A misspelled role must not grant the key's full privileges.
@@ -18,17 +18,16 @@ import hashlib
 import hmac
 import re
 from collections.abc import Callable, Sequence
-from http import HTTPStatus
 
 import msgspec
 
-from faunadb.api.ports import Database, Secret
+from faunadb.api.ports import Secret
 from faunadb.cache import LookupTable
 from faunadb.errors import Unauthorized
 from faunadb.fql.auth.credentials import decode_secret
 from faunadb.fql.runtime.authorization import BUILT_IN_ROLES
-from faunadb.model.codec import QueryResponse, RequestId
-from faunadb.node.requests import Caller, Fql, Outcome, Query
+from faunadb.model.codec import RequestId
+from faunadb.node.requests import Caller
 
 _PATH = re.compile(r"[A-Za-z0-9_/-]+", re.ASCII)
 ROOT_KEY_FORMAT = (
@@ -108,26 +107,6 @@ class Authenticator:
 def is_root_with_built_in_role(caller: Caller) -> bool:
     """Return whether `caller` is valid whatever the database contains."""
     return caller.claim is None and not caller.path and caller.role in BUILT_IN_ROLES
-
-
-def verify_caller(
-    database: Database, caller: Caller, done: Callable[[Outcome | None], None]
-) -> None:
-    """Authenticate the caller of a request that runs no query of its own.
-
-    Calls `done(None)` on success, and otherwise `done` with an outcome for
-    `responses.query_response`. The root secret with a built-in role and no path is accepted
-    immediately. Any other caller is verified by running the query `null`.
-    """
-    if is_root_with_built_in_role(caller):
-        done(None)
-        return
-
-    def on_outcome(outcome: Outcome) -> None:
-        succeeded = isinstance(outcome, QueryResponse) and outcome.http_status == HTTPStatus.OK
-        done(None if succeeded else outcome)
-
-    database.submit(Query(Fql(b'{"query":"null"}'), caller=caller), on_outcome)
 
 
 def scope_request_id(caller: Caller, request: RequestId | None) -> RequestId | None:

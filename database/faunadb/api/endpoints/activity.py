@@ -4,7 +4,7 @@ import msgspec
 
 from faunadb.api.ports import Audit, Database
 from faunadb.api.request import Request
-from faunadb.api.responses import Respond, Response, contained
+from faunadb.api.responses import Response
 from faunadb.errors import InvalidRequest
 from faunadb.model.audit import Actor
 from faunadb.node.activity.models import Activity, ActivityRequest, CancelRequest
@@ -34,13 +34,13 @@ class ActivityEndpoint:
     def __init__(self, database: Database, audit: Audit) -> None:
         self._database, self._audit = database, audit
 
-    def handle(self, request: Request, caller: Caller, respond: Respond) -> None:
+    def handle(self, request: Request, caller: Caller) -> None:
         action, source = parse_activity_request(request.body), request.source
 
-        def reply(activity: Activity) -> None:
+        def reply(_: Request, activity: Activity) -> Response:
             if isinstance(action, CancelRequest) and (count := activity.count):
                 origin = {"actor": msgspec.to_builtins(_administrator(caller)), "source": source}
                 self._audit("query.cancel", {**origin, "name": action.id, "count": count})
-            respond(Response(200, msgspec.json.encode(activity)))
+            return Response(200, msgspec.json.encode(activity))
 
-        self._database.activity(caller, action, contained(respond, reply))
+        self._database.activity(caller, action, request.then(reply))

@@ -9,7 +9,11 @@ import msgspec
 
 from faunadb.api.ports import Database, PingScope
 from faunadb.api.request import Request
-from faunadb.api.responses import Respond, Response, contained, protocol_error, query_response
+from faunadb.api.responses import (
+    Response,
+    protocol_error,
+    query_response,
+)
 from faunadb.fql.runtime.state import SERVER_ROLES
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.fql.wire.tagged import Format
@@ -40,40 +44,35 @@ class ClusterEndpoints:
             return protocol_error(503, "time_out", f"Scope {scope} is unavailable")
         return Response(200, b'{"resource":"Scope %s is OK"}' % scope.capitalize().encode())
 
-    def members(self, _request: Request, caller: Caller, respond: Respond) -> None:
+    def members(self, _request: Request, caller: Caller) -> Query | Response:
         """List the members that a client can connect to.
 
         Only the root database's admin and server secrets get the cluster's ID and its members.
         """
         if caller.claim is None and not caller.path and caller.role in SERVER_ROLES:
-            respond(self._members_response(listed=True))
-            return
+            return self._members_response(listed=True)
+        return Query(SchemaCall(SchemaRequest("cluster")), caller=caller)
 
-        def reply(outcome: Outcome) -> None:
-            if isinstance(outcome, QueryResponse) and outcome.http_status in (200, 403):
-                respond(self._members_response(listed=outcome.http_status == 200))
-            else:
-                respond(query_response(outcome, Format.TAGGED, ""))
+    def members_reply(self, _request: Request, outcome: Outcome) -> Response:
+        if isinstance(outcome, QueryResponse) and outcome.http_status in (200, 403):
+            return self._members_response(listed=outcome.http_status == 200)
+        return query_response(outcome, Format.TAGGED, "")
 
-        self._database.submit(
-            Query(SchemaCall(SchemaRequest("cluster")), caller=caller), contained(respond, reply)
-        )
-
-    def status(self, _request: Request, caller: Caller, respond: Respond) -> None:
+    def status(self, request: Request, caller: Caller) -> None:
         """Report the status of all members.
 
         It must work without a leader, so a key is verified only against this member's own state.
         """
 
-        def reply(status: ClusterStatus | None) -> None:
-            respond(_NOT_JOINED if status is None else Response(200, msgspec.json.encode(status)))
+        def reply(_: Request, status: ClusterStatus | None) -> Response:
+            return _NOT_JOINED if status is None else Response(200, msgspec.json.encode(status))
 
         is_root_secret = caller.claim is None and not caller.path and caller.role == "admin"
         if is_root_secret or self._database.is_root_admin_key(caller):
-            self._database.status(contained(respond, reply))
+            self._database.status(request.then(reply))
         else:
             text = "The cluster status requires an admin secret of the root database."
-            respond(protocol_error(403, "forbidden", text))
+            request.respond(protocol_error(403, "forbidden", text))
 
     def _members_response(self, *, listed: bool) -> Response:
         cluster = self._database.members()

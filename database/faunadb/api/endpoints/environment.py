@@ -7,9 +7,13 @@ from http import HTTPStatus
 
 import msgspec
 
-from faunadb.api.ports import Database
 from faunadb.api.request import Request
-from faunadb.api.responses import JSON, JSON_TYPE, Headers, Respond, Response, contained
+from faunadb.api.responses import (
+    JSON,
+    JSON_TYPE,
+    Headers,
+    Response,
+)
 from faunadb.errors import FaunaError, Forbidden, Unauthorized
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.model.codec import QueryResponse
@@ -19,17 +23,9 @@ _REQUEST = SchemaRequest("environment")
 _encode = msgspec.json.Encoder().encode
 
 
-class EnvironmentEndpoint:
-    """Returns the names and types in the caller's database."""
-
-    def __init__(self, database: Database) -> None:
-        self._database = database
-
-    def handle(self, _request: Request, caller: Caller, respond: Respond) -> None:
-        query = Query(SchemaCall(_REQUEST), caller=caller)
-        self._database.submit(
-            query, contained(respond, lambda outcome: respond(environment_response(outcome)))
-        )
+def environment_query(_request: Request, caller: Caller) -> Query:
+    """Return the query for the names and types in the caller's database."""
+    return Query(SchemaCall(_REQUEST), caller=caller)
 
 
 def environment_response(outcome: Outcome) -> Response:

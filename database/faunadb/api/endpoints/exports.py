@@ -12,15 +12,12 @@ from time import monotonic
 
 import msgspec
 
-from faunadb.api.auth.failures import FailedAuthentications
-from faunadb.api.auth.header import verify_caller
+from faunadb.api.auth.header import is_root_with_built_in_role
 from faunadb.api.headers import TIMEOUT_MS_DEFAULT
-from faunadb.api.ports import Audit, Database
+from faunadb.api.ports import Audit
 from faunadb.api.request import Request
 from faunadb.api.responses import (
-    Respond,
     Response,
-    contained,
     error_response,
     protocol_error,
     query_response,
@@ -28,7 +25,7 @@ from faunadb.api.responses import (
 from faunadb.errors import FaunaError, InvalidRequest, Unauthorized
 from faunadb.fql.wire.exports import ExportDetails, ExportRequest
 from faunadb.fql.wire.tagged import Format
-from faunadb.node.requests import Caller, Export, Outcome, Query
+from faunadb.node.requests import Caller, Export, Fql, Outcome, Query
 from faunadb.node.tenants.audit_budget import AuditBudget
 
 START_PATH, PAGE_PATH = "/export/1/start", "/export/1/page"
@@ -43,38 +40,16 @@ _UNSUPPORTED = protocol_error(
 )
 
 
-class ExportEndpoints:
-    """Handles the two export endpoints, and refuses Fauna's own."""
+def refuse_export(_request: Request, caller: Caller) -> Query | Response:
+    """Refuse Fauna's own export API. The query only verifies the secret."""
+    if is_root_with_built_in_role(caller):
+        return _UNSUPPORTED
+    return Query(Fql(b'{"query":"null"}'), caller=caller)
 
-    def __init__(
-        self,
-        database: Database,
-        responses: "ExportResponses",
-        failures: FailedAuthentications,
-        timeout_ms_max: int,
-    ) -> None:
-        self._database, self._responses, self._failures = database, responses, failures
-        self._timeout_ms = min(TIMEOUT_MS_DEFAULT, timeout_ms_max)
 
-    def handle(self, request: Request, caller: Caller, respond: Respond) -> None:
-        export = parse_export_request(request.path, request.body)
-        query = Query(
-            Export(export), caller=caller, timeout_ms=self._timeout_ms, source=request.source
-        )
-
-        def reply(outcome: Outcome) -> None:
-            self._failures.count_denial(outcome, query.source)
-            respond(self._responses.response(export, outcome))
-
-        request.cancel = self._database.submit(query, contained(respond, reply))
-
-    def refuse(self, _request: Request, caller: Caller, respond: Respond) -> None:
-        """Respond with `disabled_feature` if the secret is valid, and with its error otherwise."""
-
-        def on_verified(failure: Outcome | None) -> None:
-            respond(_UNSUPPORTED if failure is None else query_response(failure, Format.TAGGED, ""))
-
-        verify_caller(self._database, caller, on_verified)
+def refusal_reply(_request: Request, outcome: Outcome) -> Response:
+    is_valid = outcome.http_status == HTTPStatus.OK
+    return _UNSUPPORTED if is_valid else query_response(outcome, Format.TAGGED, "")
 
 
 def parse_export_request(path: str, body: bytes) -> ExportRequest:
@@ -90,15 +65,24 @@ def parse_export_request(path: str, body: bytes) -> ExportRequest:
     return request
 
 
-class ExportResponses:
-    """Converts outcomes to responses, writes their audit entries and counts their documents.
+class ExportEndpoints:
+    """Handles the two export endpoints, writes their audit entries and counts their documents.
 
     A page is withheld if its entry exceeds the audit budget of its database.
     """
 
-    def __init__(self, audit: Audit) -> None:
+    def __init__(self, audit: Audit, timeout_ms_max: int = TIMEOUT_MS_DEFAULT) -> None:
+        self._timeout_ms = min(TIMEOUT_MS_DEFAULT, timeout_ms_max)
         self._audit, self.audit_budget = audit, AuditBudget()
         self.documents_total = 0
+
+    def handle(self, request: Request, caller: Caller) -> Query:
+        export = Export(parse_export_request(request.path, request.body))
+        return Query(export, caller, self._timeout_ms, source=request.source)
+
+    def reply(self, request: Request, outcome: Outcome) -> Response:
+        assert isinstance(request.kind, Export)
+        return self.response(request.kind.request, outcome)
 
     def response(self, request: ExportRequest, outcome: Outcome) -> Response:
         if isinstance(outcome, FaunaError):

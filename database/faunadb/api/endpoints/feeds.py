@@ -8,11 +8,9 @@ from http import HTTPStatus
 
 import msgspec
 
-from faunadb.api.auth.failures import FailedAuthentications
 from faunadb.api.headers import Options, read_feed_options
-from faunadb.api.ports import Database
 from faunadb.api.request import Request
-from faunadb.api.responses import Respond, Response, contained, error_response
+from faunadb.api.responses import Response, error_response
 from faunadb.errors import FaunaError, InvalidRequest, Malformed, Unauthorized
 from faunadb.fql.wire.event_cursors import decode_position
 from faunadb.fql.wire.request_body import check_nesting
@@ -31,23 +29,9 @@ class _Body(msgspec.Struct):
     cursor: str | None = None
 
 
-class FeedEndpoint:
-    """Returns one page of the events of an event source."""
-
-    def __init__(self, database: Database, failures: FailedAuthentications) -> None:
-        self._database, self._failures = database, failures
-
-    def handle(self, request: Request, caller: Caller, respond: Respond) -> None:
-        query = feed_query(request.body, read_feed_options(request.headers), caller)
-        source = request.source
-
-        def reply(outcome: Outcome) -> None:
-            if isinstance(outcome, QueryResponse) and outcome.password_checks:
-                self._failures.throttle(outcome, source, lambda o: respond(feed_response(o)))
-            else:
-                respond(feed_response(outcome))
-
-        request.cancel = self._database.submit(query, contained(respond, reply))
+def page_query(request: Request, caller: Caller) -> Query:
+    """Return the query for one page of the events of an event source."""
+    return feed_query(request.body, read_feed_options(request.headers), caller)
 
 
 def feed_query(body: bytes, options: Options, caller: Caller) -> Query:

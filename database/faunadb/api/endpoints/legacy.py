@@ -12,9 +12,8 @@ from http import HTTPStatus
 
 import msgspec
 
-from faunadb.api.ports import Database
 from faunadb.api.request import Request
-from faunadb.api.responses import Respond, Response, contained, error_headers
+from faunadb.api.responses import Response, error_headers
 from faunadb.errors import FaunaError, Unauthorized
 from faunadb.model.codec import QueryResponse
 from faunadb.model.times import format_nanos
@@ -57,17 +56,9 @@ UNSUPPORTED_RESPONSES = {  # by method and path
 }
 
 
-class ProbeEndpoint:
-    """Answers the requests for which `is_probe` is true."""
-
-    def __init__(self, database: Database) -> None:
-        self._database = database
-
-    def handle(self, request: Request, caller: Caller, respond: Respond) -> None:
-        query = Query(Fql(b'{"query":"null"}'), caller=caller)
-        request.cancel = self._database.submit(
-            query, contained(respond, lambda each: respond(probe_response(each)))
-        )
+def probe_query(_request: Request, caller: Caller) -> Query:
+    """Return the query for a request for which `is_probe` is true."""
+    return Query(Fql(b'{"query":"null"}'), caller=caller)
 
 
 def is_probe(method: str, path: str, body: bytes) -> bool:

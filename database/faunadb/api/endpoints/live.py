@@ -13,10 +13,9 @@ from faunadb.api.live.session import LiveRequest, Session
 from faunadb.api.request import Request
 from faunadb.api.responses import (
     JSON,
-    Respond,
+    AnyResponse,
     Response,
     StreamingResponse,
-    contained,
     protocol_error,
     query_response,
 )
@@ -36,7 +35,7 @@ class LiveEndpoint:
         self._live, self._authenticator, self._failures = live, authenticator, failures
         self._timeout_ms_max = min(timeout_ms_max, TIMEOUT_MS_DEFAULT)  # see `ROUND_S_MAX`
 
-    def handle(self, request: Request, caller: Caller, respond: Respond) -> None:
+    def handle(self, request: Request, caller: Caller) -> None:
         options, source, failures = read_options(request.headers), request.source, self._failures
         opening = parse(request.body, Opening)
         timeout_ms = min(options.timeout_ms, self._timeout_ms_max)
@@ -48,22 +47,20 @@ class LiveEndpoint:
             opening.recover,
         )
 
-        def on_opened(opened: Session | Outcome) -> None:
+        def on_opened(_: Request, opened: Session | Outcome) -> AnyResponse:
             if isinstance(opened, Session):
-                respond(StreamingResponse(opened))
-            else:
-                respond(query_response(opened, options.format, options.tags))
+                return StreamingResponse(opened)
+            return query_response(opened, options.format, options.tags)
 
-        request.cancel = self._live.start(live_request, contained(respond, on_opened))
+        request.cancel = self._live.start(live_request, request.then(on_opened))
 
-    def change(self, request: Request, caller: Caller, respond: Respond) -> None:
+    def change(self, request: Request, caller: Caller) -> Response:
         change = parse(request.body, Change)
         if (session := self._live.find(change.session, caller)) is None:
             message = "This member has no such session for this secret. Send a new /live/1 request."
-            respond(protocol_error(404, "not_found", message))
-            return
+            return protocol_error(404, "not_found", message)
         session.change(change.revision, _queries(request, change.add), change.remove)
-        respond(Response(200, b"{}", JSON))
+        return Response(200, b"{}", JSON)
 
 
 def _queries(request: Request, subscriptions: list[msgspec.Raw]) -> dict[str, Fql]:

@@ -3,69 +3,53 @@
 from math import ceil
 from time import monotonic
 
-from faunadb.api.auth.failures import FailedAuthentications
 from faunadb.api.auth.header import scope_request_id
 from faunadb.api.headers import read_options
-from faunadb.api.ports import Database
 from faunadb.api.query_statistics import QueryStatistics, SlowQuery
 from faunadb.api.request import Request
-from faunadb.api.responses import Respond, contained, query_response
+from faunadb.api.responses import Response, query_response
 from faunadb.errors import DeadlineExceeded, InvalidRequest
-from faunadb.model.codec import QueryResponse
 from faunadb.node.requests import Caller, Fql, Outcome, Query
 
 TIMEOUT_MS_MIN = 10  # a query with a shorter timeout fails without being started
 
 
 class QueryEndpoint:
-    """Builds a `Query` from a request, submits it and records its duration in `statistics`."""
+    """Builds a `Query` from a request, and records its outcome in `statistics`."""
 
-    def __init__(
-        self,
-        database: Database,
-        statistics: QueryStatistics,
-        failures: FailedAuthentications,
-        timeout_ms_max: int,
-    ) -> None:
-        self._database, self._statistics, self._failures = database, statistics, failures
-        self._timeout_ms_max = timeout_ms_max
+    def __init__(self, statistics: QueryStatistics, timeout_ms_max: int) -> None:
+        self._statistics, self._timeout_ms_max = statistics, timeout_ms_max
 
-    def handle(self, request: Request, caller: Caller, respond: Respond) -> None:
-        headers, body = request.headers, request.body
-        options = read_options(headers)
-        if not body:
+    def handle(self, request: Request, caller: Caller) -> Query | Response:
+        options = request.options = read_options(request.headers)
+        if not request.body:
             raise InvalidRequest("No request body provided")
-        form, tags, began_s, source = options.format, options.tags, monotonic(), request.source
-
-        def reply(outcome: Outcome) -> None:
-            took_s = monotonic() - began_s
-            took_ms = ceil(took_s * 1000)
-            self._statistics.durations.add(took_s)
-            if outcome.http_status != 200:
-                self._statistics.failures[outcome.http_status] += 1
-                self._failures.count_denial(outcome, source)
-            if took_s >= self._statistics.slow_s:
-                trace = headers.get("traceparent", "")
-                self._statistics.add_slow(SlowQuery(took_s, caller, body, outcome, tags, trace))
-            if isinstance(outcome, QueryResponse) and outcome.password_checks:
-                self._failures.throttle(
-                    outcome, source, lambda o: respond(query_response(o, form, tags, took_ms))
-                )
-            else:
-                respond(query_response(outcome, form, tags, took_ms))
-
+        request.submitted_s = monotonic()
         if options.timeout_ms < TIMEOUT_MS_MIN:
-            reply(DeadlineExceeded("The query was not started."))
-            return
-        query = Query(
-            Fql(body, form, options.typecheck, options.hints, options.explain),
+            self.count(request, error := DeadlineExceeded("The query was not started."))
+            return self.reply(request, error)
+        return Query(
+            Fql(request.body, options.format, options.typecheck, options.hints, options.explain),
             caller=caller,
             timeout_ms=min(options.timeout_ms, self._timeout_ms_max),
             last_txn_ts=options.last_txn_ts,
             attempts_max=options.attempts_max,
-            request=scope_request_id(caller, options.request),
+            request=options.request and scope_request_id(caller, options.request),
             attempt=options.attempt,
-            source=source,
+            source=request.source,
             max_staleness_ms=options.max_staleness_ms,
         )
-        request.cancel = self._database.submit(query, contained(respond, reply))
+
+    def count(self, request: Request, outcome: Outcome) -> None:
+        statistics, took_s = self._statistics, monotonic() - request.submitted_s
+        request.took_ms = ceil(took_s * 1000)
+        statistics.durations.add(took_s)
+        if outcome.http_status != 200:
+            statistics.failures[outcome.http_status] += 1
+        if took_s >= statistics.slow_s and isinstance(caller := request.caller, Caller):
+            tags, trace = request.options.tags, request.headers.get("traceparent", "")
+            statistics.add_slow(SlowQuery(took_s, caller, request.body, outcome, tags, trace))
+
+    def reply(self, request: Request, outcome: Outcome) -> Response:
+        options = request.options
+        return query_response(outcome, options.format, options.tags, request.took_ms)

@@ -17,11 +17,9 @@ from urllib.parse import parse_qs, unquote
 
 import msgspec
 
-from faunadb.api.auth.failures import FailedAuthentications
 from faunadb.api.endpoints.ansi import colored
-from faunadb.api.ports import Database
 from faunadb.api.request import Request
-from faunadb.api.responses import Respond, Response, contained, error_headers
+from faunadb.api.responses import Response, error_headers
 from faunadb.errors import FaunaError, QueryError, Unauthorized
 from faunadb.fql.fsl.files import TOO_MANY_FILES
 from faunadb.fql.schema_api.endpoints import SchemaRequest
@@ -55,28 +53,20 @@ class SchemaRequestError(Exception):
         self.status = status
 
 
-class SchemaEndpoints:
-    """Handles every path under `PREFIX`. `parse_schema_request` checks the path and the method."""
+def schema_query(request: Request, caller: Caller) -> Query | Response:
+    """Handle every path under `PREFIX`. `parse_schema_request` checks the path and the method."""
+    try:
+        schema_request = parse_schema_request(
+            request.method, request.path, request.query_string, request.headers, request.body
+        )
+    except SchemaRequestError as error:
+        return schema_error_response(error)
+    return Query(SchemaCall(schema_request), caller=caller, source=request.source)
 
-    def __init__(self, database: Database, failures: FailedAuthentications) -> None:
-        self._database, self._failures = database, failures
 
-    def handle(self, request: Request, caller: Caller, respond: Respond) -> None:
-        try:
-            schema_request = parse_schema_request(
-                request.method, request.path, request.query_string, request.headers, request.body
-            )
-        except SchemaRequestError as error:
-            respond(schema_error_response(error))
-            return
-        query = Query(SchemaCall(schema_request), caller=caller, source=request.source)
-        colors = wants_colors(request.query_string)
-
-        def reply(outcome: Outcome) -> None:
-            self._failures.count_denial(outcome, query.source)
-            respond(schema_response(schema_request, outcome, colors=colors))
-
-        request.cancel = self._database.submit(query, contained(respond, reply))
+def schema_reply(request: Request, outcome: Outcome) -> Response:
+    assert isinstance(request.kind, SchemaCall)
+    return schema_response(request.kind.request, outcome, colors=wants_colors(request.query_string))
 
 
 def parse_schema_request(

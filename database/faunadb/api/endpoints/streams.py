@@ -37,11 +37,10 @@ from faunadb.api.ports import Database
 from faunadb.api.request import Request
 from faunadb.api.responses import (
     INTERNAL_ERROR,
-    Respond,
+    AnyResponse,
     Response,
     Sink,
     StreamingResponse,
-    contained,
     error_response,
 )
 from faunadb.cache import SizedCache
@@ -105,12 +104,12 @@ class StreamEndpoint:
     def __init__(self, streams: "Streams", authenticator: Authenticator) -> None:
         self._streams, self._authenticator = streams, authenticator
 
-    def handle(self, request: Request, caller: Caller, respond: Respond) -> None:
+    def handle(self, request: Request, caller: Caller) -> None:
         query = stream_query(request.body, Options(), caller)
         is_revoked = partial(
             self._authenticator.is_revoked, caller, request.headers.get("authorization")
         )
-        self._streams.start(query, respond, is_revoked)
+        self._streams.start(query, request, is_revoked)
 
 
 class Streams:
@@ -134,7 +133,7 @@ class Streams:
     def count(self) -> int:
         return len(self._open)
 
-    def start(self, query: Query, respond: Respond, is_revoked: Callable[[], bool]) -> None:
+    def start(self, query: Query, request: Request, is_revoked: Callable[[], bool]) -> None:
         """Open the event source of `query`, and respond with a stream or an error.
 
         The stream ends when `is_revoked` returns true, which `wake_all` makes it check.
@@ -149,29 +148,26 @@ class Streams:
                 f"Too many streams are open. All clients of a member share "
                 f"{self.limits.streams_max}, so close some or use an event feed."
             )
-            respond(error_response(TooManyPending(text, retry_after_s=1)))
+            request.respond(error_response(TooManyPending(text, retry_after_s=1)))
             return
         self._shares.take(*share)
 
-        def on_opened(outcome: Outcome) -> None:
+        def on_opened(_: Request, outcome: Outcome) -> AnyResponse:
             self._shares.release(*share)
             if isinstance(outcome, RateLimited):
-                respond(error_response(outcome))
-                return
+                return error_response(outcome)
             if self._stopping or isinstance(outcome, Unavailable):
-                respond(StreamingResponse(_AbortedStream()))
-                return
+                return StreamingResponse(_AbortedStream())
             if not isinstance(outcome, QueryResponse) or outcome.http_status != HTTPStatus.OK:
-                respond(feed_response(outcome))
-                return
+                return feed_response(outcome)
             opened = msgspec.msgpack.decode(outcome.data, type=OpenedStream)
             stream = Stream(self, query, opened, is_revoked, share[0])
             self._open[stream] = share
             self._shares.take(*share)
             self.database.watch(stream.key_range, stream)
-            respond(StreamingResponse(stream))
+            return StreamingResponse(stream)
 
-        self.database.submit(query, contained(respond, on_opened))
+        self.database.submit(query, request.then(on_opened))
 
     @staticmethod
     def rejection(error: FaunaError) -> Response | StreamingResponse:

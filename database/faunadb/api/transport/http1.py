@@ -18,7 +18,7 @@ import re
 import sys
 from collections import deque
 from collections.abc import Callable
-from functools import lru_cache, partial
+from functools import lru_cache
 
 import httptools
 
@@ -32,7 +32,7 @@ from faunadb.api.responses import (
 )
 from faunadb.api.transport.http2 import Http2, InvalidUpgradeSettings
 from faunadb.api.transport.intake import Intake
-from faunadb.api.transport.known_heads import Shape
+from faunadb.api.transport.known_heads import Head, Shape
 from faunadb.api.transport.paced_transport import PIECE_BYTES
 from faunadb.api.transport.server_state import ServerState
 from faunadb.api.transport.tracing import response_traceparent
@@ -100,7 +100,7 @@ class Http1:
         self._next_h2c_settings: str | None = None  # h2c offer of the request about to be reparsed
         self._h2c_settings: str | None = None  # h2c offer of the most recent request
         self._parser = httptools.HttpRequestParser(self)
-        self._queue: deque[tuple[Upload | Response, bool]] = deque()
+        self._queue: deque[Upload | Response] = deque()
         self._responding = False  # a request has been dispatched and has no response yet
         self._pumping = False
         self._paused = self._throttled = self._reading_paused = False
@@ -182,7 +182,7 @@ class Http1:
     def _read_head(self, data: bytes) -> bytes:
         """Begin the request at the start of `data`, without the parser if its head is known."""
         known, head_bytes = self._state.known_heads.match(data)
-        if not isinstance(known, Request):
+        if not isinstance(known, Head):
             self._new_shape = known
             rest = self._parse(data)
             self._new_shape = None
@@ -217,8 +217,15 @@ class Http1:
             self._rejection = self._rejection or self._state.limit_responses.headers_too_large
         return rest
 
-    def _begin_upload(self, request: Request, began_s: float) -> Upload:
-        upload = self._upload = Upload(self._state, self._intake, request, began_s)
+    def _begin_upload(self, head: Head, began_s: float) -> Upload:
+        upload = self._upload = Upload(
+            head.method,
+            head.target,
+            head.headers,
+            state=self._state,
+            intake=self._intake,
+            began_s=began_s,
+        )
         if upload.declared_bytes > self._limits.request_bytes_max:
             self._rejection = self._state.limit_responses.too_large
         elif self._queue or self._responding or not upload.is_trusted:
@@ -229,7 +236,8 @@ class Http1:
         self._request_began_s = None
         if self._rejection is None and self._upload is not None:
             self._upload.finish()
-            self._queue.append((self._upload, keep_alive))
+            self._upload.keep_alive = keep_alive
+            self._queue.append(self._upload)
             self._upload, self._wants_continue = None, False
 
     def _send_continue(self) -> None:
@@ -258,17 +266,16 @@ class Http1:
         if not self._queue or self._parser.get_method() == b"CONNECT":
             self._fail(_BAD_REQUEST)
             return b""
-        upload, keep_alive = self._queue.pop()
-        assert isinstance(upload, Upload)
-        upload.release()
-        request = upload.request
+        request = self._queue.pop()
+        assert isinstance(request, Upload)
+        request.release()
         if self._limits.allows_http2 and request.headers.get("upgrade", "").lower() == "h2c":
             self._next_h2c_settings = request.headers.get("http2-settings")
         self._parser = httptools.HttpRequestParser(self)
         kept = [
             item for item in request.headers.items() if item[0] not in {"upgrade", "connection"}
         ]
-        if not keep_alive:
+        if not request.keep_alive:
             kept.append(("connection", "close"))
         lines = [f"{request.method} {request.target} HTTP/1.1", *(f"{k}: {v}" for k, v in kept)]
         return "\r\n".join([*lines, "", ""]).encode("latin-1")
@@ -277,9 +284,9 @@ class Http1:
         """Queue an error or a rejected request after the pending ones, and stop parsing input."""
         if not self._finished:
             if isinstance(last, Response) and self._upload is not None:
-                last = self._state.browsers.with_headers(last, self._upload.request.headers)
+                last = self._state.browsers.with_headers(last, self._upload.headers)
             self._abandon_upload()
-            self._queue.append((last, False))
+            self._queue.append(last)
             self._finished = True
 
     def _abandon_upload(self) -> None:
@@ -320,12 +327,11 @@ class Http1:
         target = self._target.decode("latin-1")
         if target[:1] != "/":
             target = _ABSOLUTE.sub("/", target)
-        request = Request(method, target, self._headers, b"")
         assert self._request_began_s is not None
-        upload = self._begin_upload(request, self._request_began_s)
+        upload = self._begin_upload(Head(method, target, self._headers), self._request_began_s)
         shape, self._new_shape = self._new_shape, None
         if shape is not None and upload.is_trusted and self._parser.should_keep_alive():
-            self._state.known_heads.remember(shape, request)
+            self._state.known_heads.remember(shape, upload)
         self._wants_continue = self._headers.get("expect", "").lower() == "100-continue"
 
     def on_body(self, body: bytes) -> None:
@@ -351,31 +357,22 @@ class Http1:
             return
         self._pumping = True
         while self._queue and not self._responding and not self._paused:
-            queued, keep_alive = self._queue.popleft()
+            queued = self._queue.popleft()
             self._responding = True
             if isinstance(queued, Response):
                 self._respond(queued, "", keep_alive=False)
                 continue
-            self._dispatched = queued.request
-            self._state.dispatch(queued.request, partial(self._on_response, queued, keep_alive))
+            self._dispatched = queued
+            queued.dispatch(self._on_response)
             if self._eof_received:
                 self._schedule_probe()
         self._pumping = False
 
-    def _on_response(
-        self,
-        upload: Upload,
-        keep_alive: bool,  # noqa: FBT001 - bound by `partial`
-        response: Response | StreamingResponse,
-    ) -> None:
-        upload.release()
-        request = upload.request
-        self._dispatched = request.cancel = None
+    def _on_response(self, request: Upload, response: Response | StreamingResponse) -> None:
+        self._dispatched = None
         trace = response_traceparent(request.headers.get("traceparent"))
-        if isinstance(response, StreamingResponse):
-            response = upload.admit(response)
         if isinstance(response, Response):
-            self._respond(response, request.method, keep_alive=keep_alive, trace=trace)
+            self._respond(response, request.method, keep_alive=request.keep_alive, trace=trace)
         elif not self._upgrade_to_http2(response, request):
             self._begin_stream(response, trace)
 
@@ -516,7 +513,7 @@ class Http1:
         """Discard the queued requests and the one that is being received."""
         self._abandon_upload()
         while self._queue:
-            dropped, _ = self._queue.pop()
+            dropped = self._queue.pop()
             if isinstance(dropped, Upload):
                 dropped.release()
 

@@ -251,13 +251,16 @@ class Http2:
             self._count_reset()
             return
         fields = {name.decode(): value.decode("latin-1") for name, value in event.headers}
-        request = Request(fields[":method"], fields.get(":path", ""), fields, b"")
-        upload = Upload(self._state, self._intake, request, self._state.now_s())
-        stream = self._streams[stream_id] = _Stream(request, upload)
+        method, target, state = fields[":method"], fields.get(":path", ""), self._state
+        upload = Upload(
+            method, target, fields, state=state, intake=self._intake, began_s=state.now_s()
+        )
+        upload.stream_id = stream_id
+        stream = self._streams[stream_id] = _Stream(upload, upload)
         rejection = None
         if upload.declared_bytes > self._limits.request_bytes_max:
             rejection = self._state.limit_responses.too_large
-        elif self._is_upgraded and request.path not in _PATHS_AFTER_UPGRADE:
+        elif self._is_upgraded and upload.path not in _PATHS_AFTER_UPGRADE:
             rejection = _MISDIRECTED
         elif len(self._streams) > 1 or self._in_flight or not upload.is_trusted:
             rejection = upload.reserve_headers()  # the connection limit bounds the others
@@ -293,7 +296,7 @@ class Http2:
             rejection = self._state.browsers.with_headers(rejection, stream.request.headers)
             self._respond(stream_id, stream, rejection)
         elif is_complete:
-            self._dispatch(stream_id, stream, upload)
+            self._dispatch(stream, upload)
         elif upload.must_verify:
             upload.verify(partial(self._on_verified, stream_id))
 
@@ -301,27 +304,21 @@ class Http2:
         stream = self._streams.get(stream_id)
         if not is_accepted and stream is not None and stream.upload is not None:
             stream.answered_early_s = self._state.now_s()
-            self._dispatch(stream_id, stream, stream.upload)
+            self._dispatch(stream, stream.upload)
 
-    def _dispatch(self, stream_id: int, stream: _Stream, upload: Upload) -> None:
+    def _dispatch(self, stream: _Stream, upload: Upload) -> None:
         """Dispatch a request that is complete, or whose secret was rejected."""
         stream.upload = None
         upload.finish()
         self._in_flight += 1
-        self._state.dispatch(stream.request, partial(self._on_response, stream_id, upload))
+        upload.dispatch(self._on_response)
 
-    def _on_response(
-        self, stream_id: int, upload: Upload, response: Response | StreamingResponse
-    ) -> None:
+    def _on_response(self, upload: Upload, response: Response | StreamingResponse) -> None:
         self._in_flight -= 1
-        upload.request.cancel = None
-        upload.release()
         if isinstance(response, StreamingResponse):
-            response = upload.admit(response)
-        if isinstance(response, StreamingResponse):
-            self._begin_streaming(stream_id, response)
-        elif (stream := self._streams.get(stream_id)) is not None:
-            self._respond(stream_id, stream, response)
+            self._begin_streaming(upload.stream_id, response)
+        elif (stream := self._streams.get(upload.stream_id)) is not None:
+            self._respond(upload.stream_id, stream, response)
 
     def _on_stream_closed(self, event: ngh2.StreamClosed) -> None:
         stream = self._streams.get(event.stream_id)

@@ -26,11 +26,13 @@ _NEED_PARSER = frozenset(("transfer-encoding", "upgrade", "expect"))
 Shape = tuple[str, ...]  # text, the name of a varying header, text, and so on
 
 
-class _Head(msgspec.Struct, frozen=True):
+class Head(msgspec.Struct, frozen=True):
+    """A request line and its headers."""
+
     method: str
     target: str
     headers: dict[str, str]  # the values of `varying` are empty
-    varying: tuple[str, ...]
+    varying: tuple[str, ...] = ()
 
 
 class KnownHeads:
@@ -38,12 +40,12 @@ class KnownHeads:
 
     def __init__(self, header_bytes_max: int) -> None:
         self._head_bytes_max = header_bytes_max // _EXPANSION_MAX
-        self._heads: dict[Shape, _Head] = {}
+        self._heads: dict[Shape, Head] = {}
 
-    def match(self, data: bytes) -> tuple[Request | Shape | None, int]:
+    def match(self, data: bytes) -> tuple[Head | Shape | None, int]:
         """Look up the head at the start of `data`, and return the result and the head's length.
 
-        The result is a request without its body if the shape is known, and otherwise the shape. It
+        The result is the parsed head if the shape is known, and otherwise the shape. It
         is None if the head is incomplete or too long for the cache.
         """
         end = data.find(b"\r\n\r\n", 0, self._head_bytes_max)
@@ -58,7 +60,7 @@ class KnownHeads:
             return shape, end + 4
         headers = head.headers.copy()
         headers.update(zip(head.varying, values))  # noqa: B905 - the shape fixes the count
-        return Request(head.method, head.target, headers, b""), end + 4
+        return Head(head.method, head.target, headers), end + 4
 
     def remember(self, shape: Shape, request: Request) -> None:
         """Record that the parser made `request` from a head that keeps its connection open."""
@@ -74,4 +76,4 @@ class KnownHeads:
         if len(self._heads) >= SHAPES_MAX:
             del self._heads[next(iter(self._heads))]
         fixed = headers | dict.fromkeys(varying, "")
-        self._heads[shape] = _Head(request.method, request.target, fixed, varying)
+        self._heads[shape] = Head(request.method, request.target, fixed, varying)

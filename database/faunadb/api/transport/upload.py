@@ -5,61 +5,65 @@ The secret is checked when the headers are complete. If this member does not rec
 is verified, and a request with an invalid secret is answered without the rest of its body.
 """
 
+import asyncio
 from collections.abc import Callable
+from functools import partial
 
 from faunadb.api.endpoints import activity
 from faunadb.api.limits import RESERVED_PATHS
-from faunadb.api.request import Request
-from faunadb.api.responses import Response, StreamingResponse, error_response, refusal_for
+from faunadb.api.request import Request, discard
+from faunadb.api.responses import (
+    AnyResponse,
+    Response,
+    StreamingResponse,
+    error_response,
+    refusal_for,
+)
 from faunadb.api.transport.intake import Intake
 from faunadb.api.transport.server_state import ServerState
 from faunadb.errors import FaunaError
 from faunadb.node.requests import Caller
 from faunadb.node.tenants.budget import Refusal
 from faunadb.node.tenants.logins import LOGIN_BYTES_MAX
-from faunadb.node.tenants.tenant import ROLE_KEYS, UNVERIFIED, databases_of, group_of
+from faunadb.node.tenants.tenant import ROLE_KEYS, UNVERIFIED, TenantPath, databases_of, group_of
 
 HEADER_OVERHEAD_BYTES = 128  # the memory of a parsed header, apart from its text
+THROTTLE_S = 0.01  # delay of a throttled response, which slows down tight retry loops
+Send = Callable[["Upload", AnyResponse], None]
 
 
-class Upload:
-    """One request, independent of the HTTP version. `release` must be called when it ends.
+class Upload(Request, kw_only=True):
+    """A request on a connection of either HTTP version. It must get `dispatch` or `release`.
 
     The request times out `Limits.request_s` after `began_s`, which advances while an authenticated
     body arrives. `declared_bytes` is its Content-Length, or 0 if it has none.
     """
 
-    __slots__ = (
-        "_anonymous_bytes",
-        "_body",
-        "_intake",
-        "_is_open",
-        "_is_verifying",
-        "_reserved_bytes",
-        "_state",
-        "_tenant",
-        "began_s",
-        "declared_bytes",
-        "is_trusted",
-        "request",
-    )
+    state: ServerState
+    intake: Intake
+    began_s: float
+    stream_id: int = 0  # of HTTP/2
+    keep_alive: bool = False  # of HTTP/1.1
+    declared_bytes: int = 0
+    is_trusted: bool = False
+    _tenant: TenantPath = ()
+    _body: bytes | bytearray = b""
+    _reserved_bytes: int = 0
+    _anonymous_bytes: int = 0
+    _is_open: bool = True
+    _is_verifying: bool = False
+    _dispatched_s: float = 0.0
 
-    def __init__(
-        self, state: ServerState, intake: Intake, request: Request, began_s: float
-    ) -> None:
-        self._state, self._intake, self.request, self.began_s = state, intake, request, began_s
-        self._body: bytes | bytearray = b""
-        self._reserved_bytes = self._anonymous_bytes = 0
-        self._is_open, self._is_verifying = True, False
-        length = request.headers.get("content-length", "")
+    def __post_init__(self) -> None:
+        state, intake, self.source = self.state, self.intake, self.intake.source
+        length = self.headers.get("content-length", "")
         self.declared_bytes = int(length[:20]) if length.isdecimal() else 0
-        authorization = request.headers.get("authorization")
-        caller = request.caller = state.gate.recognize(authorization)
-        request.source = intake.source
+        authorization = self.headers.get("authorization")
+        caller = self.caller = state.gate.recognize(authorization)
         self.is_trusted = caller is not None or state.gate.is_familiar(authorization)
         self._tenant = UNVERIFIED.path if caller is None else state.tenants[caller]
         if not self.is_trusted:
-            request.on_authenticated = intake.authenticate
+            self.on_authenticated = intake.authenticate
         elif not intake.is_authenticated:
             intake.authenticate(self._tenant)
 
@@ -68,7 +72,7 @@ class Upload:
         """Whether the secret must be verified before more of the body is read."""
         if self.is_trusted or not self._is_open:
             return False
-        return max(self.declared_bytes, len(self._body)) > self._state.limits.small_request_bytes
+        return max(self.declared_bytes, len(self._body)) > self.state.limits.small_request_bytes
 
     def verify(self, done: Callable[[bool], None]) -> None:
         """Hold the connection and verify the secret. Unless the request ends first, call `done`.
@@ -81,32 +85,30 @@ class Upload:
         self._is_verifying = True
 
         def on_result(result: Caller | FaunaError) -> None:
-            self._intake.release(self)
+            self.intake.release(self)
             if not self._is_open:
                 return
-            self.request.caller, self.is_trusted = result, isinstance(result, Caller)
+            self.caller, self.is_trusted = result, isinstance(result, Caller)
             if isinstance(result, Caller):
-                self._intake.authenticate(self._state.tenants[result])
+                self.intake.authenticate(self.state.tenants[result])
             else:
                 self.release()
             done(self.is_trusted)
 
-        self._intake.hold(self)
-        self._state.gate.authenticate(self.request.headers.get("authorization"), on_result)
+        self.intake.hold(self)
+        self.state.gate.authenticate(self.headers.get("authorization"), on_result)
 
     def reserve_headers(self) -> Response | None:
         """Count the headers against a memory budget. Return the rejection if they do not fit."""
-        headers = self.request.headers
-        text_bytes = (
-            len(self.request.target) + len("".join(headers)) + len("".join(headers.values()))
-        )
+        headers = self.headers
+        text_bytes = len(self.target) + len("".join(headers)) + len("".join(headers.values()))
         return self._reserve(text_bytes + HEADER_OVERHEAD_BYTES * len(headers))
 
     def add(self, data: bytes) -> Response | None:
         """Append to the body. Return the rejection if it does not fit."""
-        limits = self._state.limits
+        limits = self.state.limits
         if len(self._body) + len(data) > limits.request_bytes_max:
-            return self._state.limit_responses.too_large
+            return self.state.limit_responses.too_large
         if (rejection := self._reserve(len(data))) is not None:
             return rejection
         if not self._body:
@@ -117,43 +119,83 @@ class Upload:
         self._body += data  # a list of tiny chunks would use far more memory
         if self.is_trusted:
             earned_s = len(data) / limits.upload_bytes_per_s_min
-            self.began_s = min(self._state.now_s(), self.began_s + earned_s)
+            self.began_s = min(self.state.now_s(), self.began_s + earned_s)
         return None
 
     def finish(self) -> None:
-        """Move the complete body into `request`. Its memory stays reserved."""
-        self.request.body, self._body, self._is_open = bytes(self._body), b"", False
+        """Move the complete body into `body`. Its memory stays reserved."""
+        self.body, self._body, self._is_open = bytes(self._body), b"", False
 
-    def admit(self, streaming: StreamingResponse) -> Response | StreamingResponse:
+    def dispatch(self, send: Send) -> None:
+        """Route the request, or reject it if too many are in flight. Call `send` once.
+
+        Requests whose secret is still being verified have a limit of their own, in `Gate`.
+        """
+        state = self.state
+        state.requests_total += 1
+        is_full = len(state.in_flight) - state.gate.pending >= state.limits.requests_in_flight_max
+        if is_full and self.path not in RESERVED_PATHS:
+            refusal = refusal_for(self.headers, state.limit_responses.too_many)
+            self._end(send, state.browsers.with_headers(refusal, self.headers))
+            return
+        state.in_flight.add(self)
+        self._dispatched_s = state.now_s()
+        state.routes.handle(self, partial(self._on_response, send))
+
+    def _on_response(self, send: Send, response: AnyResponse) -> None:
+        state, delay_s = self.state, 0.0
+        self.respond = discard
+        state.in_flight.remove(self)
+        state.durations.add(state.now_s() - self._dispatched_s)
+        if isinstance(response, StreamingResponse):
+            self._end(send, self._admit(response))
+            return
+        if response.status == 500:
+            state.internal_errors_total += 1
+        elif response.status == 429:
+            response = refusal_for(self.headers, response)
+        elif response.status == 401:
+            delay_s = state.failures.secret_delay_s(self.source)
+        if delay_s or response.throttled:
+            asyncio.get_running_loop().call_later(THROTTLE_S + delay_s, self._end, send, response)
+        else:
+            self._end(send, response)
+
+    def _end(self, send: Send, response: AnyResponse) -> None:
+        self.release()
+        self.cancel = None
+        send(self, response)
+
+    def _admit(self, streaming: StreamingResponse) -> AnyResponse:
         """Return `streaming` if the connection may stay open for it, or else end it with 429."""
-        if not isinstance(self.request.caller, Caller) or self._intake.subscribe():
+        if not isinstance(self.caller, Caller) or self.intake.subscribe():
             return streaming
         streaming.stream.lost()
-        refusal = self._state.limit_responses.too_many_subscribers
-        return self._state.browsers.with_headers(refusal, self.request.headers)
+        refusal = self.state.limit_responses.too_many_subscribers
+        return self.state.browsers.with_headers(refusal, self.headers)
 
     def release(self) -> None:
         """Release the request's memory. Further calls do nothing."""
-        state = self._state
+        state = self.state
         state.bodies_bytes -= self._reserved_bytes
         state.memory.clients.release(self._tenant, self._reserved_bytes)
         self._reserved_bytes, self._body, self._is_open = 0, b"", False
         if self._anonymous_bytes:
-            self._intake.request_bytes -= self._anonymous_bytes
+            self.intake.request_bytes -= self._anonymous_bytes
             self._anonymous_bytes = 0
-            self._intake.measure()
+            self.intake.measure()
 
     def _reserve(self, size_bytes: int) -> Response | None:
-        is_authenticated = self._intake.is_authenticated
+        is_authenticated = self.intake.is_authenticated
         is_over = is_authenticated and not self._fits(size_bytes)
         if not is_authenticated or (is_over and self._is_reserved):
             self._anonymous_bytes += size_bytes
-            self._intake.request_bytes += size_bytes
+            self.intake.request_bytes += size_bytes
             return None
-        state = self._state
+        state = self.state
         if is_over:
             refusal = error_response(state.memory.refuse(Refusal.REQUEST))
-            return refusal_for(self.request.headers, refusal)
+            return refusal_for(self.headers, refusal)
         state.bodies_bytes += size_bytes
         state.memory.clients.take(self._tenant, size_bytes)
         self._reserved_bytes += size_bytes
@@ -164,10 +206,10 @@ class Upload:
         """Whether the request may fall back on the memory of anonymous connections."""
         is_visitor = self._tenant == UNVERIFIED.path or group_of(self._tenant)
         is_small = 0 < self.declared_bytes <= activity.BODY_BYTES_MAX
-        return self.request.path in RESERVED_PATHS and is_small and not is_visitor
+        return self.path in RESERVED_PATHS and is_small and not is_visitor
 
     def _fits(self, size_bytes: int) -> bool:
-        state, tenant = self._state, self._tenant
+        state, tenant = self.state, self._tenant
         body_bytes = max(self.declared_bytes, len(self._body) + size_bytes)
         is_small = body_bytes <= state.limits.small_request_bytes
         if not self.is_trusted:  # a proxy sends anonymous requests on authenticated connections

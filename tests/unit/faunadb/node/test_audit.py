@@ -9,7 +9,7 @@ import msgspec
 import pytest
 
 from faunadb.api.auth.failures import DATABASE_REPORTED_MAX, FailedAuthentications
-from faunadb.api.endpoints.exports import ExportResponses
+from faunadb.api.endpoints.exports import ExportEndpoints
 from faunadb.errors import InvalidRequest, TooManyPending
 from faunadb.fql.auth.access_providers import jwt_secret_claim
 from faunadb.fql.auth.credentials import decode_secret
@@ -450,7 +450,7 @@ def test_export_beyond_its_budget_is_withheld(
 ) -> None:
     monkeypatch.setitem(audit_budget.BURST_BYTES, "exports", 100)
     actions: list[str] = []
-    responses, start = ExportResponses(lambda action, _: actions.append(action)), ExportRequest()
+    responses, start = ExportEndpoints(lambda action, _: actions.append(action)), ExportRequest()
     responses.audit_budget.kib_per_minute = 1
 
     outcomes = [audited.submit(Query(Export(start), who)) for who in (flooded, flooded, Caller())]

@@ -31,7 +31,7 @@ def test_cancellation_that_finds_a_query_is_audited(body: bytes, count: int, rec
     database, audit = mock.Mock(activity=lambda _, __, done: done(Activity(count))), mock.Mock()
     request = Request("POST", "/activity/1", {}, body, source="10.0.0.1")
 
-    ActivityEndpoint(database, audit).handle(request, Caller(), lambda _: None)
+    ActivityEndpoint(database, audit).handle(request, Caller())
 
     origin = {"actor": {"type": "root"}, "source": "10.0.0.1"}
     record = mock.call("query.cancel", {**origin, "name": "s0123456789ab", "count": 2})

@@ -12,7 +12,7 @@ from hyperframe.frame import SettingsFrame
 
 from faunadb.api.limits import MIB
 from faunadb.api.transport.server import HttpServer
-from faunadb.api.transport.server_state import THROTTLE_S
+from faunadb.api.transport.upload import THROTTLE_S
 from faunadb.node.tenants.budget import MemoryBudget
 from support.http_client import (
     H2Client,

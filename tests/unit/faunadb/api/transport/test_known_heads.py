@@ -88,7 +88,7 @@ async def outcome(server: HttpServer, reads: list[bytes]) -> tuple[list[object],
         seen.append((request.method, request.target, [*request.headers.items()], request.body))
         respond(Response(200, b"{}"))
 
-    server.state._routes.handle = handle
+    server.state.routes.handle = handle
     connection = MemoryConnection(server)
     for data in reads:
         await connection.send(data)
@@ -109,7 +109,7 @@ def test_known_heads_agree_with_the_parser(monkeypatch: pytest.MonkeyPatch) -> N
 
             def counting_match(data: bytes) -> tuple[object, int]:
                 found = match(data)
-                hits.append(isinstance(found[0], Request))
+                hits.append(isinstance(found[0], known_heads.Head))
                 return found
 
             cached.state.known_heads.match = counting_match

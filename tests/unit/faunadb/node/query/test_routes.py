@@ -13,6 +13,7 @@ import pytest
 
 from faunadb.api.endpoints.streams import Streams
 from faunadb.api.limits import Limits
+from faunadb.api.request import Request
 from faunadb.fql.wire.event_cursors import decode_position
 from faunadb.model.codec import QueryResponse
 from faunadb.node.query import feeds
@@ -370,7 +371,8 @@ def test_write_is_evaluated_only_for_the_stream_of_its_owner(predicate: str, sou
         streams, clients = Streams(database, Limits()), {user: Client() for user in users}
         for user, client in clients.items():
             query = Query(FeedRequest(token, 0, stream=True), caller(user))
-            streams.start(query, lambda r, sink=client: r.stream.begin(sink), lambda: False)  # type: ignore[misc]
+            request = Request("", "", {}, respond=lambda r, sink=client: r.stream.begin(sink))  # type: ignore[misc]
+            streams.start(query, request, lambda: False)
         await write("null")
         create = "Todo.create({owner: User('7'), org: 7})"
 
