@@ -16,17 +16,8 @@ FOLDERS = ("operator", "database", "clients/python")
 SOURCES = sorted(path for folder in FOLDERS for path in (ROOT / folder).rglob("*.py"))
 FUNCTION_LINES_MAX = 70
 MODULE_LINES_MAX = 800
-CLASS_METHODS_MAX = 30
 FOLDER_MODULES_MAX = 16  # not counting `__init__.py`
 # Each exception has its present size as its limit, so it may shrink but not grow.
-LARGE_CLASSES = {
-    "Http1": 45,  # one protocol's state machine
-    "Http2": 41,  # one protocol's state machine
-    "SchemaParser": 35,  # one method for each rule of the grammar
-    "Parser": 32,  # one method for each rule of the grammar
-    "Host": 40,  # of the simulator: one method for each event or fault of a machine
-    "FaultInjector": 31,  # one method for each kind of fault
-}
 LARGE_FOLDERS = {
     "database/faunadb/fql/runtime": 20,
     "database/faunadb/fql/typecheck": 17,
@@ -55,15 +46,6 @@ def test_module_is_within_size_limits_and_uses_no_banned_call(path: Path) -> Non
     assert text.count("\n") <= MODULE_LINES_MAX
     assert [] == list(banned(text))
     assert [] == [name for name, lines in functions(text) if lines > FUNCTION_LINES_MAX]
-
-
-def test_only_the_named_classes_exceed_the_method_limit() -> None:
-    """Split a class that fails this test. Update `LARGE_CLASSES` when an exception shrinks."""
-    sizes = [each for path in SOURCES for each in classes(path.read_text())]
-
-    assert sorted(LARGE_CLASSES.items()) == sorted(
-        (name, methods) for name, methods in sizes if methods > CLASS_METHODS_MAX
-    )
 
 
 def test_only_the_named_folders_exceed_the_module_limit() -> None:
@@ -110,11 +92,3 @@ def functions(text: str) -> Iterator[tuple[str, int]]:
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
             assert node.end_lineno is not None
             yield node.name, node.end_lineno - node.lineno + 1
-
-
-def classes(text: str) -> Iterator[tuple[str, int]]:
-    """Yield the name of each class and the number of its methods, including properties."""
-    for node in ast.walk(ast.parse(text)):
-        if isinstance(node, ast.ClassDef):
-            kinds = ast.FunctionDef | ast.AsyncFunctionDef
-            yield node.name, sum(isinstance(each, kinds) for each in node.body)

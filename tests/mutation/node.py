@@ -346,8 +346,8 @@ MUTATIONS = (
     Mutation(
         name="write overtakes a staged transaction",
         file="node/leader/leader.py",
-        old="elif not self.has_lease or self._is_staging:",
-        new="elif not self.has_lease:",
+        old="elif not self.has_worker_number or self._is_staging:",
+        new="elif not self.has_worker_number:",
         test=f"{BOUNDED}::test_queries_wait_while_large_transaction_is_staged",
     ),
     Mutation(

@@ -174,7 +174,7 @@ class Member:
         """
         if self.state.unstored.is_flushing:
             self.state.unstored.continue_flush()
-            self.leadership.check_lease()
+            self.leadership.check_worker_number()
         self._pace_apply()
         self.router.admit()  # against the queue that the queries met on arrival
         self.state.run_queue.next_slice()

@@ -167,7 +167,7 @@ class _WriteWaitingForSpace(msgspec.Struct):
 class Leader:
     """The state of a leader during one term.
 
-    Writes wait until `has_lease` is true.
+    Writes wait until `has_worker_number` is true.
     """
 
     def __init__(
@@ -194,7 +194,7 @@ class Leader:
         self.proposals = Proposals(core, run_queue, admission, memory.backlog)
         self.reservations = Reservations(reservation_counts)
         self._step_parts = StepParts(tip, clock, memory.backlog)
-        self._held: list[Work] = []  # waits for the lease, or for the staged transaction
+        self._held: list[Work] = []  # waits for the worker number, or for the staged transaction
         self.removal_index = Index(0)  # the entry of the latest removal step
         self.role = tip.role  # before the entry at `final_index`
         self.final_index = Index(0)  # the `RoleEntry` after which this object is replaced
@@ -204,7 +204,7 @@ class Leader:
         self._unstored_responses = SizedCache[RequestId, QueryResponse](
             UNSTORED_RESPONSES_BYTES_MAX
         )
-        self.has_lease = False
+        self.has_worker_number = False
         self._resigned = False
         self.successor: Callable[[Sequence[Call]], None] | None = None  # gets the held writes
 
@@ -222,7 +222,7 @@ class Leader:
                 write.done(DeadlineExceeded("The deadline passed before the query began."))
             elif self.proposals.count + len(self._waiting_for_space) >= PROPOSALS_PENDING_MAX:
                 write.done(TooManyPending(_TOO_MANY_WRITES, retry_after_s=1))
-            elif not self.has_lease or self._is_staging:
+            elif not self.has_worker_number or self._is_staging:
                 self._held.append(partial(self.write, [write]))
             elif not self._handle_retry(write, now_us):
                 self._evaluate(write, now_us, write.query.attempts_max)
@@ -270,9 +270,9 @@ class Leader:
         self.final_index, self._is_staging = self.last, True
         return True
 
-    def lease_granted(self) -> None:
+    def worker_number_granted(self) -> None:
         """Record that the worker number is leased, and resume the writes that waited for it."""
-        self.has_lease = True
+        self.has_worker_number = True
         self._resume_held()
 
     def _resume_held(self) -> None:
@@ -318,7 +318,7 @@ class Leader:
     @property
     def may_build(self) -> bool:
         """Whether a step of an index build could be proposed now."""
-        if not self.has_lease or self._is_staging or not self._tip.is_open:
+        if not self.has_worker_number or self._is_staging or not self._tip.is_open:
             return False
         if self._permit.obstacle(self.role):
             return False
@@ -327,7 +327,11 @@ class Leader:
 
     def run_removal_step(self) -> None:
         """Propose one step that removes expired history or idempotency records, if one is due."""
-        if not self.has_lease or self._is_staging or not self._cluster_clock.may_remove_data():
+        if (
+            not self.has_worker_number
+            or self._is_staging
+            or not self._cluster_clock.may_remove_data()
+        ):
             return
         # A step that writes nothing uses no timestamp, so a provisional time can still be revoked.
         ts = self.timestamps.peek(self._cluster_clock.now_us())

@@ -31,7 +31,9 @@ from faunadb.node.workers.jobs import Workers
 from faunadb.ports import Clock
 from faunadb.raft.core import Core
 from faunadb.raft.entries import Entry, MemberId
-from faunadb.raft.events import ReadReady, ReadRequested, Role, RoleChange
+from faunadb.raft.events import ReadReady, ReadRequested
+from faunadb.raft.events import Role as RaftRole
+from faunadb.raft.events import RoleChange as RaftRoleChange
 from faunadb.raft.state import NO_MEMBER
 from faunadb.store.history.mvcc_gc import Verify
 from faunadb.store.keyspace.ids import IdSource
@@ -140,9 +142,9 @@ class Leadership:
 
     # ------------------------------------------------------------ events
 
-    def role_changed(self, change: RoleChange) -> None:
+    def role_changed(self, change: RaftRoleChange) -> None:
         """Resign from an earlier term, and start evaluating writes if this member now leads."""
-        is_leading = change.role is Role.LEADER
+        is_leading = change.role is RaftRole.LEADER
         if self.leader is not None and (not is_leading or self.leader.term != change.term):
             self.resign()
         if is_leading and self.leader is None:
@@ -187,8 +189,8 @@ class Leadership:
         )
         wake = partial(state.run_queue.defer, self._continue_builds)
         self._builder = IndexBuilder(self._clock, self.build_counts, tip.pending_builds, wake)
-        self.check_lease()
-        if not self.leader.has_lease:  # The lease makes document IDs unique (safety rule 27).
+        self.check_worker_number()
+        if not self.leader.has_worker_number:  # It makes document IDs unique (safety rule 27).
             self.leader.propose(LeaseWorker(self.own_id, state.process))
         return True
 
@@ -198,10 +200,10 @@ class Leadership:
             resigned, self.leader, self._builder = self.leader, None, None
             resigned.resign()
 
-    def check_lease(self) -> None:
+    def check_worker_number(self) -> None:
         """Resume the writes that waited for this process's worker number, if it is in the store."""
-        if self.leader is not None and not self.leader.has_lease and self._state.lease:
-            self.leader.lease_granted()
+        if self.leader is not None and not self.leader.has_worker_number and self._state.lease:
+            self.leader.worker_number_granted()
 
     def applied(self, entries: tuple[Entry, ...]) -> None:
         """Respond to the writes and confirmed reads that waited for `entries` to commit."""
@@ -209,7 +211,7 @@ class Leadership:
         if leader is None:
             return
         leader.end_view()
-        self.check_lease()
+        self.check_worker_number()
         error = withheld_acknowledgement() if self.permit.obstacle(leader.role) else None
         leader.proposals.committed([(entry.index, entry.term) for entry in entries], error)
         leader.read_index.applied(entries[-1].index)
@@ -224,7 +226,7 @@ class Leadership:
         If the router sent them again, it would have to report each refusal as an unknown outcome.
         """
         self.leader = self._builder = None
-        if self._core.role is Role.LEADER and self.start():
+        if self._core.role is RaftRole.LEADER and self.start():
             leader.successor = self.write
         leader.resign()
 

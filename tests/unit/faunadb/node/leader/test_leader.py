@@ -151,7 +151,7 @@ class LeaderHarness:
             audit_budget=AuditBudget(),
         )
         if granted:
-            self.leader.lease_granted()
+            self.leader.worker_number_granted()
 
     @property
     def last(self) -> EntryId:
@@ -277,7 +277,7 @@ def test_queries_wait_for_worker_lease() -> None:
     harness.leader.run_removal_step()
     assert [] == harness.leader.proposals.take_payloads()
     harness.clock.s += 1
-    harness.leader.lease_granted()
+    harness.leader.worker_number_granted()
     harness.commit()
     assert ([200], [DeadlineExceeded]) == (statuses(first), statuses(second))
 
