@@ -43,7 +43,7 @@ class ShapeEntry(msgspec.Struct, eq=False, gc=False):
 
     shape: Shape
     scope: Scope
-    is_complete: bool  # `shape.query` has all the code of its queries
+    is_complete: bool  # `shape.query` is neither truncated nor `OTHER`
     is_read_only: bool = False  # a prediction, which each evaluation checks
     mentions_login: tuple[int, bool] = (-1, False)  # with the schema version for which it holds
     is_large: bool = False

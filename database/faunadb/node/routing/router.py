@@ -38,7 +38,9 @@ from faunadb.node.query.internal_error import INTERNAL_ERROR_RESPONSE
 from faunadb.node.requests import (
     CANCELLED,
     HOLD_WITHOUT_LEADER_S,
+    Caller,
     Cancel,
+    Fql,
     NotLeader,
     NotReadOnly,
     Query,
@@ -195,11 +197,17 @@ class Router:
             self._send_writes(writes)
 
     def _classify(self, calls: Sequence[Call]) -> None:
+        """Decide which calls are reads. A caller's writes of one shape share that decision."""
+        writers: set[tuple[ShapeEntry | None, Caller]] = set()
         for call in self._run_queue.in_slice(calls, self._classify, may_refuse=False):
             if call.reply is None:
                 continue
             try:
-                call.is_read_only = call.is_cancelled or self._local_reads.is_read_only(call)
+                if writers and (call.shape, call.query.caller) in writers and _is_plain(call):
+                    call.is_read_only = False  # If it only reads, the leader evaluates it anyway.
+                elif not (call.is_cancelled or self._local_reads.is_read_only(call)):
+                    call.is_read_only = False
+                    writers.add((call.shape, call.query.caller))
             except FaunaError as error:
                 call.done(error)
             except Exception as error:  # noqa: BLE001 - a failure boundary
@@ -379,6 +387,12 @@ class Router:
         now_s = self._clock.monotonic_s()
         for call in list(self._calls.values()):
             call.done(_abandoned(call, now_s, "This member has left the cluster."))
+
+
+def _is_plain(call: Call) -> bool:
+    """Return whether a call is an FQL query of a known shape, which needs the leader either way."""
+    query, is_known = call.query, call.shape is not None and call.shape.is_complete
+    return is_known and isinstance(query.kind, Fql) and not query.max_staleness_ms
 
 
 def _abandoned(call: Call, now_s: float, reason: str) -> FaunaError:
