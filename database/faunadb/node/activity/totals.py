@@ -121,28 +121,32 @@ class ShapeTotals:
         if (now_s := self._now_s()) >= self._window_end_s:
             self._window_end_s = now_s + LOOKUP_WINDOW_S
             self._lookup_s.clear()
-        if self._lookup_s[scope[:1]] >= LOOKUP_CPU_S_MAX:
+        may_learn = self._lookup_s[scope[:1]] < LOOKUP_CPU_S_MAX
+        if not may_learn and template is None:
             return self._entry(scope, OTHER)
         began_s, kind = self._cpu_time_s(), query.kind
-        if len(self._aliases) >= ALIASES_MAX:
+        if may_learn and len(self._aliases) >= ALIASES_MAX:
             self._aliases.clear()
         try:
-            entry = (
-                self._entry(scope, kind.label) if kind.label else self._by_text(scope, kind.body)
-            )
+            if kind.label:
+                entry = self._entry(scope, kind.label)
+            else:
+                entry = self._by_text(scope, kind.body, may_learn=may_learn)
         except Exception as error:  # noqa: BLE001 - a failure boundary
             FAILURES.contain(Boundary.QUERY, error)
             entry = self._entry(scope, OTHER)
-        if template is not None:
+        if may_learn and template is not None:
             self._aliases[query.tenant.path[:-1], hash(template)] = entry
         self._lookup_s[scope[:1]] += self._cpu_time_s() - began_s
         return entry
 
-    def _by_text(self, scope: Scope, body: bytes) -> ShapeEntry:
+    def _by_text(self, scope: Scope, body: bytes, *, may_learn: bool) -> ShapeEntry:
         """Return the entry of an FQL query. Other literals in a known text need no lexer."""
         text, is_complete = query_text(body)
         alias = scope, hash((mask_literals(text), is_complete))
         if (entry := self._aliases.get(alias)) is None:
+            if not may_learn:
+                return self._entry(scope, OTHER)
             entry = self._entry(scope, text_shape(text, is_complete=is_complete))
             self._aliases[alias] = entry
         return entry

@@ -11,7 +11,7 @@ from typing import TypeVar, TypeVarTuple
 import msgspec
 
 from faunadb.fql.runtime.budget import OverBudget
-from faunadb.node.activity.totals import ShapeEntry, ShapeTotals
+from faunadb.node.activity.totals import OTHER, ShapeEntry, ShapeTotals
 from faunadb.node.call import Call
 from faunadb.node.overload.backlog import Lane
 from faunadb.node.requests import FeedRequest, Fql, LiveQuery, Query
@@ -133,7 +133,7 @@ class LoopCosts:
         finally:
             took_s = self._now_s() - began_s
             is_costly = took_s >= MODERATE_ON_LOOP_S or is_overrun
-            if is_costly and shape is None and call.shape and call.query.kind.body:
+            if is_costly and shape is None and _has_own_shape(call):
                 _put(self._shapes, call.shape, shape := _Shape(), SHAPES_MAX)
             if shape is not None:
                 shape.record(call.query, began_s, took_s, is_overrun=is_overrun)
@@ -170,6 +170,11 @@ class JobCosts:
 
     def _key(self, query: Query) -> tuple[TenantPath, str]:
         return query.tenant.path, self._totals.find(query).shape.id
+
+
+def _has_own_shape(call: Call) -> bool:
+    """Return whether the cost of a call predicts that of the others with its shape."""
+    return bool(call.query.kind.body and call.shape and call.shape.shape.query != OTHER)
 
 
 def _put(entries: dict[K, V], key: K, value: V, entries_max: int) -> None:

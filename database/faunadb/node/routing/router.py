@@ -5,7 +5,7 @@ to the leader, which may be this member. Clients are never redirected. A forward
 remaining timeout and a request ID, so it is applied at most once even if the router resends it. See
 safety rules 1, 6 and 7 in `docs/internals/safety.md`.
 
-`submit` only creates the query's `Call`. `flush_batch` takes the calls of a batch through each
+`submit` creates the query's `Call`. `flush_batch` takes the calls of a batch through each
 stage together: admit, classify, send the writes to the leader, and get a read point for the reads
 (`read_points.py`). The writes travel in one message. Every result returns to `_on_done`.
 
@@ -64,6 +64,9 @@ from faunadb.store.replicated.idempotency import GROUP_NONCE_BYTES, GROUP_REQUES
 # Size of the random first call ID: large enough that two processes do not collide, and small enough
 # that the 64-bit counter cannot overflow.
 CALL_ID_BYTES = 7
+# Admission has no time slice. A larger batch is admitted in parts while it arrives, and so within
+# the time slice of the connections (safety rule 29).
+ARRIVED_MAX = 16
 OUTCOME_GRACE_S = 0.25  # extra wait past the deadline for the leader's own 440 or 503 response
 # A write that has outlived two leaders may be the cause, so the next leader gets it only after it
 # has led for this long. The delay doubles with each further leader.
@@ -166,6 +169,8 @@ class Router:
         call = Call(query, now_s + query.timeout_ms / 1000, self._on_done, number, now_s, reply)
         self._calls[number] = call
         self._arrived.append(call)
+        if len(self._arrived) >= ARRIVED_MAX:
+            self.admit()
         return partial(self._cancel, number)
 
     def flush_batch(self) -> None:

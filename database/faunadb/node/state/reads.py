@@ -96,8 +96,8 @@ class LocalReads:
 
     def is_read_only(self, call: Call) -> bool:
         """Return whether an admitted query is expected not to write. Raises `InvalidRequest`."""
-        query = call.query
-        if call.shape is not None and call.shape.is_read_only and not is_large(query.kind):
+        query, shape = call.query, call.shape
+        if shape and shape.is_read_only and query.attempt == 1 and not is_large(query.kind):
             return True
         database = query.tenant.database
         schema = None if database is None else self._state.schemas.cached_latest(database)

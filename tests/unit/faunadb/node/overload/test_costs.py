@@ -1,6 +1,7 @@
 """The prediction of a query's cost from earlier queries of its shape."""
 
 import contextlib
+import itertools
 import json
 
 import pytest
@@ -109,6 +110,21 @@ def test_each_slow_shape_has_its_own_branch() -> None:
         costs.attempt(call(text), SchemaCache(), spent_s.append, 0.001)
 
     assert costs.place(call("f")) != costs.place(call("g"))
+
+
+def test_shapes_keep_their_own_costs_when_there_is_no_time_to_learn_new_ones() -> None:
+    spent_s: list[float] = []
+    totals, costs = ShapeTotals(float, itertools.count().__next__), LoopCosts(lambda: sum(spent_s))
+
+    def of(text: str) -> Call:
+        return Call(query(text), 0.0, lambda *_: None, shape=totals.find(query(text)))
+
+    for number in range(5):  # The first lookup uses up the time.
+        for name in ("known", "unknown"):
+            costs.attempt(of(f"{name}({number})"), SchemaCache(), spent_s.append, 0.01)
+
+    assert Lane.COSTLY is costs.place(of("known(9)"))[0]
+    assert Lane.CHEAP is costs.place(of("cheap(9)"))[0]
 
 
 def test_overruns_are_forgotten() -> None:

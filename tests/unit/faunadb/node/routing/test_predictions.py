@@ -6,9 +6,10 @@ import pytest
 
 from faunadb.api.auth.header import Authenticator
 from faunadb.node.requests import Fql, Query
+from faunadb.node.routing.router import ARRIVED_MAX
 from faunadb.node.tenants.tenant import LOGINS, group_of
 from support.node.cluster import Cluster, Host, query
-from support.node.helpers import identified, statuses, value
+from support.node.helpers import identified, request, statuses, value
 
 
 @pytest.fixture
@@ -59,3 +60,27 @@ def test_shape_becomes_a_login_with_the_schema(follower: Host) -> None:
         groups.append(group_of(identified(follower, sent).query.tenant.path))
 
     assert [0, LOGINS] == groups
+
+
+@pytest.mark.parametrize("attempt", [1, 2])
+def test_repeated_write_with_a_read_only_shape_gets_its_stored_response(
+    follower: Host, attempt: int
+) -> None:
+    """A second evaluation would return "seen" without writing."""
+    text = "\"#{if (A.all().isEmpty()) A.create({n: 'new'}).n else 'seen'}\""
+    request_id, results = request(follower), []
+    for number in (1, attempt):
+        follower.data('"x"')
+        shape = identified(follower, query(text)).shape
+        assert shape is not None
+        assert shape.is_read_only
+        results.append(follower.data(text, request=request_id, attempt=number))
+
+    assert ["new", "new"] == results
+
+
+def test_end_of_a_batch_has_few_queries_left_to_admit(follower: Host) -> None:
+    for _ in range(10 * ARRIVED_MAX - 1):
+        follower.member.submit(query("1"), lambda _: None)
+
+    assert 9 * ARRIVED_MAX == follower.member.admission._in_flight.used
