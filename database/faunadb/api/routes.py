@@ -23,10 +23,7 @@ from faunadb.api.cors import BrowserPolicy
 from faunadb.api.endpoints.activity import ActivityEndpoint
 from faunadb.api.endpoints.cluster import ClusterEndpoints
 from faunadb.api.endpoints.console import Console
-from faunadb.api.endpoints.environment import (
-    environment_query,
-    environment_response,
-)
+from faunadb.api.endpoints.environment import environment_query, environment_response
 from faunadb.api.endpoints.exports import (
     PAGE_PATH,
     START_PATH,
@@ -45,19 +42,13 @@ from faunadb.api.endpoints.legacy import (
 from faunadb.api.endpoints.live import LiveEndpoint
 from faunadb.api.endpoints.query import QueryEndpoint
 from faunadb.api.endpoints.schema import schema_error_response, schema_query, schema_reply
-from faunadb.api.endpoints.streams import StreamEndpoint, Streams
+from faunadb.api.endpoints.streams import Streams
 from faunadb.api.limits import Limits
 from faunadb.api.live.scheduler import LiveQueries
 from faunadb.api.ports import Audit, Database, no_audit
 from faunadb.api.query_statistics import QueryStatistics
 from faunadb.api.request import Request, Step
-from faunadb.api.responses import (
-    AnyResponse,
-    Respond,
-    Response,
-    error_response,
-    protocol_error,
-)
+from faunadb.api.responses import AnyResponse, Respond, Response, error_response, protocol_error
 from faunadb.errors import FaunaError
 from faunadb.fql.auth.database_scope import unauthorized
 from faunadb.model.codec import QueryResponse
@@ -139,7 +130,7 @@ class Routes:
         self.imports = imports = ImportEndpoint(timeout_ms_max)
 
         query = QueryEndpoint(self.queries, timeout_ms_max)
-        stream = StreamEndpoint(streams, authenticator)
+        stream = partial(streams.handle, authenticator)
         live = LiveEndpoint(self.live, authenticator, self.failures, timeout_ms_max)
         schema = Endpoint(_ANY_METHOD, schema_query, schema_reply, schema_error_response)
         cluster = ClusterEndpoints(database)
@@ -148,7 +139,7 @@ class Routes:
         self._endpoints: dict[str, Endpoint | PublicEndpoint] = {
             "/query/1": Endpoint(_POST, query.handle, query.reply, count=query.count),
             "/feed/1": _plain(_POST, page_query, feed_response),
-            "/stream/1": Endpoint(_POST, stream.handle, on_error=streams.rejection),
+            "/stream/1": Endpoint(_POST, stream, on_error=streams.rejection),
             "/live/1": Endpoint(_POST, live.handle),
             "/live/1/change": Endpoint(_POST, live.change),
             "/schema/1": schema,

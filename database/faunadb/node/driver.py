@@ -22,9 +22,7 @@ from faunadb.node.member import TICK_S, Member
 from faunadb.node.requests import Cancel, Query, Reply
 from faunadb.node.ticker import Ticker
 from faunadb.ports import Clock
-from faunadb.raft.entries import MemberId
 from faunadb.raft.events import Token
-from faunadb.raft.messages import Message
 
 Arguments = TypeVarTuple("Arguments")
 T = TypeVar("T")
@@ -105,18 +103,6 @@ class MemberDriver:
             reply(TooManyPending(_STOPPED_MESSAGE, retry_after_s=1))
             return None
         return self.act(self.member.submit, query, reply)
-
-    def received(self, nonce: bytes, message: Message) -> None:
-        self.act(self.member.received, nonce, message)
-
-    def received_node_message(self, sender: MemberId, kind: int, body: bytes | memoryview) -> None:
-        self.act(self.member.received_node_message, sender, kind, body)
-
-    def peer_lost(self, member: MemberId) -> None:
-        self.act(self.member.peer_lost, member)
-
-    def disconnected(self, member: MemberId) -> None:
-        self.act(self.member.disconnected, member)
 
     def persisted(self, tokens: Sequence[Token]) -> None:
         """Report synced log writes. Only the last token is passed on, as it implies the others."""

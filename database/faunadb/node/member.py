@@ -87,6 +87,9 @@ class Member:
     since the machine booted.
     """
 
+    _ticks = _flush_at_tick = _stall_ticks = _change_tokens = 0
+    _is_apply_paused = False
+
     def __init__(
         self,
         *,
@@ -108,14 +111,13 @@ class Member:
         self.on_audited: Callable[[Entry], None] = lambda _: None  # see `node/audit.py`
         self.identity, self.own_id, self.core, self.state = identity, core.member, core, state
         self._log, self._stored_log, self._snapshots = log, stored_log, snapshots
-        self._clock, self._random = clock, random
-        cluster_clock = ClusterClock(core, clock, saved_time)
-        self.readiness = Readiness()
+        self._clock, self._random, self.readiness = clock, random, Readiness()
+        cluster_clock, totals = ClusterClock(core, clock, saved_time), engine.totals
         self.disk_admission = DiskAdmission(self.own_id, core, snapshots)
         self.callers = callers = Callers(state, engine, clock, cluster_clock)
-        self.admission = Admission(core, callers, state.run_queue, workers, memory)
+        self.admission = admission = Admission(core, callers, state.run_queue, workers, memory)
         self.reads = LocalReads(state, callers, engine, workers, clock, core=core, memory=memory)
-        self.leadership = Leadership(
+        self.leadership = leadership = Leadership(
             core=core,
             state=state,
             engine=engine,
@@ -128,10 +130,8 @@ class Member:
             permit=WritePermit(identity.incarnation_salt.hex(), clock),
         )
         self.fencing = Enforcer(identity, state, self.leadership, clock, random)
-        self._messenger = Messenger(core, peers, clock)
-        self._forwarded = ForwardedWrites(
-            self.leadership, self._messenger, memory, engine.totals, self.admission.overload
-        )
+        self._messenger = messenger = Messenger(core, peers, clock)
+        self._forwarded = ForwardedWrites(leadership, messenger, memory, totals, admission.overload)
         self.router = Router(
             admission=self.admission,
             leadership=self.leadership,
@@ -141,9 +141,8 @@ class Member:
             random=random,
             run_queue=state.run_queue,
         )
-        self.submit = self.router.submit
-        self.running = RunningQueries(engine.totals, self.router.admitted, clock.monotonic_s)
-        engine.totals.in_use = self.router.shapes_in_use
+        self.submit, totals.in_use = self.router.submit, self.router.shapes_in_use
+        self.running = RunningQueries(totals, self.router.admitted, clock.monotonic_s)
         self._effects = EffectRunner(core, log, peers, self.leadership, self)
         self.coordinator = Coordinator(
             core=core,
@@ -160,8 +159,6 @@ class Member:
             fencing=self.fencing,
         )
         self._changes: dict[int, Callable[[ChangeResult], None]] = {}
-        self._ticks = self._flush_at_tick = self._stall_ticks = self._change_tokens = 0
-        self._is_apply_paused = False
         peers.set_peers(core.configuration.value)
 
     # ------------------------------------------------------------ events from the driver

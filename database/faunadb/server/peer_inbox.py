@@ -37,7 +37,7 @@ class PeerInbox:
     def on_message(self, sender: MemberId, nonce: bytes, message: Message) -> None:  # noqa: ARG002
         # Only `on_snapshot` knows that a snapshot is on disk, so a peer cannot announce one.
         if (node := self._node) is not None and not isinstance(message, InstallSnapshot):
-            node.received(nonce, message)
+            node.act(node.member.received, nonce, message)
 
     def on_node_message(self, sender: MemberId, kind: int, body: memoryview) -> None:
         if kind == STATUS_MESSAGE_KIND and self.collector is not None:
@@ -45,15 +45,15 @@ class PeerInbox:
         elif kind == ACTIVITY_MESSAGE_KIND and self.activity_collector is not None:
             self.activity_collector.received(sender, body)
         elif (node := self._node) is not None:
-            node.received_node_message(sender, kind, body)
+            node.act(node.member.received_node_message, sender, kind, body)
 
     def on_lost(self, member: MemberId) -> None:
         if self._node is not None:
-            self._node.peer_lost(member)
+            self._node.act(self._node.member.peer_lost, member)
 
     def on_disconnected(self, member: MemberId) -> None:
         if self._node is not None:
-            self._node.disconnected(member)
+            self._node.act(self._node.member.disconnected, member)
 
     def on_rejected(self, member: MemberId, rejection: Rejection) -> None:
         self._log.event(
@@ -85,5 +85,7 @@ class PeerInbox:
         assert node is not None
         assert network is not None
         if (hello := network.last_hello(sender)) is not None:
-            node.received(hello.nonce, InstallSnapshot(sender, Term(meta.id.term), meta))
+            node.act(
+                node.member.received, hello.nonce, InstallSnapshot(sender, Term(meta.id.term), meta)
+            )
         return node.member.core.installing is meta

@@ -143,13 +143,9 @@ class RunningMember:
         self.retention = self.snapshots.policy.retention = self._create_retention(core)
         self._audit_writer, self.collation = AuditWriter(logger.audit), CollationCheck(logger)
         member.on_audited = self._audit_writer.committed
+        check = GrowthCollector().check
         self.node = MemberDriver(
-            member,
-            clock,
-            self.fatal,
-            time.thread_time,
-            output,
-            check_memory=GrowthCollector().check,
+            member, clock, self.fatal, time.thread_time, output, check_memory=check
         )
 
     def _create_state(self, clock: SystemClock, random: SystemRandom) -> AppliedState:

@@ -8,12 +8,7 @@ from http import HTTPStatus
 import msgspec
 
 from faunadb.api.request import Request
-from faunadb.api.responses import (
-    JSON,
-    JSON_TYPE,
-    Headers,
-    Response,
-)
+from faunadb.api.responses import JSON, JSON_TYPE, Headers, Response
 from faunadb.errors import FaunaError, Forbidden, Unauthorized
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.model.codec import QueryResponse

@@ -16,12 +16,7 @@ from faunadb.api.auth.header import is_root_with_built_in_role
 from faunadb.api.headers import TIMEOUT_MS_DEFAULT
 from faunadb.api.ports import Audit
 from faunadb.api.request import Request
-from faunadb.api.responses import (
-    Response,
-    error_response,
-    protocol_error,
-    query_response,
-)
+from faunadb.api.responses import Response, error_response, protocol_error, query_response
 from faunadb.errors import FaunaError, InvalidRequest, Unauthorized
 from faunadb.fql.wire.exports import ExportDetails, ExportRequest
 from faunadb.fql.wire.tagged import Format

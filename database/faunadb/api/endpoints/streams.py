@@ -98,20 +98,6 @@ class _Page(msgspec.Struct):
     has_next: bool
 
 
-class StreamEndpoint:
-    """Opens a stream, which ends if the root secret of its request is revoked."""
-
-    def __init__(self, streams: "Streams", authenticator: Authenticator) -> None:
-        self._streams, self._authenticator = streams, authenticator
-
-    def handle(self, request: Request, caller: Caller) -> None:
-        query = stream_query(request.body, Options(), caller)
-        is_revoked = partial(
-            self._authenticator.is_revoked, caller, request.headers.get("authorization")
-        )
-        self._streams.start(query, request, is_revoked)
-
-
 class Streams:
     """The registry and scheduler of all event streams of a member."""
 
@@ -132,6 +118,11 @@ class Streams:
     @property
     def count(self) -> int:
         return len(self._open)
+
+    def handle(self, authenticator: Authenticator, request: Request, caller: Caller) -> None:
+        """Open a stream, which ends if the root secret of its request is revoked."""
+        is_revoked = partial(authenticator.is_revoked, caller, request.headers.get("authorization"))
+        self.start(stream_query(request.body, Options(), caller), request, is_revoked)
 
     def start(self, query: Query, request: Request, is_revoked: Callable[[], bool]) -> None:
         """Open the event source of `query`, and respond with a stream or an error.

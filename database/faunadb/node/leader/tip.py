@@ -83,7 +83,8 @@ class LeaderTip:
         self._clock = clock
         self._schemas = schemas = SchemaCache()
         self._removals = RemovalPlanner(  # A function that used `self` would form a cycle.
-            lambda reader, scope, ts: schemas.at(_metered(reader, clock), scope, ts), verify
+            lambda tip, scope, ts: schemas.at(MeteredReader(tip, clock.monotonic_s), scope, ts),
+            verify,
         )
         self._next_sweep_s = 0.0
         self._builds = BuildScanner()
@@ -336,10 +337,6 @@ def _is_late(clock: Clock) -> Callable[[], bool]:
     """Return a function that reports whether a background step that begins now should end."""
     until_s = clock.monotonic_s() + BACKGROUND_STEP_S_MAX
     return lambda: clock.monotonic_s() >= until_s
-
-
-def _metered(reader: Reader, clock: Clock) -> MeteredReader:
-    return MeteredReader(reader, clock.monotonic_s)
 
 
 class _TipView:

@@ -39,13 +39,8 @@ from faunadb.node.query.handlers import HANDLERS, Evaluation
 from faunadb.node.query.internal_error import INTERNAL_ERROR_RESPONSE, INTERNAL_ERRORS
 from faunadb.node.query.metered_reader import MeteredReader
 from faunadb.node.query.past_roles import with_role_times
-from faunadb.node.query.program_cache import (
-    ProgramCache,
-)
-from faunadb.node.query.responses import (
-    forbidden_response,
-    unauthorized_response,
-)
+from faunadb.node.query.program_cache import ProgramCache
+from faunadb.node.query.responses import forbidden_response, unauthorized_response
 from faunadb.node.requests import Access, Fql, NotReadOnly, Query
 from faunadb.node.tenants.logins import handles_passwords, plain_call
 from faunadb.ports import Clock

@@ -47,11 +47,7 @@ from faunadb.node.requests import (
     Reply,
 )
 from faunadb.node.routing.error_codec import parse_refusal
-from faunadb.node.routing.messages import (
-    CancelForward,
-    Forward,
-    Forwarded,
-)
+from faunadb.node.routing.messages import CancelForward, Forward, Forwarded
 from faunadb.node.routing.messenger import Messenger
 from faunadb.node.routing.read_points import LeaderRole, ReadEvaluator, ReadPoints
 from faunadb.node.routing.running import count_outcome

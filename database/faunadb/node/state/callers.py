@@ -14,9 +14,7 @@ from faunadb.errors import Unauthorized
 from faunadb.failures import FAILURES, Boundary
 from faunadb.fql.auth.database_scope import select_database
 from faunadb.fql.runtime.budget import OverBudget
-from faunadb.model.codec import (
-    QueryResponse,
-)
+from faunadb.model.codec import QueryResponse
 from faunadb.model.schema import Document, Schema, database_path
 from faunadb.node.activity.totals import ShapeEntry
 from faunadb.node.call import Call

@@ -22,15 +22,7 @@ from faunadb.node.query.internal_error import INTERNAL_ERROR_RESPONSE, INTERNAL_
 from faunadb.node.query.metered_reader import MeteredReader, TimeLimit
 from faunadb.node.query.program_cache import is_large
 from faunadb.node.query.responses import fill_txn_time
-from faunadb.node.requests import (
-    Access,
-    Cancel,
-    FeedRequest,
-    Fql,
-    NotReadOnly,
-    Outcome,
-    Query,
-)
+from faunadb.node.requests import Access, Cancel, FeedRequest, Fql, NotReadOnly, Outcome, Query
 from faunadb.node.state.applied import AppliedState
 from faunadb.node.state.callers import Callers, defer_id_to_leader, defer_id_to_worker
 from faunadb.node.tenants.budget import MemoryBudget, Refusal
