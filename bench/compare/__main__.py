@@ -7,10 +7,11 @@
     catch-up      the rate at which a new member receives the data
     replicas      the leader's CPU time for each read that a read replica serves
     write-costs   the CPU time that an index and a declared aggregate add to a create
+    orders        order entry with low and high contention, beside MongoDB and PostgreSQL
     applications  YCSB A, B, C and E, and a shop checkout
     basic         create and read by ID with 1, 64 and 512 clients, and latency at a fixed rate
 
-The last two parts also measure the baseline, which is another checkout of this database.
+The last three parts also measure the baseline, which is another checkout of this database.
 
 The result file is saved after each session, in which one system is measured. A session that fails
 is recorded, and the next one starts. A run of all parts replaces the file, and a run of named parts
@@ -42,6 +43,7 @@ RUN_S_MAX = 6.0  # so that a run of a few parts does not take the time of all
 OTHER_SYSTEMS = (ETCD, MONGODB, POSTGRES)
 SHOWN = (
     *("workload", "mode", "clients", "multiplexed", "rate", "per_second", "p99_ms", "cpu_us"),
+    *("leader_cpu_us", "client_cpu_us"),
     *("mb_per_s", "disk_mb_per_s", "other_cores", "errors", "first_error"),
 )
 

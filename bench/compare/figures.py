@@ -15,6 +15,8 @@ TITLES = {
     "ycsb-c": "YCSB C",
     "ycsb-e": "YCSB E",
     "checkout": "Checkout",
+    "orders-low": "Order entry, low contention",
+    "orders-high": "Order entry, high contention",
     "count": "count()",
     "filtered-scan": "Filtered scan",
     "top-10": "Top 10 without an index",
@@ -69,6 +71,7 @@ def creates_and_reads(part: str) -> list[Case]:
 BASIC = creates_and_reads("basic")
 FIXED_RATE = [Case("basic", name, 64, fixed_rate=True) for name in ("create", "read")]
 APPLICATIONS = cases("applications", "ycsb-a", "ycsb-b", "ycsb-c", "ycsb-e", "checkout")
+ORDERS = cases("orders", "orders-low", "orders-high")
 LARGE = cases("large", "count", "filtered-scan", "bulk-load", "index-build", "index-page")
 MONGODB = [
     *creates_and_reads("mongodb"),

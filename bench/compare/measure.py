@@ -94,7 +94,7 @@ class Meter:
         with subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=pipe, text=True) as loadgen:
             try:
                 exchange_line(loadgen, json.dumps(job))
-                with self._cpu_per_operation(row):
+                with self.cpu_per_operation(row):
                     row |= json.loads(exchange_line(loadgen, ""))
             finally:
                 loadgen.kill()
@@ -104,7 +104,7 @@ class Meter:
         """Measure an action on the entire collection. Each document counts as one operation."""
         row: Row = {"workload": name, "operations": self.documents, "errors": 0}
         self.settle()  # also because a process that ends has its CPU time rounded to 10 ms
-        with self._cpu_per_operation(row):
+        with self.cpu_per_operation(row):
             start_s = time.monotonic()
             action()
             row["seconds"] = time.monotonic() - start_s
@@ -112,7 +112,8 @@ class Meter:
         return row
 
     @contextmanager
-    def _cpu_per_operation(self, row: Row) -> Iterator[None]:
+    def cpu_per_operation(self, row: Row) -> Iterator[None]:
+        """Add the rate and the CPU times to `row`. The block sets `operations` and `seconds`."""
         pids = self.system.pids
         with self.observer(pids), recording_other_load(row):
             before = [cpu_s(pid) for pid in pids]
@@ -122,6 +123,7 @@ class Meter:
         row["per_second"] = round(row["operations"] / row["seconds"], 3)
         row["seconds"] = round(row["seconds"], 3)
         row["cpu_us"], row["member_cpu_us"] = round(sum(each_us), 3), each_us
+        row["leader_cpu_us"] = each_us[0]
 
 
 def exchange_line(loadgen: "subprocess.Popen[str]", line: str) -> str:

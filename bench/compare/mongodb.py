@@ -36,7 +36,7 @@ class MongoDB(System):
 
     def __init__(self, shell: "subprocess.Popen[str]", pids: Mapping[MemberAddress, int]) -> None:
         self._shell, self.pids, self.read_concern = shell, list(pids.values()), "linearizable"
-        self._primary = _host(next(iter(pids)))
+        self.primary = _host(next(iter(pids)))
         members = [
             {"_id": number, "host": _host(address), "priority": int(number == 0)}
             for number, address in enumerate(pids)
@@ -77,7 +77,7 @@ class MongoDB(System):
             operations.append(job_operation(share, op, ("", command), '"count"') | checks)
         return {
             "Protocol": "mongodb",
-            "Endpoints": [self._primary],
+            "Endpoints": [self.primary],
             "ClientsPerConnection": 1,
             "Operations": operations,
         }

@@ -18,6 +18,7 @@ from bench import calibrate, preload
 from bench.compare import systems, workloads
 from bench.compare.measure import Meter, Observer, Row, cpu_s
 from bench.compare.mongodb import mongodb
+from bench.compare.orders.measure import CONTENTION, order_entry
 from bench.compare.other_load import recording_other_load
 from bench.compare.systems import Fauna, System, add_learner, members_of
 
@@ -63,6 +64,8 @@ class Settings:
     def start(self, name: str, count: int) -> AbstractContextManager[System]:
         if name in self.checkouts:
             return systems.faunadb(self.checkouts[name], count)
+        if name == "mongodb":
+            return mongodb(count)
         return {"etcd": systems.etcd, "postgresql": systems.postgres}[name](count)
 
     def meter(self, system: System, documents: int) -> Meter:
@@ -133,6 +136,22 @@ def _applications(settings: Settings, name: str) -> Iterator[Row]:
         for workload in APPLICATIONS:
             if name != "etcd" or workloads.workloads(0)[workload].runs_on_etcd:
                 yield meter.run(workload, 64)
+
+
+# ---------------------------------------------------------------- order entry
+
+
+def orders(settings: Settings) -> list[Session]:
+    return [
+        Session(name, partial(_orders, settings, name), len(CONTENTION), 25)
+        for name in ("mongodb", *settings.checkouts, "postgresql")
+    ]
+
+
+def _orders(settings: Settings, name: str) -> Iterator[Row]:
+    with settings.start(name, 3) as system, order_entry(settings.meter(system, 0)) as measure:
+        rows = [measure(workload) for workload in CONTENTION]
+    yield from rows  # only if the invariants hold
 
 
 # ---------------------------------------------------------------- large operations
@@ -318,6 +337,7 @@ PARTS: Mapping[str, Callable[[Settings], Sequence[Session]]] = {
     "catch-up": catch_up,
     "replicas": replicas,
     "write-costs": write_costs,
+    "orders": orders,
     "applications": applications,
     "basic": basic,
 }

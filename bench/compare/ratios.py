@@ -16,6 +16,7 @@ from bench.compare.figures import (
     BASIC,
     LARGE,
     MONGODB,
+    ORDERS,
     WRITE_COSTS,
     Case,
     Figures,
@@ -23,13 +24,14 @@ from bench.compare.figures import (
 )
 from bench.compare.parts import BASELINE
 
-KEYS = {"cpu_us": "Server CPU time", "per_second": "Throughput"}
+KEYS = {"cpu_us": "Server CPU time", "leader_cpu_us": "Leader CPU time", "per_second": "Throughput"}
 COMPARISONS = (
     ("cpu_us", BASELINE, BASIC + APPLICATIONS),
     ("per_second", "etcd", BASIC + APPLICATIONS),
     ("cpu_us", "MongoDB", MONGODB),
     ("cpu_us", "MongoDB, majority reads", MONGODB),
     ("cpu_us", "PostgreSQL", LARGE),
+    *((key, other, ORDERS) for other in (BASELINE, "MongoDB", "PostgreSQL") for key in KEYS),
 )
 
 

@@ -22,6 +22,7 @@ from bench.compare.figures import (
     FIXED_RATE,
     LARGE,
     MONGODB,
+    ORDERS,
     SERIES,
     WRITE_COSTS,
     Case,
@@ -85,6 +86,7 @@ class Report:
             "latency": self._latency(),
             "applications": self._compared("applications", speed, APPLICATIONS, "per_second"),
             "applications-cpu": self._table(f"{cpu} per operation", APPLICATIONS, "cpu_us"),
+            "orders": self._orders(),
             "large": self._compared("large", f"{cpu} (less is better)", LARGE, "cpu_us"),
             "mongodb": self._table("Operations per second", MONGODB, "per_second"),
             "mongodb-cpu": self._table(f"{cpu} per operation", MONGODB, "cpu_us"),
@@ -134,6 +136,16 @@ class Report:
             f"clients on one machine with {part['machine']['processors']} cores.\n"
             f"The scans read {part['large_documents']:,} documents. An empty cell was not measured."
         )
+
+    def _orders(self) -> str:
+        titles = {
+            "per_second": "Transactions per second",
+            "cpu_us": "CPU time of all servers, µs per transaction",
+            "leader_cpu_us": "CPU time of the leader, µs per transaction",
+            "client_cpu_us": "CPU time of the clients, µs per transaction",
+        }
+        tables = [self._table(title, ORDERS, key) for key, title in titles.items()]
+        return NOT_MEASURED if NOT_MEASURED in tables else "\n\n".join(tables)
 
     def _latency(self) -> str:
         chart_and_table = self._compared(

@@ -295,7 +295,7 @@ class Postgres(System):
     """A primary with its standbys. Only the primary serves queries, as only it is linearizable."""
 
     def __init__(self, url: str, psql: "subprocess.Popen[str]", pids: Sequence[int]) -> None:
-        self._url, self._psql, self.pids = url, psql, pids
+        self.url, self._psql, self.pids = url, psql, pids
 
     def sql(self, text: str) -> str:
         """Run statements in the one open session and return their output."""
@@ -323,7 +323,7 @@ class Postgres(System):
     def job(self, workload: Workload, clients: int, *, multiplexed: bool) -> Job:  # noqa: ARG002
         return {
             "Protocol": "postgres",
-            "Endpoints": [self._url],
+            "Endpoints": [self.url],
             "ClientsPerConnection": -(-clients // POSTGRES_POOL),
             "Operations": [job_operation(share, op, op.sql) for share, op in workload.operations],
         }

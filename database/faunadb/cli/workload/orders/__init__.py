@@ -56,15 +56,18 @@ class Orders(Application):
             self.expect("wholeOrders", order["id"], order["lineCount"], len(order["lines"]))
 
     async def delivery(self) -> None:
-        warehouse, carrier = self.random.randrange(self.scale), self.random.randint(1, 10)
+        warehouse, carrier = self._warehouse(), self.random.randint(1, 10)
         with self.adding(deliveries=DISTRICTS) as amounts:
             amounts["deliveries"] = await self.call("delivery", w=warehouse, carrier=carrier)
 
     async def stock_level(self) -> None:
         await self.call("stockLevel", **self._district(), threshold=self.random.randint(10, 20))
 
+    def _warehouse(self) -> int:
+        return self.random.randrange(self.scale)
+
     def _district(self) -> dict[str, int]:
-        return {"w": self.random.randrange(self.scale), "d": self.random.randrange(DISTRICTS)}
+        return {"w": self._warehouse(), "d": self.random.randrange(DISTRICTS)}
 
     def _customer(self, district: dict[str, int]) -> dict[str, Any]:
         if self._chance(60):
