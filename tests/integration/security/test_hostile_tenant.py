@@ -92,7 +92,7 @@ def endless_queries(attacker: Attacker) -> None:
     time.sleep(4)
     attacker.hang_up()
     time.sleep(3)
-    assert 200 == ask(attacker.leader, attacker.client, '"a".matches("a")').status
+    assert 200 == ask(attacker.leader, attacker.client, '"a".matches("(a*)*")').status
 
 
 def large_stored_code(attacker: Attacker) -> None:

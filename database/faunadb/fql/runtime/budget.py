@@ -72,7 +72,7 @@ SMALL_BUILT_INS = {
     "Credentials": "toString",
     "Database": f"{_LOOKUP} byName",
     "Date": "() fromString today",
-    "Date#": _CALENDAR,
+    "Date#": f"{_CALENDAR} toTime",
     "Document#": "delete exists replace replaceData update updateData",
     "EventSource#": "map toString where",
     "FQL.Schema": "defForIdentifier",
@@ -92,11 +92,12 @@ SMALL_BUILT_INS = {
     "Set#": f"""{_ITERATION} average changesOn count eventSource eventsOn groupBy max min pageSize
         paginate sum toArray toStream""",
     "SetCursor#": "toString",
-    "String#": """at casefold collationKey concat endsWith includes indexOf insert lastIndexOf
-        length padEnd padStart parseDouble parseInt parseLong parseNumber replace replaceAll slice
-        split splitAt startsWith toLowerCase toString toUpperCase trim trimEnd trimStart""",
+    "String#": """at casefold collationKey concat endsWith highlights includes includesRegex indexOf
+        indexOfRegex insert lastIndexOf length matchIndexes matches padEnd padStart parseDouble
+        parseInt parseLong parseNumber replace replaceAll replaceAllRegex replaceRegex slice split
+        splitAt splitRegex startsWith toLowerCase toString toUpperCase trim trimEnd trimStart""",
     "Time": "() epoch fromString now",
-    "Time#": f"{_CALENDAR} hour minute second toMicros toMillis toSeconds",
+    "Time#": f"{_CALENDAR} hour minute second startOf toDate toMicros toMillis toSeconds",
     "Token": f"{_LOOKUP} () byDocument byId",
     "TransactionTime": "()",
     "TransactionTime#": "toString",

@@ -395,7 +395,7 @@ def test_long_write_that_searches_conflicts_with_each_write_that_changes_its_res
         text = rng.choice([text, f'"{text}"'])
         options = json.dumps({"prefix": prefix, "anyWord": rng.random() < 0.3})
         search = f"T.search('{text}', {options}).take(2).map(.id).toArray()"
-        outcomes = host.submit(query(f"'a'.matches('a'); T.create({{}}); {search}"))
+        outcomes = host.submit(query(f"'a'.matches('(a*)*'); T.create({{}}); {search}"))
         host.cluster.pump()
         finish = host.workers.evaluate()
         write(rng.randrange(14))

@@ -21,7 +21,7 @@ SETUP = (
         { resource: 'A', actions: { read: 'a => a.n == Query.identity()!.n', write: true } }
     ] })""",
 )
-LONG = "A.firstWhere(.n == 1); 'ab'.matches('a+')"
+LONG = "A.firstWhere(.n == 1); 'ab'.matches('(a*)*')"
 QUERIES = {
     "read": "A.firstWhere(.n == 1)",
     "page": "A.all().paginate(2)",

@@ -129,6 +129,13 @@ def translate(pattern: str) -> Translation:
     return Translation(translator.run(), translator.contiguous)
 
 
+def needs_unicode_tables(pattern: str) -> bool:
+    """Return whether `translate` may have to examine every code point."""
+    return any(
+        (found[3] or found[2] or found[1]) not in _POSIX for found in _PROPERTY.finditer(pattern)
+    )
+
+
 class _Group(msgspec.Struct):
     """An open group, with the flags outside it and the groups that inline flags opened in it."""
 

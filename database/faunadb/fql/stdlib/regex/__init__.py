@@ -1,20 +1,22 @@
 """String methods that take a regular expression.
 
-Patterns use Java's syntax, and `java_regex` translates them for Python's `re` module.
+Patterns use Java's syntax, and `java.py` translates them for Python's `re` module.
 
-Note: a match can take exponential time and cannot be interrupted, so it must never run on the event
-loop. These functions therefore run only in a worker process, which can be killed.
+Note: a match can take exponential time and cannot be interrupted. It runs on the event loop only if
+`cost.py` shows that it is short, and otherwise in a worker process, which can be killed.
 """
 
 import re
 from collections.abc import Iterator
 
 from faunadb.cache import memoized
+from faunadb.fql.runtime.budget import STEP_BYTES
 from faunadb.fql.runtime.display import joined, string_too_large
 from faunadb.fql.runtime.errors import invalid_argument, not_supported, out_of_bounds
 from faunadb.fql.runtime.registry import method
 from faunadb.fql.runtime.state import STRING_UNITS_MAX, Runtime
-from faunadb.fql.stdlib.java_regex import invalid_regex, translate
+from faunadb.fql.stdlib.regex.cost import is_quick
+from faunadb.fql.stdlib.regex.java import invalid_regex, translate
 from faunadb.fql.stdlib.strings import utf16_units
 
 PATTERN_CHARS_MAX = 4096
@@ -48,13 +50,22 @@ def compile_pattern(pattern: str) -> Pattern:
     translated = translate(pattern)
     try:
         return Pattern(re.compile(translated.text, re.ASCII), contiguous=translated.contiguous)
-    except (re.error, RecursionError, OverflowError) as error:
+    except (re.error, OverflowError) as error:
         text = str(getattr(error, "msg", "Pattern too complex"))
         if text.startswith("look-behind"):
             raise not_supported("A variable-length look-behind") from None
         raise invalid_regex(text[:1].upper() + text[1:], len(pattern)) from None
     finally:
         re.purge()  # the module's own cache is bounded only in entries
+
+
+def _pattern_for(rt: Runtime, regex: str, text: str) -> Pattern:
+    """Return the pattern for one pass over `text`, or raise `OverBudget` if that needs a worker."""
+    if rt.is_on_loop and is_quick(regex, len(text)):
+        rt.compiler.check_time()  # The steps do not count backtracking.
+    else:
+        rt.require_worker()
+    return compile_pattern(regex)
 
 
 def _find_all(pattern: Pattern, text: str) -> Iterator[re.Match[str]]:
@@ -70,7 +81,8 @@ def _charge_search(rt: Runtime, text: str) -> None:
 
 
 def _charge_next_search(rt: Runtime, text: str) -> None:
-    """Charge for a further search and for copying the remaining text, once on a worker."""
+    """Charge for a further search and for copying the remaining text."""
+    rt.compiler.check_time()
     rt.charge(8 + (len(text) >> 10))
 
 
@@ -81,7 +93,7 @@ def includes_regex(rt: Runtime, this: str, regex: str) -> bool:
     "Room 101".includesRegex("[0-9]+") // => true
     """
     _charge_search(rt, this)
-    return compile_pattern(regex).search(this) is not None
+    return _pattern_for(rt, regex, this).search(this) is not None
 
 
 @method(
@@ -98,7 +110,7 @@ def index_of_regex(rt: Runtime, this: str, regex: str, start: int | None = None)
     _charge_search(rt, this)
     if start is not None and not 0 <= start < len(this):
         raise out_of_bounds(start, len(this))
-    found = compile_pattern(regex).search(this[start or 0 :])
+    found = _pattern_for(rt, regex, this).search(this[start or 0 :])
     return None if found is None else found.start() + (start or 0)
 
 
@@ -109,7 +121,7 @@ def matches(rt: Runtime, this: str, regex: str) -> list[str]:
     "3 of 12".matches("[0-9]+") // => ["3", "12"]
     """
     _charge_search(rt, this)
-    return [found[0] for found in _find_all(compile_pattern(regex), this)]
+    return [found[0] for found in _find_all(_pattern_for(rt, regex, this), this)]
 
 
 @method("String#", "matchIndexes", "(regex: String) => Array<[Number, String]>")
@@ -119,7 +131,7 @@ def match_indexes(rt: Runtime, this: str, regex: str) -> list[list[object]]:
     "3 of 12".matchIndexes("[0-9]+") // => [[0, "3"], [5, "12"]]
     """
     _charge_search(rt, this)
-    return [[found.start(), found[0]] for found in _find_all(compile_pattern(regex), this)]
+    return [[found.start(), found[0]] for found in _find_all(_pattern_for(rt, regex, this), this)]
 
 
 @method(
@@ -157,9 +169,10 @@ def _replace(rt: Runtime, text: str, regex: str, replacement: str, amount: int |
     _charge_search(rt, text)
     while amount is None or amount > 0:
         _charge_next_search(rt, text)
-        found = compile_pattern(regex).search(text)
+        found = _pattern_for(rt, regex, text).search(text)
         if found is None:
             break
+        rt.charge(len(replacement) // STEP_BYTES)
         part = text[: found.start()] + replacement
         if not found[0] and not found.start():
             if amount is None:
@@ -184,7 +197,7 @@ def split_regex(rt: Runtime, this: str, regex: str) -> list[str]:
     "a, b;c".splitRegex("[,;] *") // => ["a", "b", "c"]
     """
     _charge_search(rt, this)
-    pattern = compile_pattern(regex)
+    pattern = _pattern_for(rt, regex, this)
     parts: list[str] = []
     text = this
     while text:
