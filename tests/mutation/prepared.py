@@ -60,7 +60,7 @@ MUTATIONS = (
     Mutation(
         name="field plan accepts a field that the collection does not define",
         file="fql/documents/field_types.py",
-        old="checks if stored.keys() <= checks.keys() else {**stored, **checks}:",
+        old="{**stored, **checks}:",
         new="checks:",
         test=RANDOM,
     ),

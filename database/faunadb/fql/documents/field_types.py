@@ -13,7 +13,7 @@ import msgspec
 from faunadb.cache import MEMO, code_bytes, memoized, text_bytes
 from faunadb.errors import ConstraintFailure, QueryError
 from faunadb.fql.documents.field_checks import Check, compile_check
-from faunadb.fql.documents.type_errors import TypeMismatch, find_field_mismatches, find_mismatches
+from faunadb.fql.documents.type_errors import TypeMismatch, check_parts, find_mismatches
 from faunadb.fql.runtime.budget import TYPE_ERROR_STEPS
 from faunadb.fql.runtime.display import type_name
 from faunadb.fql.runtime.errors import constraint_error
@@ -47,15 +47,17 @@ class FieldPlan(msgspec.Struct, frozen=True):
     checks: dict[str, Check]
     with_defaults: tuple[FieldDefinition, ...]  # Those that have a default or may contain one.
 
-    def steps_if_valid(self, stored: Fields, wildcard: Check | None) -> int:
-        """Return the steps for checking a document, or 0 if it is not known to be valid."""
-        total, checks = 0, self.checks
-        for name in checks if stored.keys() <= checks.keys() else {**stored, **checks}:
+    def undecided(self, rt: Runtime, stored: Fields, wildcard: Check | None) -> list[str]:
+        """Return the names of the fields that no check accepts, and charge for the others."""
+        total, checks, names = 0, self.checks, []
+        for name in {**stored, **checks}:
             check = checks.get(name, wildcard)
-            if check is None or not (steps := check(stored.get(name))):
-                return 0
-            total += steps
-        return total
+            if check is not None and (steps := check(stored.get(name))):
+                total += steps
+            else:
+                names.append(name)
+        rt.charge(total)
+        return names
 
 
 def _field_plan(rt: Runtime, definition: CollectionDefinition) -> FieldPlan:
@@ -100,10 +102,10 @@ def check_fields(
     if definition.wildcard is not None:
         wildcard = _stored_type(rt, definition.wildcard)
         check_others = _compiled_check(definition.wildcard)
-    if steps := plan.steps_if_valid(stored, check_others):
-        rt.charge(steps)
+    if not (names := plan.undecided(rt, stored, check_others)):
         return []
-    mismatches = find_field_mismatches(rt, plan.types, wildcard, stored, ())
+    parts = ((name, plan.types.get(name, wildcard), stored.get(name)) for name in names)
+    mismatches = check_parts(rt, parts, ())
     return [
         (
             (("data", *mismatch.path) if mismatch.path[0] in _METADATA_FIELDS else mismatch.path,),

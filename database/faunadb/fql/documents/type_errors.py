@@ -90,7 +90,7 @@ def find_mismatches(rt: Runtime, expected: Type, value: Any, path: Path) -> list
     Each comparison of a value with a type costs one step of the query's budget.
     """
     rt.charge(1)
-    if type(expected) is TypeName and expected.name in SCALARS and SCALARS[expected.name](value):
+    if type(expected) is TypeName and _compare(rt, expected, value) is None:
         return []
     if variants := union_variants(expected):
         attempts = []
@@ -104,23 +104,9 @@ def find_mismatches(rt: Runtime, expected: Type, value: Any, path: Path) -> list
         return [mismatch for result in results for mismatch in result]
     parts = _split(expected, value)
     if parts is not None:
-        return _check_parts(rt, parts, path)
+        return check_parts(rt, parts, path)
     reason = _compare(rt, expected, value)
     return [] if reason is None else [TypeMismatch(path, reason, expected, value)]
-
-
-def find_field_mismatches(
-    rt: Runtime,
-    field_types: Mapping[str, Type],
-    wildcard: Type | None,
-    fields: dict[str, Any],
-    path: Path,
-) -> list[TypeMismatch]:
-    """Return the mismatches in the fields of a document.
-
-    `wildcard` is the type of all fields that `field_types` does not list. None forbids them.
-    """
-    return _check_parts(rt, _object_parts(field_types, wildcard, fields), path)
 
 
 def _split(expected: Type, value: Any) -> Iterable[_Part] | None:
@@ -144,7 +130,8 @@ def _object_parts(
         yield name, field_types.get(name, wildcard), fields.get(name)
 
 
-def _check_parts(rt: Runtime, parts: Iterable[_Part], parent: Path) -> list[TypeMismatch]:
+def check_parts(rt: Runtime, parts: Iterable[_Part], parent: Path) -> list[TypeMismatch]:
+    """Return the mismatches in some parts of the container at `parent`."""
     mismatches: list[TypeMismatch] = []
     for key, expected, value in parts:
         path = (*parent, key)

@@ -418,6 +418,8 @@ class WhereSet(SetValue):
     size: int
 
     def elements(self, rt: Runtime, after: Any) -> Elements:
+        if (found := rt.planner.lookup(rt, self, after)) is not None:
+            return found
         planned = rt.planner.filtered(rt, self)
         return self._matches(rt, after) if planned is self else planned.elements(rt, after)
 

@@ -8,27 +8,31 @@ import heapq
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
-from itertools import chain, groupby
+from itertools import chain, groupby, product
 from operator import itemgetter
 from typing import Any
 
 from faunadb.fql.executor.blocks import BlockScan, Stage, fields_of
 from faunadb.fql.executor.columns import Unusual
-from faunadb.fql.executor.sets import LOOKUP_STEPS, AllSet, Elements, IndexSet
+from faunadb.fql.executor.scans import is_unrestricted
+from faunadb.fql.executor.sets import LOOKUP_STEPS, AllSet, Elements, IndexSet, WhereSet
 from faunadb.fql.planner import reading
 from faunadb.fql.planner.choice import BY_ID, Plan, Race, begins_with_string
+from faunadb.fql.planner.conditions import AllOf, Comparison, condition_of
 from faunadb.fql.planner.constraints import Between, OneOf
 from faunadb.fql.planner.fields import Fields
+from faunadb.fql.planner.operands import plain_matches
 from faunadb.fql.planner.reading import ById, Reading, Source
 from faunadb.fql.runtime.authorization import counts_reads
 from faunadb.fql.runtime.budget import READ_STEPS, ROW_STEPS
-from faunadb.fql.runtime.documents import from_stored
-from faunadb.fql.runtime.state import Runtime, SetValue
+from faunadb.fql.runtime.documents import SPECIAL_FIELDS, from_stored
+from faunadb.fql.runtime.state import READ, Lambda, Runtime, SetValue
 from faunadb.fql.runtime.view import DocumentLookup, EntryBlock, RowBlock
 from faunadb.model.collation import after_prefix, code_unit_key
-from faunadb.model.schema import Bound, IndexDefinition
+from faunadb.model.schema import Bound, IndexDefinition, Path
 from faunadb.model.values import Date, Ref, Time
 
+SPELLED_OUT_TERMS_MAX = 4  # Each number among the terms doubles the lookups.
 DISTINCT_SEEKS_MAX = 4_000  # A seek costs as much as scanning tens of documents.
 # Two values of these types have the same index key only if they are the same. 1 and 1.0 are not.
 _EXACT_KEYS = frozenset({str, bool, Time, Date, type(None)})
@@ -51,6 +55,67 @@ def index_sets(scan: AllSet, plan: Plan | None) -> list[IndexSet] | None:
         )
         for lookup in plan.lookups()
     ]  # fmt: skip
+
+
+def spelled_out_call(rt: Runtime, source: WhereSet) -> list[IndexSet] | None:
+    """Return the lookups for a filter such as `.a == x && .b == y` with the terms of an index.
+
+    No plan could be better, so none is chosen. Returns None for any other filter, and if roles,
+    another time or hints are involved.
+    """
+    scan, function = source.source, source.function
+    if type(scan) is not AllSet or type(function) is not Lambda:
+        return None
+    unusual = rt.hints, rt.at, rt.base_at, source.at, scan.at, scan.lower, scan.upper
+    if unusual.count(None) < len(unusual) or rt.redefined or rt.effect_limit < READ:
+        return None
+    if not rt.context_for(scan.author) is rt.context_for(function.author) is rt.context:
+        return None
+    condition = condition_of(function.code, is_role=False)
+    parts = condition.parts if type(condition) is AllOf else (condition,)
+    terms = {
+        one.path: one.operand.term
+        for one in parts
+        if type(one) is Comparison and one.relation == "equals"
+    }
+    index = _by_terms(rt, scan.coll).get(frozenset(terms)) if len(terms) == len(parts) else None
+    if index is None or not index.is_complete_at(rt.view.snapshot_ts):
+        return None
+    if not is_unrestricted(rt, rt.context, scan.coll, None):
+        return None
+    return [
+        IndexSet(
+            scan.coll, index.name, values, None, None, scan.backward, None, scan.size, scan.author,
+            backing=index,
+        )
+        for values in product(*[plain_matches(rt, function, terms[path]) for path in index.terms])
+    ] or None  # fmt: skip
+
+
+def _by_terms(rt: Runtime, coll_id: int) -> dict[frozenset[Path], IndexDefinition]:
+    """Return the indexes in ID order on a few stored top-level fields, by those fields.
+
+    Among equal indexes, it selects the same one as `Chooser`: a unique one, or else the first.
+    """
+    found: dict[frozenset[Path], IndexDefinition] | None = rt.schema.bindings.get((coll_id, Path))
+    if found is None and (coll := rt.schema.collections.get(coll_id)) is not None:
+        derived = {*SPECIAL_FIELDS, *coll.computed_field_names}
+        found = rt.schema.bindings[coll_id, Path] = {
+            frozenset(index.terms): index
+            for index in sorted(coll.indexes, key=lambda index: not index.unique)[::-1]
+            if (index.queryable or index.unique) and not (index.text or index.values)
+            if 0 < len(index.terms) <= SPELLED_OUT_TERMS_MAX
+            if not any(path.can_be_irregular or path.parts[0] in derived for path in index.terms)
+        }
+    return found or {}
+
+
+def merged_by_id(rt: Runtime, sets: Sequence[IndexSet], after: int | None) -> Elements:
+    """Return the documents of lookups that are in ID order, with the positions of a scan."""
+    streams = [_with_ids(part.elements(rt, _resume(part, after))) for part in sets]
+    if len(streams) == 1:
+        return streams[0]
+    return iter(heapq.merge(*streams, key=_second, reverse=sets[0].backward))
 
 
 def _plan_key(plan: Plan | None) -> tuple[Any, ...] | None:
@@ -118,10 +183,7 @@ class Candidates(SetValue):
 
     def elements(self, rt: Runtime, after: Any) -> Elements:
         if self.sets is not None and self.is_in_id_order:
-            streams = [_with_ids(part.elements(rt, _resume(part, after))) for part in self.sets]
-            if len(streams) == 1:
-                return streams[0]
-            merged = iter(heapq.merge(*streams, key=_second, reverse=self.scan.backward))
+            merged = merged_by_id(rt, self.sets, after)
             return _without_repeats(merged) if self.may_repeat else merged
         if self.sets is not None and self.is_unordered and after is None:
             return _with_ids(chain.from_iterable(part.elements(rt, None) for part in self.sets))

@@ -13,6 +13,7 @@ from typing import Any, cast
 
 from faunadb.errors import QueryError
 from faunadb.fql.executor.member_access import get_member, global_value, is_null, resolve_callee
+from faunadb.fql.executor.scans import is_unrestricted
 from faunadb.fql.planner.conditions import (
     AllOf,
     AnyOf,
@@ -99,6 +100,25 @@ def filter_formula(rt: Runtime, function: Lambda, at: int | None, fields: Fields
 
     resolver = Resolver(rt, function, fields, run, is_role=False)
     return resolver.formula(condition_of(function.code, is_role=False), has_guards=False)
+
+
+def plain_matches(rt: Runtime, function: Lambda, term: Term) -> tuple[Value, ...]:
+    """Return exactly the stored values that are `==` to a constant or to a part of a variable.
+
+    Returns () if the operand needs a `Resolver`.
+    """
+    value: Any = term.value if type(term) is Constant else None
+    if type(term) is Captured:
+        value = function.captured[term.slot]
+        for name in term.names:
+            value = value.get(name) if type(value) is dict else None
+    if type(value) is Doc:
+        is_free = value.at is None and is_unrestricted(rt, rt.context, value.coll, None)
+        if not (is_free and exists(rt, value)):
+            return ()
+    elif type(value) is str:
+        rt.charge(len(value) // STEP_BYTES)
+    return () if type(value) is Time else _stored_matches(value, is_structural=False)
 
 
 def role_formula(rt: Runtime, grant: Grant, fields: Fields) -> Formula:

@@ -37,6 +37,8 @@ from faunadb.fql.planner.candidates import (
     has_strings,
     index_sets,
     leading_values,
+    merged_by_id,
+    spelled_out_call,
     term_values,
 )
 from faunadb.fql.planner.choice import (
@@ -115,6 +117,10 @@ class IndexPlanner(Planner):
                 self._recent.clear()
             self._recent[key] = planned, source, rt.context
         return planned
+
+    def lookup(self, rt: Runtime, source: WhereSet, after: Any) -> Iterator[Any] | None:
+        sets = spelled_out_call(rt, source)
+        return None if sets is None else merged_by_id(rt, sets, after)
 
     def sorted(self, rt: Runtime, source: SetValue, after: Any) -> SortedPrefix:
         assert isinstance(source, OrderSet)

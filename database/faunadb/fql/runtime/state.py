@@ -486,6 +486,10 @@ class Planner:
         """
         return source
 
+    def lookup(self, rt: "Runtime", source: Any, after: Any) -> Iterator[Any] | None:  # noqa: ARG002
+        """Return the elements of a result of `where` that only gives an index's terms, or None."""
+        return None
+
     def sorted(self, rt: "Runtime", source: SetValue, after: Any) -> SortedPrefix:  # noqa: ARG002
         """Yield the elements of a result of `order` for as long as they need not be sorted."""
         yield from ()

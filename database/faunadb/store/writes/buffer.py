@@ -37,6 +37,7 @@ from faunadb.store.writes.saved_view import SavedView
 
 TRANSACTION_BYTES_MAX = 16 * 1024 * 1024
 PAIR_BYTES = 17  # Log overhead per key-value pair: the timestamp and three length fields.
+FOUND_BYTES_MAX = 16 * 1024  # The stored versions that a query keeps, besides the last one.
 DEAD_RUN_KEYS_MIN = 32  # A shorter run of dead versions is not worth remembering.
 DEAD_RUNS_MAX = 64  # Per query.
 
@@ -102,7 +103,9 @@ class Buffer:
         # The beginnings of all keys that `own` has had, built by the first `lacks_terms`.
         self._heads: set[bytes] | None = None
         self._unused: Range = b"", b""  # Prefixes that are known to have no stored version.
-        self._last_found: Version | None = None
+        # A query reads its documents again after each write, and the snapshot does not change.
+        self._found: dict[bytes, Version] = {}
+        self._found_bytes = 0
         self.bytes_written = 0
         self.schema_changed = False  # True if the transaction must create a new schema version.
         self.growth_bytes = 0  # The sum for the entries of `own`. It is 0 without increments.
@@ -132,9 +135,12 @@ class Buffer:
         if own is not None:
             return Version(prefix, None, own.raw)
         self._points.add(prefix)
-        found = self._last_found  # An update reads its document, and then the version to replace.
-        if found is None or found.prefix != prefix:
-            found = self._last_found = mvcc.newest(self.reader, prefix, self.ts)
+        found = self._found.get(prefix)
+        if found is None and (found := mvcc.newest(self.reader, prefix, self.ts)) is not None:
+            if self._found_bytes > FOUND_BYTES_MAX:
+                self._found, self._found_bytes = {}, 0
+            self._found[prefix] = found
+            self._found_bytes += len(prefix) + len(found.raw)
         return found
 
     def is_unused(self, prefix: bytes, end: bytes) -> bool:

@@ -152,7 +152,7 @@ def switch_off_specializations(patch: pytest.MonkeyPatch) -> None:
         patch.setattr(module, "charge_value", lambda *args: charge_value(*args) | {object})
     begin = DocumentWriter._begin
     patch.setattr(DocumentWriter, "_begin", lambda *args: begin(*args[:-1], None))
-    patch.setattr(FieldPlan, "steps_if_valid", lambda *_: 0)
+    patch.setattr(FieldPlan, "undecided", lambda plan, _rt, stored, _: [*stored | plan.checks])
     patch.setattr(index_entries, "_SINGLE_TERMS", frozenset())
     patch.setattr(document_writer, "affected_indexes", lambda coll, *_: coll.maintained_indexes)
 
