@@ -224,6 +224,10 @@ class Clock(Protocol):
 
     def monotonic_s(self) -> float: ...
 
+    def working_s(self) -> float:
+        """Return a time that advances while this thread computes or waits for the disk."""
+        ...
+
     def uptime_us(self) -> int:
         """Return microseconds since the machine booted, including any time it was suspended."""
         ...

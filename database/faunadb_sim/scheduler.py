@@ -127,6 +127,9 @@ class SimClock:
         self._scheduler, self.skew_us = scheduler, skew_us
         self.leap_us = 0  # a jump that it shares with a majority of the clocks
 
+    def working_s(self) -> float:
+        return self.monotonic_s()
+
     def monotonic_s(self) -> float:
         return self._scheduler.now_us / US_PER_S
 

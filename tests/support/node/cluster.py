@@ -61,6 +61,9 @@ class Clock:
         self._now_s = now_s
         self.skew_us = 0
 
+    def working_s(self) -> float:
+        return self.monotonic_s()
+
     def monotonic_s(self) -> float:
         return self._now_s()
 

@@ -233,7 +233,7 @@ class QueryEngine:
         Return its result, and its view of the root database.
         """
         entry = call.shape or self.totals.find(call.query)
-        reader = MeteredReader(stored, clock.monotonic_s)
+        reader = MeteredReader(stored, clock.monotonic_s, clock.working_s)
         self.totals.begin()
         try:
             root = root_of(reader)

@@ -18,6 +18,7 @@ from faunadb.store.meter import EXPANSION_MAX, Meter, decoded_bytes, sorting_byt
 KEYS_ON_LOOP = 2_000  # Skipping this many takes about 5 ms.
 BYTES_PER_KEY = 4096  # A value counts as one more key for each page that it fills.
 TIME_ON_LOOP_S = 0.01
+PREEMPTED_S_MAX = 0.1  # The period in which the kernel enforces a CPU limit.
 BLOCK_BYTES_ON_LOOP = 16 * 1024  # A block is read without checking the time, so it has few pages.
 MEMORY_ON_LOOP_BYTES = 4 * 1024 * 1024  # For decoded documents and computed index entries.
 _SMALL_VALUE_BYTES = 64  # The limits on keys and steps suffice for values up to this size.
@@ -26,27 +27,34 @@ _SMALL_VALUE_BYTES = 64  # The limits on keys and steps suffice for values up to
 class TimeLimit:
     """The elapsed time that one evaluation may use. `now_s` is a monotonic clock.
 
-    The first overrun only restarts the limit. The operating system can preempt the process at any
-    moment, and a short query should not move to a worker because of that.
+    The operating system can preempt the process at any moment, and a short query should not move
+    to a worker because of that. The first overrun therefore only restarts the limit. From then on,
+    it applies to `working_s` (see `Clock`), for at most `PREEMPTED_S_MAX` of elapsed time.
     """
 
-    __slots__ = ("_has_overrun", "_now_s", "until_s")
+    __slots__ = ("_ends_s", "_now_s", "_working_s", "until_s")
 
-    def __init__(self, now_s: Callable[[], float]) -> None:
-        self._now_s = now_s
+    def __init__(
+        self, now_s: Callable[[], float], working_s: Callable[[], float] | None = None
+    ) -> None:
+        self._now_s, self._working_s = now_s, working_s
         self.until_s = now_s() + TIME_ON_LOOP_S
-        self._has_overrun = False
+        self._ends_s: tuple[float, float] | None = None  # on the two clocks
 
     def check(self) -> None:
-        """Raise `OverBudget` if the time has run out for the second time."""
+        """Raise `OverBudget` if the time has run out."""
         if (now_s := self._now_s()) >= self.until_s:
             self.overrun(now_s)
 
     def overrun(self, now_s: float) -> None:
-        """Restart the limit, or raise `OverBudget` if that has been done before."""
-        if self._has_overrun:
+        """Postpone `until_s` by the time that is left, or raise `OverBudget` if there is none."""
+        worked_s = self._working_s() if self._working_s else now_s
+        if self._ends_s is None:
+            self._ends_s = now_s + PREEMPTED_S_MAX, worked_s + TIME_ON_LOOP_S
+        left_s = min(self._ends_s[0] - now_s, self._ends_s[1] - worked_s)
+        if left_s <= 0:
             raise OverBudget("time")
-        self._has_overrun, self.until_s = True, now_s + TIME_ON_LOOP_S
+        self.until_s = now_s + left_s
 
 
 class MeteredReader(Meter, BlockSource):
@@ -67,11 +75,16 @@ class MeteredReader(Meter, BlockSource):
         "keys_read",
     )
 
-    def __init__(self, reader: Reader, now_s: Callable[[], float]) -> None:
+    def __init__(
+        self,
+        reader: Reader,
+        now_s: Callable[[], float],
+        working_s: Callable[[], float] | None = None,
+    ) -> None:
         self._reader, self._now_s = reader, now_s
         self.keys_read, self._memory_left = 0, MEMORY_ON_LOOP_BYTES
         self._unestimated: list[bytes] = []
-        self._limit = TimeLimit(now_s)
+        self._limit = TimeLimit(now_s, working_s)
         self.budget = Budget(STEPS_ON_LOOP, check_time=self._limit.check)
 
     def get(self, key: bytes) -> bytes | None:

@@ -5,6 +5,9 @@ import random
 import time
 
 from faunadb import syscalls
+from faunadb.disk.lmdb_pages import major_faults
+
+PAGE_FAULT_S = 0.01  # The kernel reports only their number, so each counts as a slow read.
 
 
 class SystemClock:
@@ -12,6 +15,9 @@ class SystemClock:
 
     monotonic_s = staticmethod(time.monotonic)
     uptime_us = staticmethod(syscalls.uptime_us)
+
+    def working_s(self) -> float:
+        return time.thread_time() + PAGE_FAULT_S * major_faults()
 
     def wall_us(self) -> int:
         return time.time_ns() // 1000

@@ -121,6 +121,9 @@ class Clock:
     def __init__(self) -> None:
         self.s = 100.0
 
+    def working_s(self) -> float:
+        return self.monotonic_s()
+
     def monotonic_s(self) -> float:
         return self.s
 
