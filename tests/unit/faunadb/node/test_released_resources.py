@@ -60,6 +60,7 @@ def releases_everything(cluster: Cluster) -> Iterator[None]:
             assert 0 == host.member.memory.client_bytes
             assert 0 == host.member.memory.backlog.used
             assert 0 == host.member.admission._in_flight.used
+            assert 0 == host.member.router.pending_count
             assert {} == host.state.watches.clients
             assert {} == host.state.watches._index._reads
 
