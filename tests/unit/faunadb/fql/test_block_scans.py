@@ -159,6 +159,20 @@ def random_query(rng: random.Random, times: list[str]) -> tuple[str, bool]:
 
 def assert_same_as_general(store: EngineStore, text: str, who: str, *, is_whole: bool) -> int:
     """Compare both evaluations of a query, and return its HTTP status."""
+    with pytest.MonkeyPatch.context() as patch:
+        if who != "server":
+            compare_evaluations(store, text, who)
+            # Only the general evaluator reuses the decisions of predicates, which changes steps.
+            patch.setattr("faunadb.fql.evaluate.PredicateCache", lambda: None)
+        status, steps, expected_steps = compare_evaluations(store, text, who)
+    if status == 200:  # The last bytes that were read are not charged.
+        margin = FREE_READ_BYTES // 256 + (0 if is_whole else expected_steps // 4)
+        assert abs(steps - expected_steps) <= margin, f"{who}: {text}"
+    return status
+
+
+def compare_evaluations(store: EngineStore, text: str, who: str) -> tuple[int, int, int]:
+    """Compare results and effects. Return the status, and the steps with and without blocks."""
     budget, expected_budget = Budget(10**8, deep=True), Budget(10**8, deep=True)
     fast, effects = evaluate(store, text, who, budget)
     with pytest.MonkeyPatch.context() as patch:
@@ -178,10 +192,7 @@ def assert_same_as_general(store: EngineStore, text: str, who: str, *, is_whole:
     assert expected.reads.points == effects.reads.points, note
     stats, expected_stats = json.loads(fast.stats), json.loads(plain.stats)
     assert expected_stats | {"compute_ops": 0} == stats | {"compute_ops": 0}, note
-    if fast.http_status == 200:  # The last bytes that were read are not charged.
-        margin = FREE_READ_BYTES // 256 + (0 if is_whole else expected_budget.spent // 4)
-        assert abs(budget.spent - expected_budget.spent) <= margin, note
-    return fast.http_status
+    return fast.http_status, budget.spent, expected_budget.spent
 
 
 @pytest.fixture
