@@ -60,24 +60,27 @@ class _Shape(msgspec.Struct):
 
     def has_overrun(self, query: Query, now_s: float) -> bool:
         """Return whether the tenant's own requests predict that `query` overruns."""
+        if not self.overruns:
+            return False
         counts = self.overruns.get(query.tenant.path, {})
         if len(counts) >= VARIED_OVERRUNS and now_s >= self.mixed_until_s:
             return True
         return counts.get(hash(query.kind.body), 0) >= SAME_OVERRUNS
 
     def record(self, query: Query, now_s: float, took_s: float, *, is_overrun: bool) -> None:
-        tenant, body = query.tenant.path, hash(query.kind.body)
-        counts = self.overruns.get(tenant, {})
         self.times_s = (*self.times_s[1:], took_s)
         if took_s >= MODERATE_ON_LOOP_S or is_overrun:
             self.expires_s = now_s + REMEMBER_S
         if is_overrun:
+            tenant, body = query.tenant.path, hash(query.kind.body)
+            counts = self.overruns.get(tenant, {})
             self.streak, self.skips = self.streak + 1, 0
             _put(counts, body, counts.get(body, 0) + 1, VARIED_OVERRUNS)
             _put(self.overruns, tenant, counts, TENANTS_PER_SHAPE_MAX)
         else:
             self.streak, self.mixed_until_s = 0, now_s + REMEMBER_S
-            counts.pop(body, None)
+            if self.overruns:
+                self.overruns.get(query.tenant.path, {}).pop(hash(query.kind.body), None)
 
 
 class LoopCosts:
