@@ -21,6 +21,7 @@ from faunadb.api.auth.header import Authenticator
 from faunadb.api.auth.jwt import KeyProvider, TokenRefused
 from faunadb.api.cors import BrowserPolicy
 from faunadb.api.endpoints.activity import ActivityEndpoint
+from faunadb.api.endpoints.batches import BatchEndpoint
 from faunadb.api.endpoints.cluster import ClusterEndpoints
 from faunadb.api.endpoints.console import Console
 from faunadb.api.endpoints.environment import environment_query, environment_response
@@ -32,7 +33,6 @@ from faunadb.api.endpoints.exports import (
     refuse_export,
 )
 from faunadb.api.endpoints.feeds import feed_response, page_query
-from faunadb.api.endpoints.imports import ImportEndpoint
 from faunadb.api.endpoints.legacy import (
     UNSUPPORTED_RESPONSES,
     is_probe,
@@ -127,7 +127,7 @@ class Routes:
         self.queries = QueryStatistics()
         timeout_ms_max = round(query_s * 1000)
         self.exports = export = ExportEndpoints(audit, timeout_ms_max)
-        self.imports = imports = ImportEndpoint(timeout_ms_max)
+        self.imports = imports = BatchEndpoint(timeout_ms_max)
 
         query = QueryEndpoint(self.queries, timeout_ms_max)
         stream = partial(streams.handle, authenticator)

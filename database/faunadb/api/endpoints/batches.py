@@ -20,7 +20,7 @@ class _Counts(msgspec.Struct):
     rejects: dict[int, msgspec.Raw] = {}
 
 
-class ImportEndpoint:
+class BatchEndpoint:
     """Handles each batch, and counts the imported records in `totals`, by outcome."""
 
     def __init__(self, timeout_ms_max: int) -> None:
