@@ -30,19 +30,22 @@ CLIENTS_COUNT, WRITES_EACH = 4, 5
 SYNC = (
     "                self._wal.sync()\n                self.syncs.add(self.oldest_sync_age_s())\n"
 )
-DONE = "                self._sync_started_s = 0.0\n"  # otherwise the disk appears to be stalled
-REPORT = "                self._call_soon_threadsafe(partial(self._persisted, tokens))\n"
+DONE = (
+    "                self._sync_started_s = 0.0\n"  # otherwise the disk appears to be stalled
+    "                if self._wal.needs_preallocation():\n"
+    "                    self._maintenance_due.set()\n"
+)
+REPORT = (
+    "                tokens = [write.token for write in batch]\n"
+    "                self._call_soon_threadsafe(partial(self._persisted, tokens))\n"
+)
 MUTATIONS = {  # name: (module, original text, replacement)
     "removed": (
         "disk/wal/writer.py",
         "        self._file.fdatasync()\n        self._unsynced = False\n",
         "        self._unsynced = False\n",
     ),
-    "late": (
-        "disk/wal/writer_thread.py",
-        f"{SYNC}{DONE}                tokens = tuple(write.token for write in batch)\n" + REPORT,
-        f"                tokens = tuple(write.token for write in batch)\n{REPORT}{SYNC}{DONE}",
-    ),
+    "late": ("disk/wal/writer_thread.py", SYNC + DONE + REPORT, REPORT + SYNC + DONE),
 }
 
 

@@ -17,7 +17,7 @@ PAGE = (ROOT / "docs/reference/metrics.md").read_text().partition("## Archiver m
 def test_metrics_reference_matches_scrape() -> None:
     """`docs/reference/metrics.md` lists exactly the exported families, with their types."""
     with cluster(1) as members:
-        members[1].query("1 + 1")
+        members[1].query("Set.sequence(0, 20000).fold(0, (a, b) => a + b)")  # runs in a worker
         context = ssl.create_default_context()
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
         handler = urllib.request.HTTPSHandler(context=context)
@@ -41,5 +41,7 @@ def test_metrics_reference_matches_scrape() -> None:
     assert 1.0 == is_leader
     for histogram in (family for family in families if family.type == "histogram"):
         last = {sample.name.rpartition("_")[2]: sample.value for sample in histogram.samples}
-        assert last["bucket"] == last["count"] >= 1.0  # the last bucket is +Inf
+        assert last["bucket"] == last["count"]  # the last bucket is +Inf
+        # A single query does not wait for the event loop.
+        assert last["count"] >= 1.0 or histogram.name == "faunadb_event_loop_queue_wait_seconds"
         assert last["sum"] > 0.0 or "delay" in histogram.name  # every tick may be on time
