@@ -9,7 +9,7 @@ A burst or a single stall therefore causes no refusal.
 A crowded branch is overloaded once the queue has grown and a newcomer would wait for half of its
 timeout. A fixed number of clients does not make it grow, whereas an excessive rate does. The branch
 then sheds load: it keeps the wait at `TARGET_S`, so that little is left when the overload ends.
-A child that sends far less than its siblings may wait twice as long. Otherwise, the children that
+A child that sends far less than its siblings may wait three times as long. Otherwise, those that
 send the most would take every place that becomes free.
 """
 
@@ -72,7 +72,7 @@ class _Shedding(msgspec.Struct):
         self.requests, key = self.requests + 1, child % COUNTERS_MAX
         count = self.by_child[key] = self.by_child.get(key, 0) + 1
         is_modest = count <= MODEST_SHARE * self.requests / len(self.by_child)
-        return 2 * TARGET_S if is_modest else TARGET_S
+        return 3 * TARGET_S if is_modest else TARGET_S
 
     def has_ended(self, now_s: float) -> bool:
         return now_s >= min(self.refused_s + CALM_S, self.began_s + SHEDDING_S_MAX)
