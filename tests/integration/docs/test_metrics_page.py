@@ -42,6 +42,6 @@ def test_metrics_reference_matches_scrape() -> None:
     for histogram in (family for family in families if family.type == "histogram"):
         last = {sample.name.rpartition("_")[2]: sample.value for sample in histogram.samples}
         assert last["bucket"] == last["count"]  # the last bucket is +Inf
-        # A single query does not wait for the event loop.
-        assert last["count"] >= 1.0 or histogram.name == "faunadb_event_loop_queue_wait_seconds"
-        assert last["sum"] > 0.0 or "delay" in histogram.name  # every tick may be on time
+        if "event_loop_queue" not in histogram.name:  # A single query does not wait there.
+            assert last["count"] >= 1.0
+            assert last["sum"] > 0.0 or "delay" in histogram.name  # every tick may be on time

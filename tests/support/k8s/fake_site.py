@@ -171,9 +171,11 @@ class Site(StandbyEnvironment):
             return [pod for pods in found for pod in pods]
         if kind != POD or labels.get(names.COMPONENT) != "archive" or self.cluster is None:
             return await super().find(kind, namespace, labels)
-        metadata = archive_deployment(*self.parse(self.cluster))["metadata"]
+        deployment = archive_deployment(*self.parse(self.cluster))
+        metadata, spec = deployment["metadata"], deployment["spec"]["template"]["spec"]
         metadata["ownerReferences"] = [{"kind": "ReplicaSet", "name": f"{metadata['name']}-1"}]
-        return [{"metadata": metadata, "status": {"phase": "Running", "podIP": "10.0.1.1"}}]
+        status = {"phase": "Running", "podIP": "10.0.1.1"}
+        return [{"metadata": metadata, "spec": spec, "status": status}]
 
     async def patch(self, manifest: Manifest, *, apply: bool, status: bool = False) -> Manifest:
         key = manifest["kind"], manifest["metadata"]["name"]
