@@ -3,114 +3,123 @@
 python: '3.11'
 operations:
   read by ID:
-    reason: Reads share the check of their caller, values are walked once, and updates reuse the decoded document.
-    counts: {allocated_bytes: 52359, bytecodes: 10509, syncs: 0.05, system_calls: 5.05}
-    bytecodes_by_package: {api: 1800, cache: 241, disk: 341, errors: 1, fql: 2002, histogram: 90, model: 23, net: 10, node: 4217, other: 224, ports: 2, raft: 868, server: 74, state_machine: 13, store: 602}
+    reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
+    counts: {allocated_bytes: 51012, bytecodes: 10672, syncs: 0.05, system_calls: 5.075}
+    bytecodes_by_package: {api: 1736, cache: 143, disk: 349, errors: 1, fql: 2046, histogram: 90, model: 23, net: 63, node: 4454, other: 233, ports: 2, raft: 785, server: 44, state_machine: 13, store: 637,
+      syscalls: 50}
   read by index:
-    reason: Reads share the check of their caller, values are walked once, and updates reuse the decoded document.
-    counts: {allocated_bytes: 64232, bytecodes: 12456, syncs: 0.05, system_calls: 5.05}
-    bytecodes_by_package: {api: 1800, cache: 241, disk: 524, errors: 1, fql: 2896, histogram: 91, model: 86, net: 10, node: 4280, other: 324, ports: 2, raft: 868, server: 74, state_machine: 13, store: 1246}
+    reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
+    counts: {allocated_bytes: 63212, bytecodes: 12679, syncs: 0.05, system_calls: 5.075}
+    bytecodes_by_package: {api: 1736, cache: 143, disk: 535, errors: 1, fql: 2981, histogram: 91, model: 86, net: 63, node: 4525, other: 333, ports: 2, raft: 785, server: 44, state_machine: 13, store: 1289,
+      syscalls: 50}
   page with a projection:
-    reason: Reads of indexes in blocks, declared aggregates and live queries
-    counts: {allocated_bytes: 252801, bytecodes: 24921, syncs: 0.05, system_calls: 5.05}
-    bytecodes_by_package: {api: 1800, cache: 261, disk: 2738, errors: 1, fql: 9369, histogram: 99, model: 178, net: 10, node: 5591, other: 358, ports: 2, raft: 868, server: 74, state_machine: 13, store: 3560}
+    reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
+    counts: {allocated_bytes: 252797, bytecodes: 25437, syncs: 0.05, system_calls: 5.075}
+    bytecodes_by_package: {api: 1736, cache: 143, disk: 2979, errors: 1, fql: 9678, histogram: 92, model: 178, net: 63, node: 5597, other: 367, ports: 2, raft: 785, server: 44, state_machine: 13, store: 3707,
+      syscalls: 50}
   covered page:
-    reason: Reads share the check of their caller, values are walked once, and updates reuse the decoded document.
-    counts: {allocated_bytes: 170255, bytecodes: 21717, syncs: 0.2, system_calls: 7.8}
-    bytecodes_by_package: {api: 1804, cache: 268, disk: 894, errors: 5, fql: 8678, histogram: 138, model: 168, net: 14, node: 5525, other: 470, ports: 8, raft: 1300, server: 176, state_machine: 16, store: 2256}
+    reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
+    counts: {allocated_bytes: 169484, bytecodes: 22194, syncs: 0.2, system_calls: 8.1}
+    bytecodes_by_package: {api: 1741, cache: 154, disk: 924, errors: 5, failures: 4, fql: 8790, histogram: 150, model: 168, net: 63, node: 5870, other: 444, ports: 8, raft: 1237, server: 137, state_machine: 16,
+      store: 2410, syscalls: 75}
   count within an index:
-    reason: A block holds its keys and values in two lists. Filling them takes more bytecodes, but a scan takes less CPU time, because it no longer builds and splits a tuple for each pair. Distinct terms
-      are counted without sorting.
-    counts: {allocated_bytes: 269665, bytecodes: 24403, syncs: 0.2, system_calls: 7.8}
-    bytecodes_by_package: {api: 1804, cache: 252, disk: 1223, errors: 5, fql: 4487, histogram: 136, model: 104, net: 14, node: 5727, other: 1045, ports: 8, raft: 1278, server: 176, state_machine: 16, store: 8131}
+    reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
+    counts: {allocated_bytes: 269599, bytecodes: 24971, syncs: 0.2, system_calls: 8.1}
+    bytecodes_by_package: {api: 1741, cache: 154, disk: 1242, errors: 5, failures: 4, fql: 4661, histogram: 148, model: 104, net: 63, node: 6074, other: 1068, ports: 8, raft: 1237, server: 137, state_machine: 16,
+      store: 8235, syscalls: 75}
   distinct terms:
-    reason: A block holds its keys and values in two lists. Filling them takes more bytecodes, but a scan takes less CPU time, because it no longer builds and splits a tuple for each pair. Distinct terms
-      are counted without sorting.
-    counts: {allocated_bytes: 181712, bytecodes: 26233, syncs: 0.2, system_calls: 7.8}
-    bytecodes_by_package: {api: 1804, cache: 252, disk: 4150, errors: 5, fql: 7110, histogram: 138, model: 122, net: 14, node: 6653, other: 460, ports: 8, raft: 1278, server: 176, state_machine: 16, store: 4050}
+    reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
+    counts: {allocated_bytes: 180172, bytecodes: 26599, syncs: 0.2, system_calls: 8.1}
+    bytecodes_by_package: {api: 1741, cache: 154, disk: 4169, errors: 5, failures: 4, fql: 7171, histogram: 150, model: 122, net: 63, node: 7000, other: 484, ports: 8, raft: 1237, server: 137, state_machine: 16,
+      store: 4065, syscalls: 75}
   16 concurrent reads:
-    reason: Reads share the check of their caller, values are walked once, and updates reuse the decoded document.
-    counts: {allocated_bytes: 39231, bytecodes: 7362, syncs: 0.025, system_calls: 2.587}
-    bytecodes_by_package: {api: 1800, cache: 221, disk: 188, fql: 2002, histogram: 66, model: 20, net: 1, node: 2151, other: 210, raft: 120, server: 31, state_machine: 10, store: 541}
+    reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
+    counts: {allocated_bytes: 38182, bytecodes: 7500, syncs: 0.025, system_calls: 2.612}
+    bytecodes_by_package: {api: 1736, cache: 125, disk: 190, fql: 2046, histogram: 68, model: 20, net: 63, node: 2301, other: 218, raft: 116, server: 28, state_machine: 7, store: 575, syscalls: 7}
   scan with a filter:
-    reason: A block holds its keys and values in two lists. Filling them takes more bytecodes, but a scan takes less CPU time, because it no longer builds and splits a tuple for each pair. Distinct terms
-      are counted without sorting.
-    counts: {allocated_bytes: 3784084, bytecodes: 242782, syncs: 1.0, system_calls: 65.0}
-    bytecodes_by_package: {api: 1824, cache: 610, disk: 13028, errors: 36, fql: 107314, histogram: 400, model: 3249, net: 40, node: 30832, other: 6708, ports: 38, raft: 3660, server: 1255, state_machine: 230,
-      store: 73559}
+    reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
+    counts: {allocated_bytes: 3836790, bytecodes: 257300, syncs: 1.0, system_calls: 64.5}
+    bytecodes_by_package: {api: 1764, cache: 512, disk: 13128, errors: 36, failures: 36, fql: 118316, histogram: 430, model: 3280, net: 63, node: 33276, other: 7026, ports: 38, raft: 3687, server: 1211,
+      state_machine: 230, store: 73891, syscalls: 277, text: 97}
   scan with a sort:
-    reason: A block holds its keys and values in two lists. Filling them takes more bytecodes, but a scan takes less CPU time, because it no longer builds and splits a tuple for each pair. Distinct terms
-      are counted without sorting.
-    counts: {allocated_bytes: 3480604, bytecodes: 172621, syncs: 1.0, system_calls: 64.0}
-    bytecodes_by_package: {api: 1824, cache: 610, disk: 13712, errors: 36, fql: 52211, histogram: 390, model: 1320, net: 40, node: 25764, other: 5956, ports: 38, raft: 3660, server: 1255, state_machine: 230,
-      store: 65575}
+    reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
+    counts: {allocated_bytes: 3509430, bytecodes: 180430, syncs: 1.0, system_calls: 64.0}
+    bytecodes_by_package: {api: 1764, cache: 512, disk: 13812, errors: 36, failures: 36, fql: 56523, histogram: 419, model: 1340, net: 63, node: 28257, other: 6274, ports: 38, raft: 3687, server: 1211,
+      state_machine: 230, store: 65907, syscalls: 277, text: 42}
   scan of arrays and strings:
-    reason: A block holds its keys and values in two lists. Filling them takes more bytecodes, but a scan takes less CPU time, because it no longer builds and splits a tuple for each pair. Distinct terms
-      are counted without sorting.
-    counts: {allocated_bytes: 4333730, bytecodes: 284034, syncs: 1.0, system_calls: 64.0}
-    bytecodes_by_package: {api: 1824, cache: 610, disk: 12016, errors: 36, fql: 155306, histogram: 400, model: 2868, net: 40, node: 28698, other: 6733, ports: 38, raft: 3660, server: 1255, state_machine: 230,
-      store: 70319}
+    reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
+    counts: {allocated_bytes: 4399268, bytecodes: 295817, syncs: 1.0, system_calls: 64.0}
+    bytecodes_by_package: {api: 1764, cache: 512, disk: 12348, errors: 36, failures: 36, fql: 161260, histogram: 430, model: 3276, net: 63, node: 31405, other: 7055, ports: 38, raft: 3687, server: 1211,
+      state_machine: 230, store: 72092, syscalls: 277, text: 97}
   update:
-    reason: Reads share the check of their caller, values are walked once, and updates reuse the decoded document.
-    counts: {allocated_bytes: 90627, bytecodes: 17507, syncs: 1.025, system_calls: 13.05}
-    bytecodes_by_package: {api: 1800, cache: 241, disk: 1585, errors: 7, fql: 3122, histogram: 123, model: 75, net: 19, node: 6221, other: 224, ports: 59, raft: 1730, server: 169, state_machine: 4, store: 2127}
+    reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
+    counts: {allocated_bytes: 90367, bytecodes: 18014, syncs: 1.025, system_calls: 13.125}
+    bytecodes_by_package: {api: 1736, cache: 259, disk: 1626, errors: 7, fql: 3166, histogram: 126, model: 75, net: 63, node: 6582, other: 234, ports: 59, raft: 1677, server: 139, state_machine: 4, store: 2195,
+      syscalls: 63}
   transfer:
-    reason: Reads share the check of their caller, values are walked once, and updates reuse the decoded document.
-    counts: {allocated_bytes: 120704, bytecodes: 22465, syncs: 1.025, system_calls: 13.05}
-    bytecodes_by_package: {api: 1800, cache: 245, disk: 2074, errors: 7, fql: 5496, histogram: 125, model: 135, net: 19, node: 6509, other: 236, ports: 59, raft: 1730, server: 169, state_machine: 4, store: 3857}
+    reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
+    counts: {allocated_bytes: 113750, bytecodes: 22310, syncs: 1.025, system_calls: 13.125}
+    bytecodes_by_package: {api: 1736, cache: 259, disk: 1809, errors: 7, fql: 5562, histogram: 128, model: 135, net: 63, node: 6766, other: 234, ports: 59, raft: 1677, server: 139, state_machine: 4, store: 3667,
+      syscalls: 63}
   create:
-    reason: Members store entries twice a second, check the size of the state file in each transaction and the versions that a write replaces, and poll for fencing and hash reports. A reconcile lists FaunaRoleChanges.
-    counts: {allocated_bytes: 104773, bytecodes: 18324, syncs: 1.025, system_calls: 13.05}
-    bytecodes_by_package: {api: 1800, cache: 264, disk: 1599, errors: 7, fql: 3188, histogram: 133, model: 110, net: 19, node: 6364, other: 233, ports: 59, raft: 1725, server: 167, state_machine: 4, store: 2652}
+    reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
+    counts: {allocated_bytes: 102018, bytecodes: 18378, syncs: 1.025, system_calls: 13.1}
+    bytecodes_by_package: {api: 1736, cache: 259, disk: 1685, errors: 7, fql: 2904, histogram: 126, model: 110, net: 63, node: 6619, other: 234, ports: 59, raft: 1677, server: 139, state_machine: 4, store: 2691,
+      syscalls: 63}
   16 concurrent creates:
-    reason: Reads share the check of their caller, values are walked once, and updates reuse the decoded document.
-    counts: {allocated_bytes: 66745, bytecodes: 11485, syncs: 0.075, system_calls: 3.025}
-    bytecodes_by_package: {api: 1800, cache: 221, disk: 284, fql: 2868, histogram: 69, model: 103, net: 2, node: 3233, other: 210, ports: 40, raft: 169, server: 36, state_machine: 3, store: 2447}
+    reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
+    counts: {allocated_bytes: 65750, bytecodes: 11597, syncs: 0.075, system_calls: 3.013}
+    bytecodes_by_package: {api: 1736, cache: 132, disk: 288, fql: 2904, histogram: 69, model: 103, net: 63, node: 3379, other: 218, ports: 40, raft: 164, server: 33, store: 2460, syscalls: 7}
   read under a role predicate:
-    reason: Reads share the check of their caller, values are walked once, and updates reuse the decoded document.
-    counts: {allocated_bytes: 55838, bytecodes: 11456, syncs: 0.05, system_calls: 5.05}
-    bytecodes_by_package: {api: 1800, cache: 273, disk: 341, errors: 1, fql: 2823, histogram: 92, model: 107, net: 10, node: 4229, other: 224, ports: 2, raft: 868, server: 74, state_machine: 13, store: 598}
+    reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
+    counts: {allocated_bytes: 57003, bytecodes: 12185, syncs: 0.05, system_calls: 5.05}
+    bytecodes_by_package: {api: 1752, cache: 227, disk: 350, errors: 1, fql: 3284, histogram: 92, model: 107, net: 63, node: 4532, other: 249, ports: 2, raft: 785, server: 44, state_machine: 13, store: 633,
+      syscalls: 50}
   scan under a role predicate:
-    reason: A block holds its keys and values in two lists. Filling them takes more bytecodes, but a scan takes less CPU time, because it no longer builds and splits a tuple for each pair. Distinct terms
-      are counted without sorting.
-    counts: {allocated_bytes: 5457330, bytecodes: 446820, syncs: 1.0, system_calls: 64.0}
-    bytecodes_by_package: {api: 1824, cache: 684, disk: 17676, errors: 36, fql: 279891, histogram: 394, model: 2683, net: 40, node: 36052, other: 6414, ports: 38, raft: 3660, server: 1255, state_machine: 230,
-      store: 95942}
+    reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
+    counts: {allocated_bytes: 4929280, bytecodes: 287988, syncs: 1.0, system_calls: 63.5}
+    bytecodes_by_package: {api: 1780, cache: 606, disk: 12010, errors: 36, failures: 36, fql: 154419, histogram: 424, model: 1876, net: 63, node: 28677, other: 6522, ports: 38, raft: 3687, server: 1211,
+      state_machine: 229, store: 76096, syscalls: 277}
   idle second:
-    reason: a member checks every 2 s that its log has not been deleted
-    counts: {allocated_bytes: 578970, bytecodes: 72466, system_calls: 88.3}
-    bytecodes_by_package: {api: 347, cache: 12, disk: 9677, errors: 133, histogram: 1213, net: 256, node: 36468, other: 5233, ports: 190, raft: 10751, server: 4218, state_machine: 77, store: 3890}
+    reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
+    counts: {allocated_bytes: 592139, bytecodes: 74686, system_calls: 88.3}
+    bytecodes_by_package: {api: 348, cache: 12, disk: 9841, errors: 133, failures: 90, histogram: 1213, net: 166, node: 37548, other: 5563, ports: 190, raft: 10922, server: 3894, state_machine: 77, store: 3890,
+      syscalls: 799}
   'three members: read on a follower':
-    reason: Members store entries twice a second, check the size of the state file in each transaction and the versions that a write replaces, and poll for fencing and hash reports. A reconcile lists FaunaRoleChanges.
-    counts: {allocated_bytes: 1370502, bytecodes: 20568, syncs: 0.15, system_calls: 23.55}
-    bytecodes_by_package: {api: 1800, cache: 261, disk: 495, errors: 1, fql: 2011, histogram: 171, model: 23, net: 2646, node: 8314, other: 385, ports: 4, raft: 3456, server: 311, state_machine: 15, store: 674}
+    reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
+    counts: {allocated_bytes: 152312, bytecodes: 19128, syncs: 0.15, system_calls: 20.775}
+    bytecodes_by_package: {api: 1736, cache: 143, disk: 431, errors: 1, failures: 3, fql: 2046, histogram: 151, model: 23, net: 2739, node: 7799, other: 368, ports: 4, raft: 2724, server: 252, state_machine: 15,
+      store: 639, syscalls: 54}
   'three members: create on the leader':
-    reason: Members store entries twice a second, check the size of the state file in each transaction and the versions that a write replaces, and poll for fencing and hash reports. A reconcile lists FaunaRoleChanges.
-    counts: {allocated_bytes: 1375802, bytecodes: 37404, syncs: 3.075, system_calls: 46.15}
-    bytecodes_by_package: {api: 1800, cache: 260, disk: 3481, errors: 7, fql: 3188, histogram: 275, model: 136, net: 3317, node: 12162, other: 377, ports: 135, raft: 8888, server: 716, state_machine: 6,
-      store: 2655}
+    reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
+    counts: {allocated_bytes: 267812, bytecodes: 35480, syncs: 3.075, system_calls: 41.85}
+    bytecodes_by_package: {api: 1736, cache: 259, disk: 3640, errors: 7, failures: 3, fql: 2904, histogram: 259, model: 136, net: 3299, node: 11862, other: 371, ports: 135, raft: 7485, server: 591, state_machine: 6,
+      store: 2695, syscalls: 92}
   'three members: create on a follower':
-    reason: Members store entries twice a second, check the size of the state file in each transaction and the versions that a write replaces, and poll for fencing and hash reports. A reconcile lists FaunaRoleChanges.
-    counts: {allocated_bytes: 1927641, bytecodes: 41061, syncs: 3.075, system_calls: 54.525}
-    bytecodes_by_package: {api: 1800, cache: 273, disk: 3481, errors: 7, fql: 3782, histogram: 272, model: 136, net: 4527, node: 13879, other: 435, ports: 135, raft: 8893, server: 780, state_machine: 6,
-      store: 2655}
+    reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
+    counts: {allocated_bytes: 342774, bytecodes: 39679, syncs: 3.075, system_calls: 49.425}
+    bytecodes_by_package: {api: 1736, cache: 191, disk: 3644, errors: 7, failures: 3, fql: 3425, histogram: 263, model: 136, net: 4716, node: 13704, other: 407, ports: 135, raft: 7836, server: 692, state_machine: 6,
+      store: 2697, syscalls: 78}
   'three members: idle second':
-    reason: Members poll for changes of leadership, to record them for findings of damage, and for contained failures.
-    counts: {allocated_bytes: 15592947, bytecodes: 228589, system_calls: 349.6}
-    bytecodes_by_package: {api: 1041, cache: 36, disk: 13382, errors: 158, failures: 270, histogram: 3836, net: 29138, node: 94270, other: 17626, ports: 190, raft: 51950, server: 12344, state_machine: 177,
-      store: 4171}
+    reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
+    counts: {allocated_bytes: 3795921, bytecodes: 231866, system_calls: 349.6}
+    bytecodes_by_package: {api: 1044, cache: 36, disk: 13382, errors: 158, failures: 270, histogram: 3836, net: 32104, node: 95524, other: 17338, ports: 190, raft: 50915, server: 11470, state_machine: 177,
+      store: 4171, syscalls: 1250}
   create with one more index:
-    reason: Reads share the check of their caller, values are walked once, and updates reuse the decoded document.
-    counts: {allocated_bytes: 111221, bytecodes: 19225, syncs: 1.05, system_calls: 13.7}
-    bytecodes_by_package: {api: 1801, cache: 245, disk: 1745, errors: 8, fql: 2868, histogram: 135, model: 149, net: 20, node: 6662, other: 246, ports: 61, raft: 1833, server: 202, state_machine: 5, store: 3246}
+    reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
+    counts: {allocated_bytes: 110833, bytecodes: 19786, syncs: 1.05, system_calls: 13.8}
+    bytecodes_by_package: {api: 1738, cache: 263, disk: 1788, errors: 8, failures: 2, fql: 2904, histogram: 141, model: 149, net: 63, node: 7076, other: 259, ports: 61, raft: 1801, server: 169, state_machine: 5,
+      store: 3289, syscalls: 71}
   create with aggregates:
-    reason: Reads share the check of their caller, values are walked once, and updates reuse the decoded document.
-    counts: {allocated_bytes: 116060, bytecodes: 19845, syncs: 1.05, system_calls: 13.7}
-    bytecodes_by_package: {api: 1801, cache: 245, disk: 1897, errors: 8, fql: 2868, histogram: 137, model: 162, net: 20, node: 6731, other: 246, ports: 61, raft: 1833, server: 202, state_machine: 5, store: 3630}
+    reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
+    counts: {allocated_bytes: 115806, bytecodes: 20407, syncs: 1.05, system_calls: 13.8}
+    bytecodes_by_package: {api: 1738, cache: 263, disk: 1941, errors: 8, failures: 2, fql: 2904, histogram: 143, model: 162, net: 63, node: 7145, other: 259, ports: 61, raft: 1801, server: 169, state_machine: 5,
+      store: 3673, syscalls: 71}
   report from aggregates:
-    reason: Reads of indexes in blocks, declared aggregates and live queries
-    counts: {allocated_bytes: 158725, bytecodes: 27804, syncs: 0.2, system_calls: 7.8}
-    bytecodes_by_package: {api: 1804, cache: 271, disk: 2144, errors: 5, fql: 11117, histogram: 144, model: 234, net: 14, node: 7233, other: 452, ports: 8, raft: 1300, server: 176, state_machine: 16, store: 2888}
+    reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
+    counts: {allocated_bytes: 164027, bytecodes: 28290, syncs: 0.2, system_calls: 8.0}
+    bytecodes_by_package: {api: 1741, cache: 154, disk: 2067, errors: 5, failures: 4, fql: 11724, histogram: 149, model: 272, net: 63, node: 7346, other: 474, ports: 8, raft: 1237, server: 137, state_machine: 16,
+      store: 2819, syscalls: 75}
   idle reconcile:
     reason: The planner checks each rule against the refused writes, and has more rules.
     counts: {allocated_bytes: 1127071, bytecodes: 104870, requests: 18.0, system_calls: 8.0}
