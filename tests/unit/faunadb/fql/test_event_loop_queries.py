@@ -158,7 +158,7 @@ def test_admitted_patterns_need_little_cpu_time(count: int) -> None:
         pattern = "".join([rng.choice(["", "^"]), *pattern_parts(rng, 2), "c"])
         if chars := next((n for n in (3839, 255, 63, 31, 15) if is_quick(pattern, n)), 0):
             for unit in ("a", "b", "ab", "aab"):
-                search = partial(regex.compile_pattern(pattern).search, (unit * chars)[:chars])
+                search = partial(regex.compile_pattern(pattern, "").search, (unit * chars)[:chars])
                 assert cpu_s(search) < limit_s, (pattern, unit, chars)
 
 

@@ -15,7 +15,7 @@ from faunadb.fql.runtime.comparison import as_id
 from faunadb.fql.stdlib.regex import _find_all, compile_pattern
 from faunadb.fql.wire.decorated import format_key
 from faunadb.model import words
-from faunadb.unicode import code_points_with, is_unassigned, pinned
+from faunadb.unicode import code_points_with, is_unassigned, later_word_characters, pinned
 from support.fql.engine_store import EngineStore
 
 MAPPINGS = {
@@ -40,7 +40,8 @@ def digest_of(value: object) -> str:
 
 
 def spans(pattern: str, text: str) -> list[tuple[int, int]]:
-    return [found.span() for found in _find_all(compile_pattern(pattern), text)]
+    compiled = compile_pattern(pattern, later_word_characters())
+    return [found.span() for found in _find_all(compiled, text)]
 
 
 def case_pairs(text: str) -> list[str]:
@@ -92,7 +93,7 @@ def test_later_and_corrected_characters_have_their_former_properties() -> None:
     assert [(1, 2)] == spans("(?iu)[\u0263-\u0264]", "\ua7cb\u0264")
     assert [] == spans(r"\B", "")
     with pytest.raises(QueryError, match="Unknown character name"):
-        compile_pattern(r"\N{PINK HEART}")
+        compile_pattern(r"\N{PINK HEART}", "")
 
 
 def test_stemmers_have_their_recorded_results() -> None:

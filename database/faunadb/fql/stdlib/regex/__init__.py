@@ -18,6 +18,7 @@ from faunadb.fql.runtime.state import STRING_UNITS_MAX, Runtime
 from faunadb.fql.stdlib.regex.cost import is_quick
 from faunadb.fql.stdlib.regex.java import invalid_regex, translate
 from faunadb.fql.stdlib.strings import utf16_units
+from faunadb.unicode import later_word_characters
 
 PATTERN_CHARS_MAX = 4096
 SEARCH_STEPS = 20
@@ -32,14 +33,14 @@ class Pattern:
         self.search = compiled.match if contiguous else compiled.search
 
 
-def _pattern_bytes(pattern: str) -> int:
+def _pattern_bytes(pattern: str, _later_letters: str) -> int:
     r"""Estimate the memory of a compiled pattern. `\p{L}` alone expands to 600 ranges."""
     char_bytes = 256 if pattern.isascii() else 2048  # `(?iu)` can put two classes around a letter.
     return 1024 + char_bytes * len(pattern) + 32 * 1024 * (pattern.count("\\") + pattern.count("["))
 
 
 @memoized(_pattern_bytes)
-def compile_pattern(pattern: str) -> Pattern:
+def compile_pattern(pattern: str, later_letters: str) -> Pattern:
     """Translate and compile a pattern, or raise `QueryError` if it is invalid or unsupported."""
     if len(pattern) > PATTERN_CHARS_MAX:
         raise invalid_argument(
@@ -47,7 +48,7 @@ def compile_pattern(pattern: str) -> Pattern:
             f"has {len(pattern)} characters, but the limit is {PATTERN_CHARS_MAX}. "
             "Use several shorter patterns.",
         )
-    translated = translate(pattern)
+    translated = translate(pattern, later_letters)
     try:
         return Pattern(re.compile(translated.text, re.ASCII), contiguous=translated.contiguous)
     except (re.error, OverflowError) as error:
@@ -61,11 +62,12 @@ def compile_pattern(pattern: str) -> Pattern:
 
 def _pattern_for(rt: Runtime, regex: str, text: str) -> Pattern:
     """Return the pattern for one pass over `text`, or raise `OverBudget` if that needs a worker."""
-    if rt.is_on_loop and is_quick(regex, len(text)):
+    later_letters = "" if text.isascii() else later_word_characters()
+    if rt.is_on_loop and is_quick(regex, len(text), later_letters):
         rt.compiler.check_time()  # The steps do not count backtracking.
     else:
         rt.require_worker()
-    return compile_pattern(regex)
+    return compile_pattern(regex, later_letters)
 
 
 def _find_all(pattern: Pattern, text: str) -> Iterator[re.Match[str]]:

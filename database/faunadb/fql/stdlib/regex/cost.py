@@ -33,18 +33,18 @@ _CASED = sum(1 << ord(letter) for letter in string.ascii_letters) | _OTHER
 _parse = importlib.import_module("re._parser").parse  # It has no type declarations.
 
 
-def is_quick(pattern: str, text_chars: int) -> bool:
+def is_quick(pattern: str, text_chars: int, later_letters: str = "") -> bool:
     """Return whether compiling a Java pattern and searching any text of this length are short."""
     rounded_up = text_chars | (15 if text_chars < 256 else 255)  # for fewer entries in the cache
-    return len(pattern) <= PATTERN_CHARS_MAX and _is_quick(pattern, rounded_up)
+    return len(pattern) <= PATTERN_CHARS_MAX and _is_quick(pattern, rounded_up, later_letters)
 
 
-@memoized(lambda pattern, _: text_bytes(pattern))
-def _is_quick(pattern: str, text_chars: int) -> bool:
+@memoized(lambda pattern, *_: text_bytes(pattern))
+def _is_quick(pattern: str, text_chars: int, later_letters: str) -> bool:
     if needs_unicode_tables(pattern):
         return False
     try:
-        if len(translated := translate(pattern).text) > TRANSLATED_CHARS_MAX:
+        if len(translated := translate(pattern, later_letters).text) > TRANSLATED_CHARS_MAX:
             return False
         tree = _parse(translated, re.ASCII)
         analysis = _Analysis(text_chars, ignores_case="(?i" in translated)

@@ -30,7 +30,6 @@ from faunadb.unicode import (
     code_points_with,
     is_unassigned,
     later_cased_characters,
-    later_word_characters,
     masked,
 )
 
@@ -123,9 +122,12 @@ class Translation(msgspec.Struct, frozen=True):
     contiguous: bool = False
 
 
-def translate(pattern: str) -> Translation:
-    """Translate a Java pattern, or raise `invalid_regex` or `disabled_feature`."""
-    translator = _Translator(pattern)
+def translate(pattern: str, later_letters: str) -> Translation:
+    """Translate a Java pattern, or raise `invalid_regex` or `disabled_feature`.
+
+    `later_letters` are the `later_word_characters`, or "" if the searched text has none of them.
+    """
+    translator = _Translator(pattern, later_letters)
     return Translation(translator.run(), translator.contiguous)
 
 
@@ -147,8 +149,8 @@ class _Group(msgspec.Struct):
 
 
 class _Translator:
-    def __init__(self, pattern: str) -> None:
-        self.pattern = pattern
+    def __init__(self, pattern: str, later_letters: str) -> None:
+        self.pattern, self.boundary = pattern, _word_boundary(later_letters)
         self.masked = masked(pattern)  # Digits are recognized in this copy.
         self.at = 0
         self.out: list[str] = []
@@ -333,9 +335,9 @@ class _Translator:
             end = len(self.pattern) if end < 0 else end
             self._emit(self._quoted(self.pattern[self.at + 2 : end]), end + 2 - self.at)
         elif following == "b":
-            self._emit(_word_boundary(), 2)
+            self._emit(self.boundary, 2)
         elif following == "B":  # It never matches an empty text, unlike that of Python 3.14.
-            self._emit(rf"(?:(?!\A\Z|{_word_boundary()}))", 2)
+            self._emit(rf"(?:(?!\A\Z|{self.boundary}))", 2)
         elif following in _ANCHORS:
             self._emit(_ANCHORS[following], 2)
         elif following == "G" and not self.out:
@@ -498,9 +500,9 @@ class _Translator:
         return inside, code
 
 
-def _word_boundary() -> str:
+def _word_boundary(later: str) -> str:
     """Return the pattern of a word boundary, which in Java is Unicode-aware by default."""
-    if not (later := later_word_characters()):
+    if not later:
         return r"(?u:\b)"
     word = rf"[^\W{later}]"
     return f"(?u-i:(?<={word})(?!{word})|(?<!{word})(?={word}))"
