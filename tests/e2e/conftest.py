@@ -1,6 +1,7 @@
 """Fixtures that provide a Kubernetes cluster, and hooks that collect its logs on failure."""
 
 import glob
+import secrets
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -9,6 +10,7 @@ import pytest
 from devcluster import deploy
 from devcluster.cluster import Cluster
 from devcluster.deploy import Database
+from kind_test_helpers.cluster_lock import pytest_runtest_protocol
 from kind_test_helpers.fixture import (
     kubernetes,
     namespace,
@@ -25,10 +27,11 @@ __all__ = [
     "namespace",
     "pytest_runtest_call",
     "pytest_runtest_makereport",
+    "pytest_runtest_protocol",
     "shared",
 ]
 
-SHARED = "shared"
+SHARED = f"shared-{secrets.token_hex(3)}"  # An earlier session's namespace may be terminating.
 
 
 @pytest.hookimpl(tryfirst=True)  # before the selection by marker
@@ -75,15 +78,15 @@ def installed(kubernetes: Cluster, namespace: str) -> Database:
 
 
 @pytest.fixture(scope="session")
-def shared(kubernetes: Cluster) -> Members:
+def shared(kubernetes: Cluster) -> Iterator[Members]:
     """A three-member cluster shared by all tests that leave it healthy."""
     kubernetes.make_namespace(SHARED)
     deploy.install_operator(kubernetes, SHARED)
     database = Database(kubernetes, SHARED)
-    if not deploy.exists(kubernetes, database.path):
-        database.create(deploy.manifest(kubernetes))
+    database.create(deploy.manifest(kubernetes))
     print(f"\n{database.await_ready():.1f} s from apply to Ready")
-    return Members(database)
+    yield Members(database)
+    kubernetes.kubectl("delete", "namespace", SHARED, "--wait=false")
 
 
 @pytest.fixture

@@ -4,6 +4,7 @@
 it starts it, and the last one removes it. `namespace` is a new namespace with the restricted Pod
 Security Standard. When a test fails, objects, events and logs are saved in `.run/failures/TEST/`.
 `FAUNA_KEEP_CLUSTER=1` keeps the cluster for the next session, and `make down` removes it.
+Run as a program, this module removes a kept cluster unless a session is using it.
 """
 
 import contextlib
@@ -62,10 +63,17 @@ def shared_cluster() -> Iterator[Cluster]:
         try:
             yield cluster
         finally:
-            with held(STARTING):
-                if _is_only_user(users) and not kept:
-                    lifecycle.down(folder)
-                fcntl.flock(users, fcntl.LOCK_UN)
+            fcntl.flock(users, fcntl.LOCK_UN)
+            remove_unused_cluster()
+
+
+def remove_unused_cluster() -> None:
+    """Remove the cluster of the tests, unless a process uses it or it is to be kept."""
+    folder = run_folder() / "test"
+    folder.parent.mkdir(parents=True, exist_ok=True)
+    with held(STARTING), folder.with_suffix(".users").open("w") as users:
+        if _is_only_user(users) and not os.environ.get(KEEP):
+            lifecycle.down(folder)
 
 
 def _is_only_user(users: IO[str]) -> bool:
@@ -109,3 +117,7 @@ def pytest_runtest_makereport(
         funcargs["kubernetes"].collect(folder)
         say(f"objects, events and logs of the failure: {folder}")
     return report
+
+
+if __name__ == "__main__":
+    remove_unused_cluster()
