@@ -86,10 +86,10 @@ test-full: ## every test that is not extended; AREAS="operator query" selects
 slow-tests: unit ## measure the unit tests, and list those that are too slow for make test
 	@$(BIN)/python tools/slow_tests.py .run/logs/unit.xml
 
-test-extended: ## exhaustive variants that have not passed on this commit; PARTS="unit e2e-*" selects
+test-extended: ## exhaustive variants not yet passed for this version; PARTS="unit e2e-*", JOBS=n, AGAIN=1
 	@set -f; $(PYTHON) tools/run_tests.py extended $(PARTS)
 
-test-extended-status: ## list the parts of test-extended, and the commit on which each last passed
+test-extended-status: ## show the commit on which each part passed, and what has changed since
 	@$(PYTHON) tools/run_tests.py extended-status
 
 docs: dev ## build the manual into site/ and check its links

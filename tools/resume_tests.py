@@ -1,45 +1,52 @@
 """A pytest plugin that lets an interrupted run continue with the tests that have not passed yet.
 
 `pytest -p resume_tests --passed-tests=FILE` deselects the tests that are listed in FILE, and adds
-each test that passes. A test counts only if its setup and its teardown have succeeded too,
-and only until its module changes. With `--allow-empty`, a run in which no test is selected passes.
+each test that passes on committed shipped code, with that commit. A test counts only if its setup
+and its teardown have succeeded too, and only until its module changes. With `--allow-empty`, a run
+in which no test is selected passes.
 """
 
+import hashlib
+from collections import defaultdict
 from pathlib import Path
 
 import pytest
 
-from extended_suite import digest_of
+from extended_suite import Pass, read_passes, shipped_commit
 
 
 class PassedTests:
     """The hooks that read and extend the list in `path`, which has one line for each test."""
 
-    def __init__(self, path: Path) -> None:
-        self._path = path
-        self._not_passed: set[str] = set()
-        self._lines: dict[str, str] = {}  # by test ID: the digest of its module, and the ID
+    def __init__(self, path: Path, root: Path) -> None:
+        self._path, self._root, self._commit = path, root, shipped_commit(root)
+        self._reports: dict[str, list[pytest.TestReport]] = defaultdict(list)
+        self._names: dict[str, str] = {}  # by test ID: the digest of its module, and the ID
 
     @pytest.hookimpl(trylast=True)  # after the selection by marker
     def pytest_collection_modifyitems(
         self, config: pytest.Config, items: list[pytest.Item]
     ) -> None:
-        digests = {path: digest_of(path.parent, [path.name]) for path in {i.path for i in items}}
-        self._lines = {item.nodeid: f"{digests[item.path]} {item.nodeid}" for item in items}
-        listed = set(self._path.read_text().splitlines()) if self._path.exists() else set()
-        passed = {test for test, line in self._lines.items() if line in listed}
-        if done := [item for item in items if item.nodeid in passed]:
+        modules = {item.path for item in items}
+        digests = {path: hashlib.sha256(path.read_bytes()).hexdigest()[:8] for path in modules}
+        self._names = {item.nodeid: f"{digests[item.path]} {item.nodeid}" for item in items}
+        current = set(self._names.values())
+        passed = {name: each for name, each in read_passes(self._path).items() if name in current}
+        self._path.parent.mkdir(parents=True, exist_ok=True)
+        self._path.write_text("".join(each.line(name) for name, each in passed.items()))
+        if done := [item for item in items if self._names[item.nodeid] in passed]:
             config.hook.pytest_deselected(items=done)
-            items[:] = [item for item in items if item.nodeid not in passed]
+            items[:] = [item for item in items if item not in done]
             config.option.allow_empty = True
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
-        if not report.passed:
-            self._not_passed.add(report.nodeid)
-        elif report.when == "teardown" and report.nodeid not in self._not_passed:
-            self._path.parent.mkdir(parents=True, exist_ok=True)
+        reports = self._reports[report.nodeid]
+        reports.append(report)
+        has_passed = report.when == "teardown" and all(each.passed for each in reports)
+        if has_passed and self._commit and self._commit == shipped_commit(self._root):
+            result = Pass(self._commit, sum(each.duration for each in reports))
             with self._path.open("a") as file:
-                print(self._lines[report.nodeid], file=file)
+                file.write(result.line(self._names[report.nodeid]))
 
 
 def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:
@@ -54,4 +61,4 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     if path := config.getoption("passed_tests"):
-        config.pluginmanager.register(PassedTests(path))
+        config.pluginmanager.register(PassedTests(path, config.rootpath))

@@ -4,8 +4,10 @@ The Makefile calls this program and sets PYTHONPATH for it:
 
     run_tests.py NAME...                the named tiers and stages
     run_tests.py test-full [AREA...]    that tier, with only the tests of the named areas
-    run_tests.py extended [PATTERN...]  the matching parts that have not passed on this revision
-    run_tests.py extended-status        the last revision on which each part has passed
+    run_tests.py extended [PATTERN...]  the matching parts that have not passed for this version
+    run_tests.py extended-status        the commit on which each part has passed
+
+`extended` also reads the variables `AGAIN` and `JOBS`, which `docs/internals/testing.md` describes.
 
 The exit status is 1 if any stage failed. With `CI=true`, a stage that cannot run or that skips a
 test has failed. The output of a stage is saved in `.run/logs/STAGE.log`.
@@ -15,6 +17,7 @@ This module uses only the standard library, because it runs before the virtual e
 
 import fnmatch
 import itertools
+import math
 import os
 import random
 import sys
@@ -99,6 +102,8 @@ SELECTIONS = {
 PARTS = {
     name: Selection((path,), ("extended",)) for name, path in extended_suite.find_parts().items()
 }
+# No part runs beside these. The first uses every core, and the others need clusters of their own.
+SERIAL_PARTS = ("coverage", "e2e-devcluster-leftovers", "e2e-make-run", "e2e-release", "e2e-run")
 TIERS = {
     "test-fast": "dev check unit-quick",
     "test": "venv dev tools images check unit-quick chart seeds process-gate e2e-gate",
@@ -233,51 +238,80 @@ def named_stages(names: Sequence[str], areas: Sequence[str] = ()) -> dict[str, S
     return {name: stage for name, stage in stages.items() if name in wanted and stage.commands}
 
 
-def extended_parts(record: Record) -> dict[str, Stage]:
-    """Return every part of the extended suite as a stage that adds its progress to `record`."""
+def extended_parts(record: Record, jobs: int = 0) -> dict[str, Stage]:
+    """Return every part of the extended suite as a stage that adds its progress to `record`.
+
+    `jobs` parts run at a time and keep their cluster for the next. With 0, each starts its own.
+    """
     stages = {"coverage": COVERAGE}
     for name, selection in PARTS.items():
         resume = ("-p", "resume_tests", f"--passed-tests={record.passed_tests(name)}")
-        commands = _pytest(selection, "--hypothesis-profile=random", *resume)
+        options = ("--hypothesis-profile=random", *resume)
         if name.startswith("e2e-"):
-            stages[name] = _e2e(commands)
+            keep = ("env", "FAUNA_KEEP_CLUSTER=1") if jobs and name not in SERIAL_PARTS else ()
+            stages[name] = _e2e(_pytest(selection, *options, python=(*keep, PYTHON)))
         else:
-            stages[name] = Stage(commands, missing_programs)
+            stages[name] = Stage(_pytest(selection, *options), missing_programs)
     return {
-        name: replace(stage, command_s_max=PART_S_MAX, on_end=partial(record.finish, name))
+        name: replace(
+            stage,
+            command_s_max=PART_S_MAX * max(1, jobs),  # It may wait for the others' tests.
+            on_start=partial(record.begin, name),
+            on_end=partial(record.finish, name),
+        )
         for name, stage in stages.items()
     }
 
 
-def extended_stages(patterns: Sequence[str], record: Record) -> dict[str, Stage]:
-    """Return the setup, and the parts that match a pattern and have not passed on this revision."""
-    parts = extended_parts(record)
+def extended_stages(
+    patterns: Sequence[str], record: Record, *, jobs: int = 0, again: bool = False
+) -> dict[str, Stage]:
+    """Return the setup, and the parts that match a pattern and have not passed for this version.
+
+    With `again`, the results of the matching parts are discarded first.
+    """
+    parts = extended_parts(record, jobs)
     for pattern in patterns:
         if not fnmatch.filter(parts, pattern):
             raise UsageError(f"No part matches {pattern}. The parts are: {', '.join(parts)}.")
-    chosen = {name for pattern in patterns or ["*"] for name in fnmatch.filter(parts, pattern)}
-    pending = {
-        f"extended-{name}": stage
-        for name, stage in parts.items()
-        if name in chosen and not record.has_passed(name)
+    if again and not patterns:
+        raise UsageError("AGAIN=1 discards results, so it needs PARTS. PARTS='*' selects all.")
+    chosen = [name for pattern in patterns or ["*"] for name in fnmatch.filter(parts, pattern)]
+    if again:
+        record.forget(chosen)
+    passed = record.passed_parts()
+    if not (pending := [name for name in chosen if name not in passed]):
+        return {}
+    first, last = named_stages(["venv", "dev", "tools", "browser"]), {}
+    if jobs and fnmatch.filter(pending, "e2e-*"):
+        remove = Stage([(PYTHON, "-m", "kind_test_helpers.fixture")])
+        first["remove-old-cluster"] = last["remove-cluster"] = remove
+    first |= {f"extended-{name}": parts[name] for name in pending if name in SERIAL_PARTS}
+    parallel = {
+        f"extended-{name}": replace(parts[name], after=list(first))
+        for name in pending
+        if name not in SERIAL_PARTS
     }
-    return {**named_stages(["venv", "dev", "tools", "browser"]), **pending} if pending else {}
+    return first | parallel | last
 
 
-def run(stages: dict[str, Stage]) -> int:
+def run(stages: dict[str, Stage], jobs_max: float = math.inf) -> int:
     """Run stages and return the exit status."""
-    strict = os.environ.get("CI") == "true"
-    return 0 if not stages or run_stages(stages, ROOT / ".run/logs", strict=strict) else 1
+    logs, strict = ROOT / ".run/logs", os.environ.get("CI") == "true"
+    return 0 if not stages or run_stages(stages, logs, strict=strict, jobs_max=jobs_max) else 1
 
 
 def run_extended(patterns: Sequence[str] | None) -> int:
     """Run the matching parts, or none for None. Print the record and return the exit status."""
-    if not (revision := extended_suite.revision()):
-        raise UsageError(
-            "The extended suite records its progress by commit. Run it in a Git clone."
-        )
-    record = Record(ROOT, revision)
-    status = 0 if patterns is None else run(extended_stages(patterns, record))
+    record, status, jobs = Record(ROOT), 0, os.environ.get("JOBS") or "0"
+    if not jobs.isdecimal():
+        raise UsageError(f"Set JOBS to a number of parts, not {jobs!r}.")
+    if not extended_suite.shipped_commit(ROOT):
+        print("Shipped code is not committed, so no result can be recorded.", flush=True)
+    if patterns is not None:
+        again = os.environ.get("AGAIN") == "1"
+        stages = extended_stages(patterns, record, jobs=int(jobs), again=again)
+        status = run(stages, jobs_max=max(1, int(jobs)))
     print(f"\n{record.report(extended_parts(record))}")
     return status
 

@@ -48,6 +48,8 @@ class Stage:
     budget_s: float | None = None
     # A command that runs for longer is interrupted, as if by Ctrl-C, and fails.
     command_s_max: float = math.inf
+    # Called before the first command.
+    on_start: Callable[[], None] = lambda: None
     # Called when the commands have ended, also after Ctrl-C. The arguments are whether the stage
     # has passed without skipping a test, and its duration in seconds.
     on_end: Callable[[bool, float], None] = lambda _is_success, _seconds: None
@@ -63,14 +65,17 @@ class Outcome:
     skipped: Mapping[str, int] = field(default_factory=dict)  # the number of tests by reason
 
 
-def run_stages(stages: Mapping[str, Stage], logs: Path, *, strict: bool = False) -> bool:
-    """Run the stages and print a summary. Return True if none has failed.
+def run_stages(
+    stages: Mapping[str, Stage], logs: Path, *, strict: bool = False, jobs_max: float = math.inf
+) -> bool:
+    """Run the stages, `jobs_max` at a time, and print a summary. Return True if none has failed.
 
     One thread advances all stages in turn, so no command can start after Ctrl-C.
     """
     logs.mkdir(parents=True, exist_ok=True)
     began, names = time.monotonic(), list(stages)
     outcomes: dict[str, Outcome] = {}
+    running: set[str] = set()
     with contextlib.ExitStack() as stack:
         steps, unshown = {}, {}
         for name, stage in stages.items():
@@ -82,7 +87,10 @@ def run_stages(stages: Mapping[str, Stage], logs: Path, *, strict: bool = False)
             for position, (name, stage) in enumerate(stages.items()):
                 awaited = (n for n in names[:position] if stage.after is None or n in stage.after)
                 is_due = name not in outcomes and all(each in outcomes for each in awaited)
-                if is_due and (outcome := next(steps[name])):
+                if is_due and len(running) < jobs_max:
+                    running.add(name)
+                if name in running and (outcome := next(steps[name])):
+                    running.remove(name)
                     outcomes[name] = outcome
             _show_output(unshown, ended=outcomes)
             time.sleep(POLL_S)
@@ -111,6 +119,7 @@ def _run_stage(stage: Stage, log: Path, strict: bool) -> Generator[Outcome | Non
         log.write_text(f"== {log.stem}: not run, because it needs {missing}\n")
         yield Outcome(passed=not strict, missing=missing)
         return
+    stage.on_start()
     is_success = False
     try:
         # The output goes to a file, not a pipe: a daemon that a test leaves would hold a pipe open.

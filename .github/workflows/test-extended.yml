@@ -28,4 +28,4 @@ jobs:
     uses: ./.github/workflows/debian.yml
     with:
       name: extended-${{ strategy.job-index }}
-      command: make test-extended PARTS='${{ matrix.parts }}'
+      command: make test-extended AGAIN=1 PARTS='${{ matrix.parts }}'

@@ -1,15 +1,18 @@
 """Tests of the parts of the extended suite, of their record, and of resuming a part."""
 
 import fnmatch
+import os
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 
 import pytest
 
 import run_tests
-from extended_suite import Record, find_parts, revision
-from stage_runner import ROOT
+from extended_suite import RECORD, Record, find_parts, shipped_commit
+from stage_runner import ROOT, Stage, run_stages
 from support.git import commit_everything
 from support.yaml_text import load_yaml
 
@@ -37,23 +40,48 @@ def test_later(): run("later")
 """
 
 
-def test_resumed_run_repeats_every_test_that_has_not_passed(tmp_path: Path) -> None:
-    (tmp_path / "test_sample.py").write_text(TESTS)
+@pytest.fixture
+def checkout(tmp_path: Path) -> Path:
+    """A Git checkout with one commit, which has the shipped file `tracked` and sample tests."""
+    (tmp_path / "tests").mkdir()
+    (tmp_path / "tests/test_sample.py").write_text(TESTS)
+    (tmp_path / "tracked").write_text("1")
+    (tmp_path / "pyproject.toml").write_text('project.version = "1.0.0"')
+    (tmp_path / ".gitignore").write_text(".run/\nran\n")
+    commit_everything(tmp_path)
+    return tmp_path
+
+
+def record_pass(checkout: Path, part: str) -> None:
+    record = Record(checkout)
+    record.begin(part)
+    record.finish(part, is_success=True, seconds=12)
+
+
+def test_resumed_run_repeats_every_test_that_has_not_passed(checkout: Path) -> None:
+    record, first = Record(checkout), shipped_commit(checkout)
 
     def run() -> tuple[int, list[str]]:
-        (tmp_path / "ran").write_text("")
-        options = ("--disable-plugin-autoload", "-p", "resume_tests", "--passed-tests=record/part")
-        command = (sys.executable, "-m", "pytest", *options, "test_sample.py")
-        environment = {"PYTHONPATH": str(ROOT / "tools")}
-        status = subprocess.run(command, cwd=tmp_path, env=environment, check=False).returncode
-        return status, (tmp_path / "ran").read_text().split()
+        (checkout / "ran").write_text("")
+        options = ("-p", "resume_tests", f"--passed-tests={record.passed_tests('unit')}")
+        command = (sys.executable, "-m", "pytest", "--disable-plugin-autoload", *options, "tests")
+        environment = {"PYTHONPATH": str(ROOT / "tools"), "PATH": os.environ["PATH"]}
+        record.begin("unit")
+        status = subprocess.run(command, cwd=checkout, env=environment, check=False).returncode
+        record.finish("unit", is_success=status == 0, seconds=12)
+        return status, (checkout / "ran").read_text().split()
 
     assert (2, ["passes", "fails", "teardown", "skips", "interrupted"]) == run()
-    (tmp_path / "repaired").touch()
+    (checkout / "repaired").touch()
     assert (0, ["fails", "teardown", "skips", "interrupted", "later"]) == run()
+    assert {} == record.passed_parts()  # The repair is not committed.
+    commit_everything(checkout)
+    assert (0, ["fails", "teardown", "skips", "interrupted", "later"]) == run()
+    assert first == record.passed_parts()["unit"].commit
     assert (0, []) == run()
-    (tmp_path / "test_sample.py").write_text(f"{TESTS}# changed")
+    (checkout / "tests/test_sample.py").write_text(f"{TESTS}# changed")
     assert (0, ["passes", "fails", "teardown", "skips", "interrupted", "later"]) == run()
+    assert first != shipped_commit(checkout) == record.passed_parts()["unit"].commit
 
 
 def test_parts_are_found_in_the_source(tmp_path: Path) -> None:
@@ -74,85 +102,137 @@ def test_parts_are_found_in_the_source(tmp_path: Path) -> None:
     } == find_parts(tmp_path)
 
 
-@pytest.fixture
-def checkout(tmp_path: Path) -> Path:
-    """A Git checkout with one commit, which has the file `tracked`."""
-    (tmp_path / "tracked").write_text("1")
-    (tmp_path / ".gitignore").write_text(".run/")
-    commit_everything(tmp_path)
-    return tmp_path
-
-
-def test_part_is_not_recorded_if_the_checkout_changed_while_it_ran(checkout: Path) -> None:
-    record = Record(checkout, revision(checkout))
-    record.passed_tests("unit").parent.mkdir(parents=True)
-    record.passed_tests("unit").write_text("test_a\n")
+@pytest.mark.parametrize("is_committed", [False, True])
+def test_part_is_not_recorded_if_the_checkout_changed_while_it_ran(
+    checkout: Path, is_committed: bool
+) -> None:
+    record = Record(checkout)
+    record.begin("unit")
     (checkout / "tracked").write_text("2")
+    if is_committed:
+        commit_everything(checkout)
 
     record.finish("unit", is_success=True, seconds=12)
 
-    assert not record.has_passed("unit")
+    assert {} == record.passed_parts()
+
+
+def test_part_runs_again_for_another_version(checkout: Path) -> None:
+    record_pass(checkout, "unit")
+
+    assert {} == run_tests.extended_stages(["unit"], Record(checkout))
+    assert "extended-coverage" in run_tests.extended_stages([], Record(checkout))
+    (checkout / "pyproject.toml").write_text('project.version = "1.0.1"')
+    assert "extended-unit" in run_tests.extended_stages(["unit"], Record(checkout))
+
+
+def test_again_discards_only_the_results_of_the_named_parts(checkout: Path) -> None:
+    record = Record(checkout)
+    record_pass(checkout, "unit")
+    record_pass(checkout, "coverage")
+    record.passed_tests("unit").parent.mkdir(parents=True)
+    record.passed_tests("unit").touch()
+
+    with pytest.raises(run_tests.UsageError):
+        run_tests.extended_stages([], record, again=True)
+    assert "extended-unit" in run_tests.extended_stages(["unit"], record, again=True)
+    assert ["coverage"] == list(record.passed_parts())
     assert not record.passed_tests("unit").exists()
 
 
-def test_part_runs_again_only_on_another_revision(checkout: Path) -> None:
-    name = revision(checkout)
-    first, second = Record(checkout, name), Record(checkout, "second")
+def test_concurrent_runners_keep_each_others_results(checkout: Path) -> None:
+    parts = {f"part-{number}" for number in range(24)}
 
-    run_tests.extended_stages(["unit"], first)["extended-unit"].on_end(True, 12)
-    run_tests.extended_stages(["coverage"], first)["extended-coverage"].on_end(False, 12)
+    with ThreadPoolExecutor(8) as pool:
+        list(pool.map(partial(record_pass, checkout), parts))
 
-    assert {} == run_tests.extended_stages(["unit"], first)
-    assert "extended-unit" not in run_tests.extended_stages([], first)
-    assert "extended-coverage" in run_tests.extended_stages([], first)
-    assert "extended-unit" in run_tests.extended_stages(["unit"], second)
-    assert f"passed in 12 s\n1 of 1 parts have passed on {name}." in first.report(["unit"])
-    assert f"to do; last passed on {name}\n0 of 1 parts" in second.report(["unit"])
-
-
-def test_every_uncommitted_change_is_another_revision(checkout: Path) -> None:
-    tracked, new = checkout / "tracked", checkout / "new"
-    clean = revision(checkout)
-    seen = {clean}
-
-    for change in (lambda: tracked.write_text("2"), tracked.unlink, new.touch):
-        change()
-        assert revision(checkout) not in seen
-        seen.add(revision(checkout))
-
-    new.unlink()
-    tracked.write_text("1")
-    assert clean == revision(checkout) != ""
+    assert parts == set(Record(checkout).passed_parts())
 
 
 @pytest.mark.parametrize(
-    ("name", "is_same_revision", "has_passed"),
+    ("name", "changes"),
     [
-        ("README.md", True, True),
-        ("tests/e2e/test_other.py", True, True),
-        ("tests/unit/folder/test_new.py", True, False),
-        ("database/server.py", False, False),
-        ("unknown/file", False, False),
+        ("README.md", "none"),
+        ("bench/compare/report.py", "none"),
+        ("tests/e2e/test_other.py", "none"),
+        ("database/faunadb/fql/planner/choice.py", "database/faunadb/fql"),
+        ("unknown/file", "unknown/file"),
+        ("tracked", "tracked"),
     ],
 )
-def test_result_lasts_until_shipped_code_or_the_tests_of_the_part_change(
-    checkout: Path, name: str, *, is_same_revision: bool, has_passed: bool
+def test_status_keeps_a_result_and_names_the_shipped_code_that_has_changed(
+    checkout: Path, name: str, changes: str
 ) -> None:
-    before = revision(checkout)
-    Record(checkout, before).finish("unit", is_success=True, seconds=12)
+    before = shipped_commit(checkout)
+    record_pass(checkout, "unit")
     (checkout / name).parent.mkdir(parents=True, exist_ok=True)
     (checkout / name).write_text("new")
 
     for step in (lambda: None, lambda: commit_everything(checkout)):
         step()
-        assert is_same_revision == (before == revision(checkout))
-        assert has_passed == Record(checkout, revision(checkout)).has_passed("unit")
+        assert (changes == "none") == (before == shipped_commit(checkout))
+        assert [
+            f"{'unit':28} passed on {before} in 12 s",
+            f"Changes to shipped code since {before}: {changes}",
+            "1 of 1 parts have passed for 1.0.0.",
+        ] == Record(checkout).report(["unit"]).splitlines()
+
+
+def test_status_reports_a_commit_that_the_clone_lacks(checkout: Path) -> None:
+    record_pass(checkout, "unit")
+    path = checkout / RECORD
+    path.write_text(path.read_text().replace(shipped_commit(checkout), "f" * 12))
+
+    assert "this clone lacks the commit" in Record(checkout).report(["unit"])
+
+
+@pytest.mark.parametrize("jobs", [1, 2])
+def test_jobs_limit_the_parts_that_share_the_cluster(checkout: Path, jobs: int) -> None:
+    sharing, record = ["e2e-scale", "e2e-backup", "e2e-restore"], Record(checkout)
+    stages = run_tests.extended_stages([*sharing, "e2e-make-run"], record, jobs=jobs)
+    running: set[str] = set()
+    overlaps: list[set[str]] = []
+
+    def stub(name: str, stage: Stage) -> Stage:
+        def start() -> None:
+            running.add(name.removeprefix("extended-"))
+            overlaps.append(set(running))
+            stage.on_start()
+
+        def end(is_success: bool, seconds: float) -> None:
+            running.remove(name.removeprefix("extended-"))
+            stage.on_end(is_success, seconds)
+
+        # A sharing part ends only after as many parts as allowed have started.
+        wait = f"until [ -s {checkout}/.run/extended-{sharing[jobs - 1]}.log ]; do sleep 0.01; done"
+        script = wait if "FAUNA_KEEP_CLUSTER=1" in stage.commands[0] else "true"
+        return Stage(
+            [("sh", "-c", script)], after=stage.after, command_s_max=60, on_start=start, on_end=end
+        )
+
+    assert run_stages({n: stub(n, s) for n, s in stages.items()}, checkout / ".run", jobs_max=jobs)
+
+    assert jobs == max(map(len, overlaps))
+    assert set(sharing[:jobs]) in overlaps
+    assert [{"e2e-make-run"}] == [each for each in overlaps if "e2e-make-run" in each]
+    assert {"remove-cluster"} == overlaps[-1]
+    assert {*sharing, "e2e-make-run"} == set(record.passed_parts())
+
+
+def test_serial_parts_exist() -> None:
+    assert set(run_tests.SERIAL_PARTS) <= set(run_tests.extended_parts(Record(ROOT)))
+
+
+def test_workflows_ignore_the_record() -> None:
+    text = "".join(path.read_text() for path in ROOT.glob(".github/workflows/*.yml"))
+
+    assert 0 < text.count("make test-extended") == text.count("make test-extended AGAIN=1 ")
 
 
 def test_nightly_workflow_runs_each_part_once() -> None:
     workflow = load_yaml((ROOT / ".github/workflows/test-extended.yml").read_text())
     patterns = " ".join(workflow["jobs"]["test-extended"]["strategy"]["matrix"]["parts"]).split()
-    parts = run_tests.extended_parts(Record(ROOT, ""))
+    parts = run_tests.extended_parts(Record(ROOT))
 
     assert sorted(parts) == sorted(
         part for each in patterns for part in fnmatch.filter(parts, each)
