@@ -11,7 +11,6 @@ from bench.compare.results import MODIFIED, Part, Results
 
 OTHER_CORES_MAX = 0.25  # as the mean of a part's measurements
 RUN_S_MIN = 3.0  # shorter samples are dominated by checkpoints and other periodic work
-NEW_PARTS = ("orders",)  # may be missing, because the recorded results predate them
 
 
 def objections(parts: Results) -> dict[str, list[str]]:
@@ -22,7 +21,6 @@ def objections(parts: Results) -> dict[str, list[str]]:
         if newest and name in parts
         else ["it has not run"]
         for name in PARTS
-        if name in parts or name not in NEW_PARTS
     }
     return {name: reasons for name, reasons in found.items() if reasons}
 

@@ -35,9 +35,15 @@ README = results.ROOT / "README.md"
 CHARTS = "charts"  # the folder beside the page
 SECTION = re.compile(r"(<!-- generated: ([\w-]+) -->\n).*?(<!-- end -->)", re.DOTALL)
 NOT_MEASURED = "This has not been measured yet."
+MORE_CORES = (
+    "The other systems gain more from further cores than one member does, because a member runs\n"
+    "all short queries on one thread. Expect less favourable ratios on a larger machine."
+)
 REPLICAS_MAX = 28  # 31 members, of which three vote
 RIVALS = ("MongoDB", "etcd", "PostgreSQL")
 SUMMARY = {  # the workload and the number of clients
+    "Order entry (`orders`), low contention": ("orders-low", None),
+    "Order entry (`orders`), high contention": ("orders-high", None),
     "Durable writes, 1 client": ("create", 1),
     "Durable writes, 64 clients": ("create", 64),
     "Linearizable reads by ID, 64 clients": ("read", 64),
@@ -126,7 +132,8 @@ class Report:
                 found = (self._figures.relative(case, "per_second", other) for case in cases)
                 factor = next(filter(None, found), None)
                 cells.append(factor and comparison(factor))
-            rows.append((title, *cells))
+            if any(cells):
+                rows.append((title, *cells))
         summary = table(("Throughput", *(f"Against {other}" for other in RIVALS)), rows)
         if summary == NOT_MEASURED:
             return summary
@@ -135,6 +142,7 @@ class Report:
             f"{summary}\n\nMeasured on commit `{publication.commit(part)}`, with all servers and "
             f"clients on one machine with {part['machine']['processors']} cores.\n"
             f"The scans read {part['large_documents']:,} documents. An empty cell was not measured."
+            f"\n{MORE_CORES}"
         )
 
     def _orders(self) -> str:
