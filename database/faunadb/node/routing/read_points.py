@@ -62,6 +62,7 @@ class _Request(msgspec.Struct, frozen=True):
     reads: list[Call]
     requested_s: float
     issues_timestamps: bool  # false if all the reads are probes
+    last_txn_ts: int  # the highest of all its reads, including those that have since ended
 
 
 class ReadPoints:
@@ -101,7 +102,9 @@ class ReadPoints:
         leader, now_s = self._leadership.leader_id, self._clock.monotonic_s()
         count = len(reads) - sum(map(_is_probe, reads)) if reads else 1
         request = ReadPointRequest(next(self._ids), count, max(map(_last_txn_ts, reads), default=0))
-        self._requests[request.call] = _Request(leader, reads, now_s, count > 0)
+        self._requests[request.call] = _Request(
+            leader, reads, now_s, count > 0, request.last_txn_ts
+        )
         if count:
             self.stale.requested(now_s)
         if leader == self._leadership.own_id:
@@ -118,6 +121,8 @@ class ReadPoints:
             # One read has an invalid `last_txn_ts`. Bisect the batch so that only that read fails.
             self.request(reads[: len(reads) // 2])
             self.request(reads[len(reads) // 2 :])
+        elif point.error and reads and _last_txn_ts(reads[0]) < request.last_txn_ts:
+            self.request(reads)  # The read that caused the error has ended.
         elif point.error or not ts:
             for read in reads:
                 read.done(parse_refusal(point.error) if point.error else NotLeader())
