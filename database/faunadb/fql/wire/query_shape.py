@@ -29,8 +29,12 @@ class _Body(msgspec.Struct):
     query: msgspec.Raw
 
 
-class _Template(msgspec.Struct):
-    fql: list[msgspec.Raw] | None = None  # None for a value, an array or an object
+# The start of an array. The decoder skips the other elements, whereas a list would hold them all.
+_Parts = msgspec.defstruct(
+    "_Parts", [(f"p{n}", msgspec.Raw, msgspec.Raw()) for n in range(FRAGMENTS_MAX)], array_like=True
+)
+# `fql` is None for a value, an array or an object.
+_Template = msgspec.defstruct("_Template", [("fql", _Parts | None, None)])
 
 
 class _Outline(msgspec.Struct, frozen=True, gc=False):
@@ -95,11 +99,11 @@ def _fragments(raw: msgspec.Raw, depth: int) -> Iterator[str | None]:
         yield fragment
     elif fragment.fql is None:
         yield placeholder_text(0)
-    elif depth == DEPTH_MAX or len(fragment.fql) > TEXT_CHARACTERS_MAX:
+    elif depth == DEPTH_MAX:
         yield None
     else:
         yield ""  # counts towards the limit, even if the template is empty
-        for part in fragment.fql:
+        for part in filter(None, msgspec.structs.astuple(fragment.fql)):
             yield from _fragments(part, depth + 1)
 
 

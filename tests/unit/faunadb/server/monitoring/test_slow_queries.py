@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import tracemalloc
 
 import pytest
 from hypothesis import given
@@ -10,7 +11,7 @@ from hypothesis import strategies as st
 from faunadb.api.query_statistics import SlowQuery
 from faunadb.errors import DeadlineExceeded
 from faunadb.fql.syntax.unparse import quote
-from faunadb.fql.wire.query_shape import SHAPE_CHARACTERS_MAX, query_shape
+from faunadb.fql.wire.query_shape import FRAGMENTS_MAX, SHAPE_CHARACTERS_MAX, query_shape
 from faunadb.model.codec import QueryResponse
 from faunadb.node.requests import Caller
 from faunadb.server.monitoring.slow_queries import BURST_ENTRIES_MAX, SlowQueryLog
@@ -55,6 +56,24 @@ def test_shape_does_not_depend_on_a_string(text):
 def test_shape_is_bounded():
     assert len(shape("a." * 100_000)) == SHAPE_CHARACTERS_MAX + len("...")
     assert query_shape(b"\xff") == query_shape(b"[" * 100_000) == "..."
+
+
+@pytest.mark.parametrize("depth", range(6))
+@pytest.mark.parametrize("fragment", [1, "", {}])
+def test_shape_does_not_decode_all_fragments_of_a_long_template(depth, fragment):
+    body = json.dumps({"query": nested(depth, {"fql": [fragment] * 50_000})}).encode()
+    tracemalloc.start()
+    try:
+        query_shape(body)
+        _, peak_bytes = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert peak_bytes < len(body)
+
+
+@pytest.mark.parametrize("count", range(FRAGMENTS_MAX - 6, FRAGMENTS_MAX + 2))
+def test_shape_never_skips_the_fragment_that_opens_a_string(count):
+    assert "PRIVATE" not in shape({"fql": [{"fql": [""] * count + ['"']}, 'PRIVATE"']})
 
 
 def log_all(*timed_outcomes):
