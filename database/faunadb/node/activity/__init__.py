@@ -1,5 +1,5 @@
 """The query activity of a member, which `docs/how-to/find-expensive-queries.md` describes.
 
-`totals.py` keeps the totals of each query shape, `running.py` lists and cancels the queries in
-progress, and `models.py` has the types of the API.
+`totals.py` keeps the totals of each query shape, and `models.py` has the types of the API.
+`node/routing/running.py` lists and cancels the queries in progress.
 """
