@@ -15,6 +15,7 @@ import msgspec
 
 from faunadb.errors import Contended, DeadlineExceeded, FaunaError, InvalidRequest, TooManyPending
 from faunadb.model.codec import QueryResponse, RequestId
+from faunadb.node.call import Call
 from faunadb.node.requests import Fql, Outcome, Query
 from faunadb.raft.entries import MemberId
 from faunadb_sim import history
@@ -69,7 +70,7 @@ class Done(Protocol):
     def __call__(self, outcome: history.Outcome, response: QueryResponse | None) -> None: ...
 
 
-class Call:
+class ClientRequest:
     """One query, retried until it gets a response, has certainly failed, or times out.
 
     With `burst_us`, each attempt waits for the end of such a period and goes to the same member as
@@ -124,7 +125,7 @@ class Call:
             if host.generation != generation:
                 self._handle_lost_member(attempt)
             else:
-                host.do(lambda: host.member.submit(self._query, on_outcome))
+                host.do(lambda: host.member.submit(Call(self._query, on_outcome)))
 
         self._scheduler.after(delay_us, "request", submit)
         self._poll_later(attempt, host, generation)
@@ -227,7 +228,7 @@ class Client:
             self._on_response(response.txn_ts, _has_written(planned, response))
 
         burst_us = self._options.burst_ms * US_PER_MS
-        Call(
+        ClientRequest(
             self._scheduler,
             self._hosts,
             query,

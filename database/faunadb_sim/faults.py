@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterable
 from functools import partial
 
 from faunadb.disk.space import last_reserve_bytes
+from faunadb.node.call import Call
 from faunadb.raft.entries import Configuration, MemberId, Peer
 from faunadb.raft.events import ChangeOp, ChangeRequested, ChangeResult, Role
 from faunadb_sim.clients import ADD_ITEM_INDEX, DROP_ITEM_INDEX, WRITE_ITEM, make_query
@@ -488,4 +489,4 @@ def _rebuild_index(scheduler: Scheduler, host: Host, items: int) -> None:
 
 def _submit(host: Host, text: str, **arguments: int) -> None:
     if host.is_up:
-        host.do(lambda: host.member.submit(make_query(text, arguments), lambda _: None))
+        host.do(lambda: host.member.submit(Call(make_query(text, arguments), lambda _: None)))

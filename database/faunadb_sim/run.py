@@ -31,6 +31,7 @@ import msgspec
 
 from faunadb.failures import FAILURES, Boundary
 from faunadb.model.codec import QueryResponse
+from faunadb.node.call import Call
 from faunadb.node.cluster.steady_time import STEP_MAX_US
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.requests import Outcome
@@ -88,7 +89,7 @@ def _check_progress(scheduler: Scheduler, hosts: list[Host], within_s: float) ->
     while scheduler.now_us < end_us:
         host = scheduler.rng.choice([host for host in hosts if host.is_up])
         outcomes, generation = list[Outcome](), host.generation
-        host.do(partial(host.member.submit, query, outcomes.append))
+        host.do(partial(host.member.submit, Call(query, outcomes.append)))
         scheduler.run(scheduler.now_us + POLL_US)
         while not outcomes and host.generation == generation and scheduler.now_us < end_us:
             scheduler.run(scheduler.now_us + POLL_US)
@@ -502,7 +503,7 @@ class Simulation:
         if host is None:
             return None
         responses, generation = list[Outcome](), host.generation
-        host.do(partial(host.member.submit, make_query(text, {}), responses.append))
+        host.do(partial(host.member.submit, Call(make_query(text, {}), responses.append)))
         self._run_until(
             lambda: bool(responses) or host.generation != generation,
             RECOVERY_S,

@@ -5,7 +5,7 @@ import contextlib
 import ssl
 import threading
 from collections.abc import Callable, Iterator
-from typing import cast
+from typing import Any, cast
 
 import msgspec
 import uvloop
@@ -14,6 +14,8 @@ from faunadb.api.auth.header import Authenticator
 from faunadb.api.cors import BrowserPolicy
 from faunadb.api.limits import Limits
 from faunadb.api.ports import PingScope
+from faunadb.api.request import Request
+from faunadb.api.responses import AnyResponse
 from faunadb.api.transport.server import HttpServer
 from faunadb.errors import InvalidRequest, QueryError
 from faunadb.fql.wire.event_cursors import encode_position
@@ -22,10 +24,10 @@ from faunadb.fql.wire.tagged import Format, encode_result
 from faunadb.model.codec import QueryResponse
 from faunadb.node.activity.models import Activity, ActivityRequest
 from faunadb.node.admin.models import ClientCluster, ClientMember, ClusterStatus
+from faunadb.node.call import Call
 from faunadb.node.query.routes import Route
 from faunadb.node.requests import (
     Caller,
-    Cancel,
     ChangeList,
     FeedRequest,
     Fql,
@@ -49,6 +51,18 @@ from faunadb.store.keyspace.keys import document_prefix, suffix
 WATCHED = collection_key_range(0, 1024)
 
 
+class FakeRequest(Request, kw_only=True):
+    """A request without a connection, which passes its response to `on_response`."""
+
+    method: str = "POST"
+    target: str = ""
+    headers: dict[str, str] = {}  # noqa: RUF012 - msgspec copies it
+    on_response: Callable[[Any], None] = lambda _: None
+
+    def respond(self, response: AnyResponse) -> None:
+        self.on_response(response)
+
+
 class FakeDatabase:
     """A database that echoes each query's text and values, and records the queries.
 
@@ -59,7 +73,7 @@ class FakeDatabase:
 
     def __init__(self) -> None:
         self.queries: list[Query] = []
-        self.cancelled: list[Query] = []
+        self._held_calls: list[Call] = []
         self.held: list[Reply] | None = None
         self.outcome: Outcome | None = None
         self.subscriptions = Subscriptions()
@@ -73,13 +87,17 @@ class FakeDatabase:
             "ab" * 16, 1, 0, (ClientMember(1, "dev", "http://dev:8443", "voter", leader=True),), 7
         )
 
-    def submit(self, query: Query, reply: Reply) -> Cancel:
-        self.queries.append(query)
+    @property
+    def cancelled(self) -> list[Query]:
+        return [call.query for call in self._held_calls if call.is_cancelled]
+
+    def submit(self, call: Call) -> None:
+        self.queries.append(call.query)
         if self.held is not None:
-            self.held.append(reply)
+            self._held_calls.append(call)
+            self.held.append(call.finish)
         else:
-            reply(self.outcome if self.outcome is not None else self.evaluate(query))
-        return lambda: self.cancelled.append(query)
+            call.finish(self.outcome if self.outcome is not None else self.evaluate(call.query))
 
     def accepts(self, caller: Caller) -> bool:
         return self.knows_keys
@@ -135,7 +153,7 @@ class FakeDatabase:
         self.subscriptions.applied(ts, [(key, b"") for key in keys])
 
     def read_here(self, query: Query, reply: Reply) -> None:
-        self.submit(query, reply)
+        self.submit(Call(query, reply))
 
     def applied_ts(self) -> int:
         return self.applied

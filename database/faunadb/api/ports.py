@@ -40,6 +40,7 @@ from faunadb.node.admin.models import (
     SettleRequest,
     TransferLeaderRequest,
 )
+from faunadb.node.call import Call
 from faunadb.node.query.routes import Route
 from faunadb.node.requests import Caller, Cancel, Query, Reply
 from faunadb.node.state.read_watches import ReadWatches
@@ -72,8 +73,8 @@ class Database(Protocol):
         """Return the tenant that the resources of an authenticated caller are charged to."""
         ...
 
-    def submit(self, query: Query, reply: Reply) -> Cancel | None:
-        """Evaluate `query` and call `reply` once with the outcome. Never raises."""
+    def submit(self, call: Call) -> None:
+        """Evaluate the call's query, and pass the outcome to its `reply`. Never raises."""
         ...
 
     def accepts(self, caller: Caller) -> bool:

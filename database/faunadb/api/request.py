@@ -6,26 +6,25 @@ takes the request. It returns the response, or None if a later step will.
 
 from collections.abc import Callable
 from functools import partial
-from typing import TypeVar
-
-import msgspec
+from typing import TypeVar, TypeVarTuple
 
 from faunadb.api.headers import Options
-from faunadb.api.responses import INTERNAL_ERROR, AnyResponse, Respond, protocol_error
+from faunadb.api.responses import INTERNAL_ERROR, AnyResponse, protocol_error
 from faunadb.errors import FaunaError
 from faunadb.failures import FAILURES, Boundary
-from faunadb.node.requests import Caller, Cancel, Kind
+from faunadb.node.call import Call
+from faunadb.node.requests import Caller
 
 T = TypeVar("T")
+Arguments = TypeVarTuple("Arguments")
 Step = Callable[["Request", T], AnyResponse | None]
 
 
-def discard(_: AnyResponse) -> None:
-    """Drop a response for which no connection waits."""
+class Request(Call, kw_only=True):
+    """An HTTP request, which is also the `Call` of its query.
 
-
-class Request(msgspec.Struct, eq=False):
-    """An HTTP request. Header names are lower case, and the last duplicate wins."""
+    Header names are lower case, and the last duplicate wins.
+    """
 
     method: str
     target: str
@@ -33,11 +32,6 @@ class Request(msgspec.Struct, eq=False):
     body: bytes = b""
     source: str = ""  # the IP address of the connection's peer
     caller: Caller | FaunaError | None = None  # the result of `Gate`; None until it is known
-    # Called with the caller's tenant if `Routes` accepts the secret.
-    on_authenticated: Callable[[tuple[int, ...]], None] | None = None
-    respond: Respond = discard  # set by `Routes.handle`
-    kind: Kind | None = None  # of the request's query, once it has been submitted
-    cancel: Cancel | None = None  # stops that query
     # Only for `/query/1`:
     options: Options = Options()
     submitted_s: float = 0.0
@@ -51,14 +45,28 @@ class Request(msgspec.Struct, eq=False):
     def query_string(self) -> str:
         return self.target.partition("?")[2]
 
-    def run(self, step: Step[T], argument: T) -> None:
-        """Call a step. If it fails, respond with 500, or the request would never end."""
+    def respond(self, response: AnyResponse) -> None:
+        """Send the response. Only the first call has an effect, and none raises."""
+        raise NotImplementedError
+
+    def authenticated(self, caller: Caller | FaunaError) -> None:
+        """Record the result of `Gate`."""
+        self.caller = caller
+
+    def attempt(
+        self, step: "Callable[[Request, *Arguments], AnyResponse | None]", *arguments: *Arguments
+    ) -> AnyResponse | None:
+        """Call a step. If it fails, return the 500 response, or the request would never end."""
         try:
-            if (response := step(self, argument)) is not None:
-                self.respond(response)
+            return step(self, *arguments)
         except Exception as error:  # noqa: BLE001 - a failure boundary
             FAILURES.contain(Boundary.REQUEST, error)
-            self.respond(protocol_error(500, *INTERNAL_ERROR))
+            return protocol_error(500, *INTERNAL_ERROR)
+
+    def run(self, step: Step[T], argument: T) -> None:
+        """Call a step, and send its response if it has one."""
+        if (response := self.attempt(step, argument)) is not None:
+            self.respond(response)
 
     def then(self, step: Step[T]) -> Callable[[T], None]:
         """Return the callback that runs `step` with a result of the database."""

@@ -4,7 +4,7 @@ The response to an evaluated query includes `txn_ts`, `stats` and `summary`. A p
 the request never reached the query engine, includes only `error` and any query tags.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from math import ceil
 from typing import Protocol
 
@@ -107,7 +107,6 @@ class StreamingResponse(msgspec.Struct, frozen=True):
 
 
 AnyResponse = Response | StreamingResponse
-Respond = Callable[[AnyResponse], None]
 
 
 def query_response(outcome: Outcome, form: Format, tags: str, took_ms: int = 0) -> Response:

@@ -3,9 +3,9 @@
 `Routes.__init__` has the table of endpoints. A new endpoint needs a row there and a handler in
 `endpoints/`. `docs/internals/recipes.md` lists all steps.
 
-Each request is handled by one synchronous call. Its response is passed to `respond` exactly once,
-either immediately or later. Except for `/ping` and the web console's files, no handler runs before
-`Gate` has checked the request's secret. Fauna endpoints that are not implemented return 400
+`Routes.handle` gives a request its query and submits it. `Routes._respond` is the respond stage,
+which takes the outcomes of a batch. Except for `/ping` and the web console's files, no handler runs
+before `Gate` has checked the request's secret. Fauna endpoints that are not implemented return 400
 `disabled_feature`.
 """
 
@@ -48,12 +48,13 @@ from faunadb.api.live.scheduler import LiveQueries
 from faunadb.api.ports import Audit, Database, no_audit
 from faunadb.api.query_statistics import QueryStatistics
 from faunadb.api.request import Request, Step
-from faunadb.api.responses import AnyResponse, Respond, Response, error_response, protocol_error
+from faunadb.api.responses import AnyResponse, Response, error_response, protocol_error
 from faunadb.errors import FaunaError
 from faunadb.fql.auth.database_scope import unauthorized
 from faunadb.model.codec import QueryResponse
+from faunadb.node.pipeline import Pipeline
 from faunadb.node.requests import Bulk, Caller, Import, Outcome, Query
-from faunadb.node.tenants.budget import MemoryBudget
+from faunadb.node.tenants.budget import SMALL_BYTES, MemoryBudget
 from faunadb.node.tenants.tenant import TenantPath
 
 _NOT_FOUND = protocol_error(404, "not_found", "Not found")
@@ -63,6 +64,9 @@ TARGET_BYTES_MAX = 4096
 _TARGET_TOO_LONG = protocol_error(
     400, "invalid_request", f"The URL is longer than {TARGET_BYTES_MAX} bytes. Shorten it."
 )
+# Responding has no time slice and no memory budget of its own. With this many outcomes, a large one
+# or a refusal, it runs at once, within those of the stage that produced them (safety rule 29).
+OUTCOMES_MAX = 32
 _GET, _POST = ("GET",), ("POST",)
 _ANY_METHOD = ()  # the handler checks the method, if it matters
 
@@ -116,7 +120,9 @@ class Routes:
         memory: MemoryBudget | None = None,
     ) -> None:
         self.failures = FailedAuthentications(audit)
-        self._database = database
+        self._database, self.pipeline = database, Pipeline()
+        self._outcomes: list[tuple[Request, Endpoint, Outcome]] = []
+        self._is_responding = False
         self.browsers = browsers or BrowserPolicy()
         self.authenticator = authenticator
         authenticator.on_change.append(streams.wake_all)
@@ -159,17 +165,14 @@ class Routes:
         }
         self._probe = _plain(_POST, probe_query, probe_response)
 
-    def handle(self, request: Request, respond: Respond) -> None:
-        """Handle `request` and call `respond`, a second time only if the first call raises."""
+    def handle(self, request: Request) -> None:
+        """Respond to `request`, immediately or later."""
         if (refusal := self.browsers.refusal(request.headers)) is not None:
-            respond(refusal)
-            return
-        if request.method == "OPTIONS":
-            respond(self.browsers.preflight(request.headers))
-            return
-        headers, allow = request.headers, self.browsers.with_headers
-        request.respond = (lambda a: respond(allow(a, headers))) if "origin" in headers else respond
-        request.run(self._route, self._endpoints.get(request.target) or self._match(request))
+            request.respond(refusal)
+        elif request.method == "OPTIONS":
+            request.respond(self.browsers.preflight(request.headers))
+        else:
+            request.run(self._route, self._endpoints.get(request.target) or self._match(request))
 
     def _route(
         self, request: Request, endpoint: Endpoint | PublicEndpoint | None
@@ -195,11 +198,29 @@ class Routes:
             return endpoint.on_error(error)
         if not isinstance(result, Query):
             return result
-        request.kind = result.kind
-        request.cancel = self._database.submit(result, request.then(partial(self._reply, endpoint)))
+        request.query, request.reply = result, partial(self._add_outcome, request, endpoint)
+        self._database.submit(request)
         return None
 
-    def _reply(self, endpoint: Endpoint, request: Request, outcome: Outcome) -> AnyResponse | None:
+    def _add_outcome(self, request: Request, endpoint: Endpoint, outcome: Outcome) -> None:
+        if not self._outcomes:
+            self.pipeline.respond(self._respond)
+        self._outcomes.append((request, endpoint, outcome))
+        is_small = type(outcome) is QueryResponse and len(outcome.data) <= SMALL_BYTES
+        # A response can start the next request of its connection, which must not recurse.
+        if (len(self._outcomes) >= OUTCOMES_MAX or not is_small) and not self._is_responding:
+            self._respond()
+
+    def _respond(self) -> None:
+        """Encode all waiting outcomes before the first system call sends one."""
+        outcomes, self._outcomes, self._is_responding = self._outcomes, [], True
+        responses = [each.attempt(self._reply, endpoint, end) for each, endpoint, end in outcomes]
+        for (request, _, _), response in zip(outcomes, responses, strict=True):
+            if response is not None:
+                request.respond(response)
+        self._is_responding = False
+
+    def _reply(self, request: Request, endpoint: Endpoint, outcome: Outcome) -> AnyResponse | None:
         """Audit a denial, and delay the response to a query that has checked a password."""
         assert endpoint.reply is not None, "an endpoint that returns a query needs `reply`"
         if endpoint.count is not None:
@@ -214,9 +235,7 @@ class Routes:
     def _on_authenticated(
         self, endpoint: Endpoint | None, request: Request, caller: Caller | FaunaError
     ) -> AnyResponse | None:
-        request.caller = caller
-        if isinstance(caller, Caller) and request.on_authenticated is not None:
-            request.on_authenticated(self.tenant(caller))
+        request.authenticated(caller)
         return self._route(request, endpoint)
 
     def is_revoked(self, request: Request) -> bool:

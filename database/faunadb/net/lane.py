@@ -22,19 +22,23 @@ class Lane:
 
     Each turn belongs to a group, and the groups alternate, however many turns each has queued.
     After a full slice, the lane rests for as long as it has worked for anonymous peers. They
-    therefore get at most half of the time.
+    therefore get at most half of the time. `defer` schedules the next slice, as `call_soon` does.
     """
 
-    def __init__(self, slice_s: float) -> None:
+    def __init__(
+        self, slice_s: float, defer: Callable[[Callable[[], None]], object] | None = None
+    ) -> None:
         self._slice_s = slice_s
         self._loop = asyncio.get_running_loop()
+        self._defer = defer or self._loop.call_soon
         self._waiting = OrderedDict[Hashable, OrderedDict[Turn, None]]()
         self._spent_s = self._anonymous_s = 0.0
         self._is_running = self._is_scheduled = False
 
     def add(self, group: Hashable, turn: Turn, *, is_first: bool = False) -> None:
         """Queue `turn` after the others of its group, or before them if `is_first`."""
-        turns = self._waiting.setdefault(group, OrderedDict())
+        if (turns := self._waiting.get(group)) is None:
+            turns = self._waiting[group] = OrderedDict()
         turns[turn] = None
         turns.move_to_end(turn, last=not is_first)
         self._schedule_end()
@@ -48,7 +52,7 @@ class Lane:
             if self._spent_s > TURN_S:  # less is carried over, which saves an iteration
                 self._schedule_end()
         if self._waiting:
-            self._run()
+            self.run()
 
     def discard(self, group: Hashable, turn: Turn) -> None:
         """Remove `turn` if it is queued."""
@@ -57,7 +61,7 @@ class Lane:
             if not self._waiting[group]:
                 del self._waiting[group]
 
-    def _run(self) -> None:
+    def run(self) -> None:
         """Run the waiting turns that fit into the current slice."""
         while self._waiting and self._spent_s < self._slice_s and not self._is_running:
             group, turns = self._waiting.popitem(last=False)
@@ -80,7 +84,7 @@ class Lane:
     def _schedule_end(self) -> None:
         if not self._is_scheduled:
             self._is_scheduled = True
-            self._loop.call_soon(self._end_slice)
+            self._defer(self._end_slice)
 
     def _end_slice(self) -> None:
         if self._anonymous_s and self._spent_s >= self._slice_s:
@@ -90,7 +94,9 @@ class Lane:
 
     def _begin_slice(self) -> None:
         self._spent_s = self._anonymous_s = 0.0
-        self._is_scheduled = bool(self._waiting)
-        if self._waiting:
-            self._loop.call_soon(self._end_slice)
-            self._run()
+        try:
+            self.run()
+        finally:
+            self._is_scheduled = False
+            if self._waiting or self._spent_s > TURN_S:
+                self._schedule_end()

@@ -34,8 +34,8 @@ class TlsPort:
     def __init__(self, context: Callable[[], ssl.SSLContext], handshake_s: float) -> None:
         self.context, self.handshake_s = context, handshake_s
         self.anonymous_lane = Lane(ANONYMOUS_SLICE_S)
-        # A turn includes parsing, whose slice must end first because tenants share it fairly.
-        self.authenticated_lane = Lane(1.5 * AUTHENTICATED_SLICE_S)
+        # Parsing is slower, so its slice ends first. It must, because tenants share it fairly.
+        self.authenticated_lane = Lane(AUTHENTICATED_SLICE_S)
         self.closing_lane = Lane(ANONYMOUS_SLICE_S)  # All connections of a proxy can end at once.
         self.buffer = memoryview(bytearray(EXEMPT_PIECE_BYTES))
         self._hellos: dict[str, dict[TlsTransport, None]] = {}  # by remote host, oldest first

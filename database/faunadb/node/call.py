@@ -1,7 +1,7 @@
 """The record that carries a query through a member, from its arrival to its outcome.
 
-Each stage takes a list of calls, and notes its results in them. `Router.flush_batch`
-(`routing/router.py`) runs the stages in order.
+A client's HTTP request is itself a call (`api/request.py`). Each stage takes a list of calls, and
+notes its results in them. `pipeline.py` gives the order of the stages.
 """
 
 from collections.abc import Callable
@@ -9,14 +9,20 @@ from operator import attrgetter
 from typing import Any
 
 import msgspec
+from msgspec.structs import replace
 
 from faunadb.node.activity.totals import ShapeEntry
-from faunadb.node.requests import Evaluated, NotLeader, NotReadOnly, Outcome, Query
+from faunadb.node.requests import Evaluated, Fql, NotLeader, NotReadOnly, Outcome, Query, Reply
 from faunadb.raft.entries import MemberId
 from faunadb.raft.state import NO_MEMBER
 
 Result = Outcome | NotLeader | NotReadOnly
 _reply = attrgetter("reply")
+_NO_QUERY = Query(Fql(b""))
+
+
+def _finish(call: "Call", outcome: Outcome) -> None:
+    call.finish(outcome)
 
 
 class Call(msgspec.Struct, eq=False):
@@ -26,12 +32,13 @@ class Call(msgspec.Struct, eq=False):
     copy with the same `id`, and the result of an earlier one is ignored.
     """
 
-    query: Query
-    deadline_s: float
-    on_done: "Callable[[Call, Any], None]"
+    query: Query = _NO_QUERY
+    reply: Reply | None = None  # to the client; None once it has been called
+    deadline_s: float = 0.0
+    on_done: "Callable[[Call, Any], None]" = _finish
     id: int = 0
     began_s: float = 0.0
-    reply: Callable[[Outcome], None] | None = None  # to the client; None once it has been called
+    successor: "Call | None" = None  # continues the work of this call, and is cancelled with it
     is_cancelled: bool = False
     is_cancelled_by_admin: bool = False
 
@@ -56,6 +63,30 @@ class Call(msgspec.Struct, eq=False):
     def done(self, result: Result) -> None:
         """End the evaluation. After `NotLeader` or `NotReadOnly`, the query is routed again."""
         self.on_done(self, result)
+
+    def finish(self, outcome: Outcome) -> None:
+        """Pass the outcome to `reply`, unless this call has already ended."""
+        reply, self.reply = self.reply, None
+        if reply is not None:
+            reply(outcome)
+
+    def cancel(self) -> None:
+        """Ask the router to stop the query when it is routed, or on a tick. It still replies."""
+        call = self
+        while call.successor is not None:
+            call = call.successor
+        call.is_cancelled = True
+
+    def next_attempt(self) -> "Call":
+        """End this attempt, whose late result may no longer be true once the next is applied."""
+        retry = Call(*_fields(self))
+        retry.query = replace(self.query, attempt=self.query.attempt + 1)
+        retry.peer, retry.has_waited, retry.is_recorded = NO_MEMBER, False, False
+        self.reply, self.successor = None, retry
+        return retry
+
+
+_fields = attrgetter(*Call.__struct_fields__)
 
 
 def unanswered(calls: list[Call]) -> list[Call]:

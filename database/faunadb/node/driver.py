@@ -1,9 +1,7 @@
 """The asyncio driver of a `Member`, which delivers its events and timer ticks.
 
-All events in one iteration of the event loop form a batch. The first event schedules the flush with
-`call_soon`, so batches grow under load and a single client sees no added latency. The flush ends
-with one write to each peer, which carries all the messages of the batch, and one hand-over to the
-WAL thread (`BatchOutput`).
+All events in one iteration of the event loop form a batch. The first event schedules its flush in
+the `Pipeline`, so batches grow under load and a single client sees no added latency.
 
 A batch begins with the ticks that have passed, and ends by setting a timer for the member's next
 deadline (`node/ticker.py`).
@@ -18,8 +16,9 @@ from typing import TypeVar, TypeVarTuple
 
 from faunadb.errors import TooManyPending
 from faunadb.histogram import Histogram, RecentMaximum
+from faunadb.node.call import Call
 from faunadb.node.member import TICK_S, Member
-from faunadb.node.requests import Cancel, Query, Reply
+from faunadb.node.pipeline import Pipeline
 from faunadb.node.ticker import Ticker
 from faunadb.ports import Clock
 from faunadb.raft.events import Token
@@ -37,31 +36,6 @@ POLL_INTERVAL_S = 0.18  # just under two heartbeat intervals
 _STOPPED_MESSAGE = "This member has left the cluster. Send the query to another member."
 
 
-class BatchOutput:
-    """The writes to peers and to the WAL thread, which wait while a batch `is_open`.
-
-    They need no further iteration of the event loop. The WAL thread wakes when the loop is about to
-    sleep, so the two do not compete for the interpreter lock.
-    """
-
-    def __init__(self) -> None:
-        self.is_open = False
-        self._writes: list[Callable[[], None]] = []
-
-    def defer(self, write: Callable[[], None]) -> None:
-        """Call `write` at the end of the open batch, or else in the next iteration of the loop."""
-        if self.is_open:
-            self._writes.append(write)
-        else:
-            asyncio.get_running_loop().call_soon(write)
-
-    def close(self) -> None:
-        """Make the writes in reverse order, because Raft submits an entry before it sends it."""
-        self.is_open = False
-        while self._writes:
-            self._writes.pop()()
-
-
 class MemberDriver:
     """Runs `member` on the current event loop. `fatal` must terminate the process.
 
@@ -75,13 +49,13 @@ class MemberDriver:
         clock: Clock,
         fatal: Callable[[BaseException], None],
         cpu_time_s: Callable[[], float] = lambda: 0.0,
-        output: BatchOutput | None = None,
+        pipeline: Pipeline | None = None,
         *,
         check_memory: Callable[[], None] = lambda: None,
     ) -> None:
         self._check_memory, self._checked_cpu_s = check_memory, 0.0
-        self._cpu_time_s, self._output = cpu_time_s, output or BatchOutput()
-        self.member = member
+        self._cpu_time_s, self._pipeline = cpu_time_s, pipeline or Pipeline()
+        self.member, self._pipeline.on_write_error = member, self._crash
         self._clock, self._fatal = clock, fatal
         self._loop = asyncio.get_running_loop()
         self._flush_scheduled = self._is_flushing = self._stopped = False
@@ -98,11 +72,11 @@ class MemberDriver:
 
     # ------------------------------------------------------------ events
 
-    def submit(self, query: Query, reply: Reply) -> Cancel | None:
+    def submit(self, call: Call) -> None:
         if self._stopped:
-            reply(TooManyPending(_STOPPED_MESSAGE, retry_after_s=1))
-            return None
-        return self.act(self.member.submit, query, reply)
+            call.finish(TooManyPending(_STOPPED_MESSAGE, retry_after_s=1))
+        else:
+            self.act(self.member.submit, call)
 
     def persisted(self, tokens: Sequence[Token]) -> None:
         """Report synced log writes. Only the last token is passed on, as it implies the others."""
@@ -116,7 +90,7 @@ class MemberDriver:
         if self._stopped:
             return None
         try:
-            if not self._flush_scheduled:  # first, to precede the writes that `event` schedules
+            if not self._flush_scheduled:
                 self._schedule_flush()
                 if not self._is_flushing:  # a reply can submit the next query of its connection
                     self._catch_up()
@@ -148,7 +122,7 @@ class MemberDriver:
             self._timer.cancel()
         self._begin_poll()
         self.member.router.close()
-        self._output.close()
+        self._pipeline.finish()
         try:
             self.member.state.flush()  # for the last checkpoint, and to end an open transaction
         except Exception as error:  # noqa: BLE001 - every exception is fatal
@@ -200,17 +174,16 @@ class MemberDriver:
 
     def _schedule_flush(self) -> None:
         if not self._flush_scheduled:
-            self._flush_scheduled = self._output.is_open = True
-            self._loop.call_soon(self._flush_batch)
+            self._flush_scheduled = True
+            self._pipeline.process(self._flush_batch)
 
     def _flush_batch(self) -> None:
         self._flush_scheduled = False
         if self._stopped:
             return
-        self._is_flushing = self._output.is_open = True
+        self._is_flushing = True
         try:
             self.member.flush_batch()
-            self._output.close()
             self._is_flushing = False
             self._set_timer()
             if self.member.has_backlog:

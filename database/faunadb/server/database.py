@@ -14,6 +14,7 @@ from faunadb.errors import TooManyPending
 from faunadb.net.tls import sibling_address
 from faunadb.node.activity.models import Activity, ActivityRequest
 from faunadb.node.admin.models import ClientCluster, ClientMember, ClusterStatus
+from faunadb.node.call import Call
 from faunadb.node.driver import MemberDriver
 from faunadb.node.query.routes import Route
 from faunadb.node.requests import Caller, Cancel, Query, Reply
@@ -51,21 +52,16 @@ class MemberDatabase:
     def node(self) -> MemberDriver | None:
         return self.running.node if self.running is not None else None
 
-    def submit(self, query: Query, reply: Reply) -> Cancel | None:
+    def submit(self, call: Call) -> None:
         if self.running is None:
-            reply(TooManyPending(_NOT_JOINED, retry_after_s=1))
-            return None
-        return self.running.node.submit(query, reply)
+            call.finish(TooManyPending(_NOT_JOINED, retry_after_s=1))
+        else:
+            self.running.node.submit(call)
 
     def accepts(self, caller: Caller) -> bool:
-        results: list[bool] = []
-        if (node := self.node) is not None:
-            node.act(
-                lambda: results.append(
-                    node.member.callers.accepts(caller, node.member.leadership.now_us())
-                )
-            )
-        return any(results)
+        if (node := self.node) is None:
+            return False
+        return bool(node.act(node.member.callers.accepts, caller, node.member.leadership.now_us()))
 
     def tenant(self, caller: Caller) -> TenantPath:
         running = self.running

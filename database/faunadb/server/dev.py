@@ -118,6 +118,11 @@ async def run_dev(settings: MemberSettings, secret: str, on_ready: Callable[[str
         streams_changes_max=plan.stream_changes_max,
         jwks_allowed=settings.tuning.jwks_allowed,
     )
+    database = MemberDatabase("http", settings.client_listen.port)
+    audit = Logger(settings.log_format, settings.name).audit
+    http_server = HttpServer(
+        database, Authenticator(secret), limits, browsers, audit, memory=memory
+    )
     opener = DirectoryOpener(settings)
     enable_crash_marker(opener.path)
     running = RunningMember(
@@ -127,14 +132,10 @@ async def run_dev(settings: MemberSettings, secret: str, on_ready: Callable[[str
         NoPeers(),
         transfer=None,
         memory=memory,
+        pipeline=http_server.pipeline,
     )
     running.logger.stop_blocking()
     log_failures(running.logger)
-    database = MemberDatabase("http", settings.client_listen.port)
-    audit = Logger(settings.log_format, settings.name).audit
-    http_server = HttpServer(
-        database, Authenticator(secret), limits, browsers, audit, memory=memory
-    )
     stopped = asyncio.Event()
     loop = asyncio.get_running_loop()
     for signal_number in (signal.SIGTERM, signal.SIGINT):

@@ -28,8 +28,9 @@ from faunadb.errors import Corrupt
 from faunadb.failures import FAILURES, Boundary
 from faunadb.fql.executor.cursors import KEY_BYTES
 from faunadb.node.activity.totals import ShapeTotals
-from faunadb.node.driver import BatchOutput, MemberDriver
+from faunadb.node.driver import MemberDriver
 from faunadb.node.member import TICK_S, Member
+from faunadb.node.pipeline import Pipeline
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.requests import Caller
 from faunadb.node.state.applied import AppliedState
@@ -89,9 +90,8 @@ class RunningMember:
         transfer: Transfer | None,
         *,
         memory: MemoryBudget,
-        output: BatchOutput | None = None,
+        pipeline: Pipeline,
     ) -> None:
-        output = output or BatchOutput()
         self._loop, self.files, self.peers = asyncio.get_running_loop(), opener.files, peers
         self.settings, (self.directory, restored) = settings, opened
         self.findings = opener.findings
@@ -116,7 +116,7 @@ class RunningMember:
         )
         self.state = self._create_state(clock, random)
         on_loop, wal = self._loop.call_soon_threadsafe, self.directory.wal
-        self.wal = WalThread(wal, on_loop, self._on_persisted, self.fatal, output.defer)
+        self.wal = WalThread(wal, on_loop, self._on_persisted, self.fatal, pipeline.replicate)
         self._stored_log = WalReaderThread(
             self.directory.log_reader(), on_loop, self._act, self.fatal
         )
@@ -145,7 +145,7 @@ class RunningMember:
         member.on_audited = self._audit_writer.committed
         check = GrowthCollector().check
         self.node = MemberDriver(
-            member, clock, self.fatal, time.thread_time, output, check_memory=check
+            member, clock, self.fatal, time.thread_time, pipeline, check_memory=check
         )
 
     def _create_state(self, clock: SystemClock, random: SystemRandom) -> AppliedState:

@@ -29,7 +29,6 @@ from faunadb.net.peers import PeerNetwork, PeerSettings
 from faunadb.net.tls import Credentials
 from faunadb.node.admin.service import StartupIdentity
 from faunadb.node.cluster.readiness import ServingState
-from faunadb.node.driver import BatchOutput
 from faunadb.raft.state import Restored
 from faunadb.server.admin_service import AdminService
 from faunadb.server.bootstrap import DirectoryOpener
@@ -213,14 +212,14 @@ class MemberServer:
         directory, _ = opened
         peer_listen = self._settings.peer_listen
         assert peer_listen is not None
-        inbox, output = PeerInbox(self._context, self._log, self._on_removed), BatchOutput()
+        inbox = PeerInbox(self._context, self._log, self._on_removed)
         network = self._context.network = PeerNetwork(
             identity=directory.identity,
             name=self._settings.name,
             version=self._version,
             credentials=self._credentials,
             handler=inbox,
-            defer=output.defer,
+            defer=self._http_server.pipeline.replicate,
             settings=PeerSettings(inbound_max=self._internal_connections_max),
         )
         memory = self._http_server.state.memory
@@ -233,7 +232,7 @@ class MemberServer:
             network,
             self._context.send_snapshot,
             memory=memory,
-            output=output,
+            pipeline=self._http_server.pipeline,
         )
         network.sink = IncomingSnapshots(
             directory, running.snapshots, self._context.transfer_log, inbox.on_snapshot

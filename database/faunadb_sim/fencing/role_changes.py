@@ -20,6 +20,7 @@ from faunadb.model.fencing import Holder, claimed, follows_demotion, held, wait_
 from faunadb.model.role import LEASE_S_MIN, Role, Tenure
 from faunadb.node.admin.fencing import demotion_tenure, fencing_step, promotion_step
 from faunadb.node.admin.models import AdminError, FencingRequest, PromoteRequest, RoleRequest
+from faunadb.node.call import Call
 from faunadb.node.cluster.write_permit import WritePermit
 from faunadb.node.leader.standby import role_entry
 from faunadb.node.member import Member
@@ -112,7 +113,7 @@ class RoleChanges:
         hosts = list(self._hosts.values())
         host = rng.choice(hosts)
         query = make_query(WRITE, {"id": "0", "value": scheduler.now_us}, timeout_ms=60_000)
-        host.do(lambda: host.member.submit(query, self._responded))
+        host.do(lambda: host.member.submit(Call(query, self._responded)))
         if scheduler.occurs(OUTAGES_PER_S * STEP_US / US_PER_S):
             self._cut(rng.sample(hosts, rng.randint(1, len(hosts))))
 

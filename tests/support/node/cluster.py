@@ -15,6 +15,7 @@ from typing import Any
 
 from faunadb.errors import DeadlineExceeded
 from faunadb.model.codec import QueryResponse, RequestId
+from faunadb.node.call import Call
 from faunadb.node.cluster.compaction_scheduler import CompactionStage
 from faunadb.node.member import TICK_S, Member
 from faunadb.node.query.engine import QueryEngine
@@ -355,7 +356,7 @@ class Host:
         """Submit queries that arrive together, and return a list for the outcome of each."""
         outcomes: list[list[Outcome]] = [[] for _ in queries]
         for each, received in zip(queries, outcomes, strict=True):
-            self.member.submit(each, received.append)
+            self.member.submit(Call(each, received.append))
         self.member.router.route()
         return outcomes
 

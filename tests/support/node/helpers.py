@@ -40,6 +40,6 @@ def run_workers(host: Host) -> None:
 
 def identified(host: Host, query: Query) -> Call:
     """Return a call with the tenant and the shape that the host's admission would give it."""
-    call = Call(query, math.inf, lambda *_: None)
+    call = Call(query, deadline_s=math.inf, on_done=lambda *_: None)
     host.member.callers.identify([call])
     return call

@@ -12,9 +12,9 @@ from faunadb.api.auth.header import Authenticator
 from faunadb.api.endpoints.live import LiveEndpoint
 from faunadb.api.live.scheduler import LiveQueries
 from faunadb.api.ports import no_audit
-from faunadb.api.request import Request
 from faunadb.api.responses import Response, StreamingResponse, StreamProducer
 from faunadb.node.member import TICK_S
+from support.http_server import FakeRequest
 from support.node.cluster import Cluster, Host, HostDatabase
 
 
@@ -131,12 +131,12 @@ class LiveCluster:
         self, handle: Callable[..., Any], host: Host, body: object, secret: str, last_txn_ts: int
     ) -> Client:
         headers = {"authorization": f"Bearer {secret}", "x-last-txn-ts": str(last_txn_ts)}
-        request = Request(
-            "POST", "/live/1", headers | {"x-typecheck": "false"}, json.dumps(body).encode()
+        client, headers["x-typecheck"] = Client(host), "false"
+        request = FakeRequest(
+            headers=headers, body=json.dumps(body).encode(), on_response=client.respond
         )
         endpoint = LiveEndpoint(self.live[host], self.authenticator, self.failures, 60_000)
-        client = Client(host)
-        request.respond, caller = client.respond, self.authenticator.caller(f"Bearer {secret}")
+        caller = self.authenticator.caller(f"Bearer {secret}")
         if (response := handle(endpoint, request, caller)) is not None:
             client.respond(response)
         return client

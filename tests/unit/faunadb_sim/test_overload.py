@@ -9,6 +9,7 @@ import msgspec
 import pytest
 
 from faunadb.fql.runtime.budget import OverBudget
+from faunadb.node.call import Call
 from faunadb.node.overload.backlog import Backlog, Lane
 from faunadb.node.requests import Outcome, Query
 from faunadb.node.tenants.tenant import USERS, Tenant, TenantPath
@@ -96,7 +97,7 @@ def charge_evaluations(host: Host) -> None:
 
 
 @dataclass
-class Call:
+class Sent:
     sent_s: float
     ended_s: float = float("inf")
     status: int = 0
@@ -132,7 +133,7 @@ class World:
     def now_s(self) -> float:
         return (self.scheduler.now_us - self._start_us) / US_PER_S
 
-    def send(self, text: str, call: Call, tries: int = 1, then: Any = lambda: None) -> None:
+    def send(self, text: str, call: Sent, tries: int = 1, then: Any = lambda: None) -> None:
         def reply(outcome: Outcome) -> None:
             call.status, call.ended_s = outcome.http_status, self.now_s
             is_retried = call.status != 200 and tries > 1  # without any backoff
@@ -142,15 +143,15 @@ class World:
         arguments = {"n": self.scheduler.event_count}
         query = make_query(call.prefix + text, arguments, timeout_ms=call.timeout_ms)
         query = msgspec.structs.replace(query, tenant=Tenant(call.tenant))
-        self.follower.do(partial(self.follower.member.submit, query, reply))
+        self.follower.do(partial(self.follower.member.submit, Call(query, reply)))
 
     def offer(
         self, text: str, share: float, at_s: float, end_s: float, tries: int = 1
-    ) -> list[Call]:
+    ) -> list[Sent]:
         """Schedule calls at random times, at a multiple of the capacity."""
         calls = []
         while (at_s := at_s + self.scheduler.rng.expovariate(share * CAPACITY)) < end_s:
-            calls.append(Call(at_s))
+            calls.append(Sent(at_s))
             send = partial(self.send, text, calls[-1], tries)
             self.scheduler.after(int(at_s * US_PER_S), "client", send)
         return calls
@@ -166,7 +167,7 @@ def world(monkeypatch: pytest.MonkeyPatch) -> World:
     return World()
 
 
-def goodput(calls: list[Call], start_s: float, end_s: float) -> float:
+def goodput(calls: list[Sent], start_s: float, end_s: float) -> float:
     count = sum(call.status == 200 and start_s <= call.ended_s < end_s for call in calls)
     return count / (end_s - start_s) / CAPACITY
 
@@ -229,11 +230,11 @@ def test_passing_disturbance_causes_no_refusal(world: World, text: str, event: s
 
 @each_kind
 def test_clients_that_wait_for_their_responses_are_not_refused(world: World, text: str) -> None:
-    calls: list[Call] = []
+    calls: list[Sent] = []
 
     def send() -> None:
         if world.now_s < 6:
-            calls.append(Call(world.now_s))
+            calls.append(Sent(world.now_s))
             world.send(text, calls[-1], then=send)
 
     for _ in range(48):
@@ -243,7 +244,7 @@ def test_clients_that_wait_for_their_responses_are_not_refused(world: World, tex
     assert {200} == {call.status for call in calls}
 
 
-def spread(calls: list[Call], users: int, shapes: int, timeout_ms: int = 5000) -> list[Call]:
+def spread(calls: list[Sent], users: int, shapes: int, timeout_ms: int = 5000) -> list[Sent]:
     """Divide calls among users and query shapes."""
     for number, call in enumerate(calls):
         name = "".join("abcdefghij"[int(digit)] for digit in str(number % shapes))

@@ -28,13 +28,13 @@ from faunadb.api.ports import Database
 from faunadb.cache import LookupTable, SizedCache
 from faunadb.errors import FaunaError, TooManyPending, Unauthorized
 from faunadb.fql.auth.database_scope import unauthorized
+from faunadb.node.call import Call
 from faunadb.node.requests import (
     HOLD_WITHOUT_LEADER_S,
     Caller,
     Fql,
     Outcome,
     Query,
-    Reply,
     caller_bytes,
 )
 
@@ -118,7 +118,7 @@ class Gate:
                 raise
 
     def _verify(
-        self, authorization: str, submit: Callable[[Query, Reply], object], done: AuthCallback
+        self, authorization: str, submit: Callable[[Call], None], done: AuthCallback
     ) -> None:
         def finish(result: Caller | FaunaError) -> None:
             if isinstance(result, Caller):
@@ -131,7 +131,7 @@ class Gate:
             query = Query(
                 Fql(b'{"query":"null"}'), caller=caller, timeout_ms=PROBE_TIMEOUT_MS, is_probe=True
             )
-            submit(query, lambda outcome: finish(_probe_result(caller, outcome)))
+            submit(Call(query, lambda outcome: finish(_probe_result(caller, outcome))))
 
         def on_signature(result: Caller | FaunaError) -> None:
             if isinstance(result, Caller) and not self._database.accepts(result):
@@ -170,12 +170,12 @@ class _ProbeQueue:
 
     def __init__(self, database: Database, now_s: Callable[[], float]) -> None:
         self._database, self._now_s = database, now_s
-        self._waiting: deque[tuple[Query, Reply, float]] = deque()
+        self._waiting: deque[tuple[Call, float]] = deque()
         self._running = 0
         self._is_starting = False
 
-    def submit(self, query: Query, reply: Reply) -> None:
-        self._waiting.append((query, reply, self._now_s() + HOLD_WITHOUT_LEADER_S))
+    def submit(self, call: Call) -> None:
+        self._waiting.append((call, self._now_s() + HOLD_WITHOUT_LEADER_S))
         self._start_waiting()
 
     def _start_waiting(self) -> None:
@@ -188,17 +188,17 @@ class _ProbeQueue:
         finally:
             self._is_starting = False
 
-    def _start(self, query: Query, reply: Reply, deadline_s: float) -> None:
+    def _start(self, call: Call, deadline_s: float) -> None:
         def on_outcome(outcome: Outcome) -> None:
             self._running -= 1
-            reply(outcome)
+            call.finish(outcome)
             self._start_waiting()
 
         if self._now_s() >= deadline_s:
-            reply(TooManyPending(_BUSY, retry_after_s=1))
+            call.finish(TooManyPending(_BUSY, retry_after_s=1))
         else:
             self._running += 1
-            self._database.submit(query, on_outcome)
+            self._database.submit(Call(call.query, on_outcome))
 
 
 def _probe_result(caller: Caller, outcome: Outcome) -> Caller | FaunaError:

@@ -21,7 +21,8 @@ from faunadb.fql.auth.access_providers import jwt_secret_claim, parse_jwt_claims
 from faunadb.fql.auth.credentials import decode_base64url
 from faunadb.fql.auth.database_scope import unauthorized
 from faunadb.fql.schema_api.endpoints import SchemaRequest
-from faunadb.node.requests import Caller, Outcome, Query, Reply, SchemaCall
+from faunadb.node.call import Call
+from faunadb.node.requests import Caller, Outcome, Query, SchemaCall
 
 AuthCallback = Callable[[Caller | FaunaError], None]
 
@@ -116,7 +117,7 @@ def claims_refusal(payload: bytes, now_s: float) -> TokenRefused:
 class JwtAuthenticator:
     """Verifies JWT signatures and converts the tokens to callers. `submit` runs a query."""
 
-    def __init__(self, submit: Callable[[Query, Reply], object], keys: KeyProvider) -> None:
+    def __init__(self, submit: Callable[[Call], None], keys: KeyProvider) -> None:
         self._submit, self._keys = submit, keys
 
     def authenticate(self, text: str, done: AuthCallback) -> None:
@@ -136,7 +137,7 @@ class JwtAuthenticator:
                 self._verify_signature(token, provider, done)
 
         request = SchemaRequest("keys", name=token.payload.decode(errors="replace"))
-        self._submit(Query(SchemaCall(request), is_probe=True), on_provider)
+        self._submit(Call(Query(SchemaCall(request), is_probe=True), on_provider))
 
     def _verify_signature(self, token: Token, provider: _ProviderKeys, done: AuthCallback) -> None:
         uri = provider.jwks_uri

@@ -76,8 +76,8 @@ class ExportEndpoints:
         return Query(export, caller, self._timeout_ms, source=request.source)
 
     def reply(self, request: Request, outcome: Outcome) -> Response:
-        assert isinstance(request.kind, Export)
-        return self.response(request.kind.request, outcome)
+        assert isinstance(request.query.kind, Export)
+        return self.response(request.query.kind.request, outcome)
 
     def response(self, request: ExportRequest, outcome: Outcome) -> Response:
         if isinstance(outcome, FaunaError):

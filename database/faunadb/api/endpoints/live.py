@@ -52,7 +52,7 @@ class LiveEndpoint:
                 return StreamingResponse(opened)
             return query_response(opened, options.format, options.tags)
 
-        request.cancel = self._live.start(live_request, request.then(on_opened))
+        request.successor = self._live.start(live_request, request.then(on_opened))
 
     def change(self, request: Request, caller: Caller) -> Response:
         change = parse(request.body, Change)

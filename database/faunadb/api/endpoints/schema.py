@@ -65,8 +65,9 @@ def schema_query(request: Request, caller: Caller) -> Query | Response:
 
 
 def schema_reply(request: Request, outcome: Outcome) -> Response:
-    assert isinstance(request.kind, SchemaCall)
-    return schema_response(request.kind.request, outcome, colors=wants_colors(request.query_string))
+    kind = request.query.kind
+    assert isinstance(kind, SchemaCall)
+    return schema_response(kind.request, outcome, colors=wants_colors(request.query_string))
 
 
 def parse_schema_request(

@@ -48,6 +48,7 @@ from faunadb.errors import FaunaError, RateLimited, TooManyPending, Unavailable
 from faunadb.failures import FAILURES, Boundary
 from faunadb.fql.wire.event_cursors import decode_position, encode_position
 from faunadb.model.codec import QueryResponse
+from faunadb.node.call import Call
 from faunadb.node.query.routes import Route
 from faunadb.node.requests import (
     OVERFLOW,
@@ -158,7 +159,7 @@ class Streams:
             self.database.watch(stream.key_range, stream)
             return StreamingResponse(stream)
 
-        self.database.submit(query, request.then(on_opened))
+        self.database.submit(Call(query, request.then(on_opened)))
 
     @staticmethod
     def rejection(error: FaunaError) -> Response | StreamingResponse:

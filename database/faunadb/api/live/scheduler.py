@@ -12,7 +12,8 @@ from typing import Protocol
 from faunadb.api.live.session import HEARTBEAT_S, LiveRequest, LiveStatistics, Session
 from faunadb.api.ports import Database
 from faunadb.errors import TooManyPending
-from faunadb.node.requests import Caller, Cancel, Fql, LiveQuery, Outcome, Query, Reply
+from faunadb.node.call import Call
+from faunadb.node.requests import Caller, Fql, LiveQuery, Outcome, Query, Reply
 from faunadb.node.tenants.budget import SMALL_BYTES, MemoryBudget, Refusal
 from faunadb.node.tenants.fair_queue import FairQueue
 from faunadb.node.tenants.shares import Shares
@@ -56,7 +57,7 @@ class _ReadPoints:
 
     def _submit(self) -> None:
         waiting, self._waiting = self._waiting, []
-        self._database.submit(self._query, partial(self._on_outcome, waiting))
+        self._database.submit(Call(self._query, partial(self._on_outcome, waiting)))
 
     def _on_outcome(self, waiting: list[Reply], outcome: Outcome) -> None:
         self._is_busy = False
@@ -79,9 +80,7 @@ class LiveQueries:
         self._turns = FairQueue[Session]()
         self._is_scheduled = self._is_stopping = False
 
-    def start(
-        self, request: LiveRequest, done: Callable[[Session | Outcome], None]
-    ) -> Cancel | None:
+    def start(self, request: LiveRequest, done: Callable[[Session | Outcome], None]) -> Call | None:
         """Call `done` once with a session that needs a sink, or with the reason for a refusal."""
         watches = self.database.read_watches()
         if watches is None or self._is_stopping:

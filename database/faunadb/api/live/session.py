@@ -47,6 +47,7 @@ from faunadb.errors import (
 from faunadb.failures import FAILURES, Boundary
 from faunadb.fql.auth.database_scope import unauthorized
 from faunadb.model.codec import QueryResponse
+from faunadb.node.call import Call
 from faunadb.node.requests import Cancel, Fql, LiveQuery, LiveResult, Outcome, Query, Reply
 from faunadb.node.state.read_watches import ReadWatches
 from faunadb.node.tenants.tenant import TenantPath
@@ -187,7 +188,7 @@ class Session:
         self._held_bytes = 0
         self._is_waiting = self._has_ended = self._is_heartbeat_due = self._is_clock_due = False
 
-    def open(self, done: Callable[[Outcome | None], None]) -> Cancel | None:
+    def open(self, done: Callable[[Outcome | None], None]) -> Call | None:
         """Check the secret and get the first read point. Call `done` with a failure, or None."""
         self._watches.clients[self] = None
         sizes = map(_query_bytes, self._request.subscriptions.values())
@@ -204,7 +205,8 @@ class Session:
             on_outcome(refusal)
             return None
         self._add(self._request.subscriptions)
-        return self._scheduler.database.submit(self._request.query, on_outcome)
+        self._scheduler.database.submit(call := Call(self._request.query, on_outcome))
+        return call
 
     def change(self, revision: int, added: dict[str, Fql], removed: frozenset[str]) -> None:
         """Add and remove subscriptions before the next round. An added one replaces its namesake.
@@ -388,8 +390,9 @@ class Session:
             self._is_waiting = True
             self._scheduler.statistics.evaluations_total += 1
             query = msgspec.structs.replace(self._request.query, kind=kind)
-            reply = partial(self.contain, self._on_outcome)
-            self._cancel = self._scheduler.database.submit(query, reply)
+            call = Call(query, partial(self.contain, self._on_outcome))
+            self._cancel = call.cancel
+            self._scheduler.database.submit(call)
 
     def _record(self, round_: _Round, outcome: Outcome) -> None:
         """Handle the outcome for the first subscription in the queue."""

@@ -219,12 +219,12 @@ class Http1:
 
     def _begin_upload(self, head: Head, began_s: float) -> Upload:
         upload = self._upload = Upload(
-            head.method,
-            head.target,
-            head.headers,
+            method=head.method,
+            target=head.target,
+            headers=head.headers,
             state=self._state,
             intake=self._intake,
-            began_s=began_s,
+            opened_s=began_s,
         )
         if upload.declared_bytes > self._limits.request_bytes_max:
             self._rejection = self._state.limit_responses.too_large
@@ -235,7 +235,7 @@ class Http1:
     def _end_upload(self, *, keep_alive: bool) -> None:
         self._request_began_s = None
         if self._rejection is None and self._upload is not None:
-            self._upload.finish()
+            self._upload.complete()
             self._upload.keep_alive = keep_alive
             self._queue.append(self._upload)
             self._upload, self._wants_continue = None, False
@@ -388,7 +388,7 @@ class Http1:
         until a write fails. Every response begins with the same bytes.
         """
         if request is self._dispatched and not self._transport.is_closing():
-            if request.cancel is not None:
+            if request.reply or request.successor:  # Its query can be cancelled.
                 self._probed_bytes += 1
                 self._transport.write(
                     _STATUS_LINE_START[self._probed_bytes - 1 : self._probed_bytes]
@@ -556,7 +556,7 @@ class Http1:
     def expire(self, now_s: float) -> None:
         """Enforce the write, request and idle timeouts. Called once a second."""
         self._count_unsent()
-        began = self._request_began_s if self._upload is None else self._upload.began_s
+        began = self._request_began_s if self._upload is None else self._upload.opened_s
         limits, is_moving = self._limits, self._state.unable_since_s is not None
         idle_s_max = _UNABLE_IDLE_S if is_moving and not self._finished else limits.idle_s
         is_idle = now_s - self._idle_since_s > idle_s_max
@@ -573,7 +573,7 @@ class Http1:
         if self._stream is not None:
             self._stream.lost()
             self._stream = None  # It refers to this object as its sink.
-        if self._dispatched is not None and self._dispatched.cancel is not None:
+        if self._dispatched is not None:
             self._dispatched.cancel()
         self._intake.count_unsent(-self._unsent_bytes)
         self._unsent_bytes = 0

@@ -52,7 +52,7 @@ _HOLDS_MAX = 8  # for a client that has not acknowledged the raised limit of con
 _Fields = tuple[tuple[bytes, bytes], ...]
 # Replaces a request once its response has begun. The client decides how long the stream then stays
 # open, and the request's memory is no longer counted.
-_NO_REQUEST = Request("", "", {}, b"")
+_NO_REQUEST = Request(method="", target="", headers={})
 # A proxy that forwards an upgrade cannot see the later requests. Java's HTTP client sends all of
 # its requests on the upgraded connection, so the paths that drivers use must remain.
 _PATHS_AFTER_UPGRADE = frozenset({"/stream/1", "/query/1", "/feed/1", "/ping"})
@@ -253,9 +253,14 @@ class Http2:
         fields = {name.decode(): value.decode("latin-1") for name, value in event.headers}
         method, target, state = fields[":method"], fields.get(":path", ""), self._state
         upload = Upload(
-            method, target, fields, state=state, intake=self._intake, began_s=state.now_s()
+            method=method,
+            target=target,
+            headers=fields,
+            state=state,
+            intake=self._intake,
+            opened_s=state.now_s(),
+            stream_id=stream_id,
         )
-        upload.stream_id = stream_id
         stream = self._streams[stream_id] = _Stream(upload, upload)
         rejection = None
         if upload.declared_bytes > self._limits.request_bytes_max:
@@ -309,7 +314,7 @@ class Http2:
     def _dispatch(self, stream: _Stream, upload: Upload) -> None:
         """Dispatch a request that is complete, or whose secret was rejected."""
         stream.upload = None
-        upload.finish()
+        upload.complete()
         self._in_flight += 1
         upload.dispatch(self._on_response)
 
@@ -360,7 +365,7 @@ class Http2:
         stream = self._streams.pop(stream_id, None)
         if stream is not None and stream.upload is not None:
             stream.upload.release()
-        if stream is not None and not stream.is_answered and stream.request.cancel is not None:
+        if stream is not None and not stream.is_answered:
             stream.request.cancel()
         self._blocked.discard(stream_id)
         producer = self._producers.pop(stream_id, None)
@@ -446,7 +451,7 @@ class Http2:
     def _schedule_flush(self) -> None:
         if not self._flush_scheduled:
             self._flush_scheduled = True
-            self._loop.call_soon(self._flush)
+            self._state.routes.pipeline.respond(self._flush)
 
     def _flush(self) -> None:
         """Write the output of this iteration, and handle the streams that it has ended."""
@@ -602,7 +607,7 @@ class Http2:
             if self._open_block[1] < late_s:
                 self._close(ErrorCode.ENHANCE_YOUR_CALM)
         for stream_id, stream in list(self._streams.items()):
-            began_s = stream.answered_early_s if stream.upload is None else stream.upload.began_s
+            began_s = stream.answered_early_s if stream.upload is None else stream.upload.opened_s
             if began_s is not None and began_s < late_s:
                 self._reset(stream_id, ErrorCode.CANCEL)
         if self._state.wants_reconnect(self._connected_s) or self._intake.must_reconnect:

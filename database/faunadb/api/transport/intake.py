@@ -18,6 +18,7 @@ from typing import Protocol
 from faunadb.api.limits import Limits
 from faunadb.failures import FAILURES, Boundary
 from faunadb.net.lane import ANONYMOUS_SLICE_S, AUTHENTICATED_SLICE_S, TURN_S, Lane
+from faunadb.node.pipeline import Pipeline
 from faunadb.node.tenants.budget import MemoryBudget, Refusal
 from faunadb.node.tenants.shares import Shares
 from faunadb.node.tenants.tenant import TenantPath
@@ -43,13 +44,13 @@ class Parser(Protocol):
 class InputBudgets:
     """The parsing time of all connections, the memory of anonymous ones, and tenants' shares."""
 
-    def __init__(self, limits: Limits, memory: MemoryBudget) -> None:
+    def __init__(self, limits: Limits, memory: MemoryBudget, pipeline: Pipeline) -> None:
         self.connections, self.memory = Shares(limits.connections_max), memory
         self.authenticated_max = limits.authenticated_max
         self.subscribers = Shares(limits.subscribers_max)
         self.subscriptions_refused_total = 0
         self.unsent_bytes = 0
-        self.authenticated_lane = Lane(AUTHENTICATED_SLICE_S)
+        self.authenticated_lane = Lane(AUTHENTICATED_SLICE_S, pipeline.receive)
         self.anonymous_lane = Lane(ANONYMOUS_SLICE_S)
         self.anonymous_bytes = 0
         self.dropped_total = 0
@@ -143,16 +144,20 @@ class Intake:
         return is_over
 
     def received(self, data: bytes) -> None:
-        """Parse `data` now or in later turns."""
+        """Queue `data` for the receive stage.
+
+        An anonymous connection may get its turn at once, so that a valid secret exempts it from the
+        memory budget before its input is measured.
+        """
         if self._is_closed:
             return
         self._data, self._at = self._data[self._at :] + data, 0
-        if not self._is_queued and not self._holds:
-            self._is_queued = True
-            self._lane.offer(self._group, self._take_turn)
-        if self._data:
-            self._update_reading()
+        self._enqueue()
+        if not self.is_authenticated:
+            self._lane.run()
             self.measure()
+        if len(self._data) > BACKLOG_BYTES_MAX:
+            self._update_reading()
 
     def after_input(self, callback: Callable[[], None]) -> None:
         """Call `callback` once everything received so far has been parsed."""

@@ -64,6 +64,7 @@ class HttpServer:
             audit=audit,
             memory=memory,
         )
+        self.pipeline = routes.pipeline  # The member shares it.
         self.state = ServerState(routes, limits, memory, self._loop.time)
         self._connections: set[_Connection] = set()
         self._server: Listener | None = None

@@ -31,7 +31,7 @@ class ServerState:
         self.routes, self.gate, self.failures = routes, routes.gate, routes.failures
         self.browsers, self.exports = routes.browsers, routes.exports
         self.imported_records, self.live = routes.imports.totals, routes.live
-        self.input = InputBudgets(limits, memory)
+        self.input = InputBudgets(limits, memory, routes.pipeline)
         self.known_heads = KnownHeads(limits.header_bytes_max)
         self.connections = 0
         self.connections_refused_total = 0
@@ -56,7 +56,7 @@ class ServerState:
     def _cancel_revoked(self) -> None:
         """Stop the running queries of a root secret that is no longer accepted."""
         for request in list(self.in_flight):
-            if request.cancel is not None and self.routes.is_revoked(request):
+            if self.routes.is_revoked(request):
                 request.cancel()
 
     def wants_reconnect(self, connected_s: float) -> bool:

@@ -7,11 +7,10 @@ is verified, and a request with an invalid secret is answered without the rest o
 
 import asyncio
 from collections.abc import Callable
-from functools import partial
 
 from faunadb.api.endpoints import activity
 from faunadb.api.limits import RESERVED_PATHS
-from faunadb.api.request import Request, discard
+from faunadb.api.request import Request
 from faunadb.api.responses import (
     AnyResponse,
     Response,
@@ -22,6 +21,7 @@ from faunadb.api.responses import (
 from faunadb.api.transport.intake import Intake
 from faunadb.api.transport.server_state import ServerState
 from faunadb.errors import FaunaError
+from faunadb.failures import FAILURES, Boundary
 from faunadb.node.requests import Caller
 from faunadb.node.tenants.budget import Refusal
 from faunadb.node.tenants.logins import LOGIN_BYTES_MAX
@@ -35,13 +35,13 @@ Send = Callable[["Upload", AnyResponse], None]
 class Upload(Request, kw_only=True):
     """A request on a connection of either HTTP version. It must get `dispatch` or `release`.
 
-    The request times out `Limits.request_s` after `began_s`, which advances while an authenticated
+    The request times out `Limits.request_s` after `opened_s`, which advances while an authenticated
     body arrives. `declared_bytes` is its Content-Length, or 0 if it has none.
     """
 
     state: ServerState
     intake: Intake
-    began_s: float
+    opened_s: float
     stream_id: int = 0  # of HTTP/2
     keep_alive: bool = False  # of HTTP/1.1
     declared_bytes: int = 0
@@ -53,6 +53,7 @@ class Upload(Request, kw_only=True):
     _is_open: bool = True
     _is_verifying: bool = False
     _dispatched_s: float = 0.0
+    _send: Send | None = None  # from `dispatch` to the response
 
     def __post_init__(self) -> None:
         state, intake, self.source = self.state, self.intake, self.intake.source
@@ -62,10 +63,13 @@ class Upload(Request, kw_only=True):
         caller = self.caller = state.gate.recognize(authorization)
         self.is_trusted = caller is not None or state.gate.is_familiar(authorization)
         self._tenant = UNVERIFIED.path if caller is None else state.tenants[caller]
-        if not self.is_trusted:
-            self.on_authenticated = intake.authenticate
-        elif not intake.is_authenticated:
+        if self.is_trusted and not intake.is_authenticated:
             intake.authenticate(self._tenant)
+
+    def authenticated(self, caller: Caller | FaunaError) -> None:
+        self.caller = caller
+        if isinstance(caller, Caller) and not self.intake.is_authenticated:
+            self.intake.authenticate(self.state.routes.tenant(caller))
 
     @property
     def must_verify(self) -> bool:
@@ -88,10 +92,9 @@ class Upload(Request, kw_only=True):
             self.intake.release(self)
             if not self._is_open:
                 return
-            self.caller, self.is_trusted = result, isinstance(result, Caller)
-            if isinstance(result, Caller):
-                self.intake.authenticate(self.state.tenants[result])
-            else:
+            self.authenticated(result)
+            self.is_trusted = isinstance(result, Caller)
+            if not self.is_trusted:
                 self.release()
             done(self.is_trusted)
 
@@ -119,10 +122,10 @@ class Upload(Request, kw_only=True):
         self._body += data  # a list of tiny chunks would use far more memory
         if self.is_trusted:
             earned_s = len(data) / limits.upload_bytes_per_s_min
-            self.began_s = min(self.state.now_s(), self.began_s + earned_s)
+            self.opened_s = min(self.state.now_s(), self.opened_s + earned_s)
         return None
 
-    def finish(self) -> None:
+    def complete(self) -> None:
         """Move the complete body into `body`. Its memory stays reserved."""
         self.body, self._body, self._is_open = bytes(self._body), b"", False
 
@@ -134,45 +137,47 @@ class Upload(Request, kw_only=True):
         state = self.state
         state.requests_total += 1
         is_full = len(state.in_flight) - state.gate.pending >= state.limits.requests_in_flight_max
-        if is_full and self.path not in RESERVED_PATHS:
-            refusal = refusal_for(self.headers, state.limit_responses.too_many)
-            self._end(send, state.browsers.with_headers(refusal, self.headers))
-            return
         state.in_flight.add(self)
-        self._dispatched_s = state.now_s()
-        state.routes.handle(self, partial(self._on_response, send))
+        self._send, self._dispatched_s = send, state.now_s()
+        if is_full and self.path not in RESERVED_PATHS:
+            self.respond(state.limit_responses.too_many)
+        else:
+            state.routes.handle(self)
 
-    def _on_response(self, send: Send, response: AnyResponse) -> None:
-        state, delay_s = self.state, 0.0
-        self.respond = discard
+    def respond(self, response: AnyResponse) -> None:
+        state, send, self._send = self.state, self._send, None
+        if send is None:
+            return
         state.in_flight.remove(self)
         state.durations.add(state.now_s() - self._dispatched_s)
-        if isinstance(response, StreamingResponse):
-            self._end(send, self._admit(response))
-            return
-        if response.status == 500:
-            state.internal_errors_total += 1
-        elif response.status == 429:
-            response = refusal_for(self.headers, response)
-        elif response.status == 401:
-            delay_s = state.failures.secret_delay_s(self.source)
-        if delay_s or response.throttled:
+        delay_s = state.failures.secret_delay_s(self.source) if response.status == 401 else 0.0
+        if delay_s or (isinstance(response, Response) and response.throttled):
             asyncio.get_running_loop().call_later(THROTTLE_S + delay_s, self._end, send, response)
         else:
             self._end(send, response)
 
     def _end(self, send: Send, response: AnyResponse) -> None:
-        self.release()
-        self.cancel = None
-        send(self, response)
+        try:
+            self.release()
+            if isinstance(response, StreamingResponse):
+                response = self._admit(response)
+            elif response.status == 500:
+                self.state.internal_errors_total += 1
+            elif response.status == 429:
+                response = refusal_for(self.headers, response)
+            if "origin" in self.headers and self.method != "OPTIONS":
+                response = self.state.browsers.with_headers(response, self.headers)
+            send(self, response)
+        except Exception as error:  # noqa: BLE001 - a failure boundary
+            FAILURES.contain(Boundary.REQUEST, error)
+            self.intake.abort()  # A part of the response may have been sent.
 
     def _admit(self, streaming: StreamingResponse) -> AnyResponse:
         """Return `streaming` if the connection may stay open for it, or else end it with 429."""
         if not isinstance(self.caller, Caller) or self.intake.subscribe():
             return streaming
         streaming.stream.lost()
-        refusal = self.state.limit_responses.too_many_subscribers
-        return self.state.browsers.with_headers(refusal, self.headers)
+        return self.state.limit_responses.too_many_subscribers
 
     def release(self) -> None:
         """Release the request's memory. Further calls do nothing."""

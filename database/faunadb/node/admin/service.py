@@ -39,6 +39,7 @@ from faunadb.node.admin.models import (
     TransferLeaderRequest,
 )
 from faunadb.node.admin.standby import StandbyAdmin, promotion_report
+from faunadb.node.call import Call
 from faunadb.node.driver import MemberDriver
 from faunadb.node.member import TICK_S, Member
 from faunadb.node.requests import Fql, Outcome, Query
@@ -319,7 +320,7 @@ class MemberAdmin:
             if not future.done():
                 future.set_result(outcome)
 
-        self.node.submit(Query(Fql(_NULL_QUERY), timeout_ms=CATCH_UP_TIMEOUT_MS), resolve)
+        self.node.submit(Call(Query(Fql(_NULL_QUERY), timeout_ms=CATCH_UP_TIMEOUT_MS), resolve))
         outcome = await future
         if isinstance(outcome, FaunaError):
             raise AdminError("unavailable", f"cannot catch up with the leader: {outcome}")

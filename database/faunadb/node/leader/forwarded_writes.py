@@ -44,8 +44,8 @@ class ForwardedWrites:
         query_bytes = message_bytes // max(1, len(forwards))
         size_bytes = REQUEST_BYTES + 2 * query_bytes  # with the copy for a worker
         for forward in forwards:
-            query = forward.query
-            write = Call(query, now_s + query.timeout_ms / 1000, self._respond, forward.call)
+            query, deadline_s = forward.query, now_s + forward.query.timeout_ms / 1000
+            write = Call(query, deadline_s=deadline_s, on_done=self._respond, id=forward.call)
             write.peer, write.shape = sender, self._totals.find(query)
             if refusal := self._overload(write):
                 write.done(refusal)

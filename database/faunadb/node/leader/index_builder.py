@@ -91,7 +91,8 @@ class IndexBuilder:
                     attempts_max=1,
                     tenant=build.tenant,
                 )
-                writes.append(Call(query, now_s + STEP_TIMEOUT_S, partial(self._done, build)))
+                done = partial(self._done, build)
+                writes.append(Call(query, deadline_s=now_s + STEP_TIMEOUT_S, on_done=done))
         return writes
 
     def _done(self, build: _Build, _step: Call, outcome: Outcome | NotLeader) -> None:
@@ -147,7 +148,7 @@ class StepParts:
         def validate_rest() -> None:
             self.backlog.release(*share)
             now_s = self.clock.monotonic_s()
-            rest = Call(query, now_s + STEP_TIMEOUT_S, write.on_done)
+            rest = Call(query, deadline_s=now_s + STEP_TIMEOUT_S, on_done=write.on_done)
             rest, following = self.split(
                 rest, Evaluated(response, next_part(later_parts)), validate
             )
@@ -161,7 +162,7 @@ class StepParts:
                 write.done(outcome)
 
         self.backlog.take(*share)
-        return Call(query, write.deadline_s, done, part=part), part
+        return Call(query, deadline_s=write.deadline_s, on_done=done, part=part), part
 
 
 def _failure_reason(outcome: Outcome | NotLeader) -> str:

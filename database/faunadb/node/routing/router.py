@@ -5,7 +5,7 @@ to the leader, which may be this member. Clients are never redirected. A forward
 remaining timeout and a request ID, so it is applied at most once even if the router resends it. See
 safety rules 1, 6 and 7 in `docs/internals/safety.md`.
 
-`submit` creates the query's `Call`. `flush_batch` takes the calls of a batch through each
+`submit` adds a `Call` to the batch. `flush_batch` takes the calls of a batch through each
 stage together: admit, classify, send the writes to the leader, and get a read point for the reads
 (`read_points.py`). The writes travel in one message. Every result returns to `_on_done`.
 
@@ -16,7 +16,6 @@ this attempt was not applied. An earlier attempt may have been.
 """
 
 from collections.abc import Callable, Iterable, Sequence
-from functools import partial
 from itertools import count
 from typing import Protocol
 
@@ -39,12 +38,9 @@ from faunadb.node.requests import (
     CANCELLED,
     HOLD_WITHOUT_LEADER_S,
     Caller,
-    Cancel,
     Fql,
     NotLeader,
     NotReadOnly,
-    Query,
-    Reply,
 )
 from faunadb.node.routing.error_codec import parse_refusal
 from faunadb.node.routing.messages import CancelForward, Forward, Forwarded
@@ -156,18 +152,15 @@ class Router:
 
     # ------------------------------------------------------------ the stages, in order
 
-    def submit(self, query: Query, reply: Reply) -> Cancel:
-        """Add a query to the current batch, and call `reply` exactly once with its outcome.
-
-        The result cancels the query. That takes effect when the query is routed, or on a tick.
-        """
-        now_s, number = self._clock.monotonic_s(), next(self._ids)
-        call = Call(query, now_s + query.timeout_ms / 1000, self._on_done, number, now_s, reply)
-        self._calls[number] = call
+    def submit(self, call: Call) -> None:
+        """Add a call to the current batch. Its `reply` gets the outcome exactly once."""
+        call.id, call.on_done = next(self._ids), self._on_done
+        call.began_s = now_s = self._clock.monotonic_s()
+        call.deadline_s = now_s + call.query.timeout_ms / 1000
+        self._calls[call.id] = call
         self._arrived.append(call)
         if len(self._arrived) >= ARRIVED_MAX:
             self.admit()
-        return partial(self._cancel, number)
 
     def flush_batch(self) -> None:
         """Route the queries of the current batch, and request one read point for its reads."""
@@ -311,10 +304,7 @@ class Router:
                 call.shape.is_read_only = False
             self._dispatch(call)
         elif call.peer:
-            # A late result of this attempt may no longer be true once the next one is applied.
-            query = replace(call.query, attempt=call.query.attempt + 1)
-            retry = replace(call, query=query, peer=NO_MEMBER, has_waited=False, is_recorded=False)
-            self._calls[call.id], call.reply = retry, None
+            retry = self._calls[call.id] = call.next_attempt()
             self._unsent.append(retry)
         else:
             self._unsent.append(call)
@@ -350,10 +340,6 @@ class Router:
         unsent, self._unsent = unanswered(self._unsent), []
         for call in unsent:
             self._dispatch(call)
-
-    def _cancel(self, number: int) -> None:
-        if (call := self._calls.get(number)) is not None:
-            call.is_cancelled = True
 
     def tick(self, *, is_behind: bool = False) -> None:
         """Fail the queries that timed out, stop the cancelled ones, and retry the unsent ones.

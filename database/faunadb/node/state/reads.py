@@ -129,7 +129,7 @@ class LocalReads:
         """Serve a feed request as of the last locally applied transaction, without a read point."""
         assert isinstance(query.kind, FeedRequest), "only feed requests may skip the read point"
         now_s = self._clock.monotonic_s()
-        read = Call(query, now_s + query.timeout_ms / 1000, lambda _, o: done(o), began_s=now_s)
+        read = Call(query, done, now_s + query.timeout_ms / 1000, began_s=now_s)
         self._callers.identify([read])
         _, read.ts = self.readable
         self._read_applied([read])

@@ -10,7 +10,7 @@ import pytest
 from faunadb.net.channel import COALESCE_DELAY_S, CONTROL_BYTES_MAX, QUEUE_BYTES_MAX, Channel
 from faunadb.net.frames import FRAME_BYTES_MAX, Frame, FrameType, encode_count, encode_frame
 from faunadb.net.send_window import QUEUE_DELAY_S, WINDOW_BYTES_MIN
-from faunadb.node.driver import BatchOutput
+from faunadb.node.pipeline import Pipeline
 
 MB = 1_000_000
 STEP_S = 0.005
@@ -127,16 +127,14 @@ def test_dropped_frames_do_not_use_up_the_send_window() -> None:
 
 def test_end_of_batch_writes_urgent_frames_at_once() -> None:
     async def scenario() -> None:
-        output, transport = BatchOutput(), RecordingTransport()
-        channel = Channel(RecordingOwner(), output.defer)
+        output, transport = Pipeline(), RecordingTransport()
+        channel = Channel(RecordingOwner(), output.replicate)
         channel.connection_made(transport)
-        output.is_open = True
         channel.send(FrameType.MESSAGE, b"note", urgent=False)
-        output.close()
-        output.is_open = True
+        output.finish()
         channel.send(FrameType.MESSAGE, b"entries")
         assert [] == transport.writes
-        output.close()
+        output.finish()
         assert [DEFERRED + URGENT] == transport.writes
         channel.send(FrameType.MESSAGE, b"note", urgent=False)
         await run_loop_iterations()

@@ -9,6 +9,7 @@ from faunadb.errors import CancelledInDoubt, QueryCancelled
 from faunadb.node.activity import totals
 from faunadb.node.activity.models import Activity, Shape, TopRequest
 from faunadb.node.activity.totals import OTHER, ShapeTotals
+from faunadb.node.call import Call
 from faunadb.node.requests import Fql, LiveQuery, Query
 from faunadb.node.tenants.tenant import Tenant
 from faunadb.server.monitoring.activity import merge
@@ -127,7 +128,7 @@ def test_errors_include_refusals_and_timeouts(hosts):
 def test_cancelled_write_reports_whether_it_was_applied(hosts, is_forwarded, moment):
     cluster, leader, follower = hosts
     host, outcomes = follower if is_forwarded else leader, []
-    host.member.submit(query(LONG_WRITE), outcomes.append)
+    host.member.submit(Call(query(LONG_WRITE), outcomes.append))
     steps = [host.member.flush_batch, cluster.tick, lambda: deliver_job(leader)]
     for step in steps[:moment]:
         step()
@@ -145,7 +146,9 @@ def test_cancelled_retry_of_a_committed_write_does_not_look_unapplied(hosts):
     cluster, leader, follower = hosts
     request_id, outcomes = request(leader), []
     leader.data("T.create({}).id", request=request_id)
-    follower.member.submit(query("T.create({}).id", request=request_id, attempt=2), outcomes.append)
+    follower.member.submit(
+        Call(query("T.create({}).id", request=request_id, attempt=2), outcomes.append)
+    )
     cancel_all(follower)
     cluster.tick()
 

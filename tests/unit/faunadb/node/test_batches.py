@@ -254,7 +254,7 @@ def test_batch_that_exceeds_the_slice_waits_by_tenant() -> None:
             done.append(chr(*item.query.tenant.path))
 
     queries = [query("0", tenant=Tenant((ord(name),))) for name in "a" * 20 + "b"]
-    process([Call(each, 60.0, lambda *_: None) for each in queries])
+    process([Call(each, deadline_s=60.0, on_done=lambda *_: None) for each in queries])
     assert 4 == len(done)
     queue.next_slice()
     assert (8, True) == (len(done), "b" in done)

@@ -483,7 +483,9 @@ def test_queries_wait_while_large_transaction_is_staged(
     if deliver is not None:
         deliver()
     elif "update" in text:  # as if forwarded, because routing would outlast the staging
-        leader.member.leadership.write([Call(query(text), math.inf, lambda _, o: later.append(o))])
+        leader.member.leadership.write(
+            [Call(query(text), deadline_s=math.inf, on_done=lambda _, o: later.append(o))]
+        )
     else:
         later = leader.submit(query(text))
 

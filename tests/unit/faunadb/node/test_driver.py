@@ -6,8 +6,10 @@ from unittest.mock import Mock, PropertyMock, patch
 import pytest
 
 from faunadb.errors import TooManyPending
-from faunadb.node.driver import BatchOutput, MemberDriver
+from faunadb.node.call import Call
+from faunadb.node.driver import MemberDriver
 from faunadb.node.member import TICK_S
+from faunadb.node.pipeline import Pipeline
 from faunadb.node.requests import Fql, Outcome, Query
 from faunadb.server.process.system import SystemClock
 from support.node.cluster import Cluster, reraise
@@ -22,10 +24,10 @@ def test_stopped_driver_rejects_pending_and_new_queries() -> None:
         host = Cluster(3).hosts[2]
         node = MemberDriver(host.member, host.clock, fatal=lambda _: None)
         responses: list[Outcome] = []
-        node.submit(Query(Fql(b'{"query": "1"}')), responses.append)
+        node.submit(Call(Query(Fql(b'{"query": "1"}')), responses.append))
         assert not responses, "there is no leader yet"
         node.stop()
-        node.submit(Query(Fql(b'{"query": "1"}')), responses.append)
+        node.submit(Call(Query(Fql(b'{"query": "1"}')), responses.append))
         return responses
 
     responses = asyncio.run(run())
@@ -76,17 +78,18 @@ def test_failure_to_schedule_the_next_batch_is_fatal(step: str) -> None:
 
 @pytest.mark.parametrize("is_stopped", [False, True])
 def test_output_is_written_when_its_batch_ends_and_also_without_a_batch(is_stopped: bool) -> None:
-    host, output, write = Cluster(3).hosts[2], BatchOutput(), Mock()
+    host, write = Cluster(3).hosts[2], Mock()
 
     async def run() -> None:
-        node = MemberDriver(host.member, host.clock, reraise, output=output)
-        node.act(output.defer, write)
+        pipeline = Pipeline()
+        node = MemberDriver(host.member, host.clock, reraise, pipeline=pipeline)
+        node.act(pipeline.replicate, write)
         assert 0 == write.call_count
         if is_stopped:
             node.stop()
         await asyncio.sleep(0)
         assert 1 == write.call_count
-        output.defer(write)
+        pipeline.replicate(write)
         await asyncio.sleep(0)
         assert 2 == write.call_count
 
@@ -98,7 +101,9 @@ def test_failure_of_an_event_is_fatal_inside_a_reply() -> None:
 
     async def run() -> None:
         node = MemberDriver(host.member, host.clock, fatal)
-        node.submit(Query(Fql(b'{"query": "1"}')), lambda _: node.act(Mock(side_effect=error)))
+        node.submit(
+            Call(Query(Fql(b'{"query": "1"}')), lambda _: node.act(Mock(side_effect=error)))
+        )
         node.act(host.member.router.close)
 
     asyncio.run(run())

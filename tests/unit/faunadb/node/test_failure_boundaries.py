@@ -5,6 +5,7 @@ from unittest.mock import Mock, patch
 import pytest
 
 from faunadb.errors import Corrupt
+from faunadb.node.call import Call
 from faunadb.node.member import TIMEOUT_CHECK_EVERY_TICKS
 from faunadb.node.requests import Caller
 from faunadb.store.history.changes import KeyRange
@@ -53,7 +54,7 @@ def test_failed_lookup_rejects_the_caller(one: Host) -> None:
 
 
 def test_failed_reply_does_not_affect_its_batch(one: Host) -> None:
-    one.member.submit(query("A.create({})"), Mock(side_effect=Injected))
+    one.member.submit(Call(query("A.create({})"), Mock(side_effect=Injected)))
 
     assert 2 == one.data("A.create({}); A.all().count()")
 

@@ -5,6 +5,7 @@ from collections import deque
 import pytest
 
 from faunadb.model.codec import QueryResponse, Transaction, encode_payload
+from faunadb.node.call import Call
 from faunadb.node.requests import Outcome
 from faunadb.raft.entries import ENTRY_BYTES_MAX, MemberId, Peer, split_entries
 from faunadb.raft.events import ChangeOp, ChangeRequested
@@ -38,12 +39,12 @@ def test_write_submitted_from_callback_is_tracked_by_its_own_index(
     def on_response(number: int) -> None:
         callback = responses.append if number == count - 100 else lambda _: None
         if number in (count - 100, count - 1000):
-            member.submit(query(f"A.create({{id: {9000 + number}}})"), callback)
+            member.submit(Call(query(f"A.create({{id: {9000 + number}}})"), callback))
             member.router.route()
 
     for number in range(count):
         text = f"A.create({{id: {1000 + number}}})"
-        member.submit(query(text), lambda _, n=number: on_response(n))  # type: ignore[misc]
+        member.submit(Call(query(text), lambda _, n=number: on_response(n)))  # type: ignore[misc]
     member.flush_batch()
     leader.sync()
     for other in others:

@@ -33,7 +33,7 @@ def test_writes_succeed_two_election_timeouts_after_partition_heals(three: Clust
     three.tick(2 * CoreConfig().election_ticks)
     responses: list[object] = []
     for host in three.hosts:
-        host.member.submit(query("A.create({}).id"), responses.append)
+        host.member.submit(Call(query("A.create({}).id"), responses.append))
     three.pump()
 
     assert [200] * 3 == statuses(responses)
@@ -129,7 +129,15 @@ def test_read_point_before_schema_change_sees_old_schema(one: Host) -> None:
     for ts in (before, one.state.last_ts):
         deadline_s = one.clock.monotonic_s() + 1
         one.member.reads.read_at(
-            0, [Call(query("B.all().count()"), deadline_s, lambda _, o: responses.append(o), ts=ts)]
+            0,
+            [
+                Call(
+                    query("B.all().count()"),
+                    deadline_s=deadline_s,
+                    on_done=lambda _, o: responses.append(o),
+                    ts=ts,
+                )
+            ],
         )
 
     assert [400, 200] == [a.http_status for a in responses if isinstance(a, QueryResponse)]

@@ -5,6 +5,7 @@ from contextlib import contextmanager
 
 import pytest
 
+from faunadb.node.call import Call
 from faunadb.node.requests import Cancel, Outcome
 from support.fql.engine_store import caller_of
 from support.fql.requests import fql_query
@@ -78,7 +79,8 @@ def test_query_releases_everything(name: str, ending: str, *, is_leader: bool) -
 
     with releases_everything(cluster):
         request = query(QUERIES[name], caller=caller_of(token), timeout_ms=100)
-        cancel = host.member.submit(request, reply)
+        host.member.submit(call := Call(request, reply))
+        cancel = call.cancel
         assert cancel is not None
         ENDINGS[ending](host, cancel)
         for _ in range(2):

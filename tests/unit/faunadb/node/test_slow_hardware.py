@@ -5,6 +5,7 @@ from itertools import product
 
 import pytest
 
+from faunadb.node.call import Call
 from faunadb.raft.events import Role
 from faunadb.raft.state import CoreConfig
 from support.node import Cluster, Host
@@ -31,7 +32,7 @@ def run_queries(cluster: Cluster, hosts: Sequence[Host], rounds: int) -> list[ob
     outcomes: list[object] = []
     for _ in range(rounds):
         for host, text in product(hosts, (WRITE, READ)):
-            host.member.submit(query(text, timeout_ms=DRIVER_TIMEOUT_MS), outcomes.append)
+            host.member.submit(Call(query(text, timeout_ms=DRIVER_TIMEOUT_MS), outcomes.append))
         cluster.tick(70)
     ticks_until(cluster, lambda: len(outcomes) == 2 * rounds * len(hosts), 6 * SECONDS)
     return statuses(outcomes)
@@ -44,7 +45,7 @@ def ticks_until_write(cluster: Cluster, host: Host, ticks_max: int) -> int:
     def has_succeeded() -> bool:
         if outcomes and statuses(outcomes) != [200]:
             outcomes.clear()
-            host.member.submit(query(WRITE), outcomes.append)
+            host.member.submit(Call(query(WRITE), outcomes.append))
             cluster.pump()
         return bool(outcomes) and statuses(outcomes) == [200]
 

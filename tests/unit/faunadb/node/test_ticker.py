@@ -5,6 +5,7 @@ from collections.abc import Callable
 
 import pytest
 
+from faunadb.node.call import Call
 from faunadb.node.member import SLEEP_TICKS_MAX, TICK_S
 from faunadb.node.ticker import OVERDUE_TICKS_MAX, Ticker
 from faunadb.raft.events import Role
@@ -89,7 +90,7 @@ def test_single_request_leaves_no_timer_behind(three: Cluster, text: str) -> Non
         three.pump()
     outcomes: list[object] = []
 
-    leader.member.submit(query(text), outcomes.append)
+    leader.member.submit(Call(query(text), outcomes.append))
     leader.member.flush_batch()
     assert leader.member.ticks_until_due > 1
     three.pump()

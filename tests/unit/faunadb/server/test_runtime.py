@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from faunadb.node.pipeline import Pipeline
 from faunadb.node.tenants.budget import MemoryBudget
 from faunadb.server.bootstrap import DirectoryOpener
 from faunadb.server.dev import NoPeers, dev_settings
@@ -25,7 +26,13 @@ def test_node_stops_before_the_snapshot_thread_is_joined(
         settings = dev_settings(tmp_path / "data", Address("localhost", 0), "secret")
         opener = DirectoryOpener(settings)
         running = RunningMember(
-            settings, opener, opener.bootstrap(), NoPeers(), transfer=None, memory=MemoryBudget()
+            settings,
+            opener,
+            opener.bootstrap(),
+            NoPeers(),
+            transfer=None,
+            memory=MemoryBudget(),
+            pipeline=Pipeline(),
         )
         with monkeypatch.context() as patch:
             patch.setattr(running.node, "stop", lambda: stopped.append("node"))

@@ -11,11 +11,11 @@ from faunadb.api.auth.header import Authenticator
 from faunadb.api.auth.jwks import KeySets
 from faunadb.api.endpoints.streams import Streams
 from faunadb.api.limits import Limits
-from faunadb.api.request import Request
 from faunadb.api.routes import Routes
 from faunadb.errors import TooManyPending, Unauthorized
 from faunadb.fql.auth.access_providers import AUDIENCE, global_id
 from faunadb.node.requests import Caller
+from support.http_server import FakeRequest
 from support.jwt import token
 from support.node.cluster import Cluster, Host, HostDatabase
 from support.node.helpers import SECONDS, request, statuses
@@ -81,7 +81,15 @@ def test_rejected_secret_leaves_no_log_entry(leader: Host) -> None:
             for method, path in ROUTES:
                 sent = {**headers, "authorization": f"Bearer {secret}"}
                 body = b'{"query":"A.create({})","token":"t"}'
-                routes.handle(Request(method, path, sent, body), responses.append)
+                routes.handle(
+                    FakeRequest(
+                        method=method,
+                        target=path,
+                        headers=sent,
+                        body=body,
+                        on_response=responses.append,
+                    )
+                )
         cluster.pump()
 
     for host in cluster.hosts:

@@ -13,11 +13,11 @@ from faunadb.api.auth.jwt import JwtAuthenticator
 from faunadb.api.cors import BrowserPolicy
 from faunadb.api.endpoints.streams import Streams
 from faunadb.api.limits import Limits
-from faunadb.api.request import Request
 from faunadb.api.routes import Routes
 from faunadb.errors import FaunaError, KeysUnreachable, Unauthorized
 from faunadb.model.codec import QueryResponse
 from faunadb.node.requests import Caller
+from support.http_server import FakeRequest
 from support.jwt import published, token
 from support.node import Cluster, Host
 from support.node.cluster import START_US, HostDatabase
@@ -148,7 +148,15 @@ def test_every_endpoint_accepts_jwts(host: Host, method: str, path: str, status:
         )
         for secret in (token(VALID_CLAIMS), token(VALID_CLAIMS, key="k3"), "ey.e30.AAAA"):
             headers = {"authorization": f"Bearer {secret}", "origin": "https://app"}
-            routes.handle(Request(method, path, headers, b'{"query":"1"}'), responses.append)
+            routes.handle(
+                FakeRequest(
+                    method=method,
+                    target=path,
+                    headers=headers,
+                    body=b'{"query":"1"}',
+                    on_response=responses.append,
+                )
+            )
             host.cluster.pump()
             while host.workers.jobs:
                 host.workers.evaluate()()

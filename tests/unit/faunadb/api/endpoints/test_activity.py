@@ -7,12 +7,11 @@ import pytest
 
 from faunadb.api.endpoints.activity import ActivityEndpoint
 from faunadb.api.limits import Limits
-from faunadb.api.request import Request
 from faunadb.node.activity.models import Activity
 from faunadb.node.requests import Caller
 from faunadb.node.tenants.budget import MemoryBudget
 from support.http_client import connected, http1_head, http1_query
-from support.http_server import ServerThread, running_server
+from support.http_server import FakeRequest, ServerThread, running_server
 
 LIST, CANCEL = b'{"action":"list"}', b'{"action":"cancel","id":"s0123456789ab"}'
 LIST_REQUEST = http1_head(len(LIST), "secret").replace(b"/query/", b"/activity/") + LIST
@@ -29,7 +28,7 @@ def status(server: ServerThread, request: bytes) -> int:
 )
 def test_cancellation_that_finds_a_query_is_audited(body: bytes, count: int, records: int) -> None:
     database, audit = mock.Mock(activity=lambda _, __, done: done(Activity(count))), mock.Mock()
-    request = Request("POST", "/activity/1", {}, body, source="10.0.0.1")
+    request = FakeRequest(body=body, source="10.0.0.1")
 
     ActivityEndpoint(database, audit).handle(request, Caller())
 

@@ -64,10 +64,10 @@ def test_large_body_waits_until_its_secret_is_verified(
     database.knows_keys, database.outcome = False, None if is_valid else REJECTED
     held_bytes, submit = [], database.submit
 
-    def submit_later(query: object, reply: object) -> None:
+    def submit_later(call: object) -> None:
         def proceed() -> None:
             held_bytes.append(state.bodies_bytes + state.input.anonymous_bytes)
-            submit(query, reply)
+            submit(call)
 
         server._loop.call_later(0.05, proceed)
 

@@ -8,7 +8,7 @@ import re
 import pytest
 
 from faunadb.api.request import Request
-from faunadb.api.responses import Respond, Response
+from faunadb.api.responses import Response
 from faunadb.api.transport import http1, known_heads
 from faunadb.api.transport.http1 import Http1
 from faunadb.api.transport.server import HttpServer
@@ -84,9 +84,9 @@ async def outcome(server: HttpServer, reads: list[bytes]) -> tuple[list[object],
     """Return the requests that reach the routes, the output, and whether the server closed."""
     seen: list[object] = []
 
-    def handle(request: Request, respond: Respond) -> None:
+    def handle(request: Request) -> None:
         seen.append((request.method, request.target, [*request.headers.items()], request.body))
-        respond(Response(200, b"{}"))
+        request.respond(Response(200, b"{}"))
 
     server.state.routes.handle = handle
     connection = MemoryConnection(server)

@@ -10,9 +10,10 @@ import pytest
 
 from faunadb.api.limits import Limits
 from faunadb.api.request import Request
-from faunadb.api.responses import Respond, Response
+from faunadb.api.responses import Response
 from faunadb.api.transport import http2
 from faunadb.api.transport.server_state import ServerState
+from faunadb.node.pipeline import Pipeline
 from faunadb.node.requests import Caller
 from faunadb.node.tenants.budget import MemoryBudget
 
@@ -26,7 +27,7 @@ class Connection:
     def __init__(self, limits: Limits = LIMITS) -> None:
         fake: Any = self
         gate = Mock(pending=0, recognize=lambda _: Caller())
-        routes = Mock(handle=self.handle, gate=gate, tenant=lambda *_: ())
+        routes = Mock(handle=self.handle, gate=gate, tenant=lambda *_: (), pipeline=Pipeline())
         self.now_s, self.output, self.closed = 0.0, b"", False
         self.writes: list[bytes] = []
         self.state = ServerState(routes, limits, MemoryBudget(), lambda: self.now_s)
@@ -34,8 +35,8 @@ class Connection:
         self.client = h2.connection.H2Connection()
         self.client.initiate_connection()
 
-    def handle(self, _: Request, respond: Respond) -> None:
-        respond(Response(200, b""))
+    def handle(self, request: Request) -> None:
+        request.respond(Response(200, b""))
 
     def write(self, data: bytes) -> None:
         self.output += data

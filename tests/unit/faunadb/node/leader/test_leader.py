@@ -189,7 +189,15 @@ class LeaderHarness:
 
     def submit(self, query: Query = QUERY, *, seconds: float = 10.0) -> list[Outcome | NotLeader]:
         outcomes: list[Outcome | NotLeader] = []
-        self.leader.write([Call(query, self.clock.s + seconds, lambda _, o: outcomes.append(o))])
+        self.leader.write(
+            [
+                Call(
+                    query,
+                    deadline_s=self.clock.s + seconds,
+                    on_done=lambda _, o: outcomes.append(o),
+                )
+            ]
+        )
         return outcomes
 
     def commit(self) -> list[Payload]:

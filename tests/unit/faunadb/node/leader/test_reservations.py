@@ -10,6 +10,7 @@ import pytest
 from faunadb.errors import Contended, DeadlineExceeded, TooManyPending
 from faunadb.fql.auth.credentials import decode_secret
 from faunadb.model.codec import QueryResponse
+from faunadb.node.call import Call
 from faunadb.node.leader import reservations
 from faunadb.node.leader.reservations import RESERVATION_S_MAX, RESERVATION_S_MIN
 from faunadb.node.requests import Caller, Import, Outcome, Query
@@ -315,7 +316,8 @@ def test_reservation_ends_when_its_holder_fails(leader: Host) -> None:
 
 def test_reservation_ends_when_its_holder_is_cancelled(leader: Host) -> None:
     long: list[Outcome] = []
-    cancel = leader.member.submit(query(UPDATE_ALL), long.append)
+    leader.member.submit(call := Call(query(UPDATE_ALL), long.append))
+    cancel = call.cancel
     leader.cluster.pump()
     finish_job(leader, lambda: leader.data(HOT))
     waiting = send(leader, HOT)
@@ -331,7 +333,10 @@ def test_cancelled_write_stops_waiting_and_is_not_applied() -> None:
     leader = prepare(cluster.elect())
     reserve(leader)
     outcomes: list[Outcome] = []
-    cancels = [host.member.submit(query(HOT), outcomes.append) for host in cluster.hosts]
+    cancels = []
+    for host in cluster.hosts:
+        host.member.submit(call := Call(query(HOT), outcomes.append))
+        cancels.append(call.cancel)
     cluster.pump()
     for cancel in cancels:
         assert cancel is not None

@@ -30,7 +30,7 @@ shape_of = ShapeTotals().find
 
 def call(text: str, secret: int = -2) -> Call:
     sent = query(text, tenant=Tenant((1, secret)))
-    return Call(sent, 0.0, lambda *_: None, shape=shape_of(sent))
+    return Call(sent, deadline_s=0.0, on_done=lambda *_: None, shape=shape_of(sent))
 
 
 def is_tried(costs: LoopCosts, argument: int, *, secret: int = -2, fits: bool = False) -> bool:
@@ -117,7 +117,9 @@ def test_shapes_keep_their_own_costs_when_there_is_no_time_to_learn_new_ones() -
     totals, costs = ShapeTotals(float, itertools.count().__next__), LoopCosts(lambda: sum(spent_s))
 
     def of(text: str) -> Call:
-        return Call(query(text), 0.0, lambda *_: None, shape=totals.find(query(text)))
+        return Call(
+            query(text), deadline_s=0.0, on_done=lambda *_: None, shape=totals.find(query(text))
+        )
 
     for number in range(5):  # The first lookup uses up the time.
         for name in ("known", "unknown"):

@@ -13,9 +13,9 @@ import pytest
 
 from faunadb.api.endpoints.streams import Streams
 from faunadb.api.limits import Limits
-from faunadb.api.request import Request
 from faunadb.fql.wire.event_cursors import decode_position
 from faunadb.model.codec import QueryResponse
+from faunadb.node.call import Call
 from faunadb.node.query import feeds
 from faunadb.node.query.routes import Route
 from faunadb.node.query.source_plans import SourcePlanner
@@ -23,6 +23,7 @@ from faunadb.node.requests import Caller, FeedRequest, OpenedStream, Outcome, Qu
 from faunadb.node.state import subscriptions
 from faunadb.store.history.changes import Change, KeyRange
 from support.fql.engine_store import EngineStore
+from support.http_server import FakeRequest
 from support.node.cluster import Cluster, Host
 
 INDEXES = """{
@@ -349,9 +350,9 @@ def test_write_is_evaluated_only_for_the_stream_of_its_owner(predicate: str, sou
         reads[query.caller.role] += 1
         return host.member.reads.read_here(query, reply)
 
-    def submit(query: Query, reply: Callable[[Outcome], None]) -> None:
-        finish(host, outcomes := host.submit(query))
-        reply(outcomes[0])
+    def submit(call: Call) -> None:
+        finish(host, outcomes := host.submit(call.query))
+        call.finish(outcomes[0])
 
     database: Any = SimpleNamespace(
         tenant=lambda _: (), submit=submit, read_here=read_here, watch=index.add,
@@ -371,7 +372,7 @@ def test_write_is_evaluated_only_for_the_stream_of_its_owner(predicate: str, sou
         streams, clients = Streams(database, Limits()), {user: Client() for user in users}
         for user, client in clients.items():
             query = Query(FeedRequest(token, 0, stream=True), caller(user))
-            request = Request("", "", {}, respond=lambda r, sink=client: r.stream.begin(sink))  # type: ignore[misc]
+            request = FakeRequest(on_response=lambda r, sink=client: r.stream.begin(sink))  # type: ignore[misc]
             streams.start(query, request, lambda: False)
         await write("null")
         create = "Todo.create({owner: User('7'), org: 7})"

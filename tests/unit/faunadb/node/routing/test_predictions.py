@@ -5,6 +5,7 @@ import json
 import pytest
 
 from faunadb.api.auth.header import Authenticator
+from faunadb.node.call import Call
 from faunadb.node.requests import Fql, Query
 from faunadb.node.routing.router import ARRIVED_MAX
 from faunadb.node.tenants.tenant import LOGINS, group_of
@@ -81,6 +82,6 @@ def test_repeated_write_with_a_read_only_shape_gets_its_stored_response(
 
 def test_end_of_a_batch_has_few_queries_left_to_admit(follower: Host) -> None:
     for _ in range(10 * ARRIVED_MAX - 1):
-        follower.member.submit(query("1"), lambda _: None)
+        follower.member.submit(Call(query("1"), lambda _: None))
 
     assert 9 * ARRIVED_MAX == follower.member.admission._in_flight.used

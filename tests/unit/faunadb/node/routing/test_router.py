@@ -87,7 +87,7 @@ def make_router(
     )
 
     def submit() -> None:
-        router.submit(Query(Fql(b"{}")), responses.append)
+        router.submit(Call(Query(Fql(b"{}")), responses.append))
         router.flush_batch()
 
     return router, follower, responses, submit
@@ -134,7 +134,7 @@ def test_write_that_outlived_two_leaders_is_resent_with_growing_delays(
 ) -> None:
     clock, delays_s = Fixed(), []
     router, follower, _, _ = make_router(clock=clock)
-    router.submit(Query(Fql(b"{}"), timeout_ms=60_000), lambda _: None)
+    router.submit(Call(Query(Fql(b"{}"), timeout_ms=60_000), lambda _: None))
     router.flush_batch()
     for leader in leaders:
         sent_count, elected_s = len(follower.sent), clock.now_s
@@ -157,7 +157,7 @@ def test_held_back_write_delays_no_other_and_ends_with_unknown_outcome() -> None
     for follower.leader_id in (MemberId(3), MemberId(2)):
         router.leader_changed()
         router.flush_batch()
-    router.submit(Query(Fql(b"other"), timeout_ms=600_000), responses.append)
+    router.submit(Call(Query(Fql(b"other"), timeout_ms=600_000), responses.append))
     router.flush_batch()
     clock.now_s += 500
     router.tick()

@@ -126,7 +126,7 @@ class FakeMember:
     ) -> None:
         responses = self.responses.setdefault(name, [])
         query = Query(Fql(body), timeout_ms=timeout_ms, last_txn_ts=last_txn_ts)
-        self.router.submit(query, responses.append)
+        self.router.submit(Call(query, responses.append))
         if body != READ:  # the tests of reads end their batches themselves
             self.router.flush_batch()
 
@@ -456,7 +456,8 @@ def test_unknown_error_type_decodes_as_unknown_outcome() -> None:
 def test_write_that_is_cancelled_while_it_waits_for_a_leader_is_never_sent() -> None:
     """Its client has disconnected, or its root secret has been revoked."""
     member, outcomes = FakeMember(NO_LEADER), list[Outcome]()
-    cancel = member.router.submit(Query(Fql(WRITE)), outcomes.append)
+    member.router.submit(call := Call(Query(Fql(WRITE)), outcomes.append))
+    cancel = call.cancel
     member.router.flush_batch()
 
     cancel()

@@ -13,6 +13,7 @@ from faunadb.errors import (
     Unauthorized,
 )
 from faunadb.model.codec import RequestId
+from faunadb.node.call import Call
 from faunadb.node.requests import Caller
 from faunadb.store.catalog.build_parts import PART_ENTRIES_MAX
 from faunadb.store.catalog.usage import used_bytes
@@ -207,7 +208,8 @@ def test_tenant_cannot_take_all_requests_in_flight(one: Host) -> None:
 def test_cancelled_query_leaves_its_worker(three: Cluster, text: str, *, on_leader: bool) -> None:
     leader = three.leaders()[-1]
     host, outcomes = leader if on_leader else three.others(leader)[0], list[Any]()
-    cancel = host.member.submit(query(text), outcomes.append)
+    host.member.submit(call := Call(query(text), outcomes.append))
+    cancel = call.cancel
     three.pump()
     assert cancel is not None
     assert any(each.workers.jobs for each in three.hosts)
