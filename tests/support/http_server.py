@@ -25,7 +25,6 @@ from faunadb.model.codec import QueryResponse
 from faunadb.node.activity.models import Activity, ActivityRequest
 from faunadb.node.admin.models import ClientCluster, ClientMember, ClusterStatus
 from faunadb.node.call import Call
-from faunadb.node.query.routes import Route
 from faunadb.node.requests import (
     Caller,
     ChangeList,
@@ -36,12 +35,11 @@ from faunadb.node.requests import (
     Query,
     Reply,
 )
-from faunadb.node.state.subscriptions import Subscriber, Subscriptions
+from faunadb.node.state.subscriptions import Subscriptions
 from faunadb.node.tenants.budget import MemoryBudget
 from faunadb.store.history.changes import (
     ORDINAL_MAX,
     Change,
-    KeyRange,
     changes_in,
     collection_key_range,
     packed,
@@ -157,21 +155,6 @@ class FakeDatabase:
 
     def applied_ts(self) -> int:
         return self.applied
-
-    def watch(self, key_range: KeyRange, subscriber: Subscriber) -> None:
-        self.subscriptions.add(key_range, subscriber)
-
-    def set_route(
-        self,
-        key_range: KeyRange,
-        subscriber: Subscriber,
-        route: Route,
-        on_ended: Callable[[], None],
-    ) -> None:
-        self.subscriptions.set_route(key_range, subscriber, route, on_ended)
-
-    def unwatch(self, key_range: KeyRange, subscriber: Subscriber) -> None:
-        self.subscriptions.remove(key_range, subscriber)
 
     def read_watches(self) -> None:
         """Refuse live queries, which are tested with real members."""

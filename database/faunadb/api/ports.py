@@ -41,12 +41,10 @@ from faunadb.node.admin.models import (
     TransferLeaderRequest,
 )
 from faunadb.node.call import Call
-from faunadb.node.query.routes import Route
 from faunadb.node.requests import Caller, Cancel, Query, Reply
 from faunadb.node.state.read_watches import ReadWatches
-from faunadb.node.state.subscriptions import Subscriber
+from faunadb.node.state.subscriptions import Subscriptions
 from faunadb.node.tenants.tenant import TenantPath
-from faunadb.store.history.changes import KeyRange
 
 PingScope = Literal["node", "read", "write", "all"]
 
@@ -89,21 +87,10 @@ class Database(Protocol):
         """Return the timestamp up to which subscribers have been notified, in microseconds."""
         ...
 
-    def watch(self, key_range: KeyRange, subscriber: Subscriber) -> None:
-        """Notify the subscriber of writes to a key range, from the next applied transaction on."""
+    @property
+    def subscriptions(self) -> Subscriptions:
+        """The key ranges that event streams watch. This member must have joined a cluster."""
         ...
-
-    def set_route(
-        self,
-        key_range: KeyRange,
-        subscriber: Subscriber,
-        route: Route,
-        on_ended: Callable[[], None],
-    ) -> None:
-        """Notify the subscriber only of the changes on `route`, until `on_ended` is called."""
-        ...
-
-    def unwatch(self, key_range: KeyRange, subscriber: Subscriber) -> None: ...
 
     def read_watches(self) -> ReadWatches | None:
         """Return the watches of live queries, or None before this member has joined a cluster."""

@@ -16,16 +16,14 @@ from faunadb.node.activity.models import Activity, ActivityRequest
 from faunadb.node.admin.models import ClientCluster, ClientMember, ClusterStatus
 from faunadb.node.call import Call
 from faunadb.node.driver import MemberDriver
-from faunadb.node.query.routes import Route
 from faunadb.node.requests import Caller, Cancel, Query, Reply
 from faunadb.node.state.read_watches import ReadWatches
-from faunadb.node.state.subscriptions import Subscriber
+from faunadb.node.state.subscriptions import Subscriptions
 from faunadb.node.tenants.tenant import UNVERIFIED, TenantPath
 from faunadb.server.monitoring.activity import ActivityCollector
 from faunadb.server.monitoring.cluster_status import StatusCollector
 from faunadb.server.monitoring.slow_queries import SlowQueryLog
 from faunadb.server.runtime import RunningMember
-from faunadb.store.history.changes import KeyRange
 
 _NOT_JOINED = "This member has not joined a cluster yet. Retry, or use another member."
 
@@ -77,25 +75,10 @@ class MemberDatabase:
     def applied_ts(self) -> int:
         return self.running.state.notified_ts if self.running is not None else 0
 
-    def watch(self, key_range: KeyRange, subscriber: Subscriber) -> None:
-        assert self.running is not None, (
-            "a stream is opened by a query, which needs a running member"
-        )
-        self.running.state.subscriptions.add(key_range, subscriber)
-
-    def set_route(
-        self,
-        key_range: KeyRange,
-        subscriber: Subscriber,
-        route: Route,
-        on_ended: Callable[[], None],
-    ) -> None:
-        if self.running is not None:
-            self.running.state.subscriptions.set_route(key_range, subscriber, route, on_ended)
-
-    def unwatch(self, key_range: KeyRange, subscriber: Subscriber) -> None:
-        if self.running is not None:
-            self.running.state.subscriptions.remove(key_range, subscriber)
+    @property
+    def subscriptions(self) -> Subscriptions:
+        assert self.running is not None, "a stream is opened by a query"
+        return self.running.state.subscriptions
 
     def read_watches(self) -> ReadWatches | None:
         return self.running.state.watches if self.running is not None else None

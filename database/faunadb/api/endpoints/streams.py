@@ -156,7 +156,7 @@ class Streams:
             stream = Stream(self, query, opened, is_revoked, share[0])
             self._open[stream] = share
             self._shares.take(*share)
-            self.database.watch(stream.key_range, stream)
+            self.database.subscriptions.add(stream.key_range, stream)
             return StreamingResponse(stream)
 
         self.database.submit(Call(query, request.then(on_opened)))
@@ -195,7 +195,7 @@ class Streams:
         if (share := self._open.pop(stream, None)) is not None:
             self._shares.release(*share)
         self._ready.discard(stream)
-        self.database.unwatch(stream.key_range, stream)
+        self.database.subscriptions.remove(stream.key_range, stream)
 
     def sweep(self, now_s: float) -> None:
         """Schedule the streams that wait for a status event or for memory. Called once a second."""
@@ -439,7 +439,9 @@ class Stream:
 
     def _on_route(self, data: bytes) -> None:
         route = msgspec.msgpack.decode(data, type=Route)
-        self._streams.database.set_route(self.key_range, self, route, self._on_route_ended)
+        self._streams.database.subscriptions.set_route(
+            self.key_range, self, route, self._on_route_ended
+        )
         self._streams.ready(self)
 
     def _on_route_ended(self) -> None:

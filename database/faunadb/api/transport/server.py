@@ -111,7 +111,8 @@ class HttpServer:
         return not self.state.requests_in_flight
 
     async def close(self) -> None:
-        """Abort all connections immediately."""
+        """Send the responses that are ready, and abort all connections."""
+        self.pipeline.finish()
         self.state.failures.report()
         if self._sweeper is not None:
             self._sweeper.cancel()

@@ -208,10 +208,10 @@ class Leader:
         self._resigned = False
         self.successor: Callable[[Sequence[Call]], None] | None = None  # gets the held writes
 
-    # -------------------------------------------------------------- client requests
+    # -------------------------------------------------------------- an ordinary write, in order
 
     def write(self, writes: Iterable[Call]) -> None:
-        """Evaluate each write at the tip and propose its effects."""
+        """Evaluate and propose the writes that `RunQueue.in_slice` yields in this time slice."""
         now_us = self._cluster_clock.now_us()
         for write in writes:
             if self.successor is not None:
@@ -226,6 +226,122 @@ class Leader:
                 self._held.append(partial(self.write, [write]))
             elif not self._handle_retry(write, now_us):
                 self._evaluate(write, now_us, write.query.attempts_max)
+
+    def _evaluate(
+        self, write: Call, now_us: int | None, attempts_left: int, conflict: Conflict | None = None
+    ) -> None:
+        """Make one attempt, at the tip if possible.
+
+        An attempt after a conflict also starts here. The worker may have loaded the pages or found
+        the dead ranges that made the query too slow, and an evaluation at the tip cannot conflict.
+        """
+        query, reservations = write.query, self.reservations
+        try:
+            if not self.timestamps.accepts_client_timestamp(query.last_txn_ts):
+                write.done(NotLeader())
+                return
+            ts = self.timestamps.issue(now_us)
+            evaluated = self._tip.evaluate(write, ts, after_conflict=conflict is not None)
+        except InvalidRequest as error:
+            write.done(error)
+        except OverBudget:
+            attempt = Attempt(write, attempts_left, self._clock.monotonic_s())
+            if conflict is None:
+                ts, done = self.timestamps.issue(now_us), partial(self._on_worker_result, attempt)
+                self._tip.evaluate_in_worker(query, ts, write.deadline_s, done)
+            else:
+                reservations.request(attempt, conflict)
+        else:
+            if reservations.is_active and reservations.hold(
+                write, evaluated, ts, self._clock.monotonic_s()
+            ):
+                self.advance_reservations()
+            else:
+                evaluated = _with_retry_count(evaluated, query.attempts_max - attempts_left)
+                self._finish_write(write, evaluated, ts)
+
+    def _finish_write(self, write: Call, evaluated: Evaluated, ts: int) -> None:
+        query, done, writes = write.query, write.done, evaluated.writes
+        if evaluated.response.http_status == Unauthorized.http_status:
+            # It reveals no timestamp, and must not cause a log entry (safety rule 10).
+            self._reply_when_confirmed(evaluated.response, done)
+        elif error := response_error(self._memory, query, evaluated.response):
+            done(error)
+        elif write.is_recorded or not (writes or _needs_idempotency_record(query, evaluated)):
+            if ceiling := self.timestamps.raise_ceiling_above(ts):
+                self.propose(ceiling)
+            response = _NOW_WRITES if writes else evaluated.response
+            self._reply_when_confirmed(fill_txn_time(response, ts), done)
+        elif (obstacle := self._permit.obstacle(self.role)) or not self._tip.is_open:
+            done(_not_writable(obstacle))
+        elif self._clock.monotonic_s() >= write.deadline_s:
+            done(DeadlineExceeded("The deadline passed before the write was proposed."))
+        elif refusal := _check_backlog(
+            self._memory,
+            self._core.uncommitted_bytes + self.proposals.payload_bytes,
+            share := _share(query, evaluated),
+        ):
+            done(refusal)
+        elif (
+            writes
+            and evaluated.effects.quotas
+            and (over := self._tip.check_quotas(evaluated.effects))
+        ):
+            done(over)
+        else:
+            self._propose_admitted(write, evaluated, ts, share)
+
+    def _propose_admitted(self, write: Call, evaluated: Evaluated, ts: int, share: Share) -> None:
+        """Propose a write that has passed all checks but that of the disk space."""
+        writes = evaluated.writes
+        if writes and 0 < len(evaluated.effects.increments) <= PART_INCREMENTS_MAX:
+            evaluated = self._tip.with_totals(evaluated, ts)
+            share = _share(write.query, evaluated)
+        if writes and evaluated.effects.increments:  # They are resolved in steps.
+            self._propose_alone(write, evaluated, ts, _cost(evaluated))
+        elif not evaluated.effects.audit and self.proposals.reserve(cost := _cost(evaluated)):
+            sealed = self._tip.seal(evaluated, ts) if writes else ()
+            self._propose_write(write, evaluated, ts, cost, sealed, share=share)
+        else:
+            self._propose_alone(write, evaluated, ts, _cost(evaluated))
+
+    def _propose_write(
+        self,
+        write: Call,
+        evaluated: Evaluated,
+        ts: int,
+        cost: WriteCost,
+        writes: Writes,
+        *,
+        share: Share,
+    ) -> None:
+        query, effects = write.query, evaluated.effects
+        response = fill_txn_time(evaluated.response, ts)
+        is_stored = query.request is not None and evaluated.writes
+        stored_response, digest = response_to_store(response, effects) if is_stored else (None, b"")
+        if digest and query.request is not None and len(response.data) <= SMALL_BYTES:
+            kept = result_only(response)
+            self._unstored_responses.put(query.request, kept, len(kept.data) + len(kept.stats))
+        fields = (
+            ts,
+            self.timestamps.ceiling_for(ts),
+            writes,
+            query.request,
+            stored_response,
+            digest,
+            self._tip.requests_end(ts),
+            effects.replaces if writes else (),
+        )
+        audit, charge = effects.audit, effects.audit_charge
+        if charge and not self._audit_budget.spend(charge, self._clock.monotonic_s()):
+            audit = charge.summary
+        transaction = AuditedTransaction(*fields, audit) if audit else Transaction(*fields)
+        index = self.proposals.add(transaction, cost, write, response, share)
+        self._tip.add(index, transaction)
+        if writes and effects.quotas:
+            self._tip.claim_quotas(index, effects)
+
+    # -------------------------------------------------------------- reads
 
     def read_point(
         self, count: int, last_txn_ts: int, done: Callable[[int, Index], object]
@@ -371,7 +487,7 @@ class Leader:
         for resume in held:
             resume()
 
-    # -------------------------------------------------------------- evaluation
+    # -------------------------------------------------------------- retries, workers, large writes
 
     def _handle_retry(self, write: Call, now_us: int | None) -> bool:
         """Handle a request whose ID is already known or is outside the deduplication window.
@@ -422,39 +538,6 @@ class Leader:
         """Repeat the response of an applied write, if fencing allows that (safety rule 38)."""
         is_withheld = not isinstance(outcome, NotLeader) and self._permit.obstacle(self.role)
         done(withheld_acknowledgement() if is_withheld else outcome)
-
-    def _evaluate(
-        self, write: Call, now_us: int | None, attempts_left: int, conflict: Conflict | None = None
-    ) -> None:
-        """Make one attempt, at the tip if possible.
-
-        An attempt after a conflict also starts here. The worker may have loaded the pages or found
-        the dead ranges that made the query too slow, and an evaluation at the tip cannot conflict.
-        """
-        query, reservations = write.query, self.reservations
-        try:
-            if not self.timestamps.accepts_client_timestamp(query.last_txn_ts):
-                write.done(NotLeader())
-                return
-            ts = self.timestamps.issue(now_us)
-            evaluated = self._tip.evaluate(write, ts, after_conflict=conflict is not None)
-        except InvalidRequest as error:
-            write.done(error)
-        except OverBudget:
-            attempt = Attempt(write, attempts_left, self._clock.monotonic_s())
-            if conflict is None:
-                ts, done = self.timestamps.issue(now_us), partial(self._on_worker_result, attempt)
-                self._tip.evaluate_in_worker(query, ts, write.deadline_s, done)
-            else:
-                reservations.request(attempt, conflict)
-        else:
-            if reservations.is_active and reservations.hold(
-                write, evaluated, ts, self._clock.monotonic_s()
-            ):
-                self.advance_reservations()
-            else:
-                evaluated = _with_retry_count(evaluated, query.attempts_max - attempts_left)
-                self._finish_write(write, evaluated, ts)
 
     def _retry_in_worker(self, attempt: Attempt) -> None:
         """Start an attempt once every earlier write is applied, because workers cannot see the tip.
@@ -525,51 +608,6 @@ class Leader:
             self._evaluate(write, now_us, attempts_left - 1, conflict)
         else:
             write.done(Contended(_CONTENDED.format(retries=retries)))
-
-    def _finish_write(self, write: Call, evaluated: Evaluated, ts: int) -> None:
-        query, done, writes = write.query, write.done, evaluated.writes
-        if evaluated.response.http_status == Unauthorized.http_status:
-            # It reveals no timestamp, and must not cause a log entry (safety rule 10).
-            self._reply_when_confirmed(evaluated.response, done)
-        elif error := response_error(self._memory, query, evaluated.response):
-            done(error)
-        elif write.is_recorded or not (writes or _needs_idempotency_record(query, evaluated)):
-            if ceiling := self.timestamps.raise_ceiling_above(ts):
-                self.propose(ceiling)
-            response = _NOW_WRITES if writes else evaluated.response
-            self._reply_when_confirmed(fill_txn_time(response, ts), done)
-        elif (obstacle := self._permit.obstacle(self.role)) or not self._tip.is_open:
-            done(_not_writable(obstacle))
-        elif self._clock.monotonic_s() >= write.deadline_s:
-            done(DeadlineExceeded("The deadline passed before the write was proposed."))
-        elif refusal := _check_backlog(
-            self._memory,
-            self._core.uncommitted_bytes + self.proposals.payload_bytes,
-            share := _share(query, evaluated),
-        ):
-            done(refusal)
-        elif (
-            writes
-            and evaluated.effects.quotas
-            and (over := self._tip.check_quotas(evaluated.effects))
-        ):
-            done(over)
-        else:
-            self._propose_admitted(write, evaluated, ts, share)
-
-    def _propose_admitted(self, write: Call, evaluated: Evaluated, ts: int, share: Share) -> None:
-        """Propose a write that has passed all checks but that of the disk space."""
-        writes = evaluated.writes
-        if writes and 0 < len(evaluated.effects.increments) <= PART_INCREMENTS_MAX:
-            evaluated = self._tip.with_totals(evaluated, ts)
-            share = _share(write.query, evaluated)
-        if writes and evaluated.effects.increments:  # They are resolved in steps.
-            self._propose_alone(write, evaluated, ts, _cost(evaluated))
-        elif not evaluated.effects.audit and self.proposals.reserve(cost := _cost(evaluated)):
-            sealed = self._tip.seal(evaluated, ts) if writes else ()
-            self._propose_write(write, evaluated, ts, cost, sealed, share=share)
-        else:
-            self._propose_alone(write, evaluated, ts, _cost(evaluated))
 
     def _propose_alone(self, write: Call, evaluated: Evaluated, ts: int, cost: WriteCost) -> None:
         """Propose a write in an entry of its own, or hold it back or refuse it (safety rule 21)."""
@@ -648,42 +686,6 @@ class Leader:
             waiting.write.done(TooManyPending(RECLAIMING, retry_after_s=1))
         else:
             self._waiting_for_space.append(waiting)
-
-    def _propose_write(
-        self,
-        write: Call,
-        evaluated: Evaluated,
-        ts: int,
-        cost: WriteCost,
-        writes: Writes,
-        *,
-        share: Share,
-    ) -> None:
-        query, effects = write.query, evaluated.effects
-        response = fill_txn_time(evaluated.response, ts)
-        is_stored = query.request is not None and evaluated.writes
-        stored_response, digest = response_to_store(response, effects) if is_stored else (None, b"")
-        if digest and query.request is not None and len(response.data) <= SMALL_BYTES:
-            kept = result_only(response)
-            self._unstored_responses.put(query.request, kept, len(kept.data) + len(kept.stats))
-        fields = (
-            ts,
-            self.timestamps.ceiling_for(ts),
-            writes,
-            query.request,
-            stored_response,
-            digest,
-            self._tip.requests_end(ts),
-            effects.replaces if writes else (),
-        )
-        audit, charge = effects.audit, effects.audit_charge
-        if charge and not self._audit_budget.spend(charge, self._clock.monotonic_s()):
-            audit = charge.summary
-        transaction = AuditedTransaction(*fields, audit) if audit else Transaction(*fields)
-        index = self.proposals.add(transaction, cost, write, response, share)
-        self._tip.add(index, transaction)
-        if writes and effects.quotas:
-            self._tip.claim_quotas(index, effects)
 
     def _reply_when_confirmed(self, response: QueryResponse, done: Done) -> None:
         """Send a response that has no log entry of its own (safety rule 4).

@@ -355,8 +355,8 @@ def test_write_is_evaluated_only_for_the_stream_of_its_owner(predicate: str, sou
         call.finish(outcomes[0])
 
     database: Any = SimpleNamespace(
-        tenant=lambda _: (), submit=submit, read_here=read_here, watch=index.add,
-        set_route=index.set_route, applied_ts=lambda: host.state.notified_ts,
+        tenant=lambda _: (), submit=submit, read_here=read_here, subscriptions=index,
+        applied_ts=lambda: host.state.notified_ts,
     )  # fmt: skip
 
     async def write(text: str) -> dict[str, int]:
