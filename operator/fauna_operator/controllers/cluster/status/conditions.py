@@ -296,7 +296,7 @@ def _ready(
     if available[0] != "True":
         return "False", available[1], available[2]
     if plan.actions:
-        return "False", Reason.RECONCILING, str(plan)
+        return "False", Reason.RECONCILING, "; ".join(map(str, plan.actions))
     # Only current members count, because the pod of a removed member may be stuck terminating.
     members = observed.configuration.members if observed.configuration else ()
     pods = [pod for peer in members if (pod := observed.pod(peer.id)) is not None]
