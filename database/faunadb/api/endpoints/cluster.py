@@ -50,8 +50,8 @@ class ClusterEndpoints:
         return Query(SchemaCall(SchemaRequest("cluster")), caller=caller)
 
     def members_reply(self, _request: Request, outcome: Outcome) -> Response:
-        if isinstance(outcome, QueryResponse) and outcome.http_status in (200, 403):
-            return self._members_response(listed=outcome.http_status == 200)
+        if isinstance(outcome, QueryResponse) and outcome.http_status == 200:
+            return self._members_response(listed=msgspec.json.decode(outcome.data)["listed"])
         return query_response(outcome, Format.TAGGED, "")
 
     def status(self, request: Request, caller: Caller) -> None:

@@ -112,16 +112,14 @@ def handle_schema_request(
 
     Raises `Forbidden`, `QueryError` or `OverBudget`.
     """
+    if request.action == "cluster":  # Every client asks, so a refusal must not count as an error.
+        return SchemaResponse(200, {"listed": context.role in READER_ROLES and not view.ancestors})
     if context.role not in READER_ROLES or (request.writes and context.role != "admin"):
         raise Forbidden("Access denied")
     if request.action == "environment":
         if context.role == "server-readonly":
             raise Forbidden("Access denied")
         return SchemaResponse(200, environment(view.schema))
-    if request.action == "cluster":
-        if view.ancestors:
-            raise Forbidden("Access denied")
-        return SchemaResponse(200, {})
     if request.action == "keys":
         return _handle_jwks_lookup(view, request)
     if request.version is not None and request.version != view.schema.version:

@@ -491,6 +491,6 @@ def test_only_server_secrets_of_the_root_database_may_list_members(store: Store)
     )
     callers = (store.data("Key.create({ role: 'server' }).secret"), tenant, "client", READER)
 
-    assert [200, 403, 403, 403] == [
-        store.schema(SchemaRequest("cluster"), who)["status"] for who in callers
+    assert [True, False, False, False] == [
+        store.schema(SchemaRequest("cluster"), who)["data"]["listed"] for who in callers
     ]

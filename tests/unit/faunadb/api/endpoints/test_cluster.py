@@ -48,7 +48,7 @@ def test_only_get_is_served(server: ServerThread) -> None:
 
 
 def test_caller_that_may_not_list_members_gets_only_counts_and_time(server: ServerThread) -> None:
-    server.database.outcome = QueryResponse(403, b'{"message":"Access denied"}', "", 0, 0)
+    server.database.outcome = QueryResponse(200, b'{"listed":false}', "", 0, 0)
     response = httpx.get(
         f"{server.url}/cluster/1", headers={"authorization": "Bearer secret:client"}
     )
