@@ -21,13 +21,9 @@ def json_bytes(content: Mapping[str, Any]) -> bytes:
     return json.dumps(content, ensure_ascii=False, separators=(",", ":")).encode()
 
 
-def client_arguments(verify: ssl.SSLContext, connections: int) -> dict[str, Any]:
+def client_arguments(verify: ssl.SSLContext) -> dict[str, Any]:
     """Return the arguments for an httpx client. It keeps no cookies, because users may share it."""
-    limits = httpx.Limits(
-        max_connections=connections,
-        max_keepalive_connections=connections,
-        keepalive_expiry=IDLE_TIMEOUT_S,
-    )
+    limits = httpx.Limits(max_connections=1, keepalive_expiry=IDLE_TIMEOUT_S)
     cookies = CookieJar(DefaultCookiePolicy(allowed_domains=[]))
     return {"verify": verify, "trust_env": False, "limits": limits, "cookies": cookies}
 

@@ -5,6 +5,7 @@ import gc
 import socket
 import threading
 import warnings
+from contextlib import suppress
 
 import pytest
 
@@ -101,6 +102,27 @@ def test_cancellation_at_any_point_of_a_request_closes_its_socket(scheme: str) -
             asyncio.run(cancel_after(f"{scheme}://127.0.0.1:{server.getsockname()[1]}", turns))
         gc.collect()
     assert [] == [str(warning.message) for warning in unclosed]
+
+
+def test_cancellation_at_any_point_of_a_query_leaves_its_connection_usable() -> None:
+    """The member has closed the idle connection, so the query begins by replacing it."""
+
+    async def main(url: str) -> None:
+        async with AsyncClient(url, connections=1, query_timeout=HANG_S) as client:
+            for turns in range(30):
+                assert 1 == await client.query("1")
+                for connection in list(member.sockets):
+                    with suppress(OSError):
+                        connection.shutdown(socket.SHUT_RDWR)
+                task = asyncio.create_task(client.query("1"))
+                for _ in range(turns):
+                    await asyncio.sleep(0)
+                task.cancel()
+                await asyncio.wait([task], timeout=HANG_S)
+
+    with members(1) as (member,):
+        member.data = {"@int": "1"}
+        asyncio.run(main(member.url))
 
 
 def test_open_and_close_are_idempotent() -> None:

@@ -1,8 +1,9 @@
 """The connection pools, which send requests and run the health checks for them.
 
-In the synchronous pool, each connection is a separate `httpx.Client` that one thread uses at a
-time. httpx's own pool is unsafe to share: one thread can check an idle connection and close it just
-as another starts to use it. With httpcore 1.0.9, this raises `ReadError: Bad file descriptor`.
+Each connection is a separate httpx client that one request uses at a time, because the pool of
+httpcore 1.0.9 is unsafe to share. One thread can close an idle connection just as another starts to
+use it, which raises `ReadError: Bad file descriptor`. A cancelled task can leave its connection
+reserved forever, so the asyncio pool discards the client of a request that did not finish.
 """
 
 import asyncio
@@ -78,7 +79,7 @@ class _Connection:
     """A connection whose request another thread can interrupt."""
 
     def __init__(self, session: Session) -> None:
-        self.http = httpx.Client(**client_arguments(session.ssl_context, 1))
+        self.http = httpx.Client(**client_arguments(session.ssl_context))
         self._secret = session.settings.secret
         self._socket: socket.socket | None = None
 
@@ -102,10 +103,11 @@ class AsyncConnectionPool:
     """The connections of an `AsyncClient`."""
 
     def __init__(self, session: Session) -> None:
-        size, self._secret = session.settings.connections, session.settings.secret
-        self._http = httpx.AsyncClient(**client_arguments(session.ssl_context, size))
-        self._health_http = httpx.AsyncClient(**client_arguments(session.ssl_context, 1))
-        self._slots = asyncio.Semaphore(size)
+        self._arguments = client_arguments(session.ssl_context)
+        self._secret = session.settings.secret
+        self._idle: list[httpx.AsyncClient] = []
+        self._health_http = httpx.AsyncClient(**self._arguments)
+        self._slots = asyncio.Semaphore(session.settings.connections)
         self._monitor = HealthMonitor(session.directory, time.monotonic)
 
     async def send(self, send: Send) -> Outcome:
@@ -119,15 +121,26 @@ class AsyncConnectionPool:
         try:
             request = _AsyncRequest(send, self._secret, time.monotonic() - queued_at)
             with self._monitor.watch(send, queued_at, request.interrupt):
-                return classify_outcome(await request.run(self._http))
+                return classify_outcome(await self._run(request))
         except _ERRORS as error:
             return classify_outcome(error)
         finally:
             self._slots.release()
 
+    async def _run(self, request: "_AsyncRequest") -> httpx.Response:
+        http = self._idle.pop() if self._idle else httpx.AsyncClient(**self._arguments)
+        try:
+            response = await request.run(http)
+        except (Exception, asyncio.CancelledError):
+            await http.aclose()
+            raise
+        self._idle.append(http)
+        return response
+
     async def close(self) -> None:
         """Close all connections. None may be in use."""
-        await self._http.aclose()
+        while self._idle:
+            await self._idle.pop().aclose()
 
     async def check_health(self) -> None:
         """Run the health checks until the task is cancelled."""
@@ -155,8 +168,11 @@ class _AsyncRequest:
         self._is_connected = False
 
     async def run(self, http: httpx.AsyncClient) -> httpx.Response:
-        async with self._timeout:
-            return await http.request(**self._arguments, extensions={"trace": self._trace})
+        try:
+            async with self._timeout:
+                return await http.request(**self._arguments, extensions={"trace": self._trace})
+        finally:
+            self._is_connected = False  # A timeout that has been left cannot be rescheduled.
 
     def interrupt(self) -> None:
         """Make `run` raise `TimeoutError`, unless it is still connecting."""
