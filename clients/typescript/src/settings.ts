@@ -45,6 +45,8 @@ export interface Settings extends Required<Omit<ClientOptions, "ca" | "fetch">> 
 
 /** Combine the options with the environment and the defaults. Throws for an invalid setting. */
 export function readSettings(options: ClientOptions): Settings {
+  // This is the name in Fauna's driver. Ignoring it would send the queries to another cluster.
+  if ("endpoint" in options) throw new TypeError("There is no option endpoint. Use endpoints.");
   const environment = node?.env ?? {};
   const given = options.endpoints ?? (environment.FAUNA_ENDPOINT || "http://localhost:8443");
   const urls = typeof given === "string" ? given.split(",") : [given].flat();

@@ -90,6 +90,7 @@ test("a time agrees with Date in every era", () => {
 
 test("an invalid setting is refused without showing the secret", async () => {
   for (const options of [
+    { endpoint: "http://host:8443" },
     { endpoints: [] },
     { endpoints: "localhost:8443" },
     { queryTimeoutMs: 0 },
