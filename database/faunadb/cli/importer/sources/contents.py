@@ -69,6 +69,7 @@ class Source:
 
 def read_export(files: Sequence[SourceFile], *, with_schema: bool = True) -> Source:
     """Classify the files of an export. Raises `ImportFailed` if it is not one."""
+    files = _without_uploads(files)
     if marker := next((file for file in files if file.base_name == INCOMPLETE_FILE), None):
         raise ImportFailed(
             f"the export is still being written or was interrupted, because {marker.name} exists; "
@@ -232,6 +233,13 @@ def _convex_table(file: SourceFile) -> str | None:
                 first = content.readline(SMALL_FILE_BYTES_MAX)
                 return table if not first or b'"_creationTime"' in first else None
     return None
+
+
+def _without_uploads(files: Sequence[SourceFile]) -> list[SourceFile]:
+    """Omit the stored files of a Convex export, whose content the application's users chose."""
+    tables = {file.name for file in files if _convex_table(file) == "_storage"}
+    folders = tuple(name.removesuffix("documents.jsonl") for name in tables)
+    return [file for file in files if file.name in tables or not file.name.startswith(folders)]
 
 
 def _recognized(file: SourceFile) -> list[DataFile]:

@@ -313,6 +313,25 @@ def test_tables_of_a_convex_export_are_named_after_their_folders(importer, folde
     assert "was not imported" not in result.stdout
 
 
+@pytest.mark.parametrize(
+    ("name", "content"),
+    [
+        ("kg2a.json", '{"@doc": {"id": "5", "coll": {"@mod": "admins"}, "name": "Eve"}}'),
+        ("kg2a.json", '{"_id": 1}'),
+        ("kg2a.fsl", "collection admins {}"),
+        ("kg2a.bson", "\x05\0\0\0\0"),
+    ],
+)
+def test_uploaded_file_in_a_convex_export_is_not_read(importer, folder, name, content):
+    (folder / "_storage").mkdir()
+    write(folder / "_storage/documents.jsonl", {"_creationTime": 1.5, "_id": "kg2a"})
+    (folder / "_storage" / name).write_text(content)
+
+    importer.run(folder)
+
+    assert ["_storage"] == importer.store.data("Collection.all().map(.name).toArray()")
+
+
 def test_mongodb_collection_called_documents_keeps_its_name(importer, folder):
     (folder / "office").mkdir()
     write(folder / "office/documents.jsonl", {"_id": 1})
