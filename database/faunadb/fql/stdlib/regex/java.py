@@ -364,7 +364,7 @@ class _Translator:
         """Translate a backreference, consuming digits while they form an existing group number."""
         self.groups[-1].unbounded = True
         end = self.at + 2
-        while self.masked[end : end + 1].isdigit() and (
+        while self.masked[end : end + 1].isdecimal() and (
             int(self.pattern[self.at + 1 : end + 1]) <= self.captures
         ):
             end += 1

@@ -123,6 +123,7 @@ cases:
   # \G, named characters, and look-behind with alternatives
   - {query: "\"aab-abc\".matches(\"\\\\Ga\")", is: [a, a]}
   - {query: "\"aab-abc\".matches(\"\\\\G[ab]\")", is: [a, a, b]}
+  - {query: "\"mm²\".matches(\"(m)\\\\1²\")", is: ["mm²"]}
   - {query: "\"a\".matches(\"a\\\\G\")", fails: disabled_feature}
   - {query: "\"a\".matches(\"\\\\Ga|b\")", fails: disabled_feature}
   - {query: "\"a-b\".matches(\"\\\\N{HYPHEN-MINUS}[\\\\N{LATIN SMALL LETTER B}]\")", is: ["-b"]}
