@@ -3,7 +3,7 @@
 A command's implementation takes a `Connection`. `faunadb` builds it from the options of
 `connection_options`, and `kubectl fauna` builds it from a port forward and the cluster's Secrets.
 
-Note: `faunadb serve` imports this module, so httpx is imported only when a client is created.
+Note: `faunadb serve` imports this module, so httpx is imported only when a client command runs.
 """
 
 import functools
@@ -119,10 +119,13 @@ def _database(_: click.Context, __: click.Parameter, text: str) -> tuple[str, ..
 
 def _endpoint(_: click.Context, __: click.Parameter, text: str) -> str:
     """Return the first URL of `text`. The Python client allows a list in FAUNA_ENDPOINT."""
+    import httpx  # noqa: PLC0415 - see the module's note
+
     try:
         url = urlsplit(text.partition(",")[0].strip())
-        is_valid = url.scheme in ("http", "https") and bool(url.hostname) and url.port != 0
-    except ValueError:
+        host = httpx.URL(url.geturl()).raw_host.decode().encode("idna")  # as the resolver does
+        is_valid = url.scheme in ("http", "https") and bool(host) and url.port != 0
+    except (ValueError, httpx.InvalidURL):
         is_valid = False
     if not is_valid or "@" in url.netloc:
         raise click.BadParameter(f"expected a URL such as {ENDPOINT_DEFAULT}")

@@ -148,8 +148,8 @@ def dev_ca(directory: Path, cluster_id: str, members: tuple[str, ...]) -> None:
     hosts_by_member = {}
     for text in members:
         name, equals, hosts = text.partition("=")
-        if not equals or not hosts:
-            raise click.BadParameter(f"--member must have the form NAME=HOST[,HOST], got {text!r}")
+        if not equals or not hosts or not hosts.isascii():
+            raise click.BadParameter(f"--member must be NAME=HOST[,HOST] in ASCII, got {text!r}")
         if name in CLIENTS:
             raise click.BadParameter(f"--member cannot be named {name}, which is a client's name")
         hosts_by_member[name] = hosts.split(",")
@@ -162,6 +162,8 @@ def dev_ca(directory: Path, cluster_id: str, members: tuple[str, ...]) -> None:
         )
     except FileExistsError:
         fail(1, "exists", f"{directory} already contains a CA; choose another directory")
+    except OSError as error:
+        fail(1, "io", f"cannot write to {directory}: {error.strerror}; choose another directory")
     names = [*hosts_by_member, *CLIENTS]
     result = {"directory": str(directory), "certificates": names}
     show_result(result, f"wrote {directory}: {', '.join(names)}")

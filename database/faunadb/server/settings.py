@@ -23,6 +23,7 @@ class Address:
         host, colon, port = text.rpartition(":")
         if not colon or not port.isdigit() or int(port) > 65535:
             raise ValueError(f"expected HOST:PORT, got {text!r}")
+        host.encode("idna")  # The resolver would raise the same `UnicodeError` at startup.
         return cls(host.strip("[]"), int(port))
 
     def __str__(self) -> str:

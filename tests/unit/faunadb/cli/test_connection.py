@@ -44,6 +44,10 @@ def test_database_extends_the_scope_of_the_secret(secret, scoped):
     [
         (("--endpoint", "localhost:8443"), "expected a URL"),
         (("--endpoint", "http://host:port"), "expected a URL"),
+        (("--endpoint", "http://orders..svc:8443"), "expected a URL"),
+        (("--endpoint", "http://127.0.0.999"), "expected a URL"),
+        (("--endpoint", "http://☃_.test"), "expected a URL"),
+        (("--endpoint", "http://host/\udcff"), "expected a URL"),
         (("--database", "a:admin"), "not a path of database names"),
         (("--database", "a//b"), "not a path of database names"),
         (("--secret", "é"), "printable ASCII"),
