@@ -10,7 +10,6 @@ change.
 import threading
 import time
 from collections.abc import Callable
-from types import TracebackType
 from typing import Self
 
 EVERY_S = 5.0
@@ -34,12 +33,7 @@ class Progress:
         self._thread.start()
         return self
 
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         self._ended.set()
         self._thread.join()
 

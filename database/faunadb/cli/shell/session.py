@@ -10,7 +10,6 @@ import json
 import re
 import time
 from collections.abc import Callable
-from types import TracebackType
 from typing import Any, Self
 
 import click
@@ -79,12 +78,7 @@ class Session:
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         self._http.close()
 
     def check_connection(self) -> bool:

@@ -38,7 +38,6 @@ from faunadb.model.schema import (
     DATABASES,
     USER_COLLECTION_MIN,
     CollectionDefinition,
-    FunctionDefinition,
     IndexDefinition,
     IndexStatus,
     SystemCollection,
@@ -501,11 +500,6 @@ def as_object(rt: Runtime, doc: Doc, document: Document) -> dict[str, Any]:
     if document.ttl is not None:
         metadata["ttl"] = document.ttl
     return metadata | all_fields(rt, doc, document)
-
-
-def function_definition(rt: Runtime, name: str) -> FunctionDefinition | None:
-    found = rt.schema.names.get(name)
-    return found if isinstance(found, FunctionDefinition) else None
 
 
 def document_value(

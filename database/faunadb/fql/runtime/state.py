@@ -740,9 +740,6 @@ class Runtime:
             self.depth -= 1
             self.context = context
 
-    def user_collection(self, coll_id: int) -> CollectionDefinition | None:
-        return self.schema.collections.get(coll_id)
-
 
 class LogLine(msgspec.Struct):
     """One entry of the query summary.

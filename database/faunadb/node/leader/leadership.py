@@ -31,9 +31,7 @@ from faunadb.node.workers.jobs import Workers
 from faunadb.ports import Clock
 from faunadb.raft.core import Core
 from faunadb.raft.entries import Entry, MemberId
-from faunadb.raft.events import ReadReady, ReadRequested
-from faunadb.raft.events import Role as RaftRole
-from faunadb.raft.events import RoleChange as RaftRoleChange
+from faunadb.raft.events import ReadReady, ReadRequested, Role, RoleChange
 from faunadb.raft.state import NO_MEMBER
 from faunadb.store.history.mvcc_gc import Verify
 from faunadb.store.keyspace.ids import IdSource
@@ -142,9 +140,9 @@ class Leadership:
 
     # ------------------------------------------------------------ events
 
-    def role_changed(self, change: RaftRoleChange) -> None:
+    def role_changed(self, change: RoleChange) -> None:
         """Resign from an earlier term, and start evaluating writes if this member now leads."""
-        is_leading = change.role is RaftRole.LEADER
+        is_leading = change.role is Role.LEADER
         if self.leader is not None and (not is_leading or self.leader.term != change.term):
             self.resign()
         if is_leading and self.leader is None:
@@ -226,7 +224,7 @@ class Leadership:
         If the router sent them again, it would have to report each refusal as an unknown outcome.
         """
         self.leader = self._builder = None
-        if self._core.role is RaftRole.LEADER and self.start():
+        if self._core.role is Role.LEADER and self.start():
             leader.successor = self.write
         leader.resign()
 

@@ -176,9 +176,9 @@ class Buffer:
             return found
         return None
 
-    def live(self, start: bytes, end: bytes, *, reverse: bool = False) -> Iterator[Version]:
+    def live(self, start: bytes, end: bytes) -> Iterator[Version]:
         """Yield the result of `live_pairs` as versions."""
-        return map(mvcc.as_version, self.live_pairs(start, end, reverse=reverse))
+        return map(mvcc.as_version, self.live_pairs(start, end))
 
     def live_pairs(self, start: bytes, end: bytes, *, reverse: bool = False) -> Iterator[Pair]:
         """Yield the visible versions in [start, end) and record the range as it is consumed.
