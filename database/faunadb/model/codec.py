@@ -31,7 +31,7 @@ import msgspec
 from faunadb.errors import Malformed
 from faunadb.model.audit import Denial
 from faunadb.model.role import Role, Tenure
-from faunadb.model.values import Date, Fields, Long, Ref, Time, TransactionTime, Uuid, Value
+from faunadb.model.values import Date, Long, Ref, Time, TransactionTime, Uuid, Value
 
 FORMAT_VERSION = 5
 FEATURE_LEVEL_BASE = 1  # The level of a new cluster, until the leader raises it.
@@ -91,14 +91,6 @@ def decode_value(data: bytes | memoryview) -> Value:
         value: Value = _value_decoder.decode(data)
     except (msgspec.DecodeError, RecursionError, ValueError, TypeError) as error:
         raise Malformed(f"cannot decode value: {error}") from error
-    return value
-
-
-def decode_fields(data: bytes | memoryview) -> Fields:
-    """Decode an object. Raises `Malformed` for invalid data or any other type of value."""
-    value = decode_value(data)
-    if not isinstance(value, dict) or not all(isinstance(key, str) for key in value):
-        raise Malformed("not an object")
     return value
 
 

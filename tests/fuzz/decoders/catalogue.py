@@ -356,7 +356,6 @@ DECODERS = [
         [codec.encode_payload(payload) for payload in PAYLOADS],
     ),
     Decoder("codec: values", codec.decode_value, [codec.encode_value(FIELDS)]),
-    Decoder("codec: fields", codec.decode_fields, [codec.encode_value(FIELDS)]),
     Decoder(
         "wal: frame",
         lambda block: wal.decode_frame(block, 0, 7),

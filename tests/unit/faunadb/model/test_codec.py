@@ -22,7 +22,6 @@ from faunadb.model.codec import (
     Standby,
     Transaction,
     TransactionBatch,
-    decode_fields,
     decode_payload,
     decode_value,
     encode_payload,
@@ -91,7 +90,7 @@ def test_payload_round_trips(payload: Payload) -> None:
 @settings(max_examples=FUZZ_EXAMPLES, deadline=None)
 @given(st.binary(max_size=40))
 def test_arbitrary_bytes_decode_or_raise_malformed(data: bytes) -> None:
-    for decode in (decode_value, decode_fields, decode_payload):
+    for decode in (decode_value, decode_payload):
         try:
             decode(data)
         except Malformed:
@@ -119,7 +118,6 @@ def test_damaged_payload_decodes_or_raises_malformed(
         b"\xc1",
         b"\x91" * 100_000,
         b"\x81" * 5000,
-        b"\x81\x01\x01",
         bytes.fromhex("c70101"),
         bytes.fromhex("c7020300"),
         bytes.fromhex("c7010900"),
@@ -127,10 +125,10 @@ def test_damaged_payload_decodes_or_raises_malformed(
         bytes.fromhex("0101"),
     ],
 )
-def test_decode_fields_rejects_invalid_objects(data: bytes) -> None:
-    """Covers empty input, reserved bytes, deep nesting, non-string keys and bad extensions."""
+def test_decode_value_rejects_invalid_data(data: bytes) -> None:
+    """Covers empty input, reserved bytes, deep nesting and bad extensions."""
     with pytest.raises(Malformed):
-        decode_fields(data)
+        decode_value(data)
 
 
 def test_unknown_format_version_is_malformed() -> None:
@@ -145,7 +143,7 @@ def test_encoding_unstorable_value_fails_assertion() -> None:
     with pytest.raises(AssertionError, match="not storable"):
         encode_value([object()])  # type: ignore[list-item]
     fields: Fields = {"a": [TransactionTime()]}
-    assert fields == decode_fields(encode_value(fields))
+    assert fields == decode_value(encode_value(fields))
 
 
 @pytest.mark.parametrize("count", [0, 15, 16, 65_535, 65_536])
