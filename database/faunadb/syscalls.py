@@ -59,6 +59,15 @@ def sync(fd: int) -> None:
     os.fsync(fd)
 
 
+def sync_directory(path: os.PathLike[str]) -> None:
+    """Make the names in a directory durable."""
+    fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    try:
+        sync(fd)
+    finally:
+        os.close(fd)
+
+
 def sync_data(fd: int) -> None:
     """Make the contents and the size of a file durable."""
     getattr(os, "fdatasync", sync)(fd)

@@ -162,11 +162,7 @@ class DirectoryFiles:
             return []
 
     def fsync_directory(self, path: str) -> None:
-        fd = os.open(self.root / path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-        try:
-            syscalls.sync(fd)
-        finally:
-            os.close(fd)
+        syscalls.sync_directory(self.root / path)
 
     def free_bytes(self) -> int:
         stat = os.statvfs(self.root)

@@ -611,7 +611,7 @@ class FolderObjectStore:
     def _sync_folders(self, key: str) -> None:
         folder = (self._root / key).parent
         while True:
-            _sync_folder(folder)
+            syscalls.sync_directory(folder)
             if folder == self._root:
                 return
             folder = folder.parent
@@ -640,11 +640,3 @@ def _remove_if_empty(folder: Path) -> bool:
     except OSError:
         return False
     return True
-
-
-def _sync_folder(folder: Path) -> None:
-    fd = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-    try:
-        syscalls.sync(fd)
-    finally:
-        os.close(fd)
