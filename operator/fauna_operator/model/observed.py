@@ -465,7 +465,6 @@ class Observed(msgspec.Struct, frozen=True):
     config_map_version: str = ""  # its resourceVersion; "" if it does not exist
     responses: Mapping[int, MemberResponse] = {}  # by member ID; only members that responded
     query_errors: Mapping[int, str] = {}  # why each of the other pods did not respond
-    unresponsive_s: Mapping[int, float] = {}  # time since a member last responded to the operator
     learner_stalled_s: Mapping[int, float] = {}  # time since a learner last made progress
     no_contact_s: Mapping[int, float] = {}  # how long the leader has been unable to reach a member
     node_gone_s: Mapping[int, float] = {}  # how long the node of a member's volume has been missing

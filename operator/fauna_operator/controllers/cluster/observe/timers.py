@@ -27,7 +27,6 @@ class Timers:
     """The durations, watermarks and call responses that carry over between reconciles."""
 
     def __init__(self) -> None:
-        self._responded_at: dict[int, float] = {}
         # For each learner: its match index, and the time at which it last made progress.
         self._learner_match: dict[int, tuple[int, float]] = {}
         self._leader_seen_at: float | None = None
@@ -42,10 +41,6 @@ class Timers:
 
     def update(self, observed: Observed, now_s: float) -> Observed:
         """Advance the timers to `now_s` and return `observed` with its durations filled in."""
-        for member_id in observed.responses:
-            self._responded_at[member_id] = now_s
-        for member_id in observed.query_errors:
-            self._responded_at.setdefault(member_id, now_s)
         if self._observed_at is None or now_s - self._observed_at > GAP_S_MAX:
             self._started_at.clear()
         else:
@@ -64,10 +59,6 @@ class Timers:
         unready = {pod.uid for pod in inventory.pods} - ready
         return msgspec.structs.replace(
             observed,
-            unresponsive_s={
-                member_id: now_s - self._responded_at[member_id]
-                for member_id in observed.query_errors
-            },
             learner_stalled_s={
                 member_id: now_s - since for member_id, (_, since) in self._learner_match.items()
             },
