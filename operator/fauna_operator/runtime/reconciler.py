@@ -47,13 +47,18 @@ class Reconciler(ABC):
     """Moves one Kubernetes object towards its desired state, one step at a time."""
 
     def __init__(
-        self, kube: Kubernetes, key: Key, *, policy: OperatorPolicy = DEFAULT_POLICY
+        self,
+        kube: Kubernetes,
+        key: Key,
+        clock: Callable[[], float] = time.time,
+        *,
+        policy: OperatorPolicy = DEFAULT_POLICY,
     ) -> None:
         self._key = self._namespace, self._name = key
         guarded = NamespaceGuard(kube, self._namespace)  # subclasses must not keep `kube`
         self._kube: KubernetesReader = guarded
         self._writer_for = partial(ResourceWriter, guarded, policy)
-        self._policy = policy
+        self._clock, self._policy = clock, policy
         self._last_error: Blocked | None = None  # subclasses clear it once it is in the status
         self._refusals = RefusalLog()
         self._last_plan: object = None

@@ -65,8 +65,7 @@ class ArchiveReconciler(Reconciler):
         metrics: Metrics | None = None,
         policy: OperatorPolicy = DEFAULT_POLICY,
     ) -> None:
-        super().__init__(kube, key, policy=policy)
-        self._clock = clock
+        super().__init__(kube, key, clock, policy=policy)
         self._changes = changes
         self._read_report = read_report
         self._metrics = metrics

@@ -49,9 +49,8 @@ class BackupReconciler(Reconciler):
         *,
         policy: OperatorPolicy = DEFAULT_POLICY,
     ) -> None:
-        super().__init__(kube, key, policy=policy)
+        super().__init__(kube, key, clock, policy=policy)
         self._locks = locks
-        self._clock = clock
 
     async def reconcile(self) -> float | None:
         """Take the next step of the backup, and return the seconds until the next reconcile.

@@ -128,12 +128,11 @@ class ClusterReconciler(Reconciler):
         read_report: ReadReport | None = None,
         policy: OperatorPolicy = DEFAULT_POLICY,
     ) -> None:
-        super().__init__(kube, key, policy=policy)
+        super().__init__(kube, key, clock, policy=policy)
         self._changes = changes
         self._fleet = fleet or Fleet(self._kube, (self._namespace,), policy)
         self._cached: CachedObservation | None = None
         self._due_at_s = 0.0  # until then, a poll of the leader can stand in for a reconcile
-        self._clock = clock
         self._wall_clock = wall_clock
         self._members = members
         self._read_report = read_report  # without it, no demotion token is published

@@ -60,8 +60,8 @@ class DatabaseReconciler(Reconciler):
         *,
         policy: OperatorPolicy = DEFAULT_POLICY,
     ) -> None:
-        super().__init__(kube, key, policy=policy)
-        self._client, self._clock = client, clock
+        super().__init__(kube, key, clock, policy=policy)
+        self._client = client
         self._observer = Observer(self._kube, client)
 
     async def reconcile(self) -> float | None:

@@ -1,23 +1,18 @@
 """The reconcile loop of a FaunaRoleChange: observe, plan, then write its status or finalizer."""
 
 import logging
-import time
-from collections.abc import Callable
 
-from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.clients.lookups import is_terminating
 from fauna_operator.controllers.role_change.plan import Observation, Step, plan
 from fauna_operator.model import names
 from fauna_operator.model.actions import action_key
 from fauna_operator.model.api.common import as_json
-from fauna_operator.model.objects import Key
 from fauna_operator.model.role_changes import (
     FINALIZER,
     KIND,
     TERMINAL_PHASES,
     RoleChange,
 )
-from fauna_operator.policy import DEFAULT_POLICY, OperatorPolicy
 from fauna_operator.runtime.reconciler import Reconciler
 from fauna_operator.runtime.role_changes import write_status
 
@@ -29,17 +24,6 @@ FINISHED_S = 600.0
 
 class RoleChangeReconciler(Reconciler):
     """Reconciles one FaunaRoleChange."""
-
-    def __init__(
-        self,
-        kube: Kubernetes,
-        key: Key,
-        clock: Callable[[], float] = time.time,
-        *,
-        policy: OperatorPolicy = DEFAULT_POLICY,
-    ) -> None:
-        super().__init__(kube, key, policy=policy)
-        self._clock = clock
 
     async def reconcile(self) -> float | None:
         """Take the next step. Returns the requeue delay in seconds, or None if it is gone."""

@@ -1,13 +1,10 @@
 """The reconcile loop of a FaunaScheduledBackup: observe, plan, write the status, act."""
 
 import logging
-import time
-from collections.abc import Callable
 from functools import partial
 
 import msgspec
 
-from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.controllers.schedule.observe import observe
 from fauna_operator.controllers.schedule.plan import (
     SCHEDULE_KIND,
@@ -22,8 +19,7 @@ from fauna_operator.model import Blocked
 from fauna_operator.model.api.schedule import ScheduleStatus
 from fauna_operator.model.api.units import epoch, iso
 from fauna_operator.model.enums import Reason
-from fauna_operator.model.objects import Key, Object
-from fauna_operator.policy import DEFAULT_POLICY, OperatorPolicy
+from fauna_operator.model.objects import Object
 from fauna_operator.runtime.reconciler import Reconciler
 
 log = logging.getLogger(__name__)
@@ -34,17 +30,6 @@ WAITING_S = 5.0  # poll interval while the previous backup is still running
 
 class ScheduleReconciler(Reconciler):
     """Reconciles one FaunaScheduledBackup."""
-
-    def __init__(
-        self,
-        kube: Kubernetes,
-        key: Key,
-        clock: Callable[[], float] = time.time,
-        *,
-        policy: OperatorPolicy = DEFAULT_POLICY,
-    ) -> None:
-        super().__init__(kube, key, policy=policy)
-        self._clock = clock
 
     async def reconcile(self) -> float | None:
         """Apply retention or start a due backup, and return the seconds until the next reconcile.
