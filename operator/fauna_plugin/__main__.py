@@ -9,14 +9,9 @@ from typing import Any
 import click
 
 from fauna_plugin.arguments import names_of
-from fauna_plugin.client_commands.bulk import bulk
 from fauna_plugin.client_commands.console import console
-from fauna_plugin.client_commands.exporting import export
-from fauna_plugin.client_commands.importing import import_
-from fauna_plugin.client_commands.query import query
-from fauna_plugin.client_commands.schema import schema
+from fauna_plugin.client_commands.forwarded import bulk, export, import_, query, schema, workload
 from fauna_plugin.client_commands.shell import shell
-from fauna_plugin.client_commands.workload import workload
 from fauna_plugin.commands import backup, cluster, fencing, member, namespace, standby, volume
 from fauna_plugin.commands.status import status
 from fauna_plugin.commands.troubleshooting import logs, report

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 from click.testing import CliRunner
 
-from fauna_plugin.client_commands import workload as plugin
+from fauna_plugin.client_commands import forwarded as plugin
 from faunadb.cli.connection import Connection
 from faunadb.cli.workload import teams
 from faunadb.cli.workload.client import open_client

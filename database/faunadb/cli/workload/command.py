@@ -103,7 +103,7 @@ run_options = option_group(
 )
 
 
-def execute(verb: str, connection: Connection, options: dict[str, Any]) -> None:
+def execute(verb: str, connection: Connection, **options: Any) -> None:
     """Run the command `verb` with the values of its options."""
     from faunadb.cli.workload.run import VERBS  # noqa: PLC0415 - see the note above
 
@@ -126,7 +126,7 @@ def workload() -> None:
 @connection_options
 def run(connection: Connection, **options: Any) -> None:
     """Load any missing data, run a workload, and fail if an invariant is broken."""
-    execute("run", connection, options)
+    execute("run", connection, **options)
 
 
 @workload.command()
@@ -134,7 +134,7 @@ def run(connection: Connection, **options: Any) -> None:
 @connection_options
 def check(connection: Connection, **options: Any) -> None:
     """Check the data that earlier runs have left, without writing."""
-    execute("check", connection, options)
+    execute("check", connection, **options)
 
 
 @workload.command()
@@ -142,4 +142,4 @@ def check(connection: Connection, **options: Any) -> None:
 @connection_options
 def delete(connection: Connection, **options: Any) -> None:
     """Delete the workload's database."""
-    execute("delete", connection, options)
+    execute("delete", connection, **options)

@@ -8,7 +8,7 @@ import pytest
 from click.testing import CliRunner
 
 from fauna_plugin.__main__ import commands
-from fauna_plugin.client_commands import exporting
+from fauna_plugin.client_commands import forwarded
 from support.exporting import EngineHttp, documents, read_files
 from support.fql.engine_store import EngineStore
 from support.importing import InProcess
@@ -24,7 +24,7 @@ def test_export_uses_the_named_cluster_and_database(
         "http://tunnel", "root", is_forwarded=True, handle=EngineHttp(store).handle
     )
     monkeypatch.setattr(
-        exporting, "connect", lambda _, *target: targets.append(target) or nullcontext(connection)
+        forwarded, "connect", lambda _, *target: targets.append(target) or nullcontext(connection)
     )
 
     result = CliRunner().invoke(

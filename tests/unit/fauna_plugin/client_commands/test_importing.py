@@ -9,7 +9,7 @@ import pytest
 from click.testing import CliRunner
 
 from fauna_plugin.__main__ import commands
-from fauna_plugin.client_commands import importing
+from fauna_plugin.client_commands import forwarded
 from support.importing import ImportHarness, InProcess
 
 
@@ -31,7 +31,7 @@ def test_import_retries_through_the_same_tunnel(
         targets.append(target)
         yield InProcess("http://tunnel", "root", is_forwarded=True, handle=handle)
 
-    monkeypatch.setattr(importing, "connect", connect)
+    monkeypatch.setattr(forwarded, "connect", connect)
     (tmp_path / "a.csv").write_text("n\n1\n2\n")
     arguments = ["orders", str(tmp_path / "a.csv"), "--collection", "A", "--database", "shop/eu"]
 

@@ -5,7 +5,7 @@ from contextlib import nullcontext
 import pytest
 from click.testing import CliRunner
 
-from fauna_plugin.client_commands import query
+from fauna_plugin.client_commands import forwarded
 
 
 @pytest.mark.parametrize(
@@ -18,9 +18,9 @@ from fauna_plugin.client_commands import query
 )
 def test_request_goes_to_the_named_cluster_and_database(line, fields, monkeypatch):
     sent, words = [], line.split()
-    monkeypatch.setattr(query, "connect", lambda _, *target: nullcontext(target))
+    monkeypatch.setattr(forwarded, "connect", lambda _, *target: nullcontext(target))
     monkeypatch.setattr("faunadb.cli.query.report.report", lambda *request: sent.append(request))
 
-    CliRunner().invoke(query.query, [*words, "--database=shop"], catch_exceptions=False)
+    CliRunner().invoke(forwarded.query, [*words, "--database=shop"], catch_exceptions=False)
 
     assert [(("orders", ("shop",)), words[0], fields)] == sent

@@ -10,7 +10,7 @@ import pytest
 from click.testing import CliRunner
 
 from fauna_plugin.__main__ import commands
-from fauna_plugin.client_commands import bulk
+from fauna_plugin.client_commands import forwarded
 from faunadb.fql.runtime.budget import Budget
 from faunadb.node.requests import Bulk, Fql, Query
 from faunadb.store.writes import buffer
@@ -70,7 +70,7 @@ class Server:
 def server(monkeypatch: pytest.MonkeyPatch) -> Server:
     found = Server()
     connection = InProcess("http://tunnel", "root", is_forwarded=True, handle=found.handle)
-    monkeypatch.setattr(bulk, "connect", lambda *_: nullcontext(connection))
+    monkeypatch.setattr(forwarded, "connect", lambda *_: nullcontext(connection))
     return found
 
 

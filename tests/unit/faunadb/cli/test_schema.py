@@ -12,7 +12,7 @@ import pytest
 from click.testing import CliRunner
 
 from fauna_plugin.__main__ import commands
-from fauna_plugin.client_commands import schema
+from fauna_plugin.client_commands import forwarded
 from faunadb.api.endpoints.schema import parse_schema_request, schema_response
 from faunadb.cli.schema import actions
 from faunadb.fql.schema_api import endpoints
@@ -89,7 +89,7 @@ class Server:
 def server(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Server:
     found = Server(tmp_path / "schema")
     connection = InProcess("http://tunnel", "root", is_forwarded=True, handle=found.handle)
-    monkeypatch.setattr(schema, "connect", lambda *_: nullcontext(connection))
+    monkeypatch.setattr(forwarded, "connect", lambda *_: nullcontext(connection))
     monkeypatch.setattr(actions, "time", SimpleNamespace(sleep=lambda _: found.while_sleeping()))
     return found
 
