@@ -17,6 +17,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import NamedTuple
 
+from faunadb.disk.checkpoint import read_description
 from faunadb.disk.crash_marker import record_damage
 from faunadb.disk.directory import (
     DataDirectory,
@@ -49,7 +50,6 @@ from faunadb.raft.entries import (
 from faunadb.raft.events import EMPTY, Event, Role, Tick, Token, Update, Write
 from faunadb.raft.messages import Message
 from faunadb.raft.state import CoreConfig
-from faunadb.server.bootstrap import describe
 from faunadb.state_machine import Outcome
 from faunadb.store.keyspace.ports import KeyValue
 from faunadb_sim.disk import PowerLoss, SimDisk, SimEngines
@@ -483,7 +483,7 @@ class Host:
             self.disk,
             SimEngines(self.disk),
             expected,
-            describe=describe,
+            describe=read_description,
             random_bytes=self.scheduler.rng.randbytes,
             limits=LIMITS,
             begin=self._begin_incarnation,

@@ -26,7 +26,7 @@ from faunadb.backup.archive_format import Incarnation, archive_folder
 from faunadb.backup.manifest import Manifest
 from faunadb.backup.parts import Pair
 from faunadb.disk.checkpoint import NAME as CHECKPOINT
-from faunadb.disk.checkpoint import Checkpointer
+from faunadb.disk.checkpoint import Checkpointer, read_description
 from faunadb.disk.crash_marker import has_crashed
 from faunadb.disk.identity import ID_BYTES, RESTORING, read_identity, write_identity
 from faunadb.disk.live_state import LiveState
@@ -36,7 +36,7 @@ from faunadb.disk.marker_files import (
     read_small_file,
     replace_atomically,
 )
-from faunadb.disk.ports import Description, Engine, Engines, synced_in_steps
+from faunadb.disk.ports import Engine, Engines, synced_in_steps
 from faunadb.disk.scrub.batches import hash_state
 from faunadb.disk.space import checkpoint_bytes
 from faunadb.disk.state_dirs import state_path
@@ -54,13 +54,12 @@ from faunadb.raft.entries import (
     MemberId,
     Peer,
     Term,
-    decode_configuration,
     encode_configuration,
 )
 from faunadb.raft.events import Token, Write
 from faunadb.state_machine import check_feature_level
 from faunadb.state_machine import describe as describe_state
-from faunadb.store.keyspace.ports import KeyValue, Reader
+from faunadb.store.keyspace.ports import KeyValue
 from faunadb.store.replicated.metadata import StateMetadata, metadata_pair
 
 RESTORED = "RESTORED"
@@ -250,7 +249,7 @@ class Restorer:
             metadata = self._configure(engine, identity, manifest, settle)
             state = LiveState(engine, _STATE_NUMBER)
             due_bytes = checkpoint_bytes(self._limits.segment_bytes)
-            checkpoints = Checkpointer(self._files, state, _describe, due_bytes=due_bytes)
+            checkpoints = Checkpointer(self._files, state, read_description, due_bytes=due_bytes)
         return metadata, checkpoints.durable.description.applied
 
     def _configure(
@@ -346,17 +345,3 @@ def load_backup(engine: Engine, manifest: Manifest, base: Iterable[list[Pair]]) 
             writer.put_many(pairs)
     with engine.write() as writer:
         writer.put_many([metadata_pair(metadata)])
-
-
-def _describe(reader: Reader) -> Description:
-    metadata = describe_state(reader)
-    term, index = metadata.applied
-    return Description(
-        applied=EntryId(Term(term), Index(index)),
-        configuration=decode_configuration(metadata.configuration)
-        if metadata.configuration
-        else None,
-        configuration_id=EntryId(
-            Term(metadata.configuration_id[0]), Index(metadata.configuration_id[1])
-        ),
-    )

@@ -31,7 +31,9 @@ from faunadb.disk.state_dirs import state_path
 from faunadb.disk.wal.writer import FrameStart, WalPosition
 from faunadb.errors import Corrupt, Malformed
 from faunadb.ports import Files
-from faunadb.raft.entries import Index
+from faunadb.raft.entries import EntryId, Index, Term, decode_configuration
+from faunadb.state_machine import describe as describe_state
+from faunadb.store.keyspace.ports import Reader
 
 NAME = "CHECKPOINT"
 MAGIC = b"FaunaCKP"
@@ -252,3 +254,15 @@ class Checkpointer:
         for done in requests:
             done()
         self._begin_if_due()
+
+
+def read_description(reader: Reader) -> Description:
+    """Read a state's applied entry and configuration, which snapshots and recovery need."""
+    record = describe_state(reader)
+    term, index = record.applied
+    configuration_term, configuration_index = record.configuration_id
+    return Description(
+        applied=EntryId(Term(term), Index(index)),
+        configuration=decode_configuration(record.configuration) if record.configuration else None,
+        configuration_id=EntryId(Term(configuration_term), Index(configuration_index)),
+    )

@@ -19,6 +19,7 @@ import time
 from functools import partial
 from pathlib import Path
 
+from faunadb.disk.checkpoint import read_description
 from faunadb.disk.directory import (
     DataDirectory,
     ExpectedIdentity,
@@ -36,13 +37,11 @@ from faunadb.ports import CURSOR_KEY_BYTES
 from faunadb.raft.core import bootstrap_cluster, force_new_cluster, restore
 from faunadb.raft.entries import (
     Entry,
-    EntryId,
     HardState,
     Index,
     MemberId,
     Peer,
     Term,
-    decode_configuration,
 )
 from faunadb.raft.events import Token, Write
 from faunadb.raft.state import Restored
@@ -179,18 +178,6 @@ class DirectoryOpener:
 
 
 def _describe_if_supported(reader: Reader) -> Description:
-    """Like `describe`, but stop recovery before it writes if the feature level is too high."""
+    """Describe a state, but stop recovery before it writes if the feature level is too high."""
     check_feature_level(describe_state(reader).feature_level, FEATURE_LEVEL)
-    return describe(reader)
-
-
-def describe(reader: Reader) -> Description:
-    """Read a state's applied entry and configuration, which snapshots and recovery need."""
-    record = describe_state(reader)
-    term, index = record.applied
-    configuration_term, configuration_index = record.configuration_id
-    return Description(
-        applied=EntryId(Term(term), Index(index)),
-        configuration=decode_configuration(record.configuration) if record.configuration else None,
-        configuration_id=EntryId(Term(configuration_term), Index(configuration_index)),
-    )
+    return read_description(reader)

@@ -26,12 +26,12 @@ from random import Random
 import msgspec
 import pytest
 
+from faunadb.disk.checkpoint import read_description
 from faunadb.disk.directory import open_data_directory
 from faunadb.disk.files import DirectoryFiles
 from faunadb.disk.lmdb_engine import LmdbEngines
 from faunadb.errors import Corrupt
 from faunadb.raft.entries import EntryId
-from faunadb.server.bootstrap import describe
 from support.process.cluster import CONNECTION_ERRORS, Cluster, MemberProcess, cluster, wait_until
 from support.process.recording import (
     DiskModel,
@@ -225,7 +225,7 @@ def recover(tree: Tree, folder: Path) -> RecoveredState:
             files,
             LmdbEngines(folder),
             None,
-            describe=describe,
+            describe=read_description,
             random_bytes=os.urandom,
         )
         assert directory is not None

@@ -22,11 +22,11 @@ from typing import Any
 
 import msgspec
 
+from faunadb.disk.checkpoint import read_description
 from faunadb.disk.directory import open_data_directory
 from faunadb.disk.files import DirectoryFiles
 from faunadb.disk.lmdb_engine import LmdbEngines
 from faunadb.errors import Corrupt, FaunaError
-from faunadb.server.bootstrap import describe
 
 FILE_KINDS = {
     "identity": "IDENTITY",
@@ -155,7 +155,7 @@ def open_and_scan(folder: Path) -> ProbeResult:
             files,
             LmdbEngines(folder),
             None,
-            describe=describe,
+            describe=read_description,
             random_bytes=os.urandom,
         )
         if directory is None:
