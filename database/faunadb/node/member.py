@@ -87,9 +87,6 @@ class Member:
     since the machine booted.
     """
 
-    _ticks = _flush_at_tick = _stall_ticks = _change_tokens = 0
-    _is_apply_paused = False
-
     def __init__(
         self,
         *,
@@ -144,22 +141,27 @@ class Member:
         self.submit, totals.in_use = self.router.submit, self.router.shapes_in_use
         self.running = RunningQueries(totals, self.router.admitted, clock.monotonic_s)
         self._effects = EffectRunner(core, log, peers, self.leadership, self)
-        self.coordinator = Coordinator(
-            core=core,
-            state=state,
+        self.coordinator = self._make_coordinator(cluster_clock)
+        self._ticks = self._flush_at_tick = self._stall_ticks = self._change_tokens = 0
+        self._is_apply_paused = False
+        self._changes: dict[int, Callable[[ChangeResult], None]] = {}
+        peers.set_peers(core.configuration.value)
+
+    def _make_coordinator(self, cluster_clock: ClusterClock) -> Coordinator:
+        return Coordinator(
+            core=self.core,
+            state=self.state,
             leadership=self.leadership,
             router=self.router,
             effects=self._effects,
             messenger=self._messenger,
-            clock=clock,
+            clock=self._clock,
             cluster_clock=cluster_clock,
             disk_admission=self.disk_admission,
-            snapshots=snapshots,
+            snapshots=self._snapshots,
             rates=self.admission.rates,
             fencing=self.fencing,
         )
-        self._changes: dict[int, Callable[[ChangeResult], None]] = {}
-        peers.set_peers(core.configuration.value)
 
     # ------------------------------------------------------------ events from the driver
 
