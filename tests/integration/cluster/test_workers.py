@@ -531,9 +531,11 @@ def test_other_tenant_preempts_a_worker_and_cancelled_jobs_stop(root: Path) -> N
                 pool.pool.read(each, 2**62, pool.clock.monotonic_s() + 600, outcomes.append)
             while pool.pool._busy_count < 2:  # noqa: ASYNC110
                 await asyncio.sleep(0.01)
+            pool.clock.monotonic_s = lambda: SystemClock.monotonic_s() + 100
 
             assert 199_990_000 == await pool.read(LONG)
             assert (1, []) == (pool.pool.preemptions_total, outcomes)
+            assert pool.pool.busy_s_total >= 100  # The preempted job counts.
             for each in endless:
                 pool.pool.cancel(each)
             async with asyncio.timeout(TIMEOUT_S):

@@ -294,11 +294,12 @@ class WorkerPool(Workers):
                 if self._refuse_if_late(task):
                     await asyncio.sleep(0)  # There can be thousands.
                     continue
-                self._scheduler.start(task, self._clock.monotonic_s())
+                began_s = self._clock.monotonic_s()  # A preemption resets `task.since_s`.
+                self._scheduler.start(task, began_s)
                 self._busy_count += 1
                 outcome = await self._run_job(worker, task, share, grace_s)
                 self._wants_spare |= worker.is_exhausted and self._scheduler.worker_lost()
-                self._end_job(task, outcome)
+                self._end_job(task, outcome, self._clock.monotonic_s() - began_s)
                 del task, outcome  # an idle worker must not keep a large query or result in memory
                 while worker.is_lending_memory:
                     await asyncio.sleep(RESULT_POLL_S)
@@ -316,11 +317,10 @@ class WorkerPool(Workers):
             self._deliver(task, refusal)
         return refusal is not None
 
-    def _end_job(self, task: _Task, outcome: JobResult | FaunaError) -> None:
+    def _end_job(self, task: _Task, outcome: JobResult | FaunaError, run_s: float) -> None:
         """Report the outcome of a job, or queue the job again if it was preempted."""
         task.timeout = None
         self._scheduler.finish(task, self._clock.monotonic_s())
-        run_s = self._clock.monotonic_s() - task.since_s
         self.busy_s_total += run_s
         if task not in self._preempted:
             self._costs.record(task.query, run_s)
