@@ -57,7 +57,6 @@ class Stats(msgspec.Struct, frozen=True):
     compute_ops: int
     read_ops: int
     write_ops: int
-    steps: int
     bytes_read: int = 0
     bytes_written: int = 0
     plan: str = ""  # All reads of sets, for the slow-query log. The caller must not see it.
@@ -133,7 +132,7 @@ def run(
 
 
 def reported_stats(rt: Runtime, steps: int) -> Stats:
-    """Return the cost of an evaluation as the caller may see it. `steps` is never sent to it.
+    """Return the cost of an evaluation as the caller may see it.
 
     The true cost includes the documents that were skipped as unreadable, and the work of predicates
     and of functions with a role. With a range query it would reveal hidden values.
@@ -143,10 +142,10 @@ def reported_stats(rt: Runtime, steps: int) -> Stats:
     if accesses and rt.hints.is_concealed:
         accesses = ()
     if not rt.exact_stats:
-        return Stats(1, rt.own_reads, rt.own_writes, steps, 0, 0, plan, accesses)
+        return Stats(1, rt.own_reads, rt.own_writes, 0, 0, plan, accesses)
     compute_ops, view = 1 + steps // STEPS_PER_COMPUTE_OP, rt.view
     return Stats(
-        compute_ops, rt.reads, rt.writes, steps, view.bytes_read, view.bytes_written, plan, accesses
+        compute_ops, rt.reads, rt.writes, view.bytes_read, view.bytes_written, plan, accesses
     )
 
 

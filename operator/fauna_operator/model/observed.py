@@ -54,7 +54,6 @@ class Pod(msgspec.Struct, frozen=True):
     serving: str = "true"  # value of the label that the client Services select; "" if it has none
     template_hash: str = ""
     unschedulable: str = ""  # the scheduler's message; "" unless the pod is unschedulable
-    restarts: int = 0
     waiting: str = ""  # the container's waiting reason, such as CrashLoopBackOff
     exit_code: int | None = None  # of the last termination; None if there was none
     exit_reason: str = ""  # `reason` in the JSON termination message that accompanies exit code 78

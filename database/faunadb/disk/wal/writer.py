@@ -205,19 +205,6 @@ class Wal:
 
     # ------------------------------------------------------------ writing
 
-    @property
-    def hard_state(self) -> HardState:
-        """The most recently written hard state."""
-        return self._hard_state
-
-    @property
-    def joined(self) -> bool:
-        """Whether entries or a snapshot were ever accepted.
-
-        See safety rule 23 in docs/internals/safety.md.
-        """
-        return self._joined
-
     def write(self, writes: Sequence[Write | LogRestart]) -> None:
         """Write all of `writes` in order as one frame. It is not durable until `sync` returns."""
         assert not self._unsynced, "one frame for each fsync"

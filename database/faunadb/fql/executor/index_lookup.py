@@ -92,9 +92,6 @@ class IndexMethod:
     def arity(self) -> tuple[tuple[int, ...], bool]:
         return self.index.argument_counts, False
 
-    def accepts(self, count: int) -> bool:
-        return count in self.arity()[0]
-
     def __call__(self, rt: Runtime, _: Any, args: Sequence[Any]) -> IndexSet | SearchSet:
         rt.charge(1)
         return index_call(rt, self.coll, self.index, args)

@@ -336,10 +336,6 @@ class Method:
             any(overload.variadic for overload in self.overloads),
         )
 
-    def accepts(self, count: int) -> bool:
-        counts, variadic = self.arity()
-        return count in counts or (variadic and count >= min(counts))
-
     def _select(self, args: Sequence[Any]) -> Overload:
         count = len(args)
         candidates = [
@@ -432,7 +428,6 @@ class Declaration(msgspec.Struct, frozen=True):
     types: tuple[str, ...]
     # The docstring of the implementation. Its first sentence describes the member to FQL users.
     doc: str
-    effect: int = PURE
     # A hidden member works at run time, but the type checker and editors do not know it.
     hidden: bool = False
     extension: bool = False  # True if Fauna does not have the member.
@@ -510,7 +505,7 @@ def method(
         else:
             STATICS.setdefault(owner, {})[name] = builtin
         doc = inspect.getdoc(run) or ""
-        _record(owner, name, signatures, doc, effect=effect, hidden=hidden, extension=extension)
+        _record(owner, name, signatures, doc, hidden=hidden, extension=extension)
         return run
 
     return register
@@ -557,12 +552,11 @@ def _record(
     signatures: Sequence[str],
     doc: str,
     *,
-    effect: int = PURE,
     hidden: bool = False,
     extension: bool = False,
 ) -> None:
     types = tuple(map(_static_type, signatures))
-    DECLARATIONS.setdefault(owner, {})[name] = Declaration(types, doc, effect, hidden, extension)
+    DECLARATIONS.setdefault(owner, {})[name] = Declaration(types, doc, hidden, extension)
 
 
 def is_extension(owner: str, name: str) -> bool:

@@ -73,7 +73,6 @@ def pod(item: Object) -> Pod | None:
         serving=metadata.get("labels", {}).get(names.SERVING, ""),
         template_hash=annotation(item, names.TEMPLATE_HASH),
         unschedulable=scheduled.get("message", "") if scheduled.get("status") == "False" else "",
-        restarts=container.get("restartCount", 0),
         waiting=waiting_state(item).get("reason", ""),
         exit_code=last_exit.get("exitCode"),
         exit_reason=reason,
