@@ -7,11 +7,12 @@ A request with an unknown outcome is not retried here. The next reconcile observ
 """
 
 import asyncio
+import math
 import secrets
 import time
 from base64 import b64encode
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, assert_never
 
 import msgspec
@@ -68,6 +69,7 @@ from fauna_operator.runtime.writer import ResourceWriter
 ROOT_SECRET_BYTES = 32
 RESIZE_RETRY_S = 60.0  # a quota or a StorageClass may be corrected at any time
 LEADER_STATUS_AGE_S_MAX = 2.0  # destructive actions require a status this recent
+DRY_RUN_AGE_S_MAX = 30.0  # longer than the delay between two failed reconciles
 
 AdminAction = (
     EnableWrites
@@ -90,6 +92,8 @@ class Actor:
     desired: Desired
     observed: Observed
     now: float
+    # The monotonic time of the last dry run that passed, by the old pod and its successor.
+    admitted_at_s: dict[str, float] = field(default_factory=dict)
 
     async def perform(self, action: Action) -> None:
         """Perform one action. Raises `Stale`, `Refused` or `Unreachable`."""
@@ -132,8 +136,14 @@ class Actor:
                 assert_never(action)
 
     async def _require_admitted_successor(self, action: Action) -> None:
-        """Raise `CreateRefused` if the action restarts a pod that could not be created again."""
+        """Raise `CreateRefused` if the action restarts a pod that could not be created again.
+
+        A slow webhook outlasts the leader's status, so the next reconcile can use the result, once.
+        """
         if not isinstance(action, Delete) or action.successor is None:
+            return
+        key = names.digest([action.uid, action.successor])
+        if time.monotonic() - self.admitted_at_s.pop(key, -math.inf) <= DRY_RUN_AGE_S_MAX:
             return
         try:
             await self.writer.dry_run(action.successor)
@@ -146,6 +156,8 @@ class Actor:
             if not is_resolved_by_deleting(old, str(refused)):
                 why = f"cannot restart Pod {action.name}, because its successor failed a dry run"
                 raise CreateRefused(f"{why}: {refused}", code=refused.code) from refused
+        self.admitted_at_s.clear()
+        self.admitted_at_s[key] = time.monotonic()
 
     def _require_recent_leader_status(self, action: Action) -> None:
         """Raise `Stale` if a destructive action is based on an outdated leader status."""

@@ -2,7 +2,7 @@
 
 A reconcile that performed an action is followed by another immediately. One that waits for a member
 is requeued after `WAITING_S`, and an idle one after `IDLE_S`. An error is reported in the
-conditions by the next reconcile. A refused write is retried beside the work that is independent of
+conditions by the next reconcile. A refused write is retried after the work that is independent of
 it; see `plan/independence.py`.
 
 To spare the API server, a reconcile without actions caches its observation. While the
@@ -139,6 +139,7 @@ class ClusterReconciler(Reconciler):
         self._metrics = metrics or Metrics()
         self._timers = Timers()
         self._templates = TemplateCheck(self._kube)
+        self._dry_runs: dict[str, float] = {}  # see `Actor.admitted_at_s`
         self._events = EventRecorder()
         self._uid = ""
         self._hibernated = False
@@ -203,8 +204,9 @@ class ClusterReconciler(Reconciler):
         original, resource = resource, writer.resource
         self._metrics.record_resource(resource)
         self._last_error = None
-        actor = Actor(self._kube, writer, self._members, desired, observed, now)
-        if await self._retry(actor, decision):
+        actor = Actor(self._kube, writer, self._members, desired, observed, now, self._dry_runs)
+        # Slow retries would outlast the leader's status, which the other actions may require.
+        if not decision.actions and await self._retry(actor, decision):
             return 0.0
         await self._act(actor, decision.actions, decision.rule)
         requeue_after_s = self._requeue_after_s(desired, observed, decision)

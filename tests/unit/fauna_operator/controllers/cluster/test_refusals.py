@@ -3,11 +3,15 @@
 import asyncio
 import functools
 import itertools
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from fauna_operator.clients.kube import TIMEOUT_S
+from fauna_operator.controllers.cluster import act
+from fauna_operator.controllers.cluster.act import LEADER_STATUS_AGE_S_MAX
+from fauna_operator.controllers.cluster.observe import observe
 from fauna_operator.controllers.cluster.plan import RULES
 from fauna_operator.controllers.cluster.plan.independence import INDEPENDENCE, HeldWork
 from fauna_operator.controllers.cluster.quotas import is_resolved_by_deleting
@@ -180,6 +184,46 @@ def test_lost_pod_returns_while_the_webhook_for_another_kind_is_down(
     assert "failed calling webhook. Waiting: " in ready["message"]
     env.denied.clear()
     assert any(env.settle()["status"] == "True" for _ in range(20))
+
+
+class SlowlyGoverned(Governed):
+    """A cluster in which the leader's status expires during each admission of one kind."""
+
+    def __init__(self, kind: str, monkeypatch: pytest.MonkeyPatch) -> None:
+        super().__init__("create", kind)
+        self.slow = "create", kind
+        monkeypatch.setattr(act, "LEADER_STATUS_AGE_S_MAX", LEADER_STATUS_AGE_S_MAX)
+        for module in (act, observe):
+            monkeypatch.setattr(module, "time", SimpleNamespace(monotonic=lambda: self.now_s))
+
+    def admit(self, verb: str, kind: str) -> None:
+        self.now_s += TIMEOUT_S / 2 if (verb, kind) == self.slow else 0
+        super().admit(verb, kind)
+
+
+def test_pods_are_restarted_although_each_dry_run_is_slow(monkeypatch: pytest.MonkeyPatch) -> None:
+    env = SlowlyGoverned("Pod", monkeypatch)
+    env.denied.clear()
+    env.log.clear()
+
+    ready = env.settle(restartRequestedAt="2026-01-01T00:00:00Z")
+
+    assert "True" == ready["status"]
+    assert 3 == sum(line.startswith("delete Pod") for line in env.log)
+
+
+@pytest.mark.parametrize("error", [None, WebhookDown("failed calling webhook")], ids=repr)
+def test_lost_voter_is_replaced_although_each_refusal_is_slow(
+    error: OperatorError | None, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    env = SlowlyGoverned("Service", monkeypatch)
+    env.error = error
+    env.require_write("create")
+    del env.objects["Pod", f"{NAME}-2"], env.objects[PVC, f"data-{NAME}-2"]
+
+    env.settle()
+
+    assert 3 == len(env.alive() & env.voters.keys())
 
 
 def test_cluster_scales_down_while_a_member_id_cannot_be_copied() -> None:
