@@ -7,6 +7,7 @@ fails the Job without a retry.
 
 import json
 import math
+import re
 from collections.abc import Iterable, Mapping
 from typing import Any
 
@@ -111,7 +112,7 @@ def backup_job(backup: Backup, cluster: SourceCluster, remaining_s: float) -> Ma
 
 def _supports_overlap(image: str) -> bool:
     """Return False for an image of 0.1.0, in which two writers can damage each other's objects."""
-    return not image.partition("@")[0].endswith(":0.1.0")
+    return not re.search(r":v?0\.1\.0\b", image)
 
 
 def _scratch_volume(backup: Backup, cluster: SourceCluster) -> Manifest:

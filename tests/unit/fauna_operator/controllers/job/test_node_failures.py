@@ -184,10 +184,11 @@ def test_keep_is_released_only_after_a_stranded_writer_has_gone(writer: str) -> 
     assert is_releasing()
 
 
-def test_writers_of_the_first_release_wait_for_their_node() -> None:
+@pytest.mark.parametrize("tag", ["0.1.0", "v0.1.0", "0.1.0-amd64"])
+def test_writers_of_the_first_release_wait_for_their_node(tag: str) -> None:
     store = {"storeRef": store_ref({"pvc": {"claimName": "nas"}})}
 
-    rendered = workloads(backup=store, image={"repository": "mirror/faunadb", "tag": "0.1.0"})
+    rendered = workloads(backup=store, image={"repository": "mirror/faunadb", "tag": tag})
 
     assert names.MAY_OVERLAP not in rendered["backup"]["metadata"]["annotations"]
     archiver = rendered["archive"]["spec"]
