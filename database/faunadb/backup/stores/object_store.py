@@ -34,7 +34,13 @@ from typing import Any, NamedTuple, NoReturn, Protocol, TypeVar
 from urllib.parse import parse_qs, unquote, urlsplit
 
 import obstore
-from obstore.exceptions import AlreadyExistsError, BaseError, NotSupportedError, PreconditionError
+from obstore.exceptions import (
+    AlreadyExistsError,
+    BaseError,
+    NotSupportedError,
+    PermissionDeniedError,
+    PreconditionError,
+)
 from obstore.store import AzureStore, GCSStore, S3Store
 
 from faunadb import syscalls
@@ -304,6 +310,7 @@ class _Clients:
         self._configured = connect(self.secrets)
         self._proved = dict.fromkeys((False, True), self._configured)  # by `writes`
         self.warning, self._retry_at_s = "", 0.0
+        self._read_only: _Client | None = None  # was denied a write that its predecessor could make
 
     def send(self, request: Callable[[_Client], T], *, writes: bool = False) -> T:
         """Send a request. If changed credentials fail, repeat it with those that last worked."""
@@ -327,8 +334,13 @@ class _Clients:
                 raise
             self._retry_at_s = time.monotonic() + REJECTED_RETRY_S
             self._warn(summarize(str(error)))
-            return request(proved)
-        self._proved[writes], self.warning = client, ""
+            result = request(proved)
+            if writes and isinstance(error, PermissionDeniedError):
+                self._read_only = client
+            return result
+        self._proved[writes] = client
+        if writes or client is not self._read_only:
+            self.warning, self._read_only = "", None
         return result
 
     def _reload(self) -> _Client:

@@ -6,6 +6,7 @@ from threading import Thread
 
 import pytest
 
+from faunadb.backup.encrypted_store import secrets_warning
 from faunadb.backup.stores.object_store import (
     FolderObjectStore,
     InvalidStoreConfig,
@@ -110,6 +111,34 @@ def test_rotated_credentials_replace_the_old_ones_once_they_work(tmp_path: Path)
 
     assert ["old", "typo", "old", "old", "old", "new", "typo", "new"] == _Bucket.keys
     assert ["credentials_rejected"] * 2 == events
+
+
+class _ReadableBucket(_Bucket):
+    """A bucket that `typo` may list."""
+
+    keys: list[str] = []  # noqa: RUF012 - only one test uses this class
+
+    def do_GET(self) -> None:
+        self.send_response(200)
+        self.end_headers()
+        self.wfile.write(b"<ListBucketResult></ListBucketResult>")
+
+
+def test_read_does_not_clear_the_warning_about_read_only_credentials(tmp_path: Path) -> None:
+    (tmp_path / "access-key-id").write_text("old")
+    (tmp_path / "secret-access-key").write_text("x")
+    with ThreadingHTTPServer(("127.0.0.1", 0), _ReadableBucket) as server:
+        Thread(target=server.serve_forever, daemon=True).start()
+        url = f"s3://b?endpoint=http://127.0.0.1:{server.server_port}&path_style=true"
+        store, warns = open_store(url, tmp_path), []
+        for key_id in ("typo", "typo", "new"):
+            (tmp_path / "access-key-id").write_text(key_id)
+            list(store.list(""))
+            warns.append(bool(secrets_warning(store)))
+            store.put("a", b"1")
+        server.shutdown()
+
+    assert [False, True, False] == warns
 
 
 def test_folder_store_puts_gets_lists_and_deletes(tmp_path: Path) -> None:
