@@ -21,6 +21,8 @@ COPIES = {
     "examples/todo/package.json": IN_COMMANDS,
     "docs/how-to/install-release.md": IN_COMMANDS,
     "docs/how-to/install.md": IN_COMMANDS,
+    "docs/how-to/restore.md": r"faunadb, tag: ",
+    "docs/how-to/scheduled-work.md": IN_COMMANDS,
     "docs/tutorials/kubernetes.md": IN_COMMANDS,
     "docs/tutorials/typescript.md": IN_COMMANDS,
 }
