@@ -19,7 +19,8 @@ from support.e2e.topology import TIMEOUT_S, Topology, pod_uids
 from support.process.driver_load import driver_load
 from support.yaml_text import load_yaml
 
-pytestmark = [pytest.mark.e2e, pytest.mark.extended, local_provider_only]
+# The test registers a cluster-wide API, and depends on the measured use of CPU.
+pytestmark = [pytest.mark.e2e, pytest.mark.extended, pytest.mark.alone, local_provider_only]
 
 SPEC: Json = {
     "maxVoters": 3,

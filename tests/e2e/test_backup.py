@@ -76,6 +76,7 @@ def test_backup_is_taken_verified_and_reported(env: BackupEnv) -> None:
 
 
 @pytest.mark.parametrize("mib_s", [0, 4])
+@pytest.mark.alone  # It limits the CPU of every node.
 def test_writes_continue_during_backup(env: BackupEnv, mib_s: int) -> None:
     """The test also prints the leader's write throughput with and without a backup.
 

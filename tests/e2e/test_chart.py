@@ -67,6 +67,7 @@ def rendered(*settings: str) -> str:
 
 
 @pytest.mark.extended
+@pytest.mark.alone  # Its Helm release owns the CRDs.
 def test_crds_are_upgraded_and_survive_uninstall(
     kubernetes: Cluster, namespace: str, tmp_path: Path
 ) -> None:
@@ -177,6 +178,7 @@ def write_schema(cluster: Cluster, version: str, kind: str, folder: Path) -> Non
 
 
 @pytest.mark.extended
+@pytest.mark.alone  # Its Helm release owns the CRDs.
 def test_standby_operator_is_idle_until_failover(release: Release) -> None:
     """The standby accesses only the Lease until the leading pod is deleted."""
     selector = ("-l", f"app.kubernetes.io/name={NAME}", "-n", release.namespace)
@@ -199,6 +201,7 @@ def test_standby_operator_is_idle_until_failover(release: Release) -> None:
 
 @pytest.mark.extended
 @local_provider_only
+@pytest.mark.alone  # Its Helm release owns the CRDs.
 def test_starved_operator_keeps_its_lease_without_restarting(release: Release) -> None:
     """The only replica gets no CPU for three times the duration of its Lease."""
     cluster, namespace = release.cluster, release.namespace
@@ -239,6 +242,7 @@ def api_calls(release: Release, pod: str) -> set[tuple[str, str]]:
 
 
 @pytest.mark.extended
+@pytest.mark.alone  # Its Helm release owns the CRDs.
 def test_deletion_protection_blocks_cluster_deletion(release: Release) -> None:
     database = Database(release.cluster, release.namespace)
     database.create(deploy.manifest(release.cluster, paused=True, deletionProtection=True))
@@ -274,6 +278,7 @@ def assert_denied(release: Release, message: str, *command: str) -> None:
 
 
 @pytest.mark.extended
+@pytest.mark.alone  # Its Helm release owns the CRDs.
 def test_member_pvc_cannot_be_deleted_unless_quarantined(release: Release) -> None:
     """PVCs without the cluster label are not affected."""
     scope = ("-n", release.namespace)
@@ -307,6 +312,7 @@ def claim(namespace: str, name: str, labels: dict[str, str]) -> Json:
 
 
 @pytest.mark.extended
+@pytest.mark.alone  # Its Helm release owns the CRDs.
 def test_exemption_allows_deleting_namespace_with_protected_cluster(release: Release) -> None:
     cluster, path = release.cluster, f"/api/v1/namespaces/{release.namespace}"
     database = Database(cluster, release.namespace)

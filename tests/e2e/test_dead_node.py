@@ -16,7 +16,8 @@ from support.e2e.restores import Restores, format_target_time
 from support.e2e.sessions import connect
 from support.e2e.topology import Topology
 
-pytestmark = [pytest.mark.e2e, pytest.mark.extended]
+# The test cordons nodes and powers one off.
+pytestmark = [pytest.mark.e2e, pytest.mark.extended, pytest.mark.alone]
 
 ARCHIVER, BACKUP = "fauna.dev/component=archive", "fauna.dev/backup=interrupted"
 MEGABYTES = 8  # at 1 MiB/s, the backup is still running when its node fails

@@ -44,6 +44,7 @@ def query(database: Database, text: str) -> object:
         return client.query(text)
 
 
+@pytest.mark.alone  # Its Helm release owns the CRDs.
 def test_volumes_survive_the_deletion_of_their_namespace(
     kubernetes: Cluster, namespace: str, tmp_path: Path
 ) -> None:
@@ -145,6 +146,7 @@ def test_backup_is_kept_and_deleted_only_on_request(
         assert [] == list(folder.glob("*"))
 
 
+@pytest.mark.alone  # Its Helm release owns the CRDs.
 def test_backups_without_an_object_expire_unless_they_were_kept(
     kubernetes: Cluster, namespace: str, tmp_path: Path
 ) -> None:

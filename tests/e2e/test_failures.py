@@ -135,6 +135,7 @@ def test_writes_continue_when_leader_node_is_unresponsive(
 
 
 @pytest.mark.extended
+@pytest.mark.alone  # It closes the peer port of nodes.
 def test_drivers_leave_member_that_is_cut_off_from_its_peers(installed: Database) -> None:
     """A follower is cut off, then the leader, and then so many members that there is no quorum."""
     cluster, faults = installed.cluster, Faults.of(installed.cluster)

@@ -72,6 +72,7 @@ def uncordon(kubernetes: Cluster) -> Iterator[None]:
     kubernetes.kubectl("uncordon", *kubernetes.node_names)
 
 
+@pytest.mark.alone  # It drains nodes.
 def test_single_member_is_drained_moved_and_hibernated(
     kubernetes: Cluster, namespace: str, tmp_path: Path
 ) -> None:

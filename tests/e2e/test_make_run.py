@@ -14,7 +14,8 @@ from devcluster.leftovers import assert_same, traces
 from devcluster.paths import REPOSITORY
 from support.e2e import run_output
 
-pytestmark = [pytest.mark.e2e, pytest.mark.extended]
+# The test starts its own cluster, and compares the state of the whole machine.
+pytestmark = [pytest.mark.e2e, pytest.mark.extended, pytest.mark.alone]
 
 TIMEOUT_S = 1200.0
 

@@ -29,7 +29,8 @@ from support.e2e.restores import Restores
 from support.e2e.sessions import connect
 from support.e2e.topology import FAST_UPDATES, Topology, pod_uids
 
-pytestmark = [pytest.mark.e2e, pytest.mark.extended, local_provider_only]
+# The test cordons a node.
+pytestmark = [pytest.mark.e2e, pytest.mark.extended, pytest.mark.alone, local_provider_only]
 
 SPEEDUP = 5
 FIRING = 'ALERTS{alertstate="firing"}'

@@ -34,6 +34,7 @@ def recreatable(pod: Json) -> Json:
     return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
 
 
+@pytest.mark.alone  # It powers off a node.
 def test_cluster_recovers_from_one_survivor(installed: Database) -> None:
     """One volume is destroyed and one node is powered off. The old member cannot rejoin."""
     cluster, namespace = installed.cluster, installed.namespace

@@ -33,7 +33,8 @@ from support.git import commit_everything
 from support.k8s.apiserver import free_ports, process
 from support.manual import commands
 
-pytestmark = [pytest.mark.e2e, pytest.mark.extended, local_provider_only]
+# The tests build a release and start their own cluster.
+pytestmark = [pytest.mark.e2e, pytest.mark.extended, pytest.mark.alone, local_provider_only]
 
 PAGE = "docs/how-to/install-release.md"
 TIMEOUT_S = 900.0

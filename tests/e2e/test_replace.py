@@ -81,7 +81,7 @@ def node_of(topology: Topology, member: str) -> str:
 def follower_without_operator(topology: Topology) -> str:
     """Return a follower that does not share a node with the operator.
 
-    The operator has one replica here, and its pod would stay on a failed node for 300 s.
+    The operator has one replica here, so the failure of its node would delay the replacement.
     """
     database = topology.database
     path = f"/api/v1/namespaces/{database.namespace}/pods"
@@ -93,6 +93,7 @@ def follower_without_operator(topology: Topology) -> str:
     return min(name for name in followers if node_of(topology, name) not in operator_nodes)
 
 
+@pytest.mark.alone  # It powers off a node.
 def test_member_on_deleted_or_unreachable_node_is_replaced(topology: Topology) -> None:
     """Replacement on an unreachable node requires `selfHealing.unreachableAfter`."""
     faults = Faults.of(topology.database.cluster)
@@ -128,6 +129,7 @@ def ready(node: dict[str, object]) -> bool:
     return condition(node["status"], "Ready") == "True"  # type: ignore[arg-type]
 
 
+@pytest.mark.alone  # It closes the peer port of nodes.
 def test_available_condition_reports_quorum_loss_while_pods_are_ready(topology: Topology) -> None:
     cluster = topology.database.cluster
     nodes = {node_of(topology, name) for name in topology.voters()}
@@ -166,6 +168,7 @@ def drain(topology: Topology, node: str, *, seconds: int) -> None:
     topology.database.cluster.kubectl("drain", node, *flags, seconds_max=seconds + 60)
 
 
+@pytest.mark.alone  # It drains nodes.
 def test_disruption_budget_limits_node_drains(topology: Topology) -> None:
     """With five members, two nodes can be drained but not a third. No member is replaced."""
     topology.scale(5)

@@ -9,7 +9,8 @@ from devcluster import __main__, deploy
 from devcluster.cluster import Cluster
 from support.e2e import run_output
 
-pytestmark = [pytest.mark.e2e, pytest.mark.extended]
+# The demo applies the CRDs and uses fixed namespaces.
+pytestmark = [pytest.mark.e2e, pytest.mark.extended, pytest.mark.alone]
 
 
 @pytest.fixture

@@ -56,6 +56,7 @@ def test_kubectl_scale_adds_and_removes_members(topology: Topology) -> None:
     )
 
 
+@pytest.mark.alone  # It loads the whole machine.
 def test_scale_to_eleven_members_and_back(installed: Database) -> None:
     """Five voters and six read replicas run on fewer nodes than there are members."""
     scheduling_spec = {"nodeAntiAffinity": "Preferred"}
@@ -97,6 +98,7 @@ def _label_zones(kubernetes: Cluster, zones: dict[str, str]) -> None:
         kubernetes.kubectl("label", "--overwrite", "node", node, f"{ZONE}={zone}")
 
 
+@pytest.mark.alone  # It changes the zones of the nodes.
 def test_members_stay_spread_across_zones(zones: dict[str, str], installed: Database) -> None:
     """Scaling down removes members from the zones that have the most."""
     spread = {"zoneSpread": "Required"}

@@ -98,6 +98,7 @@ def capped(installed: Database) -> Iterator[Database]:
 
 
 @local_provider_only
+@pytest.mark.alone  # It changes a StorageClass.
 def test_full_volume_is_reported_and_expanded(capped: Database) -> None:
     """The capped file system cannot really grow, so deleting the ballast ends the shortage."""
     cluster, pvc = capped.cluster, f"data-{capped.name}-1"

@@ -44,6 +44,7 @@ def install_programs(cluster: Cluster, directory: Path) -> None:
     plugin.chmod(0o755)
 
 
+@pytest.mark.alone  # Its Helm release owns the CRDs.
 def test_tutorial_runs_from_install_to_cleanup(
     kubernetes: Cluster, namespace: str, tmp_path: Path
 ) -> None:

@@ -43,6 +43,7 @@ def allow_expansion(installed: Database) -> Iterator[Callable[[], None]]:
     allow(expansion=True)
 
 
+@pytest.mark.alone  # It changes a StorageClass.
 def test_volume_expands_only_if_storage_class_allows_it(
     installed: Database, allow_expansion: Callable[[], None]
 ) -> None:

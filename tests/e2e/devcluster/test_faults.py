@@ -15,7 +15,8 @@ from devcluster.failures import CommandFailed
 from kind_test_helpers.faults import Faults
 from support.e2e.markers import local_provider_only
 
-pytestmark = [pytest.mark.e2e, pytest.mark.extended]
+# The faults affect whole nodes and the API server.
+pytestmark = [pytest.mark.e2e, pytest.mark.extended, pytest.mark.alone]
 
 PORT = 7500
 HANG_SECONDS = 120.0

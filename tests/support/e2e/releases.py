@@ -101,12 +101,14 @@ class Release:
 
     def audit_events(self) -> list[Json]:
         """Return the audit log entries of this release's service account."""
-        logs = [*self.cluster.logs.glob("*/audit.log")] if self.cluster.logs else []
+        logs = [*self.cluster.logs.glob("*/audit*.log")] if self.cluster.logs else []
         if not logs:
             raise Unavailable("This cluster has no audit log. Set FAUNA_TEST_PROVIDER=local.")
         account = f"system:serviceaccount:{self.namespace}:{NAME}"
-        lines = (json.loads(line) for log in logs for line in log.read_text().splitlines())
-        return [each for each in lines if each["user"]["username"] == account]
+        # The API server may still be writing the last line.
+        lines = (line for log in logs for line in log.read_text().split("\n")[:-1])
+        events = (json.loads(line) for line in lines if account in line)
+        return [each for each in events if each["user"]["username"] == account]
 
     def clean_up(self) -> None:
         """Uninstall the release and delete any cluster-scoped objects that remain."""
