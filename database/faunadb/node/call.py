@@ -39,6 +39,7 @@ class Call(msgspec.Struct, eq=False):
     id: int = 0
     began_s: float = 0.0
     successor: "Call | None" = None  # continues the work of this call, and is cancelled with it
+    first: "Call | None" = None  # the first attempt of a write that was sent again, until it ends
     is_cancelled: bool = False
     is_cancelled_by_admin: bool = False
 
@@ -82,7 +83,8 @@ class Call(msgspec.Struct, eq=False):
         retry = Call(*_fields(self))
         retry.query = replace(self.query, attempt=self.query.attempt + 1)
         retry.peer, retry.has_waited, retry.is_recorded = NO_MEMBER, False, False
-        self.reply, self.successor = None, retry
+        first = retry.first = self.first or self  # A chain would keep every attempt in memory.
+        self.reply, first.successor = None, retry
         return retry
 
 

@@ -131,6 +131,7 @@ class HttpServer:
             self._sweeper = self._loop.call_later(_SWEEP_S, self._sweep)
 
     def _sweep_once(self) -> None:
+        self.state.input.authenticated_lane.run()  # A connection with unparsed input looks idle.
         now_s = self.state.now_s()
         self.state.tenants.clear()
         unable_since_s = self.state.unable_since_s

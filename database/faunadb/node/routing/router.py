@@ -284,7 +284,7 @@ class Router:
                 return
             if call.send_count > 1 and not isinstance(result, ResponseNotStored):
                 result = OutcomeUnknown(f"{result} An earlier leader may have applied it.")
-        call.reply = None
+        call.reply = call.first = None
         del self._calls[call.id]
         if call.charged_bytes:
             self._admission.release(call)

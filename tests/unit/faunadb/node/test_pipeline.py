@@ -1,6 +1,7 @@
 """The order of the stages within one iteration of the event loop."""
 
 import asyncio
+import gc
 from functools import partial
 from itertools import permutations
 from unittest.mock import Mock
@@ -94,3 +95,34 @@ def test_cancellation_reaches_the_current_attempt(cancelled_at: int) -> None:
         current = current.next_attempt()
 
     assert current.is_cancelled
+
+
+def test_resent_write_keeps_only_its_first_and_current_attempts() -> None:
+    first = current = Call(id=-70)
+    for _ in range(100):
+        current = current.next_attempt()
+
+    alive = {each for each in gc.get_objects() if type(each) is Call and each.id == first.id}
+    assert {first, current} == alive
+
+
+@pytest.mark.parametrize("reason", ["idle", "unable to serve", "draining"])
+def test_sweep_does_not_close_a_connection_whose_request_awaits_parsing(reason: str) -> None:
+    async def run() -> None:
+        database = FakeDatabase()
+        async with memory_server(database) as server:
+            connection, state = MemoryConnection(server), server.state
+            await connection.send(REQUEST)
+            later_s = state.now_s() + (state.limits.idle_s if reason == "idle" else 0) + 2
+            state.now_s, state.draining = lambda: later_s, reason == "draining"
+            state.set_serving(can_serve=reason != "unable to serve")
+
+            connection._protocol._intake._lane._spent_s = 0.0  # even on a slow machine
+            connection._protocol.data_received(REQUEST)
+            server._sweep_once()
+            await connection.send(b"")
+
+            assert 2 == len(database.queries)
+            assert 2 == connection.take().count(b"200 OK")
+
+    asyncio.run(run())

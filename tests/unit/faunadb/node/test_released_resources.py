@@ -39,6 +39,11 @@ ENDINGS: dict[str, Ending] = {
     "completed": lambda host, _: host.cluster.pump(),
     "cancelled at once": lambda _, cancel: cancel(),
     "cancelled later": lambda host, cancel: [host.cluster.pump(), cancel()],
+    "sent again": lambda host, _: [
+        host.member.router.route(),
+        host.member.router._requeue(lambda _: True),
+        host.member.router.leader_changed(),
+    ],
     "timed out": lambda host, _: host.cluster.isolate(host),
 }
 
@@ -88,7 +93,7 @@ def test_query_releases_everything(name: str, ending: str, *, is_leader: bool) -
                 run_workers(each)
             cluster.tick(SECONDS // 4)
             cluster.heal()
-        del cancel
+        del call, cancel
 
     assert 1 == len(statuses)
 
