@@ -263,7 +263,7 @@ class Process:
 
     def check_first_time(self) -> None:
         """Tell the checker if the first time of a rebooted member came from the wall clocks."""
-        time = self.member.coordinator.cluster_time()
+        time = self.member.cluster_clock.estimate()
         self.knows_time = time is not None
         if time is not None and time.is_provisional:
             self._host.checker.time_was_lost()
@@ -530,7 +530,7 @@ class Host:
     def _end(self) -> None:
         if self.process is None:
             return
-        if (time := self.member.coordinator.cluster_time()) is not None:
+        if (time := self.member.cluster_clock.estimate()) is not None:
             self._saved_time = time, self.clock.uptime_us()
         self.process = None
         self._next_generation()

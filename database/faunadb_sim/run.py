@@ -470,7 +470,7 @@ class Simulation:
         leader = self._leader()
         if leader is None:
             return False
-        time = leader.member.coordinator.cluster_time()
+        time = leader.member.cluster_clock.estimate()
         if time is not None and abs(time.offset_us) > STEP_MAX_US:
             return True  # the median is in doubt, so the leader does not act on it
         voters = leader.member.core.configuration.value.voters

@@ -11,8 +11,8 @@ MUTATIONS = (
     Mutation(
         name="leader goes on writing after it has proposed a demotion",
         file="node/leader/leader.py",
-        old="self.final_index, self._is_staging = self.last, True",
-        new="self.final_index = self.last",
+        old="self.final_index, self._is_staging = self.proposals.last, True",
+        new="self.final_index = self.proposals.last",
         test=f"{ROLES}::test_writes_around_a_demotion_are_acknowledged_and_kept_or_plainly_refused",
     ),
     Mutation(

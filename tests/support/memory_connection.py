@@ -82,5 +82,5 @@ async def memory_server(
     if errors:
         raise AssertionError(errors[0]["message"]) from errors[0].get("exception")
     held = state.bodies_bytes, state.memory.client_bytes, state.input.anonymous_bytes
-    assert (0, 0, 0, 0, 0) == (*held, state.unsent_bytes, state.requests_in_flight)
+    assert (0, 0, 0, 0, 0) == (*held, state.input.unsent_bytes, len(state.in_flight))
     assert 0 == state.streams.backlogs.used

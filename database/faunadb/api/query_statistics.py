@@ -31,10 +31,6 @@ class QueryStatistics:
         self.slow_s = math.inf  # the threshold
         self.on_slow: Callable[[SlowQuery], None] = lambda _: None
 
-    @property
-    def failed_total(self) -> int:
-        return self.failures.total()
-
     def add_slow(self, query: SlowQuery) -> None:
         """Count a query that took at least `slow_s`, and pass it to `on_slow`."""
         self.slow_total += 1

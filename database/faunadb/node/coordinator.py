@@ -14,7 +14,6 @@ from faunadb.model.codec import HashPoint, RaiseFeatureLevel
 from faunadb.node.cluster.clock import ClusterClock
 from faunadb.node.cluster.compaction_scheduler import GRANTED, CompactionScheduler, CompactionStage
 from faunadb.node.cluster.disk_admission import DiskAdmission, LocalDisk
-from faunadb.node.cluster.steady_time import SteadyTime
 from faunadb.node.copies import Copies, SnapshotSender
 from faunadb.node.effects import EffectRunner
 from faunadb.node.fencing.enforcer import Enforcer
@@ -252,10 +251,6 @@ class Coordinator:
         self._effects.step(TransferRequested(excluded=excluded))
 
     # ------------------------------------------------------------ cluster time
-
-    def cluster_time(self) -> SteadyTime | None:
-        """Return the present cluster time, or None if this member has never known it."""
-        return self._cluster_clock.estimate()
 
     @property
     def clock_skewed_voters(self) -> frozenset[int]:

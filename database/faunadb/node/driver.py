@@ -11,7 +11,7 @@ because the member's later messages could not be trusted.
 """
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from typing import TypeVar, TypeVarTuple
 
 from faunadb.errors import TooManyPending
@@ -21,7 +21,6 @@ from faunadb.node.member import TICK_S, Member
 from faunadb.node.pipeline import Pipeline
 from faunadb.node.ticker import Ticker
 from faunadb.ports import Clock
-from faunadb.raft.events import Token
 
 Arguments = TypeVarTuple("Arguments")
 T = TypeVar("T")
@@ -77,10 +76,6 @@ class MemberDriver:
             call.finish(TooManyPending(_STOPPED_MESSAGE, retry_after_s=1))
         else:
             self.act(self.member.submit, call)
-
-    def persisted(self, tokens: Sequence[Token]) -> None:
-        """Report synced log writes. Only the last token is passed on, as it implies the others."""
-        self.act(self.member.persisted, tokens[-1])
 
     def act(self, event: Callable[[*Arguments], T], *arguments: *Arguments) -> T | None:
         """Call `event` as part of the current batch. Every change to the member must use this.

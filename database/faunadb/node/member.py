@@ -110,6 +110,7 @@ class Member:
         self._log, self._stored_log, self._snapshots = log, stored_log, snapshots
         self._clock, self._random, self.readiness = clock, random, Readiness()
         cluster_clock, totals = ClusterClock(core, clock, saved_time), engine.totals
+        self.cluster_clock = cluster_clock
         self.disk_admission = DiskAdmission(self.own_id, core, snapshots)
         self.callers = callers = Callers(state, engine, clock, cluster_clock)
         self.admission = admission = Admission(core, callers, state.run_queue, workers, memory)

@@ -15,7 +15,6 @@ from faunadb.net.tls import sibling_address
 from faunadb.node.activity.models import Activity, ActivityRequest
 from faunadb.node.admin.models import ClientCluster, ClientMember, ClusterStatus
 from faunadb.node.call import Call
-from faunadb.node.driver import MemberDriver
 from faunadb.node.requests import Caller, Cancel, Query, Reply
 from faunadb.node.state.read_watches import ReadWatches
 from faunadb.node.state.subscriptions import Subscriptions
@@ -46,10 +45,6 @@ class MemberDatabase:
         log = SlowQueryLog(running.logger.slow_query, running.database_of, time.monotonic)
         queries.on_slow = log.add
 
-    @property
-    def node(self) -> MemberDriver | None:
-        return self.running.node if self.running is not None else None
-
     def submit(self, call: Call) -> None:
         if self.running is None:
             call.finish(TooManyPending(_NOT_JOINED, retry_after_s=1))
@@ -57,8 +52,9 @@ class MemberDatabase:
             self.running.node.submit(call)
 
     def accepts(self, caller: Caller) -> bool:
-        if (node := self.node) is None:
+        if self.running is None:
             return False
+        node = self.running.node
         return bool(node.act(node.member.callers.accepts, caller, node.member.leadership.now_us()))
 
     def tenant(self, caller: Caller) -> TenantPath:
@@ -132,8 +128,9 @@ class MemberDatabase:
     def ping(self, scope: str) -> bool:
         if scope == "node":
             return True
-        if self.node is None:
+        if self.running is None:
             return False
+        member = self.running.node.member
         if scope == "read":
-            return self.node.member.core.commit > 0 and self.node.member.core.storage.has_state
-        return bool(self.node.member.leadership.leader_id)
+            return member.core.commit > 0 and member.core.storage.has_state
+        return bool(member.leadership.leader_id)

@@ -34,7 +34,7 @@ class Drainer:
             return None
         if self._ends_at_s is None:
             return "serving"
-        busy_s = self._timeout_s if self._http_state.requests_in_flight else 0.0
+        busy_s = self._timeout_s if self._http_state.in_flight else 0.0
         return "draining" if self._loop.time() < self._ends_at_s + busy_s else "drained"
 
     def before_removal(self) -> None:

@@ -63,7 +63,7 @@ class _Collector:
         self._running, self._http_state, self._disk = running, http_state, disk
 
     def _audit_budgets(self) -> Metric:
-        totals = self._http_state.exports.audit_budget.exceeded_totals
+        totals = self._http_state.routes.exports.audit_budget.exceeded_totals
         if self._running is not None:
             totals = totals + self._running.node.member.leadership.audit_budget.exceeded_totals
         exceeded = CounterMetricFamily(
@@ -92,14 +92,14 @@ class _Collector:
         yield _counter(
             "export_documents",
             "Documents and credentials that this member has sent for exports.",
-            http_state.exports.documents_total,
+            http_state.routes.exports.documents_total,
         )
         records = CounterMetricFamily(
             "faunadb_import_records",
             "Records in the import batches that this member answered.",
             labels=["outcome"],
         )
-        for outcome, count in http_state.imported_records.items():
+        for outcome, count in http_state.routes.imports.totals.items():
             records.add_metric([outcome], float(count))
         yield records
         yield from _request_metrics(http_state)
@@ -214,7 +214,7 @@ def _request_metrics(http_state: ServerState) -> Iterator[Metric]:
     yield _gauge(
         "requests_in_flight",
         "Requests accepted and not yet answered.",
-        http_state.requests_in_flight,
+        len(http_state.in_flight),
     )
     yield _counter(
         "requests",
@@ -562,7 +562,7 @@ def _member_metrics(running: RunningMember) -> Iterator[Metric]:
         "Voters whose clock is more than 1 s off. Reported by the leader.",
         len(member.coordinator.clock_skewed_voters),
     )
-    time = member.coordinator.cluster_time()
+    time = member.cluster_clock.estimate()
     yield _gauge(
         "cluster_time_offset_seconds",
         "Cluster time minus the median of the voters' wall clocks. Negative if it is behind them.",

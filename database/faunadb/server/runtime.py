@@ -65,7 +65,6 @@ from faunadb.server.storage.log_retention import LogRetention, default_bytes_max
 from faunadb.server.storage.manager import StorageManager, Transfer
 from faunadb.server.storage.wal_reader import WalReaderThread
 from faunadb.server.time_keeper import TimeKeeper, current_boot_id
-from faunadb.store.keyspace.ports import KeyValue
 from faunadb.syscalls import cpu_time_s
 
 TRANSFER_TIMEOUT_S = 1.0
@@ -166,7 +165,7 @@ class RunningMember:
             self.wal,
             recent_log=core,
             transfer=transfer,
-            swapped=self._on_state_swapped,
+            swapped=self.state.reopen,
             act=self._act,
             on_fatal=self.fatal,
             log_memory_bytes=self.memory_plan.log_memory_bytes,
@@ -209,7 +208,7 @@ class RunningMember:
 
     async def _keep_time(self) -> None:
         while True:
-            await self._time_keeper.record(self.node.member.coordinator.cluster_time())
+            await self._time_keeper.record(self.node.member.cluster_clock.estimate())
             await self.node.next_poll()
 
     async def _keep_worker_ready(self) -> None:
@@ -303,10 +302,7 @@ class RunningMember:
             if token.sequence < 0:
                 self._act(self.snapshots.end_install)
         if written:
-            self.node.persisted(written)
-
-    def _on_state_swapped(self, kv: KeyValue) -> None:
-        self.state.reopen(kv)
+            self.node.act(self.node.member.persisted, written[-1])  # It implies the earlier ones.
 
     def _release_stale_readers(self) -> None:
         self.directory.engine.reader_check()

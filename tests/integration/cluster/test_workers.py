@@ -529,7 +529,7 @@ def test_other_tenant_preempts_a_worker_and_cancelled_jobs_stop(root: Path) -> N
             running = group.create_task(pool.pool.run())
             for each in endless:
                 pool.pool.read(each, 2**62, pool.clock.monotonic_s() + 600, outcomes.append)
-            while pool.pool._busy_count < 2:  # noqa: ASYNC110
+            while pool.pool.busy_count < 2:  # noqa: ASYNC110
                 await asyncio.sleep(0.01)
             pool.clock.monotonic_s = lambda: SystemClock.monotonic_s() + 100
 
@@ -539,7 +539,7 @@ def test_other_tenant_preempts_a_worker_and_cancelled_jobs_stop(root: Path) -> N
             for each in endless:
                 pool.pool.cancel(each)
             async with asyncio.timeout(TIMEOUT_S):
-                while pool.pool._busy_count:  # noqa: ASYNC110
+                while pool.pool.busy_count:  # noqa: ASYNC110
                     await asyncio.sleep(0.01)
             assert [DeadlineExceeded] * 2 == list(map(type, outcomes))
             running.cancel()

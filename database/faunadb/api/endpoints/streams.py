@@ -105,6 +105,7 @@ class Streams:
     def __init__(self, database: Database, limits: Limits) -> None:
         self.database, self.limits = database, limits
         self._loop = asyncio.get_running_loop()
+        self.now_s = self._loop.time
         self._open: dict[Stream, tuple[TenantPath, int]] = {}  # with its tenant and its weight
         self._shares = Shares(limits.streams_max)  # includes the streams that are being opened
         self.backlogs = Shares(limits.streams_changes_max)
@@ -123,13 +124,7 @@ class Streams:
     def handle(self, authenticator: Authenticator, request: Request, caller: Caller) -> None:
         """Open a stream, which ends if the root secret of its request is revoked."""
         is_revoked = partial(authenticator.is_revoked, caller, request.headers.get("authorization"))
-        self.start(stream_query(request.body, Options(), caller), request, is_revoked)
-
-    def start(self, query: Query, request: Request, is_revoked: Callable[[], bool]) -> None:
-        """Open the event source of `query`, and respond with a stream or an error.
-
-        The stream ends when `is_revoked` returns true, which `wake_all` makes it check.
-        """
+        query = stream_query(request.body, Options(), caller)
         assert isinstance(query.kind, FeedRequest)
         share = (
             self.database.tenant(query.caller),
@@ -211,9 +206,6 @@ class Streams:
         """Abort the open streams. Drivers resume on another member with their cursors."""
         for stream in list(self._open):
             stream.on_state_replaced()
-
-    def now_s(self) -> float:
-        return self._loop.time()
 
     def read(self, query: Query, done: Callable[[Outcome], None]) -> Cancel | None:
         """Evaluate an event query locally. Identical queries on the same state share one result."""
@@ -307,7 +299,7 @@ class Stream:
         tenant: TenantPath,
     ) -> None:
         assert isinstance(query.kind, FeedRequest)
-        self._is_revoked = is_revoked
+        self._is_revoked, self.changes_max = is_revoked, streams.limits.stream_changes_max
         self._streams, self._query, self._feed_request = streams, query, query.kind
         self.id = secrets.token_hex(8)
         self.key_range = KeyRange(opened.start, opened.end)
@@ -349,10 +341,6 @@ class Stream:
                 asyncio.get_running_loop().call_soon(self._cancel)
 
     # ------------------------------------------------------------ subscription callbacks
-
-    @property
-    def changes_max(self) -> int:
-        return self._streams.limits.stream_changes_max
 
     def on_changes(self, changes: Sequence[Change]) -> None:
         if self._ended:

@@ -71,6 +71,7 @@ class LiveQueries:
 
     def __init__(self, database: Database, memory: MemoryBudget, loop: Loop) -> None:
         self.database, self._memory, self._loop = database, memory, loop
+        self.now_s = loop.time
         self.statistics = LiveStatistics()
         self._shares = Shares(memory.large_bytes // 2)
         self._read_points = _ReadPoints(database, loop, is_probe=False)
@@ -120,9 +121,6 @@ class LiveQueries:
         self.close_open()
 
     # ------------------------------------------------------------ calls from sessions
-
-    def now_s(self) -> float:
-        return self._loop.time()
 
     def call_later(self, delay_s: float, callback: Callable[[], None]) -> None:
         self._loop.call_later(delay_s, callback)

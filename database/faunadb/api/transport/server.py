@@ -106,9 +106,9 @@ class HttpServer:
         self.state.live.close_all()
         self._sweep_once()
         deadline_s = self._loop.time() + timeout_s
-        while self.state.requests_in_flight and self._loop.time() < deadline_s:  # noqa: ASYNC110
+        while self.state.in_flight and self._loop.time() < deadline_s:  # noqa: ASYNC110
             await asyncio.sleep(0.005)
-        return not self.state.requests_in_flight
+        return not self.state.in_flight
 
     async def close(self) -> None:
         """Send the responses that are ready, and abort all connections."""
@@ -168,9 +168,8 @@ class _Connection(asyncio.Protocol):
     ) -> None:
         self._on_authenticated = on_authenticated
         self._intake: Intake  # set by `connection_made`
-        self._paced: PacedTransport  # likewise; `_transport` is the same object
+        self._paced: PacedTransport  # likewise
         self._state, self._connections = state, connections
-        self._transport: asyncio.Transport | None = None
         self._protocol: Http1 | Http2 | None = None
         self._first_bytes = b""
         self._began_s = state.now_s()
@@ -181,7 +180,7 @@ class _Connection(asyncio.Protocol):
         transport = cast("asyncio.Transport", transport)
         transport.set_write_buffer_limits(high=_WRITE_BUFFER_BYTES)
         self._paced = PacedTransport(transport, self._on_room)
-        self._transport = transport = cast("asyncio.Transport", self._paced)
+        transport = cast("asyncio.Transport", self._paced)
         self._intake = Intake(self._state.input, transport, self._on_authenticated)
         self._intake.source = (transport.get_extra_info("peername") or ("",))[0]
         if self._state.draining:
@@ -200,12 +199,12 @@ class _Connection(asyncio.Protocol):
         self._intake.received(data)
 
     def _select_protocol(self, first_bytes: bytes) -> Http1 | Http2:
-        assert self._transport is not None
+        transport = cast("asyncio.Transport", self._paced)
         if first_bytes.startswith(PREFACE) and self._state.limits.allows_http2:
-            http2 = Http2(self._state, self._transport, self._intake)
+            http2 = Http2(self._state, transport, self._intake)
             self._switch(http2)
             return http2
-        http1 = Http1(self._state, self._transport, self._intake, self._switch)
+        http1 = Http1(self._state, transport, self._intake, self._switch)
         self._switch(http1)
         if first_bytes.startswith(b"PRI "):
             http1.refuse()
@@ -268,5 +267,4 @@ class _Connection(asyncio.Protocol):
             self.abort()
 
     def abort(self) -> None:
-        if self._transport is not None:
-            self._transport.abort()
+        self._paced.abort()

@@ -6,7 +6,6 @@ all timeouts.
 
 from collections.abc import Callable
 
-from faunadb.api.endpoints.streams import Streams
 from faunadb.api.limits import Limits
 from faunadb.api.request import Request
 from faunadb.api.routes import Routes
@@ -29,8 +28,7 @@ class ServerState:
     ) -> None:
         self.limits, self.memory, self.now_s = limits, memory, now_s
         self.routes, self.gate, self.failures = routes, routes.gate, routes.failures
-        self.browsers, self.exports = routes.browsers, routes.exports
-        self.imported_records, self.live = routes.imports.totals, routes.live
+        self.browsers, self.streams, self.live = routes.browsers, routes.streams, routes.live
         self.input = InputBudgets(limits, memory, routes.pipeline)
         self.known_heads = KnownHeads(limits.header_bytes_max)
         self.connections = 0
@@ -48,10 +46,6 @@ class ServerState:
         self.unable_since_s: float | None = None  # None while the member can serve queries
         self.draining = False  # finish the requests in flight, then close connections
         self.limit_responses = LimitResponses(limits)
-
-    @property
-    def requests_in_flight(self) -> int:
-        return len(self.in_flight)
 
     def _cancel_revoked(self) -> None:
         """Stop the running queries of a root secret that is no longer accepted."""
@@ -71,12 +65,3 @@ class ServerState:
             self.unable_since_s = None
         elif self.unable_since_s is None:
             self.unable_since_s = self.now_s()
-
-    @property
-    def unsent_bytes(self) -> int:
-        """The response bytes that clients have not read yet."""
-        return self.input.unsent_bytes
-
-    @property
-    def streams(self) -> Streams:
-        return self.routes.streams

@@ -488,7 +488,7 @@ class MemberAdmin:
 
 
 def _clock_report(member: Member) -> ClockReport | None:
-    time = member.coordinator.cluster_time()
+    time = member.cluster_clock.estimate()
     if time is None:
         return None
     follows_in_ms = time.hold_remaining_us // 1000

@@ -364,7 +364,7 @@ class Leader:
                 self.propose(ceiling)
         else:
             first = self.timestamps.time_us
-        index = self.last
+        index = self.proposals.last
         self.read_index.join(lambda ok: done(first, index) if ok else done(0, Index(0)))
 
     # -------------------------------------------------------------- called by `Leadership`
@@ -383,7 +383,7 @@ class Leader:
             return False
         ts = self.timestamps.issue(self._cluster_clock.now_us())
         self.propose(command_at(ts, self._tip.last_ts))
-        self.final_index, self._is_staging = self.last, True
+        self.final_index, self._is_staging = self.proposals.last, True
         return True
 
     def worker_number_granted(self) -> None:
@@ -461,12 +461,7 @@ class Leader:
             ceiling, requests_end = self.timestamps.ceiling_for(ts), self._tip.requests_end(ts)
             transaction = Transaction(ts, ceiling, (), requests_end=requests_end)
             self._tip.add(self.proposals.append(transaction), transaction)
-        self.removal_index = self.last
-
-    @property
-    def last(self) -> Index:
-        """The last log index, including the payloads of the current batch."""
-        return self.proposals.last
+        self.removal_index = self.proposals.last
 
     def end_view(self) -> None:
         """Release the tip's store reader, so that the next evaluation sees new applied entries."""

@@ -241,7 +241,7 @@ class Leadership:
         if self.leader is None or not self.leader.read_index.has_waiters():
             return None
         self._read_tokens += 1
-        self.leader.read_index.begin(self._read_tokens, self.leader.last)
+        self.leader.read_index.begin(self._read_tokens, self.leader.proposals.last)
         return ReadRequested(self._read_tokens)
 
     def end_view(self) -> None:

@@ -108,7 +108,8 @@ class AppliedState:
         """Switch to the store `kv`, for example after a snapshot was installed."""
         self.kv, self.revision = kv, object()
         self._machine = StateMachine(kv, self.supported_feature_level, self._on_hash_changes)
-        self._applied = Index(self._machine.record.applied_index)
+        # The last applied entry, which may not have reached the store yet.
+        self.applied = Index(self._machine.record.applied_index)
         assert not self.unstored.entries, "flush before replacing the store"
         self.schemas = SchemaCache()
         self._overlay = Overlay(self.record, window_bytes=0)
@@ -117,11 +118,6 @@ class AppliedState:
         self.subscriptions.state_replaced()
         self.watches.state_replaced()
         self._change_cache.forget()
-
-    @property
-    def applied(self) -> Index:
-        """The last applied entry, which may not have reached the store yet."""
-        return self._applied
 
     @property
     def stored(self) -> Index:
@@ -161,7 +157,7 @@ class AppliedState:
     def apply(self, entries: tuple[Entry, ...]) -> None:
         """Apply committed entries. They reach the store with the next flush."""
         self.unstored.add(entries)
-        self._applied = entries[-1].index
+        self.applied = entries[-1].index
         # Routing, tenants and the admin API use the stored catalog and metadata.
         if self.unstored.is_full or not all(map(_is_deferrable, entries)):
             self.start_flush()
@@ -180,13 +176,13 @@ class AppliedState:
         """Run `work` once every entry applied so far is in the store."""
         self.start_flush()
         if self.unstored.entries:
-            self._waiting_for_store.append((self._applied, work, tenant))
+            self._waiting_for_store.append((self.applied, work, tenant))
         else:
             work()
 
     def when_readable(self, work: Work, tenant: TenantPath = ()) -> None:
         """Run `work` once `read` shows every entry applied so far."""
-        if self.readable == self._applied:
+        if self.readable == self.applied:
             work()
         else:
             self.when_stored(work, tenant)
@@ -206,7 +202,7 @@ class AppliedState:
 
     def _updated_overlay(self) -> Overlay:
         """Add the applied entries to the overlay, or start a flush if it cannot hold one."""
-        while self._overlay.last_index < self._applied:
+        while self._overlay.last_index < self.applied:
             entry = self.unstored.entries[self._overlay.last_index - self.stored]
             try:
                 is_added = self._add_to_overlay(entry)

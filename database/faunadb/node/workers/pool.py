@@ -155,7 +155,7 @@ class WorkerPool(Workers):
         self._totals = totals  # counts each job, even if its worker is killed
         self.cpu_time_s: Callable[[int], float] = lambda _pid: 0.0
         self._workers_count = 0
-        self._busy_count = 0  # workers that run a job
+        self.busy_count = 0  # workers that run a job
         self._wants_spare = False
         self._changed = asyncio.Event()  # set when a condition of `_until` may have become true
         self._starter = ThreadPoolExecutor(1, "worker-starter")
@@ -163,10 +163,6 @@ class WorkerPool(Workers):
     @property
     def waiting_count(self) -> int:
         return self.backlog.count
-
-    @property
-    def busy_count(self) -> int:
-        return self._busy_count
 
     def refusal(self, query: Query) -> TooManyPending | None:
         return self._scheduler.refusal(self._costs.lane(query), query, self._clock.monotonic_s())
@@ -258,7 +254,7 @@ class WorkerPool(Workers):
             await self._changed.wait()
 
     def _needs_worker(self) -> bool:
-        free_count = self._workers_count - self._busy_count
+        free_count = self._workers_count - self.busy_count
         return self._wants_spare or self._scheduler.waiting_count > free_count
 
     async def _run_slot(self, share: int) -> None:
@@ -296,7 +292,7 @@ class WorkerPool(Workers):
                     continue
                 began_s = self._clock.monotonic_s()  # A preemption resets `task.since_s`.
                 self._scheduler.start(task, began_s)
-                self._busy_count += 1
+                self.busy_count += 1
                 outcome = await self._run_job(worker, task, share, grace_s)
                 self._wants_spare |= worker.is_exhausted and self._scheduler.worker_lost()
                 self._end_job(task, outcome, self._clock.monotonic_s() - began_s)
@@ -304,7 +300,7 @@ class WorkerPool(Workers):
                 while worker.is_lending_memory:
                     await asyncio.sleep(RESULT_POLL_S)
                     worker.is_lending_memory = self._memory.may_hold_oversized_write
-                self._busy_count -= 1
+                self.busy_count -= 1
         finally:
             await self._stop_worker(worker)
 

@@ -130,7 +130,7 @@ class StatusCollector:
             disk_total_bytes=total_bytes,
             writes=member.disk_admission.local_level().label,
             queries_total=sum(durations.counts),
-            queries_failed_total=self._queries.failed_total,
+            queries_failed_total=self._queries.failures.total(),
             latency_counts=tuple(durations.counts),
             latency_sum_s=durations.sum_s,
         )

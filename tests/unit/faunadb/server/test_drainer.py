@@ -16,7 +16,7 @@ def test_drain_asks_clients_to_reconnect_waits_for_requests_and_expires(
     async def main() -> list[tuple[str | None, bool]]:
         loop, now_s = asyncio.get_running_loop(), 0.0
         monkeypatch.setattr(loop, "time", lambda: now_s)
-        http: Any = SimpleNamespace(closing=False, requests_in_flight=1)
+        http: Any = SimpleNamespace(closing=False, in_flight={"request"})
         assert Drainer(http, 0, 15).state is None
         member, seen = Drainer(http, 5, 15), []
         member.before_removal()

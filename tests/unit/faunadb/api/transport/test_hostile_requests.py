@@ -154,7 +154,7 @@ def test_http2_responses_in_the_write_buffer_count_as_unread() -> None:
         server.release_held()
 
         wait_until(lambda: server.http_server.state.connections == 0)
-        assert 0 == server.http_server.state.unsent_bytes
+        assert 0 == server.http_server.state.input.unsent_bytes
 
 
 def test_blank_lines_are_not_remembered_as_the_head_that_follows_them() -> None:
@@ -182,11 +182,11 @@ def test_http2_response_counts_in_full_until_its_last_byte_is_sent() -> None:
         async with memory_server(FakeDatabase()) as server:
             connection = MemoryConnection(server)
             await connection.send(client.data_to_send())
-            assert server.state.unsent_bytes > 10_000
+            assert server.state.input.unsent_bytes > 10_000
 
             client.increment_flow_control_window(10_000, 1)
             await connection.send(client.data_to_send())
-            assert 0 == server.state.unsent_bytes
+            assert 0 == server.state.input.unsent_bytes
 
     asyncio.run(main())
 

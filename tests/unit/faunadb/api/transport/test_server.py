@@ -316,7 +316,7 @@ def test_random_bytes_do_not_affect_the_server(server: ServerThread) -> None:
     wait_until(lambda: server.http_server.state.connections == 0)
     assert (0, 0) == (
         server.http_server.state.bodies_bytes,
-        server.http_server.state.requests_in_flight,
+        len(server.http_server.state.in_flight),
     )
 
 
@@ -373,7 +373,7 @@ def test_closing_connection_with_little_unread_output_is_dropped() -> None:
 
         wait_until(lambda: server.http_server.state.connections == 0)
 
-        wait_until(lambda: server.http_server.state.unsent_bytes == 0)
+        wait_until(lambda: server.http_server.state.input.unsent_bytes == 0)
         assert 1 == len(server.database.queries)
 
 
@@ -388,7 +388,7 @@ def test_clients_that_do_not_read_share_one_limit() -> None:
         for sock in socks:
             sock.sendall(http1_query())
         wait_until(lambda: server.http_server.state.connections < len(socks))
-        wait_until(lambda: server.http_server.state.unsent_bytes <= 10_000_000)
+        wait_until(lambda: server.http_server.state.input.unsent_bytes <= 10_000_000)
 
 
 def test_connection_over_the_limit_is_closed() -> None:
@@ -413,7 +413,7 @@ def test_too_many_requests_in_flight_are_429() -> None:
         server.database.held = []
         first, second = (stack.enter_context(connected(server)) for _ in range(2))
         first.sendall(http1_query("1", b"connection: close\r\n"))
-        wait_until(lambda: server.http_server.state.requests_in_flight == 1)
+        wait_until(lambda: len(server.http_server.state.in_flight) == 1)
         second.sendall(http1_query("2", b"connection: close\r\n"))
         rejected = until_closed(second)
         assert rejected.startswith(b"HTTP/1.1 429")
@@ -440,9 +440,9 @@ def test_response_to_a_disconnected_client_is_discarded(server: ServerThread) ->
     server.database.held = []
     with connected(server) as sock:
         sock.sendall(http1_query() * 3)
-        wait_until(lambda: server.http_server.state.requests_in_flight == 1)
+        wait_until(lambda: len(server.http_server.state.in_flight) == 1)
     server.release_held()
-    wait_until(lambda: server.http_server.state.requests_in_flight == 0)
+    wait_until(lambda: len(server.http_server.state.in_flight) == 0)
     wait_until(lambda: server.http_server.state.connections == 0)
     assert 0 == server.http_server.state.bodies_bytes
     assert_still_serving(server)
@@ -476,7 +476,7 @@ def test_drain_completes_pending_requests_and_closes() -> None:
         server.database.held = []
         busy, idle = (stack.enter_context(connected(server)) for _ in range(2))
         busy.sendall(http1_query())
-        wait_until(lambda: server.http_server.state.requests_in_flight == 1)
+        wait_until(lambda: len(server.http_server.state.in_flight) == 1)
         wait_until(lambda: server.http_server.state.connections == 2)
         server.drain()
         assert b"" == until_closed(idle)
@@ -498,7 +498,7 @@ def test_http2_streams_run_concurrently(server: ServerThread) -> None:
         for n in range(100):
             client.send_query(str(n))
         client.flush()
-        wait_until(lambda: server.http_server.state.requests_in_flight == 100)
+        wait_until(lambda: len(server.http_server.state.in_flight) == 100)
         server.release_held()
         client.receive_until(h2.events.StreamEnded, 100)
 
@@ -513,7 +513,7 @@ def test_pending_requests_complete_after_client_goaway() -> None:
         client.send_query("1")
         client.flush()
         client.receive_until(h2.events.SettingsAcknowledged)  # a late reply would get a reset
-        wait_until(lambda: server.http_server.state.requests_in_flight == 1)
+        wait_until(lambda: len(server.http_server.state.in_flight) == 1)
         sock.sendall(goaway)
         time.sleep(0.1)  # let the frame arrive
         server.release_held()
@@ -608,5 +608,5 @@ def test_rapid_resets_close_the_connection() -> None:
             until_closed(sock)
         assert len(server.database.queries) <= 10
         server.release_held()
-        wait_until(lambda: server.http_server.state.requests_in_flight == 0)
+        wait_until(lambda: len(server.http_server.state.in_flight) == 0)
         assert_still_serving(server)

@@ -144,7 +144,7 @@ def test_fast_client_gets_large_responses_in_steps_and_in_order() -> None:
 
             assert 2 == b"".join(steps).count(data)
             assert max(map(len, steps)) < 3 * STEP_BYTES  # One response ends and the next begins.
-            assert 0 == server.state.unsent_bytes
+            assert 0 == server.state.input.unsent_bytes
 
     asyncio.run(main())
 
@@ -160,6 +160,6 @@ def test_partly_read_response_counts_in_full() -> None:
                 connection.read()
             pass_time(server, 1)
 
-            assert server.state.unsent_bytes > 4 * MIB
+            assert server.state.input.unsent_bytes > 4 * MIB
 
     asyncio.run(main())

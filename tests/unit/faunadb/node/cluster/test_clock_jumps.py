@@ -85,7 +85,7 @@ def test_jump_of_all_clocks_causes_no_election() -> None:
 
     assert term == leader.member.core.term
     for host in cluster.hosts:
-        assert host.member.coordinator.cluster_time().offset_us == pytest.approx(
+        assert host.member.cluster_clock.estimate().offset_us == pytest.approx(
             -YEAR_US, abs=SECOND_US
         )
 
@@ -168,7 +168,7 @@ def test_wrong_time_after_reboot_is_revoked_if_no_query_saw_it() -> None:
     cluster, leader = with_session(3)
     reboot(cluster.hosts, YEAR_US)
     wait(cluster, 300)
-    assert leader.member.coordinator.cluster_time().is_provisional
+    assert leader.member.cluster_clock.estimate().is_provisional
     set_clocks(cluster.hosts, 0)
 
     assert lead_s(leader) == pytest.approx(0, abs=0.01)
@@ -185,9 +185,7 @@ def test_cluster_time_that_is_ahead_keeps_running_and_converges() -> None:
     leader.data('A.create({id: 3, ttl: Time.now().add(2, "seconds")})')
     wait(cluster, 3)
     assert not leader.data("A.byId(3).exists()")
-    assert leader.member.coordinator.cluster_time().offset_us == pytest.approx(
-        US_PER_HOUR, rel=0.01
-    )
+    assert leader.member.cluster_clock.estimate().offset_us == pytest.approx(US_PER_HOUR, rel=0.01)
     wait(cluster, 600)
     wait(cluster, 10 * 3600)
     assert lead_s(leader) == pytest.approx(1800, abs=5)

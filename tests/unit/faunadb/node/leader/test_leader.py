@@ -210,8 +210,8 @@ class LeaderHarness:
 
     def confirm_leadership(self) -> None:
         """Confirm leadership for all waiting responses."""
-        self.leader.read_index.begin(1, self.leader.last)
-        self.leader.read_index.confirmed(1, self.leader.last)
+        self.leader.read_index.begin(1, self.leader.proposals.last)
+        self.leader.read_index.confirmed(1, self.leader.proposals.last)
 
 
 def statuses(outcomes: list[Outcome | NotLeader]) -> list[object]:

@@ -7,6 +7,7 @@ from collections.abc import Callable, Sequence
 from random import Random
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import msgspec
 import pytest
@@ -371,9 +372,9 @@ def test_write_is_evaluated_only_for_the_stream_of_its_owner(predicate: str, sou
     async def scenario() -> None:
         streams, clients = Streams(database, Limits()), {user: Client() for user in users}
         for user, client in clients.items():
-            query = Query(FeedRequest(token, 0, stream=True), caller(user))
             request = FakeRequest(on_response=lambda r, sink=client: r.stream.begin(sink))  # type: ignore[misc]
-            streams.start(query, request, lambda: False)
+            request.body = msgspec.json.encode({"token": token})
+            streams.handle(Mock(is_revoked=lambda *_: False), request, caller(user))
         await write("null")
         create = "Todo.create({owner: User('7'), org: 7})"
 
