@@ -147,17 +147,16 @@ class Intake:
         """Queue `data` for the receive stage.
 
         An anonymous connection may get its turn at once, so that a valid secret exempts it from the
-        memory budget before its input is measured.
+        memory budget before its input is measured. So may an upload, which would otherwise pause.
         """
         if self._is_closed:
             return
         self._data, self._at = self._data[self._at :] + data, 0
         self._enqueue()
-        if not self.is_authenticated:
+        if not self.is_authenticated or len(self._data) > BACKLOG_BYTES_MAX:
             self._lane.run()
-            self.measure()
-        if len(self._data) > BACKLOG_BYTES_MAX:
             self._update_reading()
+            self.measure()
 
     def after_input(self, callback: Callable[[], None]) -> None:
         """Call `callback` once everything received so far has been parsed."""
