@@ -5,7 +5,7 @@ one iteration has. Limiting only the start of handshakes is not enough: clients 
 later message and send them all at once, and can send key updates without end. That transport also
 keeps 0.5 MiB of buffers after one large message.
 
-Here, a connection reads one piece, and no more until a `Lane` has given it a turn. Only a peer that
+Here, a connection reads one piece, and no more until its turn in a `TurnQueue`. Only a peer that
 has authenticated with a certificate is exempt, so Raft and the operator never wait for a turn.
 """
 
@@ -15,7 +15,7 @@ import ssl
 from collections.abc import Callable, Hashable, Iterable
 from typing import Any, cast
 
-from faunadb.net.lane import ANONYMOUS_SLICE_S, AUTHENTICATED_SLICE_S, Lane
+from faunadb.net.turn_queue import ANONYMOUS_SLICE_S, AUTHENTICATED_SLICE_S, TurnQueue
 
 PIECE_BYTES = 4096  # of input and of output, because a `MemoryBIO` never shrinks
 EXEMPT_PIECE_BYTES = 256 * 1024
@@ -33,10 +33,10 @@ class TlsPort:
 
     def __init__(self, context: Callable[[], ssl.SSLContext], handshake_s: float) -> None:
         self.context, self.handshake_s = context, handshake_s
-        self.anonymous_lane = Lane(ANONYMOUS_SLICE_S)
+        self.anonymous_queue = TurnQueue(ANONYMOUS_SLICE_S)
         # Parsing is slower, so its slice ends first. It must, because tenants share it fairly.
-        self.authenticated_lane = Lane(AUTHENTICATED_SLICE_S)
-        self.closing_lane = Lane(ANONYMOUS_SLICE_S)  # All connections of a proxy can end at once.
+        self.authenticated_queue = TurnQueue(AUTHENTICATED_SLICE_S)
+        self.closing_queue = TurnQueue(ANONYMOUS_SLICE_S)  # A proxy closes many at once.
         self.buffer = memoryview(bytearray(EXEMPT_PIECE_BYTES))
         self._hellos: dict[str, dict[TlsTransport, None]] = {}  # by remote host, oldest first
 
@@ -98,7 +98,7 @@ class TlsTransport(asyncio.BufferedProtocol):
             self._take_turn()
             return
         if self._is_authenticated:
-            self._port.authenticated_lane.offer(self.host, self._take_turn)
+            self._port.authenticated_queue.offer(self.host, self._take_turn)
         else:
             self._queue_anonymous()
         if self._incoming.pending:
@@ -116,7 +116,7 @@ class TlsTransport(asyncio.BufferedProtocol):
     def connection_lost(self, exc: Exception | None) -> None:
         self._cancel_timer()
         self._port.end_hello(self)
-        self._port.anonymous_lane.discard(self._group, self._take_turn)
+        self._port.anonymous_queue.discard(self._group, self._take_turn)
 
         def release() -> bool:
             protocol, self._protocol, self._tls = self._protocol, None, None
@@ -124,7 +124,7 @@ class TlsTransport(asyncio.BufferedProtocol):
                 protocol.connection_lost(exc)
             return False
 
-        self._port.closing_lane.offer(self.host, release)
+        self._port.closing_queue.offer(self.host, release)
 
     # ------------------------------------------------------------ input
 
@@ -139,7 +139,7 @@ class TlsTransport(asyncio.BufferedProtocol):
         if is_new:
             self._cancel_timer()  # The wait is not the peer's fault.
         # In a flood, the oldest connection would be displaced before its handshake could end.
-        self._port.anonymous_lane.add(self._group, self._take_turn, is_first=is_new)
+        self._port.anonymous_queue.add(self._group, self._take_turn, is_first=is_new)
 
     def _take_turn(self) -> bool:
         try:
@@ -149,7 +149,7 @@ class TlsTransport(asyncio.BufferedProtocol):
                 self._process_input()
         except ssl.SSLError:
             self._close_now()
-        except Exception as error:  # noqa: BLE001 - must not affect the other connections in the lane
+        except Exception as error:  # noqa: BLE001 - must not affect the other connections
             self.abort()
             self._loop.call_exception_handler({"message": "input failed", "exception": error})
         if self._is_waiting:

@@ -17,7 +17,7 @@ from typing import Protocol
 
 from faunadb.api.limits import Limits
 from faunadb.failures import FAILURES, Boundary
-from faunadb.net.lane import ANONYMOUS_SLICE_S, AUTHENTICATED_SLICE_S, TURN_S, Lane
+from faunadb.net.turn_queue import ANONYMOUS_SLICE_S, AUTHENTICATED_SLICE_S, TURN_S, TurnQueue
 from faunadb.node.pipeline import Pipeline
 from faunadb.node.tenants.budget import MemoryBudget, Refusal
 from faunadb.node.tenants.shares import Shares
@@ -50,8 +50,8 @@ class InputBudgets:
         self.subscribers = Shares(limits.subscribers_max)
         self.subscriptions_refused_total = 0
         self.unsent_bytes = 0
-        self.authenticated_lane = Lane(AUTHENTICATED_SLICE_S, pipeline.receive)
-        self.anonymous_lane = Lane(ANONYMOUS_SLICE_S)
+        self.authenticated_queue = TurnQueue(AUTHENTICATED_SLICE_S, pipeline.receive)
+        self.anonymous_queue = TurnQueue(ANONYMOUS_SLICE_S)
         self.anonymous_bytes = 0
         self.dropped_total = 0
         self._anonymous_bytes_max = limits.anonymous_bytes_max
@@ -85,7 +85,7 @@ class Intake:
     ) -> None:
         self._budgets, self._transport = budgets, transport
         self._on_authenticated = on_authenticated
-        self._lane = budgets.anonymous_lane
+        self._queue = budgets.anonymous_queue
         # Anonymous connections are grouped by whether they have needed a whole turn, and the others
         # by top-level database.
         self._group: Hashable = False
@@ -112,7 +112,7 @@ class Intake:
         has_room = budgets.connections.used < budgets.authenticated_max
         if has_room and budgets.connections.allows(tenant, 1):
             budgets.connections.take(tenant, 1)
-            self.is_authenticated, self._lane = True, budgets.authenticated_lane
+            self.is_authenticated, self._queue = True, budgets.authenticated_queue
             self._on_authenticated()
             self._group = tenant[:1]
             self.measure()
@@ -154,7 +154,7 @@ class Intake:
         self._data, self._at = self._data[self._at :] + data, 0
         self._enqueue()
         if not self.is_authenticated or len(self._data) > BACKLOG_BYTES_MAX:
-            self._lane.run()
+            self._queue.run()
             self._update_reading()
             self.measure()
 
@@ -179,7 +179,7 @@ class Intake:
         """Parse at least one piece, and more for up to `TURN_S`."""
         try:
             self._parse(monotonic() + TURN_S)
-        except Exception as error:  # noqa: BLE001 - must not affect the other connections in the lane
+        except Exception as error:  # noqa: BLE001 - must not affect the other connections
             self.abort()
             FAILURES.contain(Boundary.REQUEST, error)
         self._is_queued = False
@@ -233,7 +233,7 @@ class Intake:
     def _enqueue(self) -> None:
         if self._data and not self._is_queued and not self._holds:
             self._is_queued = True
-            self._lane.add(self._group, self._take_turn)
+            self._queue.add(self._group, self._take_turn)
 
     def _update_reading(self) -> None:
         pause = bool(self._holds) or len(self._data) - self._at > BACKLOG_BYTES_MAX

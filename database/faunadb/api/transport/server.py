@@ -131,7 +131,7 @@ class HttpServer:
             self._sweeper = self._loop.call_later(_SWEEP_S, self._sweep)
 
     def _sweep_once(self) -> None:
-        self.state.input.authenticated_lane.run()  # A connection with unparsed input looks idle.
+        self.state.input.authenticated_queue.run()  # A connection with unparsed input looks idle.
         now_s = self.state.now_s()
         self.state.tenants.clear()
         unable_since_s = self.state.unable_since_s
@@ -228,7 +228,7 @@ class _Connection(asyncio.Protocol):
         self._intake.close()
         self._paced.discard()
         # All connections of a proxy end at the same time.
-        self._state.input.authenticated_lane.offer(None, self._release)
+        self._state.input.authenticated_queue.offer(None, self._release)
 
     def _release(self) -> bool:
         self._connections.discard(self)

@@ -1,10 +1,10 @@
-"""Tests that TLS work is spread over iterations. On the lanes' clock, each piece takes 4 ms."""
+"""Tests that TLS work is spread over iterations. On the queues' clock, each piece takes 4 ms."""
 
 import asyncio
 
 import pytest
 
-from faunadb.net import lane, tls_transport
+from faunadb.net import tls_transport, turn_queue
 from faunadb.net.tls import Credentials
 from faunadb.net.tls_transport import PIECE_BYTES, TlsPort, TlsTransport
 from support.tls_peer import TlsPeer, new_credentials
@@ -23,8 +23,8 @@ def pieces(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     monkeypatch.setattr(
         TlsTransport, "_process_input", lambda self: (hosts.append(self.host), process(self))
     )
-    monkeypatch.setattr(lane, "monotonic", lambda: 0.004 * len(hosts))
-    monkeypatch.setattr(lane, "REST_S_MAX", 0)
+    monkeypatch.setattr(turn_queue, "monotonic", lambda: 0.004 * len(hosts))
+    monkeypatch.setattr(turn_queue, "REST_S_MAX", 0)
     return hosts
 
 
@@ -90,7 +90,7 @@ def test_member_does_not_wait_for_the_queued_handshakes_of_a_flood(
 
         assert member.server.get_extra_info("peercert")
         assert len(pieces) <= 12
-        assert not port.anonymous_lane._waiting
+        assert not port.anonymous_queue._waiting
 
     asyncio.run(main())
 

@@ -4,7 +4,7 @@ import asyncio
 import gc
 from functools import partial
 from itertools import permutations
-from unittest.mock import Mock
+from unittest.mock import Mock, patch
 
 import pytest
 
@@ -86,6 +86,22 @@ def test_few_outcomes_wait_for_the_respond_stage_and_all_are_sent(count: int) ->
     asyncio.run(run())
 
 
+def test_upload_is_not_paused_to_wait_for_the_receive_stage() -> None:
+    async def run() -> None:
+        async with memory_server(FakeDatabase()) as server:
+            connection = MemoryConnection(server)
+            await connection.send(REQUEST + REQUEST.replace(b"13", b"9000000"))
+            with (
+                patch.object(connection._protocol._paced, "pause_reading") as pause,
+                patch("faunadb.net.turn_queue.monotonic", float),  # The slice never ends.
+            ):
+                for _ in range(16):
+                    connection._protocol.data_received(bytes(16 * 1024))  # one TLS record
+            pause.assert_not_called()
+
+    asyncio.run(run())
+
+
 @pytest.mark.parametrize("cancelled_at", range(3))
 def test_cancellation_reaches_the_current_attempt(cancelled_at: int) -> None:
     first = current = Call()
@@ -117,7 +133,7 @@ def test_sweep_does_not_close_a_connection_whose_request_awaits_parsing(reason: 
             state.now_s, state.draining = lambda: later_s, reason == "draining"
             state.set_serving(can_serve=reason != "unable to serve")
 
-            connection._protocol._intake._lane._spent_s = 0.0  # even on a slow machine
+            connection._protocol._intake._queue._spent_s = 0.0  # even on a slow machine
             connection._protocol.data_received(REQUEST)
             server._sweep_once()
             await connection.send(b"")

@@ -18,7 +18,7 @@ from faunadb.api.transport.http1 import Http1
 from faunadb.api.transport.http2 import Http2
 from faunadb.api.transport.upload import Upload
 from faunadb.model.codec import QueryResponse
-from faunadb.net import lane
+from faunadb.net import turn_queue
 from faunadb.node.tenants.budget import MemoryBudget
 from support.http_client import (
     HANG_S,
@@ -220,7 +220,7 @@ def test_http2_flood_is_spread_over_iterations_of_the_event_loop(
 ) -> None:
     """All of it arrives in one read. On the parser's clock, each request takes a millisecond."""
     state, batches = server.http_server.state, [0]
-    for module in (intake, lane):
+    for module in (intake, turn_queue):
         monkeypatch.setattr(module, "monotonic", lambda: state.requests_total / 1000)
 
     def ping(_scope: str) -> bool:

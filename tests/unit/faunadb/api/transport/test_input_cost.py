@@ -22,7 +22,7 @@ from faunadb.api.auth.jwt import parse_token
 from faunadb.api.transport.frame_scanner import PREFACE
 from faunadb.errors import Unauthorized
 from faunadb.failures import FAILURES
-from faunadb.net import lane
+from faunadb.net import turn_queue
 from faunadb.net.channel import Channel
 from faunadb.net.frames import HELLO_BYTES_MAX, FrameType, encode_body, encode_frame, make_hello
 from faunadb.net.join_listener import JoinListener
@@ -160,7 +160,7 @@ def test_no_input_makes_an_iteration_long(
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(lane, "REST_S_MAX", 0)
+    monkeypatch.setattr(turn_queue, "REST_S_MAX", 0)
     keys, failures = new_credentials(tmp_path), FAILURES.total
     context = getattr(keys, f"{name}_server")
     unit_s = timeit("sum(n * n for n in range(100_000))", timer=time.thread_time, number=3) / 3

@@ -17,11 +17,11 @@ REST_S_MAX = 0.05
 Turn = Callable[[], bool]  # does a short piece of work, and returns whether its peer is anonymous
 
 
-class Lane:
+class TurnQueue:
     """A queue of turns that share `slice_s` seconds of each iteration of the event loop.
 
     Each turn belongs to a group, and the groups alternate, however many turns each has queued.
-    After a full slice, the lane rests for as long as it has worked for anonymous peers. They
+    After a full slice, the queue rests for as long as it has worked for anonymous peers. They
     therefore get at most half of the time. `defer` schedules the next slice, as `call_soon` does.
     """
 
