@@ -142,13 +142,13 @@ class Member:
         self.submit, totals.in_use = self.router.submit, self.router.shapes_in_use
         self.running = RunningQueries(totals, self.router.admitted, clock.monotonic_s)
         self._effects = EffectRunner(core, log, peers, self.leadership, self)
-        self.coordinator = self._make_coordinator(cluster_clock)
+        self.coordinator = self._make_coordinator()
         self._ticks = self._flush_at_tick = self._stall_ticks = self._change_tokens = 0
         self._is_apply_paused = False
         self._changes: dict[int, Callable[[ChangeResult], None]] = {}
         peers.set_peers(core.configuration.value)
 
-    def _make_coordinator(self, cluster_clock: ClusterClock) -> Coordinator:
+    def _make_coordinator(self) -> Coordinator:
         return Coordinator(
             core=self.core,
             state=self.state,
@@ -157,7 +157,7 @@ class Member:
             effects=self._effects,
             messenger=self._messenger,
             clock=self._clock,
-            cluster_clock=cluster_clock,
+            cluster_clock=self.cluster_clock,
             disk_admission=self.disk_admission,
             snapshots=self._snapshots,
             rates=self.admission.rates,

@@ -71,7 +71,7 @@ class LiveQueries:
 
     def __init__(self, database: Database, memory: MemoryBudget, loop: Loop) -> None:
         self.database, self._memory, self._loop = database, memory, loop
-        self.now_s = loop.time
+        self.now_s, self.call_later = loop.time, loop.call_later
         self.statistics = LiveStatistics()
         self._shares = Shares(memory.large_bytes // 2)
         self._read_points = _ReadPoints(database, loop, is_probe=False)
@@ -121,9 +121,6 @@ class LiveQueries:
         self.close_open()
 
     # ------------------------------------------------------------ calls from sessions
-
-    def call_later(self, delay_s: float, callback: Callable[[], None]) -> None:
-        self._loop.call_later(delay_s, callback)
 
     def read_point(self, done: Reply, *, is_probe: bool) -> None:
         """Call `done` once this member has every write that was acknowledged before this call."""

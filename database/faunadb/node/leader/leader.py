@@ -192,6 +192,7 @@ class Leader:
         self.timestamps, self._tip, self._clock = timestamps, tip, clock
         self._cluster_clock, self._admission = cluster_clock, admission
         self.proposals = Proposals(core, run_queue, admission, memory.backlog)
+        self.end_view = tip.end_view
         self.reservations = Reservations(reservation_counts)
         self._step_parts = StepParts(tip, clock, memory.backlog)
         self._held: list[Work] = []  # waits for the worker number, or for the staged transaction
@@ -462,10 +463,6 @@ class Leader:
             transaction = Transaction(ts, ceiling, (), requests_end=requests_end)
             self._tip.add(self.proposals.append(transaction), transaction)
         self.removal_index = self.proposals.last
-
-    def end_view(self) -> None:
-        """Release the tip's store reader, so that the next evaluation sees new applied entries."""
-        self._tip.end_view()
 
     def resign(self) -> None:
         """Fail all waiting requests after leadership is lost. The router may then resend them."""

@@ -61,6 +61,7 @@ class LocalReads:
         self._state, self._callers, self._clock, self._core = state, callers, clock, core
         self._engine, self._workers, self._memory = engine, workers, memory
         self.pending = list[tuple[int, Call]]()  # with the index that each one waits for
+        self.cancel = workers.cancel  # Only a read in a worker, or waiting for one, can be stopped.
         self.is_suspended = False
         self._suspensions = 0
         self._probed_failures = FAILURES.total
@@ -134,10 +135,6 @@ class LocalReads:
         _, read.ts = self.readable
         self._read_applied([read])
         return partial(self.cancel, read.query)
-
-    def cancel(self, query: Query) -> None:
-        """Fail `query` if it is waiting for a worker or running in one."""
-        self._workers.cancel(query)
 
     def storage_by_database(self) -> list[tuple[str, int]]:
         """Return the path and stored bytes of child databases, as many as can be read briefly."""
