@@ -3,9 +3,11 @@
 import asyncio
 import gc
 import socket
+import sys
 import threading
 import warnings
 from contextlib import suppress
+from types import SimpleNamespace
 
 import pytest
 
@@ -197,3 +199,20 @@ def test_contention_is_retried() -> None:
     with members(1) as (member,):
         member.script = [error(409, "contended_transaction")] * 2
         assert 3 == asyncio.run(main(member.url))
+
+
+def test_query_does_not_search_for_modules(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Python does not cache a failed import, and httpcore imports sniffio for every lock."""
+    searched: list[str] = []
+    finder = SimpleNamespace(find_spec=lambda name, *_: searched.append(name))
+
+    async def main(url: str) -> None:
+        async with AsyncClient(url) as client:
+            await client.query("1")
+            with monkeypatch.context() as patch:
+                patch.setattr(sys, "meta_path", [finder, *sys.meta_path])
+                await client.query("1")
+
+    with members(1) as (member,):
+        asyncio.run(main(member.url))
+    assert [] == searched
