@@ -44,6 +44,7 @@ QUERY_PATH, FEED_PATH = "/query/1", "/feed/1"
 TIMEOUT_HEADER, ID_HEADER = "x-query-timeout-ms", "x-fauna-request-id"
 OVERDUE_S = 1.0
 FAILOVER_CONNECT_S = 1.0  # The time to connect if another member could take over.
+STALL_S = 0.5  # A timeout that is noticed this late suggests that the client was stalled.
 GRACE_S = 0.5  # Extra time after the deadline for a member to report the timeout itself.
 BACKOFF_S, BACKOFF_MAX_S = 0.02, 1.0
 BUDGET_JITTER_S = 0.25
@@ -78,6 +79,7 @@ class _RetryState:
     attempts: int = 0
     retry_after_s: float = 0.0  # the longest that a member has requested since the last pause
     was_refused: bool = False
+    was_stalled: bool = False  # so `FAILOVER_CONNECT_S` may be too short for any member
     maybe_applied: bool = False  # the outcome of an earlier attempt is unknown
     last_error: FaunaError | None = None
     tried: list[str] = field(default_factory=list)
@@ -138,6 +140,7 @@ def _execute(
                     pause_s = max(_backoff(state, random()), pause_s)
                     yield Wait(min(max(0.0, state.deadline - now()), pause_s))
             case NotSent(reason, pool_exhausted):
+                state.was_stalled |= now() - sent_at > FAILOVER_CONNECT_S + STALL_S
                 if not pool_exhausted:
                     directory.record_failure(endpoint, now(), since=sent_at)
                 state.last_error = Unavailable(f"{endpoint}: {reason}")
@@ -188,7 +191,7 @@ def _attempt(
     connect_s, overdue_s = min(call.connect_s, remaining_s), math.inf
     if not directory.is_single_member:
         overdue_s = state.overdue_s
-        if directory.has_alternative:
+        if directory.has_alternative and not state.was_stalled:
             connect_s = min(connect_s, FAILOVER_CONNECT_S)
     remaining_ms = max(1, int(min(remaining_s, QUERY_TIMEOUT_MAX_S) * 1000))
     headers = {
@@ -206,6 +209,7 @@ def _attempt(
         headers,
         call.body,
         overdue_s,
+        total_s=remaining_s + GRACE_S,
     )
 
 

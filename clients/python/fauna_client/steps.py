@@ -27,7 +27,7 @@ class Send:
 
     It may wait `pool_s` for an idle connection, `connect_s` to connect, and `read_timeout_s` for
     each chunk of the response. After `overdue_s`, it is abandoned if its endpoint fails a health
-    check.
+    check. After `total_s`, it is abandoned even if its response is still arriving.
     """
 
     endpoint: str
@@ -39,6 +39,7 @@ class Send:
     headers: dict[str, str] = field(default_factory=dict)
     body: bytes = b""
     overdue_s: float = math.inf
+    total_s: float = math.inf
 
 
 @dataclass(frozen=True)

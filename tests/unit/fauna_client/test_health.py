@@ -8,7 +8,7 @@ import pytest
 
 from fauna_client.connections.health import CHECK_TIMEOUT_S, HealthMonitor
 from fauna_client.endpoints import EndpointDirectory
-from fauna_client.retry import OVERDUE_S
+from fauna_client.retry import OVERDUE_S, Call, execute_query
 from fauna_client.steps import NoResponse, NotSent, Outcome, Responded, Send, Wait
 
 QUERY = Send("http://a", "POST", "/query/1", 1.0, 60.0, 60.0, overdue_s=OVERDUE_S)
@@ -18,7 +18,11 @@ class Simulation:
     """Fifty attempts at one endpoint, whose health requests have an outcome for each time."""
 
     def __init__(
-        self, duration_s: float, ping: Callable[[float], Outcome], hosts: str = "ab"
+        self,
+        duration_s: float,
+        ping: Callable[[float], Outcome],
+        hosts: str = "ab",
+        stall_s: float = 0.0,
     ) -> None:
         self.now = 0.0
         self.pings: list[Send] = []
@@ -36,6 +40,7 @@ class Simulation:
                 else:
                     self.pings.append(step)
                     outcome = ping(self.now)
+                    self.now += stall_s
                     self.now += step.read_timeout_s if isinstance(outcome, NoResponse) else 0.0
 
     def abandon(self) -> None:
@@ -78,3 +83,28 @@ def test_leader_is_required_only_if_there_is_another_endpoint(hosts: str, scope:
     simulation = Simulation(1.5, lambda _: Responded(200, b""), hosts)
 
     assert [f"/ping?scope={scope}"] == [ping.path for ping in simulation.pings]
+
+
+@pytest.mark.parametrize("missed", [1, 2])
+def test_stalled_client_repeats_the_check(missed: int) -> None:
+    outcomes = iter([NoResponse("timeout")] * missed)
+    simulation = Simulation(60, lambda _: next(outcomes, Responded(200, b"")), stall_s=1.0)
+
+    assert [] == simulation.abandoned_at
+
+
+def test_stalled_client_still_detects_a_failed_member() -> None:
+    simulation = Simulation(60, lambda _: NoResponse("frozen"), stall_s=1.0)
+
+    assert [2.0, 4.0, 8.0] == [ping.read_timeout_s for ping in simulation.pings]
+    assert 50 == len(simulation.abandoned_at)
+
+
+@pytest.mark.parametrize(("noticed_at", "connect_s"), [(1.0, 1.0), (2.0, 5.0)])
+def test_stalled_client_gets_more_time_to_connect(noticed_at: float, connect_s: float) -> None:
+    now, directory = 0.0, EndpointDirectory(["http://a", "http://b", "http://c"])
+    steps = execute_query(Call("/", b"", {}, 10.0, 5.0), directory, lambda: now, lambda: 0.0)
+    next(steps)
+    now = noticed_at
+
+    assert connect_s == steps.send(NotSent("ConnectTimeout")).connect_s

@@ -5,6 +5,9 @@ check, and are abandoned if it fails. An attempt that ends in time causes no req
 
 Each health request has a new connection outside the pool. It therefore never waits for a query, and
 a load balancer sends successive requests to different members.
+
+The monitor also abandons attempts at their deadline, because each timeout of httpx applies only to
+a single read or write.
 """
 
 import contextlib
@@ -15,11 +18,13 @@ from dataclasses import dataclass
 import httpx
 
 from fauna_client.endpoints import EndpointDirectory
-from fauna_client.retry import OVERDUE_S, UNKNOWN_OUTCOME_STATUSES
+from fauna_client.retry import OVERDUE_S, STALL_S, UNKNOWN_OUTCOME_STATUSES
 from fauna_client.steps import Exchange, Responded, Send, Wait
 
 CHECK_TIMEOUT_S = 2.0  # Longer than a normal leader election.
+CHECK_TIMEOUT_MAX_S = 8.0
 CHECK_RETRY_S = 0.5
+_EXPIRED = "the response was not complete at the deadline"
 _FAILED = "the member failed a health check"
 
 
@@ -27,8 +32,9 @@ _FAILED = "the member failed a health check"
 class _Attempt:
     endpoint: str
     check_at: float
+    expires_at: float
     abandon: Callable[[], None]
-    is_abandoned: bool = False
+    abandoned_because: str = ""
 
 
 class HealthMonitor:
@@ -47,7 +53,9 @@ class HealthMonitor:
         Raises `httpx.ConnectError` if the endpoint has failed a check since `queued_at`, when the
         attempt began to wait for a connection.
         """
-        attempt = _Attempt(send.endpoint, self._now() + send.overdue_s, abandon)
+        attempt = _Attempt(
+            send.endpoint, self._now() + send.overdue_s, queued_at + send.total_s, abandon
+        )
         with self._lock:
             endpoint, failed_at = self._last_failure
             if endpoint == send.endpoint and failed_at > queued_at:
@@ -56,8 +64,8 @@ class HealthMonitor:
         try:
             yield
         except (httpx.ReadError, httpx.RemoteProtocolError, TimeoutError) as error:
-            if attempt.is_abandoned:
-                raise httpx.ReadError(_FAILED) from error
+            if attempt.abandoned_because:
+                raise httpx.ReadError(attempt.abandoned_because) from error
             raise
         finally:
             with self._lock:
@@ -69,21 +77,37 @@ class HealthMonitor:
         No pause exceeds `OVERDUE_S`, so a new attempt does not have to wake the monitor.
         """
         while True:
+            pause_max_s = min(OVERDUE_S, self._abandon_expired())
             with self._lock:
                 first = min(self._attempts, key=lambda attempt: attempt.check_at, default=None)
             if first is None:
                 yield Wait(OVERDUE_S)
             elif (pause_s := first.check_at - self._now()) > 0:
-                yield Wait(min(pause_s, OVERDUE_S))
+                yield Wait(min(pause_s, pause_max_s))
             else:
                 self._record(first.endpoint, is_healthy=(yield from self._check(first.endpoint)))
 
+    def _abandon_expired(self) -> float:
+        """Abandon the attempts that are past their deadline. Return the seconds until the next."""
+        now = self._now()
+        with self._lock:
+            for attempt in self._attempts:
+                if attempt.expires_at <= now:
+                    attempt.expires_at = now + CHECK_RETRY_S  # It may still be connecting.
+                    attempt.abandoned_because = _EXPIRED
+                    attempt.abandon()
+            return min((each.expires_at - now for each in self._attempts), default=OVERDUE_S)
+
     def _check(self, endpoint: str) -> Exchange[bool]:
-        """Return whether a health request succeeds within `CHECK_TIMEOUT_S`."""
+        """Return whether a health request succeeds within `CHECK_TIMEOUT_S`.
+
+        A stalled client may have missed the response, so it repeats the check with twice the time.
+        """
         # The scope "write" requires a leader. Without another endpoint, it is better to wait for a
         # member that has none, because its response shows whether the query was applied.
         path = f"/ping?scope={'write' if self._directory.has_alternative else 'node'}"
-        deadline = self._now() + CHECK_TIMEOUT_S
+        timeout_s = CHECK_TIMEOUT_S
+        deadline = self._now() + timeout_s
         while (left_s := deadline - self._now()) > 0:
             outcome = yield Send(
                 endpoint, "GET", path, left_s, left_s, left_s, {"connection": "close"}
@@ -91,6 +115,10 @@ class HealthMonitor:
             if isinstance(outcome, Responded) and outcome.status not in UNKNOWN_OUTCOME_STATUSES:
                 return True
             yield Wait(max(0.0, min(CHECK_RETRY_S, deadline - self._now())))
+            self._abandon_expired()
+            if self._now() > deadline + STALL_S and timeout_s < CHECK_TIMEOUT_MAX_S:
+                timeout_s *= 2
+                deadline = self._now() + timeout_s
         return False
 
     def _record(self, endpoint: str, *, is_healthy: bool) -> None:
@@ -104,6 +132,6 @@ class HealthMonitor:
                 if attempt.endpoint != endpoint:
                     continue
                 if not is_healthy and attempt.check_at <= now:
-                    attempt.is_abandoned = True
+                    attempt.abandoned_because = _FAILED
                     attempt.abandon()
                 attempt.check_at = max(attempt.check_at, now + OVERDUE_S)
