@@ -60,7 +60,7 @@ export async function* follow<T extends Line>(
   const end = () => lifetime.abort();
   session.onClose.add(end);
   let [failures, timeouts, servedAt] = [0, 0, performance.now()];
-  let renewed: string | undefined;
+  let rejection: Ending | undefined; // Kept until the secret function has returned a result.
   try {
     while (!lifetime.signal.aborted) {
       session.discovery.refresh();
@@ -68,20 +68,20 @@ export async function* follow<T extends Line>(
       const openedAt = performance.now();
       const patienceMs = connectTimeoutMs * 2 ** Math.min(timeouts, OPEN_TIMEOUT_DOUBLINGS_MAX);
       const scope = new Scope(lifetime.signal).expireIn(patienceMs);
-      const ending = yield* connection<T>(session, subscription, endpoint, scope, renewed);
+      const ending = yield* connection<T>(session, subscription, endpoint, scope, rejection);
       if (lifetime.signal.aborted) return;
       const { refusal, secret, wasServed } = ending;
       const now = performance.now();
       if (wasServed) [timeouts, servedAt] = [0, now];
       else if (ending.isTimeout) timeouts += 1;
-      if (refusal instanceof Unauthorized && secret && (wasServed || !renewed)) {
+      if (refusal instanceof Unauthorized && secret && (wasServed || !rejection)) {
         subscription.onRejected?.();
-        renewed = await subscription.secret.renew(secret, connectTimeoutMs, lifetime.signal);
-        if (renewed || lifetime.signal.aborted) continue;
+        rejection = ending;
+        continue;
       }
       if (refusal) throw refusal;
 
-      renewed = undefined;
+      if (secret) rejection = undefined;
       session.recordFailure(endpoint);
       subscription.onInterrupted();
       if (now - servedAt >= reconnectTimeoutMs) {
@@ -107,7 +107,7 @@ async function* connection<T extends Line>(
   subscription: Subscription,
   endpoint: string,
   scope: Scope,
-  renewed: string | undefined,
+  rejection: Ending | undefined,
 ): AsyncGenerator<T, Ending> {
   const ending: Ending = { wasServed: false, isTimeout: false, reason: "the response has ended" };
   function failure(status: number, text: string): Ending {
@@ -117,7 +117,8 @@ async function* connection<T extends Line>(
   }
 
   try {
-    ending.secret = renewed ?? (await subscription.secret.get(Infinity, scope.signal));
+    ending.secret = await subscription.secret.get(Infinity, scope.signal, rejection?.secret);
+    if (ending.secret === rejection?.secret) return { ...rejection, wasServed: false };
     scope.signal.throwIfAborted();
     const message = subscription.request(ending.secret, endpoint);
     const reply = await session.transport.send(endpoint, message, scope.signal);
@@ -136,7 +137,7 @@ async function* connection<T extends Line>(
     }
     return ending;
   } catch (error) {
-    if (error instanceof Unauthorized) return { ...ending, refusal: error };
+    if (error instanceof Unauthorized) return { ...ending, refusal: rejection?.refusal ?? error };
     const { aborted, reason = error } = scope.signal;
     return { ...ending, isTimeout: aborted, reason: reasonOf(reason) };
   } finally {

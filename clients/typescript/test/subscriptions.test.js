@@ -295,6 +295,22 @@ test("a renewed secret that is also rejected ends the live queries", async (t) =
   assert.deepEqual([error.name, data, requests.length], ["Unauthorized", undefined, 2]);
 });
 
+test("live queries retry a secret function that fails after a rejection", async (t) => {
+  let [token, failures] = [jwt("ada", 1), 2];
+  function secret({ rejected }) {
+    if (rejected && failures-- > 0) throw new Error("offline");
+    return rejected ? (token = jwt("ada", 2)) : token;
+  }
+  const { opened, requests, a, response } = await withResult(t, (to) => [streaming(to)], {
+    secret,
+  });
+  response.send({ ...failed("unauthorized"), status: 401 });
+  await opened.take();
+
+  assert.equal(requests[1].headers.authorization, `Bearer ${jwt("ada", 2)}`);
+  assert.equal(a.live.state.error, undefined);
+});
+
 test("a stream continues with a renewed secret", async (t) => {
   let token = "old";
   const expire = streaming({ put: (response) => response.send(failed("permission_loss")) });
