@@ -51,6 +51,14 @@ class Group(click.Group):
             formatter.write_paragraph()
             formatter.write_text(self.epilog)
 
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        for argument in () if ctx.resilient_parsing else args:
+            try:
+                argument.encode()
+            except UnicodeEncodeError:  # The message omits the value, which may be a secret.
+                raise click.UsageError("the arguments must be valid UTF-8", ctx) from None
+        return super().parse_args(ctx, args)
+
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:

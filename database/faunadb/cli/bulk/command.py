@@ -66,10 +66,6 @@ def run(connection: Connection, options: dict[str, Any]) -> None:
         raise click.UsageError("pass either --where or --all")
     if options["restart"] and options["dry_run"]:
         raise click.UsageError("--restart and --dry-run are mutually exclusive")
-    try:
-        f"{options['collection']}{options['where']}{options.get('fields')}".encode()
-    except UnicodeEncodeError:
-        raise click.UsageError("the arguments must be valid UTF-8") from None
     run_bulk(connection, Options(**options))
 
 

@@ -14,6 +14,8 @@ DEV_CA = f"dev-ca --cluster-id {'ab' * 16}"
         ("dev --listen orders..test:8443", "Invalid value for '--listen'"),
         (f"{DEV_CA} ca --member one=bücher.test", "in ASCII"),
         (f"{DEV_CA} file/ca --member one=localhost", "cannot write to file/ca"),
+        ("dev --members 3 --data-dir \udcff", "valid UTF-8"),
+        ("workload run bank --name \udcff", "valid UTF-8"),
     ],
 )
 def test_invalid_option_is_reported_without_a_traceback(tmp_path, monkeypatch, line, message):
