@@ -1752,7 +1752,7 @@ spec:
                   The label selector of the member pods, for the scale subresource.
                 type: string
               readyReplicas:
-                description: The number of members whose pod is Ready.
+                description: The number of members whose pod is Ready and in service.
                 type: integer
                 format: int32
               updatedReplicas:
@@ -1830,7 +1830,7 @@ spec:
                         Why the member's pod is not running, as Kubernetes reports it.
                       type: string
                     ready:
-                      description: Whether the member's pod is Ready.
+                      description: Whether the member's pod is Ready and in service.
                       type: boolean
                     snapshot:
                       description: >-

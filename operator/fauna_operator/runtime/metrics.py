@@ -38,7 +38,7 @@ CLUSTER_GAUGES: dict[str, tuple[str, Callable[[Object], int | None]]] = {
         lambda item: (item.get("spec") or {}).get("replicas", 0),
     ),
     "replicas_ready": (
-        "Number of members whose pod is ready.",
+        "Number of members whose pod is ready and in service.",
         lambda item: cluster_status(item).get("readyReplicas", 0),
     ),
     "voters": (

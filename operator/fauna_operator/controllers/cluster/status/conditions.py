@@ -10,7 +10,12 @@ from fauna_operator.controllers.cluster.role import replaying, role_status
 from fauna_operator.controllers.cluster.status.effects import effect_of, needs_intervention
 from fauna_operator.controllers.cluster.status.fencing_secrets import fencing_warnings
 from fauna_operator.controllers.cluster.status.operation import current_operation
-from fauna_operator.controllers.cluster.status.redundancy import START_S_MAX, degraded, is_reachable
+from fauna_operator.controllers.cluster.status.redundancy import (
+    START_S_MAX,
+    degraded,
+    is_reachable,
+    member_names,
+)
 from fauna_operator.controllers.cluster.status.root_secret import root_secret_ready
 from fauna_operator.controllers.cluster.volumes import (
     emptied_members,
@@ -165,7 +170,11 @@ def _available(desired: Desired, observed: Observed) -> ConditionState:
         if refusal := _writes_refused(desired, observed, leader):
             return refusal
         if down := [peer.id for peer in config.voters if not is_reachable(observed, peer.id)]:
-            return "True", Reason.QUORUM_DEGRADED, f"the leader cannot reach members {down}"
+            return (
+                "True",
+                Reason.QUORUM_DEGRADED,
+                f"the leader cannot reach {member_names(desired, down)}",
+            )
         return "True", Reason.QUORUM_HEALTHY, f"all {voters} voters are in contact with the leader"
     return _starting(desired, observed) or _available_without_leader(desired, observed)
 
@@ -253,7 +262,7 @@ def _available_without_leader(desired: Desired, observed: Observed) -> Condition
         )
     if not observed.responses:
         return "False", Reason.UNREACHABLE, "the operator cannot reach any member"
-    if damage := _damage_without_leader(observed, members):
+    if damage := _damage_without_leader(desired, observed, members):
         return "False", Reason.QUORUM_LOST, damage
     if len(members) < quorum(voters):
         message = f"{len(members)} of {voters} voters respond; a quorum requires {quorum(voters)}"
@@ -261,20 +270,20 @@ def _available_without_leader(desired: Desired, observed: Observed) -> Condition
     return "False", Reason.NO_LEADER, "members respond, but none of them can reach a majority"
 
 
-def _damage_without_leader(observed: Observed, members: set[int]) -> str:
+def _damage_without_leader(desired: Desired, observed: Observed, members: set[int]) -> str:
     """Describe the damaged states that prevent an election among `members`, or return ""."""
     damaged = observed.members_without_state
     if damaged and members <= set(damaged):
         return (
-            f"members {damaged} have damaged states, and no member with an intact one responds;"
-            " bring such a member back, delete these pods so that their states are verified again,"
-            " or restore a backup"
+            f"members {member_names(desired, damaged)} have damaged states, and no member with an"
+            " intact one responds; bring such a member back, delete these pods so that their states"
+            " are verified again, or restore a backup"
         )
     if blocking := [key for key in damaged if observed.responses[key].blocks_election]:
         return (
-            f"members {blocking} have the newest log but a damaged state, so no leader can be"
-            " elected; bring the previous leader back, or recover from a surviving member, which"
-            " gives up the entries that it lacks"
+            f"members {member_names(desired, blocking)} have the newest log but a damaged state,"
+            " so no leader can be elected; bring the previous leader back, or recover from a"
+            " surviving member, which gives up the entries that it lacks"
         )
     return ""
 

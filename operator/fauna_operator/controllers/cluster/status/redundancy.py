@@ -70,6 +70,11 @@ def is_reachable(observed: Observed, member_id: int) -> bool:
     return contact_ms is not None and contact_ms <= CONTACT_MS_MAX
 
 
+def member_names(desired: Desired, member_ids: Iterable[int]) -> str:
+    """Return the names of members as a list for a message."""
+    return ", ".join(map(desired.member, member_ids))
+
+
 def members_with_volumes(observed: Observed) -> list[MemberStatus]:
     """Return the stored `status.members`, except a learner that was still waiting for its PVC."""
     entries = observed.status.get("members") or ()
@@ -131,11 +136,11 @@ def _shortfall(desired: Desired, observed: Observed, config: Configuration) -> F
     voters_down = [peer.id for peer in config.voters if not is_reachable(observed, peer.id)]
     learners_down = [peer.id for peer in config.learners if not is_reachable(observed, peer.id)]
     if voters_down:
-        return Reason.MEMBER_DOWN, f"the leader cannot reach members {voters_down}"
+        return Reason.MEMBER_DOWN, _unreachable(desired, observed, voters_down)
     if damaged := observed.members_without_state:
         return (
             Reason.STATE_MISSING,
-            f"members {damaged} are waiting for a new state from the leader",
+            f"members {member_names(desired, damaged)} are waiting for a new state from the leader",
         )
     if voters < spec.voters:
         return Reason.VOTERS_MISSING, f"{voters} of {spec.voters} voters have joined"
@@ -143,8 +148,26 @@ def _shortfall(desired: Desired, observed: Observed, config: Configuration) -> F
         joined = f"{learners} of {spec.read_replicas} read replicas have joined"
         return Reason.READ_REPLICAS_MISSING, joined
     if learners - len(learners_down) < spec.read_replicas:
-        return Reason.READ_REPLICA_DOWN, f"the leader cannot reach read replicas {learners_down}"
+        return Reason.READ_REPLICA_DOWN, _unreachable(desired, observed, learners_down)
     return None
+
+
+def _unreachable(desired: Desired, observed: Observed, member_ids: list[int]) -> str:
+    """Name unreachable members, with the remedy for the first one whose node is NotReady."""
+    message = f"the leader cannot reach {member_names(desired, member_ids)}"
+    failed = {node.name for node in observed.inventory.nodes or () if not node.ready}
+    pods = (observed.pod(each) for each in member_ids if each not in desired.spec.replace_members)
+    pod = next((pod for pod in pods if pod and pod.node in failed), None)
+    if pod is None:
+        return message
+    healing = desired.spec.self_healing
+    has_timeout = healing.enabled and healing.unreachable_after
+    wait = "until spec.selfHealing.unreachableAfter has passed" if has_timeout else "indefinitely"
+    return (
+        f"{message}; node {pod.node} is NotReady, and the operator waits for it {wait}. If the "
+        f"node will not return, run `kubectl fauna -n {desired.namespace} member replace "
+        f"{desired.name} {pod.name}`"
+    )
 
 
 def _healthy_voters(observed: Observed, config: Configuration) -> int:

@@ -226,7 +226,7 @@ def _counts(desired: Desired, observed: Observed) -> ClusterStatus:
     desired_hash = template_hash(desired)
     counts: ClusterStatus = {
         "replicas": len(pods),
-        "readyReplicas": sum(pod.ready for pod in pods),
+        "readyReplicas": sum(pod.is_in_service for pod in pods),
         "updatedReplicas": sum(pod.template_hash == desired_hash for pod in pods),
     }
     if config is None or leader is None:
@@ -269,7 +269,7 @@ def _members(desired: Desired, observed: Observed) -> list[MemberStatus]:
             "node": pod.node if pod else "",
             "role": role,
             "state": _member_state(observed, member_id),
-            "ready": bool(pod and pod.ready),
+            "ready": bool(pod and pod.is_in_service),
             "version": response.version if response else "",
         }
         if pod and pod.problem:

@@ -373,7 +373,7 @@ class MemberStatus(TypedDict, total=False):
     """Why the member's pod is not running, as Kubernetes reports it."""
 
     ready: bool
-    """Whether the member's pod is Ready."""
+    """Whether the member's pod is Ready and in service."""
 
     snapshot: CopyStatus
     """The progress of the snapshot that the member is receiving, in steps of about 2%."""
@@ -666,7 +666,7 @@ class ClusterStatus(TypedDict, total=False):
     """The label selector of the member pods, for the scale subresource."""
 
     readyReplicas: Int32
-    """The number of members whose pod is Ready."""
+    """The number of members whose pod is Ready and in service."""
 
     updatedReplicas: Int32
     """The number of members that run the current pod template."""

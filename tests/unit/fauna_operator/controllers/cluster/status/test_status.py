@@ -485,3 +485,25 @@ def test_malformed_result_of_a_restore_is_left_out(output: str, index: int | Non
     )
 
     assert index == status_for(observation).get("restored", {}).get("index")
+
+
+@pytest.mark.parametrize("is_node_ready", [True, False])
+@pytest.mark.parametrize(
+    ("healing", "wait"), [({}, "indefinitely"), ({"unreachableAfter": "10m"}, "unreachableAfter")]
+)
+def test_status_of_member_on_a_dead_node(healing: dict, wait: str, is_node_ready: bool) -> None:
+    """Kubernetes reports the pod and its node as Ready for some time after a power failure."""
+    *pods, last = observed().inventory.pods
+    cut_off = msgspec.structs.replace(last, node="n3", serving="false")
+    inventory = Inventory(pods=(*pods, cut_off), nodes=(Node("n3", ready=is_node_ready),), ca=CA)
+
+    found = status_for(
+        observed(contact_ms=60_000, inventory=inventory), spec={"selfHealing": healing}
+    )
+
+    assert 2 == found["readyReplicas"]
+    assert [True, True, False] == [each["ready"] for each in found["members"]]
+    assert "the leader cannot reach orders-3" == find_condition(found, "Available")["message"]
+    message = find_condition(found, "Degraded")["message"]
+    assert is_node_ready != ("-n default member replace orders orders-3" in message)
+    assert is_node_ready != (wait in message)
