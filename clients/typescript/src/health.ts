@@ -11,6 +11,7 @@ export const OVERDUE_MS = 1000;
 export const UNAVAILABLE_STATUSES = [502, 503, 504];
 const CHECK_TIMEOUT_MS = 2000; // Longer than a normal leader election.
 const CHECK_RETRY_MS = 500;
+const CHECK_STEP_MS = 200;
 
 /** The callbacks of the attempts that are overdue at one endpoint. */
 type Watchers = Set<() => void>;
@@ -73,7 +74,8 @@ export class HealthMonitor {
     // member that has none, because its response shows whether the query was applied.
     const path = `ping?scope=${this.#directory.order().length > 1 ? "write" : "node"}`;
     const message = { path, headers: {}, needsNewConnection: true };
-    const scope = new Scope(signal).expireIn(CHECK_TIMEOUT_MS);
+    const scope = new Scope(signal);
+    void expireInSteps(scope);
     try {
       while (!scope.signal.aborted) {
         if (this.#transport.wouldQueue(endpoint)) return true;
@@ -84,7 +86,15 @@ export class HealthMonitor {
       }
       return false;
     } finally {
-      scope.release();
+      scope.abort();
     }
   }
+}
+
+/** Abort after `CHECK_TIMEOUT_MS`. A stall of the client's own event loop counts as one step. */
+async function expireInSteps(scope: Scope): Promise<void> {
+  for (let ms = 0; ms < CHECK_TIMEOUT_MS; ms += CHECK_STEP_MS) {
+    await wait(CHECK_STEP_MS, scope.signal);
+  }
+  scope.abort();
 }

@@ -29,6 +29,7 @@ export interface Node {
   env: Record<string, string | undefined>;
   getBuiltinModule(name: "node:fs"): { readFileSync(path: string): Uint8Array };
   getBuiltinModule(name: "node:http" | "node:https"): Http;
+  getBuiltinModule(name: "node:tls"): { createSecureContext(options: object): object };
 }
 
 const { process } = globalThis as { process?: Partial<Node> };

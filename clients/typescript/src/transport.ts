@@ -141,7 +141,7 @@ class NodeTransport implements Transport {
     this.#ca = ca;
   }
 
-  send(endpoint: string, message: Message, signal: AbortSignal): Promise<Reply> {
+  async send(endpoint: string, message: Message, signal: AbortSignal): Promise<Reply> {
     const isSecure = endpoint.startsWith("https:");
     const name = isSecure ? "node:https" : "node:http";
     const http = this.#node.getBuiltinModule(name);
@@ -149,7 +149,7 @@ class NodeTransport implements Transport {
     const key = `${name} ${keepAlive}`;
     const agent =
       this.#agents.get(key) ??
-      new http.Agent({ keepAlive, timeout: IDLE_TIMEOUT_MS, ca: this.#ca });
+      new http.Agent({ keepAlive, timeout: IDLE_TIMEOUT_MS, ...(isSecure && this.#tlsOptions()) });
     this.#agents.set(key, agent);
     const options = { method: methodOf(message), headers: message.headers, agent, signal };
     return new Promise((resolve, reject) => {
@@ -172,6 +172,13 @@ class NodeTransport implements Transport {
       });
       request.end(message.body);
     });
+  }
+
+  /** Without a shared context, each connection parses the CA again and blocks the event loop. */
+  #tlsOptions(): object {
+    const tls = this.#node.getBuiltinModule("node:tls");
+    const ca = this.#ca; // Other runtimes may ignore `secureContext`.
+    return { ca, secureContext: tls.createSecureContext({ ca }) };
   }
 
   wouldQueue(): boolean {

@@ -127,3 +127,12 @@ test("connect reports a wrong secret", async () => {
   const wrong = new Client({ secret: "wrong", connectTimeoutMs: 60_000 });
   await assert.rejects(wrong.connect(), fauna.Unauthorized);
 });
+
+test("connections share their TLS context", async (t) => {
+  const created = t.mock.method(process.getBuiltinModule("node:tls"), "createSecureContext");
+  const client = new Client({ connections: 10 });
+  t.after(() => client.close());
+  await Promise.all(Array.from({ length: 10 }, () => client.query(fql`1`)));
+
+  assert.ok([1, 2].includes(created.mock.callCount())); // Health checks have their own.
+});

@@ -134,6 +134,23 @@ test("the first success counts if a load balancer sends a check to a frozen memb
   assert.equal(requests.length, 2);
 });
 
+test("a stall of the client does not fail a health check", async (t) => {
+  const checked = new Queue();
+  async function ping({ signal }) {
+    await null; // The timer that began the check must return first.
+    t.mock.timers.tick(7000);
+    await new Promise(setImmediate);
+    setTimeout(() => checked.put(), 500);
+    signal.throwIfAborted();
+    return success(null);
+  }
+  const slow = () => checked.take().then(() => success(1));
+  const { client, requests } = scripted(t, [slow], { ping });
+
+  assert.equal(await inVirtualTime(t, () => client.query(fql`x`)), 1);
+  assert.equal(requests.length, 1);
+});
+
 test("an abandoned attempt supplies the response that the cluster does not store", async (t) => {
   const retried = new Queue();
   const slow = async ({ signal }) => {
