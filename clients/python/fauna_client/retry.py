@@ -140,9 +140,10 @@ def _execute(
                     pause_s = max(_backoff(state, random()), pause_s)
                     yield Wait(min(max(0.0, state.deadline - now()), pause_s))
             case NotSent(reason, pool_exhausted):
-                state.was_stalled |= now() - sent_at > FAILOVER_CONNECT_S + STALL_S
+                failed_at = now()
+                state.was_stalled |= failed_at - sent_at > FAILOVER_CONNECT_S + STALL_S
                 if not pool_exhausted:
-                    directory.record_failure(endpoint, now(), since=sent_at)
+                    directory.record_failure(endpoint, failed_at, since=sent_at)
                 state.last_error = Unavailable(f"{endpoint}: {reason}")
             case NoResponse(reason):
                 state.overdue_s *= 2
