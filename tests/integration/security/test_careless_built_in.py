@@ -45,3 +45,11 @@ def test_reference_cycles_of_a_small_built_in_do_not_accumulate() -> None:
         assert [2] * 200 == [member.query("'a'.tangle").data for _ in range(200)]  # 1 MiB each
 
         assert peak_bytes(member) - before < 80 * MIB
+
+
+def test_deeply_concatenated_set_is_read_within_the_memory_limit() -> None:
+    """The position of each element is nested as deeply as the set."""
+    nested = "Array.sequence(0, 6000).fold([1].toSet(), (a, x) => a.concat([x].toSet()))"
+    headers = {"x-query-timeout-ms": "120000"}
+    with cluster(1) as members:
+        assert 6001 == members.leader().query(f"{nested}.toArray().length", 120, headers).data

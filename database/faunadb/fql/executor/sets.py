@@ -24,6 +24,7 @@ the inner sets of `flatMap`.
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
+from itertools import islice
 from operator import length_hint
 from typing import Any
 
@@ -741,7 +742,10 @@ def parts_of(source: SetValue) -> dict[str, SetValue]:
 
 def read_all(rt: Runtime, source: SetValue) -> list[Any]:
     """Return all elements. Raises `value_too_large` if there are more than 16,000."""
-    items = [item for item, _ in source.leading(rt, None, ELEMENTS_MAX + 1)]
+    if type(source).leading is SetValue.leading:  # Do not keep the positions, which can be large.
+        items = [item for item, _ in islice(source.elements(rt, None), ELEMENTS_MAX + 1)]
+    else:
+        items = [item for item, _ in source.leading(rt, None, ELEMENTS_MAX + 1)]
     if len(items) > ELEMENTS_MAX:
         raise _too_many_elements(
             "Read the set in pages with `paginate()`, or narrow it with `where()` or `take()`."
