@@ -1,8 +1,8 @@
 """The generator of every copy of the product's version, which `pyproject.toml` defines.
 
-Helm, npm and the Python client each read the version from a file of their own, and the installation
-commands of the manual contain it. `make references` updates these copies, and a lint test fails if
-one is out of date.
+Helm, npm and the Python client each read the version from a file of their own, and the commands
+and examples of the manual contain it. `make references` updates these copies, and a lint test fails
+if one is out of date.
 """
 
 import re
@@ -21,8 +21,9 @@ COPIES = {
     "examples/todo/package.json": IN_COMMANDS,
     "docs/how-to/install-release.md": IN_COMMANDS,
     "docs/how-to/install.md": IN_COMMANDS,
-    "docs/how-to/restore.md": r"faunadb, tag: ",
+    "docs/how-to/restore.md": r"/faunadb, tag: ",
     "docs/how-to/scheduled-work.md": IN_COMMANDS,
+    "docs/reference/admin-api.md": r'"version": "',
     "docs/tutorials/kubernetes.md": IN_COMMANDS,
     "docs/tutorials/typescript.md": IN_COMMANDS,
 }

@@ -145,6 +145,7 @@ first:
       name: "login", issuer: "https://login.example", jwks_uri: "https://login.example/keys",
       roles: ["clerk"]
     }).name
+  - 'AccessProvider.all().forEach(each => each.update({ audiences: { shop: each.audience } }))'
   - { secret: "ROOT:server", query: 'Function.create({ name: "limited", body: "() => 1" }).name' }
   - 'Credential.create({ document: Person(1), password: "sesame" }).id'
   - 'Database.create({ name: "shop" }).name'
@@ -235,6 +236,7 @@ searches:
 unexported:
   - 'at (Note(3)!.ts) { Order.byShop("north").map(o => [o.id, o.cents]).toArray() }'
   - '[Collection.all().map(.name), Function.all().map(.body), Role.all().map(.privileges), AccessProvider.all().map(.issuer)].map(.toArray())'
+  - 'AccessProvider.all().map(.audiences).toArray()'
   - 'Credential.byDocument(Person(1))!.verify("sesame")'
   - { secret: KEY, query: 'Order.all().map(.id).toArray()' }
   - { secret: TOKEN, query: '[Query.identity(), double(2)]' }

@@ -8,6 +8,7 @@ two fields therefore changes the bytes, even if they have the same type.
 import enum
 import hashlib
 import json
+import math
 import zlib
 from collections import defaultdict
 from collections.abc import Callable, Iterator
@@ -23,6 +24,7 @@ from corpus.layout import DATASET
 from faunadb.backup import archive_format, manifest, restore
 from faunadb.backup.parts import PartWriter
 from faunadb.backup.replay import SegmentSummary
+from faunadb.backup.stores import record_seals
 from faunadb.cli.export import writer as export
 from faunadb.disk import checkpoint, identity, marker_files
 from faunadb.disk.stream import blocks, incoming
@@ -39,6 +41,7 @@ from faunadb.model.role import Role
 from faunadb.model.values import TRANSACTION_TIME, Date, Long, Ref, Time, Uuid, Value
 from faunadb.model.words import DEFAULT_LANGUAGE, RULES_VERSION, analyzer_version
 from faunadb.net import frames, snapshot_transfer
+from faunadb.node.activity.models import ID_PATTERN
 from faunadb.node.routing import error_codec
 from faunadb.node.routing import messages as node_messages
 from faunadb.raft import messages as raft_messages
@@ -57,7 +60,7 @@ from faunadb.raft.entries import (
 from faunadb.raft.records import encode_records
 from faunadb.server import fencing as fencing_service
 from faunadb.server import root_secrets, time_keeper
-from faunadb.server.monitoring import cluster_status
+from faunadb.server.monitoring import activity, cluster_status, findings
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.keyspace.key_encoding import order_key
 from faunadb.store.replicated import metadata
@@ -114,9 +117,9 @@ class _Generator:
                 lowest = max(kind.ge or 0, 1)
                 return lowest + number % min((kind.le or 60_000) - lowest + 1, 60_000)
             case types.FloatType():
-                return number / 8
+                return min(number / 8, kind.le or math.inf)
             case types.StrType():
-                return f"{number:08x}"
+                return f"q{number:012x}" if kind.pattern == ID_PATTERN else f"{number:08x}"
             case types.BytesType() | types.MemoryViewType():
                 return hashlib.blake2b(seed, digest_size=16).digest()
         raise AssertionError(f"cannot generate {'.'.join(path)} of {kind}; extend `_Generator`")
@@ -220,12 +223,14 @@ STRUCT_FORMATS = {
     "ROOT_GENERATION": _marker(root_secrets._MAGIC, root_secrets._Recorded),
     "CLOCK": _marker(time_keeper._MAGIC, time_keeper._SavedTime),
     "LEASE": _marker(fencing_service._MAGIC, fencing_service._SavedLease),
+    "FINDINGS": _marker(findings._MAGIC, findings._Saved),
     "backup manifest": _plain(manifest.FORMAT, manifest.Manifest, msgspec.json),
     "read point": _plain(_LOG, archive_format.ReadPointRecord, msgspec.json),
     "archive gap": _plain(_LOG, archive_format.Gap, msgspec.json),
     "segment summary": _plain(_LOG, SegmentSummary, msgspec.json),
     "role record": _plain(_LOG, Role, msgspec.json),
     "fencing record": _plain(fencing.RECORD_FORMAT, fencing.Record, msgspec.json),
+    "fencing seals": _plain(fencing.RECORD_FORMAT, record_seals._Seals, msgspec.json),
     "export manifest": _plain(EXPORT_FORMAT, export.Manifest, msgspec.json),
     "peer hello": StructFormat(_WIRE, frames.Hello, frames.encode_body, frames.decode_hello),
     "peer rejection": StructFormat(
@@ -245,6 +250,7 @@ STRUCT_FORMATS = {
         node_messages.decode_node_message,
     ),
     "peer status message": _plain(_WIRE, _REPORTS),
+    "peer activity message": _plain(_WIRE, activity._Request | activity._Response),
     **{
         f"peer snapshot {kind.__name__}": StructFormat(
             blocks.FORMAT, kind, blocks.encode, partial(blocks.decode, kind=kind)

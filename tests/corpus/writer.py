@@ -83,6 +83,7 @@ class Scenario:
         self._plain, self._encrypted = self.out / "stores/plain", self.out / "stores/encrypted"
         (self.out / "keys").mkdir(parents=True)
         (self.out / "keys" / "current").write_text(KEY)
+        (self.out / "keys" / "former").write_text(KEY[::-1])  # The fencing record then has seals.
         self._with_key = "--encryption-key-dir", str(self.out / "keys")
         self._s3 = stack.enter_context(s3_server(scratch / "s3"))
         self._fencing = _fencing_options(self._s3, self.out / "keys")
@@ -152,9 +153,7 @@ class Scenario:
         change = {"collection": "Sale", "where": "_ => true", "action": ".delete()"}
         assert "next_id" in self._session.post("/bulk/1", {"change": change, "step": "begin"})
         pages = [
-            {
-                "query": f'Set.paginate("{run(census.first_cursor(each))}").data',
-            }
+            {"query": f'Set.paginate("{run(census.first_cursor(each))}").data'}
             for each in DATASET["paginated"]
         ]
         return [*pages, *({"feed": {"token": each}} for each in streams)]

@@ -16,8 +16,6 @@ ABSENT = {
     "file FaunaRSO": "exists only during a restore; encodings.json has samples",
     "schema IndexDefinition.is_outdated": "needs another version of the collation",
 }
-if CURRENT.version == "0.1.0":
-    ABSENT["file FAUNAFND"] = "is newer than this corpus, which must not change"
 if codec.FEATURE_LEVEL == codec.FEATURE_LEVEL_BASE:
     ABSENT["log payload RaiseFeatureLevel"] = "there is one level; encodings.json has samples"
 

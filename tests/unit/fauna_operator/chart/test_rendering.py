@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from devcluster.release import VERSION
 from devcluster.tool_versions import KUBERNETES_VERSION
 from fauna_operator.render.workloads import with_early_eviction
 from support.chart import (
@@ -167,7 +168,7 @@ def test_digest_overrides_tag_and_tag_defaults_to_app_version() -> None:
             ["image.repository=r.example/op", "image.tag=v2", f"image.digest={digest}"],
         )
     ]
-    assert ["r.example/op:0.1.0", "r.example/op:v2", f"r.example/op@{digest}"] == images
+    assert [f"r.example/op:{VERSION}", "r.example/op:v2", f"r.example/op@{digest}"] == images
 
 
 def test_admission_policies_need_kubernetes_1_30_and_are_optional(default: list[Object]) -> None:
