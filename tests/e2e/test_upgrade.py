@@ -7,11 +7,13 @@ import shlex
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 
 import pytest
 
 from devcluster import deploy
+from devcluster.api import Json
 from devcluster.cluster import Cluster
 from devcluster.commands import wait_for
 from devcluster.deploy import Database
@@ -32,7 +34,9 @@ from support.e2e.restores import Restores, format_target_time
 from support.e2e.sessions import connect
 from support.e2e.sites import Sites, await_following, await_status, two_sites
 from support.e2e.topology import FAST_UPDATES, Topology, follower, pod_uids, under_load
-from support.upgrade import REHEARSAL, UPGRADES, Tree, ensure_chart, upgrade_trees
+from support.upgrade import UPGRADES, Tree, upgrade_trees
+from support.upgrade.application import Application
+from support.yaml_text import load_yaml
 
 pytestmark = [pytest.mark.e2e, pytest.mark.extended]
 MEGABYTES = 2
@@ -51,13 +55,24 @@ class Version:
     def member_image(self) -> str:
         return self.cluster.images["faunadb"]
 
+    @property
+    def crds(self) -> Path:
+        return (self.tree.chart / "files/crds").resolve()
+
     def install(self, folder: Path, *namespaces: str) -> None:
         """Install or upgrade to this version's chart, with its CRDs, in the first namespace."""
         Release(self.cluster, namespaces[0], folder).upgrade(
             *("replicas=1", "admissionPolicies.enabled=false"),
             f"watchNamespaces={{{','.join(namespaces)}}}",
-            chart=ensure_chart(self.tree),
+            chart=self.tree.chart,
         )
+        for path in self.crds.glob("*.yaml"):
+            served = json.loads(self.cluster.kubectl("get", "-f", str(path), "-o", "json"))
+            assert schemas(load_yaml(path.read_text())) == schemas(served), path.name
+
+
+def schemas(crd: Json) -> list[Json]:
+    return [version["schema"] for version in crd["spec"]["versions"]]
 
 
 def load_version(kubernetes: Cluster, tree: Tree) -> Version:
@@ -78,6 +93,7 @@ def sites_of(version: Version, namespace: str, folder: Path) -> Iterator[Sites]:
     The release is deleted with its namespace, which leaves the evidence of a failure in place.
     """
     try:
+        deploy.install_crds(version.cluster, version.crds)  # in place of those of the fixture
         with two_sites(
             Database(version.cluster, namespace),
             folder,
@@ -98,12 +114,6 @@ def sites_of(version: Version, namespace: str, folder: Path) -> Iterator[Sites]:
         deploy.install_crds(version.cluster)
 
 
-def commit(site: Database, text: str) -> int:
-    """Run a write and return its timestamp."""
-    with connect(site) as client:
-        return client.run(fql(text)).txn_ts
-
-
 def await_marks(site: Database, expected: list[str]) -> None:
     def has_marks() -> bool:
         with connect(site) as client, contextlib.suppress(QueryError):  # the collection is missing
@@ -111,6 +121,14 @@ def await_marks(site: Database, expected: list[str]) -> None:
         return False
 
     wait_for(f"{expected} in {site.namespace}", has_marks, seconds_max=TIMEOUT_S, every=0.5)
+
+
+def add_mark(sites: Sites) -> int:
+    """Write the next mark, wait until the standby has it, and return its timestamp."""
+    with connect(sites.east) as client:
+        result = client.run(fql("Mark.create({id: ID(Mark.all().count() + 1)}).id"))
+    await_marks(sites.west, [str(number + 1) for number in range(int(result.value))])
+    return result.txn_ts
 
 
 def containers(site: Database) -> list[str]:
@@ -137,12 +155,33 @@ def feature_level(sites: Sites) -> int:
     return int(json.loads(manifest.read_bytes())["feature_level"])
 
 
-def upgrade_operator(sites: Sites, new: Version) -> None:
-    """Upgrade the Helm release, and wait until both clusters report their pending update."""
-    new.install(sites.folder, sites.east.namespace, sites.west.namespace)
+def change_operator(sites: Sites, version: Version, pending: str | None) -> None:
+    """Install a version's chart, and wait until the archivers and the replayer have its image.
+
+    Both clusters must report `pending` as the reason of a pending update.
+    """
+
+    def has_changed(site: Database, status: Json) -> bool:
+        selector = "labelSelector=fauna.dev/component%20in%20(archive,replay)"
+        pods = site.cluster.api.items(f"/api/v1/namespaces/{site.namespace}/pods?{selector}")
+        images = {pod["spec"]["containers"][0]["image"] for pod in pods}
+        reason = status.get("pendingUpdate", {}).get("reason")
+        return ({version.member_image}, pending) == (images, reason)
+
+    version.install(sites.folder, sites.east.namespace, sites.west.namespace)
     for site in (sites.east, sites.west):
-        status = await_status(site, "a pending update", lambda status: "pendingUpdate" in status)
-        assert "UpgradeNotRequested" == status["pendingUpdate"]["reason"]
+        await_status(site, f"the operator of {version.member_image}", partial(has_changed, site))
+
+
+def upgrade_operator_with_rollback(sites: Sites, old: Version, new: Version) -> None:
+    """Upgrade the chart, roll it back and upgrade it again, which must restart no member."""
+    before = containers(sites.east), containers(sites.west)
+    for version in (new, old, new):
+        is_pending = version.member_image != old.member_image
+        change_operator(sites, version, "UpgradeNotRequested" if is_pending else None)
+        add_mark(sites)
+    Topology(sites.east).await_stable(3)
+    assert before == (containers(sites.east), containers(sites.west))
 
 
 def upgrade_one_member_and_roll_back(primary: Topology, old: Version, new: Version) -> None:
@@ -169,20 +208,14 @@ def test_upgrade_under_load_with_standby_rollback_and_restore(
     old, new = (load_version(kubernetes, tree) for tree in upgrade_trees(name, tmp_path / "source"))
     with sites_of(old, namespace, tmp_path) as sites:
         east, west, primary = sites.east, sites.west, Topology(sites.east)
+        application = Application(east.endpoint(), east.secret(), east.ca_file())
         with under_load(east, "upgrade", megabytes=MEGABYTES, is_paced=True) as workload:
             base = take_retained_backup(BackupEnv(east, sites.server), "base")
-            commit(east, 'Collection.create({name: "Mark"})')
-            target_ts = commit(east, 'Mark.create({id: "1"}).id')
-            await_marks(west, ["1"])
+            with connect(east) as client:
+                client.query('Collection.create({name: "Mark"})')
+            target_ts = add_mark(sites)
 
-            before = containers(east), containers(west)
-            upgrade_operator(sites, new)
-            if name == REHEARSAL:  # the default of the new CRD's field
-                assert "unknown" == east.resource()["spec"]["owner"]
-            commit(east, 'Mark.create({id: "2"}).id')
-            await_marks(west, ["1", "2"])
-            primary.await_stable(3)
-            assert before == (containers(east), containers(west))
+            upgrade_operator_with_rollback(sites, old, new)
 
             [request] = re.findall(r"^kubectl fauna .* cluster restart .*", PAGE, re.MULTILINE)
             sites.run(request.replace("shop", "west"))
@@ -190,6 +223,7 @@ def test_upgrade_under_load_with_standby_rollback_and_restore(
 
             upgrade_one_member_and_roll_back(primary, old, new)
             workload.run_until(writes=WRITES_PER_STEP)
+            application.check(east.endpoint())
             assert old.tree.feature_level == feature_level(sites)
 
             primary.edit(image=None, restartRequestedAt=iso(time.time()))
@@ -198,8 +232,11 @@ def test_upgrade_under_load_with_standby_rollback_and_restore(
             workload.run_until(writes=WRITES_PER_STEP)
         assert [] == workload.client_failures()
         assert new.tree.feature_level == feature_level(sites)
-        commit(east, 'Mark.create({id: "3"}).id')
-        await_marks(west, ["1", "2", "3"])
+        upgraded = containers(east)
+        application.check(east.endpoint())
+        application.repeat_planned_queries(east.endpoint())
+        add_mark(sites)
+        assert upgraded == containers(east)
 
         restores, restored = Restores(east), replace(east, name="restored")
         spec = deploy.manifest(kubernetes, replicas=1, image=None)["spec"]

@@ -11,6 +11,7 @@ import ssl
 import time
 from dataclasses import dataclass
 from functools import partial
+from pathlib import Path
 
 from devcluster.api import Json, Refused
 from devcluster.cluster import Cluster
@@ -33,9 +34,9 @@ POLL_SECONDS = 0.25
 SERVER_SIDE = ("apply", "--server-side", "--force-conflicts", "-f", "-")
 
 
-def install_crds(cluster: Cluster) -> None:
-    """Apply the CRDs of this checkout, and wait until the API server serves them."""
-    files = ("-f", str(REPOSITORY / "crds"))
+def install_crds(cluster: Cluster, folder: Path = REPOSITORY / "crds") -> None:
+    """Apply the CRDs in `folder`, and wait until the API server serves them."""
+    files = ("-f", str(folder))
     cluster.kubectl("apply", "--server-side", "--force-conflicts", *files)
     cluster.kubectl("wait", "--for=condition=Established", "--timeout=110s", *files)
 

@@ -10,18 +10,44 @@ from typing import Any
 import pytest
 
 from corpus import census
-from corpus.layout import ALL, Corpus
+from corpus.layout import ALL, CURRENT, Corpus
 from corpus.questions import ROOT_SECRETS, Session
+from faunadb.model.codec import FEATURE_LEVEL
 from faunadb.model.words import DEFAULT_LANGUAGE, analyzer_version
+from released_versions import released_versions
 from support.process.cluster import SECRET, Cluster, cluster, make_certificates, run_program
 from support.process.standby import administer
+from support.upgrade import committed_version
 
 pytestmark = [pytest.mark.process, pytest.mark.gate]
+# The previous release, if a cluster can return to it because it has the same feature level.
+ROLLBACKS = [
+    release
+    for release in [each for each in released_versions() if each.version != CURRENT.version][-1:]
+    if FEATURE_LEVEL == Corpus(release.version).read("encodings")["feature_level"]
+]
 
 
 def cases(section: str) -> list[Any]:
+    """Return each corpus for the working tree, and the current one for the commit of a rollback."""
     found = [(corpus, name) for corpus in ALL for name in corpus.read("answers")[section]]
-    return [pytest.param(corpus, name, id=f"{corpus}-{name}") for corpus, name in found]
+    return [pytest.param(corpus, name, "", id=f"{corpus}-{name}") for corpus, name in found] + [
+        pytest.param(
+            corpus, name, release.commit, id=f"rollback-{name}", marks=pytest.mark.extended
+        )
+        for release in ROLLBACKS
+        for corpus, name in found
+        if corpus == CURRENT
+    ]
+
+
+@pytest.fixture
+def _programs_of_commit(commit: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Make new processes run the test's parameter `commit`, unless that is empty."""
+    if commit:
+        monkeypatch.setenv(
+            "PYTHONPATH", committed_version(commit, tmp_path).environment["PYTHONPATH"]
+        )
 
 
 def check_answers(members: Cluster, corpus: Corpus, stage: str, *groups: str) -> None:
@@ -51,7 +77,8 @@ def member_on(directory: Path) -> Iterator[Cluster]:
         yield members
 
 
-@pytest.mark.parametrize(("corpus", "name"), cases("directories"))
+@pytest.mark.usefixtures("_programs_of_commit")
+@pytest.mark.parametrize(("corpus", "name", "commit"), cases("directories"))
 def test_member_starts_on_a_data_directory(corpus: Corpus, name: str, tmp_path: Path) -> None:
     expected = corpus.read("answers")["directories"][name]
 
@@ -65,7 +92,8 @@ def test_member_starts_on_a_data_directory(corpus: Corpus, name: str, tmp_path: 
         check_answers(members, corpus, expected["stage"], "exported", "unexported", "tokens")
 
 
-@pytest.mark.parametrize(("corpus", "name"), cases("restores"))
+@pytest.mark.usefixtures("_programs_of_commit")
+@pytest.mark.parametrize(("corpus", "name", "commit"), cases("restores"))
 def test_backup_and_archive_are_restored(corpus: Corpus, name: str, tmp_path: Path) -> None:
     data, restore = corpus.unpack("data", tmp_path), corpus.read("answers")["restores"][name]
 

@@ -6,7 +6,8 @@ then the primary.
 
 import json
 import signal
-from contextlib import ExitStack
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import pytest
@@ -20,13 +21,37 @@ from support.process.archive import (
     running_archiver,
     write_mark,
 )
-from support.process.cluster import Cluster, MemberProcess, cluster, run_program, wait_until
+from support.process.cluster import SECRET, Cluster, MemberProcess, cluster, run_program, wait_until
 from support.process.standby import administer, running_replayer, seeded_standby, wait_for_replay
+from support.s3 import s3_server
 from support.upgrade import REHEARSAL, UPGRADES, Tree, upgrade_trees
+from support.upgrade.application import Application
 
 pytestmark = [pytest.mark.process, pytest.mark.extended]
 WRITES_PER_STEP = 100
 HAND_OVER_CLIENTS = "--shutdown-delay=3"  # without it, a stopping member breaks its connections
+
+
+@contextmanager
+def primary_with_fencing_store(folder: Path) -> Iterator[Cluster]:
+    """Run three members that have two fencing keys, as during a rotation."""
+    (keys := folder / "keys").mkdir()
+    (keys / "current").write_text("01" * 32)
+    (keys / "former").write_text("02" * 32)
+    with s3_server(folder / "s3") as server:
+        fencing = (
+            *("--fencing-store", server.url("fencing"), "--fencing-key-dir", str(keys)),
+            *("--fencing-credentials-dir", str(server.credentials), "--fencing-site=east"),
+        )
+        with cluster(3, arguments=[HAND_OVER_CLIENTS, *fencing]) as members:
+            yield members
+
+
+def run_command(members: Cluster, *arguments: str) -> str:
+    """Run an administrative command that must succeed, and return its output."""
+    result = administer(members, *arguments)
+    assert 0 == result.returncode, result.stderr
+    return result.stdout
 
 
 def reported(members: Cluster, field: str) -> set[object]:
@@ -54,18 +79,25 @@ def restart(members: Cluster, member: MemberProcess, version: Tree) -> tuple[int
     return state
 
 
-def lead_with_each(members: Cluster, workload: Workload, *leaders: MemberProcess) -> None:
+def lead_with_each(
+    members: Cluster, workload: Workload, application: Application, *leaders: MemberProcess
+) -> None:
     for leader in leaders:
         members.move_leadership(leader)
         workload.run_until(writes=WRITES_PER_STEP)
+        for member in members.members:
+            application.check(member.address.endpoint)
 
 
-def upgrade_and_roll_back(primary: Cluster, workload: Workload, old: Tree, new: Tree) -> None:
-    """Upgrade two of three members, let each version lead the other, and return to the old one."""
+def upgrade_and_roll_back(
+    primary: Cluster, workload: Workload, application: Application, old: Tree, new: Tree
+) -> None:
+    """Upgrade as far as the feature level stays, let each version lead the other, and return."""
+    count = 3 if old.feature_level == new.feature_level else 2
     for version in (new, old):
-        for member in primary.members[:2]:
+        for member in primary.members[:count]:
             restart(primary, member, version)
-            lead_with_each(primary, workload, primary[3], member)
+            lead_with_each(primary, workload, application, primary[3], member)
             assert {old.feature_level} == reported(primary, "cluster_feature_level")
             assert not any(reported(primary, "last_writer")), "the patch's field is not in use"
 
@@ -94,12 +126,14 @@ def test_upgrade_under_load_with_standby_rollback_and_restores(
     store, (old, new) = tmp_path / "store", upgrade_trees(name, tmp_path / "source")
     monkeypatch.setenv("PYTHONPATH", old.environment["PYTHONPATH"])  # for every new process
     with ExitStack() as stack:
-        primary = stack.enter_context(cluster(3, arguments=[HAND_OVER_CLIENTS]))
+        primary = stack.enter_context(primary_with_fencing_store(tmp_path))
         archiver = stack.enter_context(running_archiver(primary, store, primary.members))
         assert 200 == primary.leader().query('Collection.create({name: "Mark"})').status
         create_backup(primary, store)
         standby = stack.enter_context(seeded_standby(store, 1))
         endpoints = [member.address.endpoint for member in primary.members]
+        run_command(primary, "fencing", "set", "--lease=60")
+        application = Application(endpoints[0], SECRET)
         with Workload(endpoints, clients=4, is_paced=True) as workload:
             with running_replayer(standby, store):
                 first_ts = write_mark(primary, "first")
@@ -115,15 +149,18 @@ def test_upgrade_under_load_with_standby_rollback_and_restores(
             restart(standby, standby[1], new)
             await_report(standby, "cluster_feature_level", new.feature_level)
 
-            upgrade_and_roll_back(primary, workload, old, new)
+            upgrade_and_roll_back(primary, workload, application, old, new)
             for member in primary.members:
                 old_state = restart(primary, member, new)
                 workload.run_until(writes=WRITES_PER_STEP)
             await_report(primary, "cluster_feature_level", new.feature_level)
-            lead_with_each(primary, workload, *primary.members)
+            lead_with_each(primary, workload, application, *primary.members)
         print(workload.report())
         workload.assert_linearizable()
         assert [] == workload.client_failures()
+        application.repeat_planned_queries(endpoints[0])
+        assert 3 == len(primary.alive)
+        run_command(primary, "fencing", "remove")  # The standby has no access to the record.
 
         wait_for_replay(standby, newest_ts := write_mark(primary, "last"))
         if name == REHEARSAL:
@@ -137,7 +174,6 @@ def test_upgrade_under_load_with_standby_rollback_and_restores(
         check_restore_to_time(primary, store, tmp_path, first_ts, newest_ts)
 
         # The token contains the state hash, so the promotion proves that the data is equal.
-        token = json.loads(administer(primary, "standby", "demote").stdout)["token"]
-        promoted = administer(standby, "standby", "promote", "--token", token)
-        assert 0 == promoted.returncode, promoted.stderr
+        token = json.loads(run_command(primary, "standby", "demote"))["token"]
+        run_command(standby, "standby", "promote", "--token", token)
         assert newest_ts < write_mark(standby, "promoted")

@@ -1,7 +1,7 @@
 """The pairs of source trees between which the upgrade tests move a cluster.
 
 - `rehearsal` goes from the working tree to a copy with `next_version.patch`. That patch adds a
-  field to the log and the state behind a new feature level, and a field to the CRD and the pods.
+  field to the log and the state behind a new feature level, and a variable to the pods.
 - `release` goes from the last commit in `releases.toml` to the working tree. The variable
   `FAUNA_UPGRADE_FROM` selects another commit.
 
@@ -12,7 +12,6 @@ packages that their own tree pins.
 import os
 import re
 import shutil
-import sys
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -25,6 +24,7 @@ from released_versions import released_versions
 
 PATCH = Path(__file__).with_name("next_version.patch")
 REHEARSAL = "rehearsal"
+_CHART = "charts/fauna-operator"
 _RELEASED = os.environ.get("FAUNA_UPGRADE_FROM") or next(
     (each.commit for each in reversed(released_versions())), ""
 )
@@ -43,6 +43,12 @@ class Tree:
         codec = (self.root / "database/faunadb/model/codec.py").read_text()
         [level] = re.findall(r"^FEATURE_LEVEL = (\d+)", codec, re.MULTILINE)
         return int(level)
+
+    @property
+    def chart(self) -> Path:
+        """The Helm chart. The patched copy has none, and uses that of the working tree."""
+        own = self.root / _CHART
+        return own if own.exists() else REPOSITORY / _CHART
 
     @property
     def environment(self) -> dict[str, str]:
@@ -89,14 +95,3 @@ def apply_patch(root: Path, *options: str) -> None:
     except CommandFailed as failure:
         failure.add_note(f"Update {PATCH.name}, as docs/internals/testing.md describes.")
         raise
-
-
-def ensure_chart(tree: Tree) -> Path:
-    """Return the Helm chart of a version. The next version gets this one with its own CRDs."""
-    if not (tree.root / "charts").exists():
-        shutil.copytree(REPOSITORY / "charts", tree.root / "charts", symlinks=True)
-        for name in ("crds", "tools"):
-            (tree.root / name).mkdir()
-        generator = shutil.copy(REPOSITORY / "tools/generate_crds.py", tree.root / "tools")
-        run(sys.executable, generator, environment={**os.environ, **tree.environment})
-    return tree.root / "charts/fauna-operator"

@@ -1,0 +1,64 @@
+"""A small application whose schema, token and cursor must outlast an upgrade.
+
+Its checks use the official driver without retries, so each session stays with one member.
+"""
+
+from collections.abc import Sequence
+from contextlib import closing
+from typing import Any
+
+from fauna_client import Client
+from support.e2e.sessions import DriverSession
+
+REPEATS = 600  # A member has 512 reader slots.
+_SET_UP = (
+    """Collection.create({ name: "User", indexes: {
+      byEmail: { terms: [{ field: ".email" }] },
+      byCity: { terms: [{ field: ".city" }], values: [{ field: ".age" }] } } })
+    Collection.create({ name: "Todo", indexes: { byOwner: { terms: [{ field: ".owner" }] } } })""",
+    """Role.create({ name: "owner", membership: { resource: "User" }, privileges: {
+      resource: "Todo", actions: { read: "todo => todo.owner == Query.identity()", write: true } }
+    })""",
+    """Set.sequence(0, 200).forEach(n => Todo.create({
+      id: ID(n), edits: 0, owner: User.create({ email: "u#{n}", city: "c#{n % 10}", age: n })
+    }))""",
+)
+# In version 0.1.0, each of these queries keeps a reader slot, until the member exits.
+PLANNED_QUERIES = {
+    'User.where(.email == "u7").first()!.age': 7,
+    'User.firstWhere(.email == "u7")!.age': 7,
+    'User.where(.email == "u7").map(.age).paginate().data': [7],
+    'User.where(.city == "c7").take(3).toArray().map(.city)': ["c7"] * 3,
+    'User.where(.email == "u7").first()!.update({ seen: true }).age': 7,
+}
+PLANNED_BY_ROLE = "Todo.all().toArray().map(.id)"
+_CURSOR = 'User.where(.city == "c7").order(.age).map(.age).paginate(2).after'
+_EDIT = 'let todo = Todo.byId("7")!\ntodo.update({ edits: todo.edits + 1 }).edits'
+
+
+class Application:
+    """Users and their to-do items, which the constructor creates through `endpoint`."""
+
+    def __init__(self, endpoint: str, secret: str, ca_file: str | None = None) -> None:
+        self._secret, self._ca_file, self._edits = secret, ca_file, 0
+        login = 'Token.create({ document: User.byEmail("u7").first()! }).secret'
+        with Client(endpoint, secret=secret, ca_file=ca_file, query_timeout=60) as client:
+            *_, self._token, self._cursor = map(client.query, [*_SET_UP, login, _CURSOR])
+
+    def check(self, endpoint: str) -> None:
+        """Write as a user, and resume the cursor that the previous endpoint issued."""
+        self._edits += 1
+        assert [self._edits] == self._run(endpoint, self._token, [_EDIT])
+        resume = f'Set.paginate("{self._cursor}").data'
+        page, self._cursor = self._run(endpoint, self._secret, [resume, _CURSOR])
+        assert [27, 37] == page
+
+    def repeat_planned_queries(self, endpoint: str) -> None:
+        """Run each query that stops a member of version 0.1.0, often enough to do so."""
+        for text, answer in PLANNED_QUERIES.items():
+            assert [answer] * REPEATS == self._run(endpoint, self._secret, [text] * REPEATS), text
+        assert [["7"]] * REPEATS == self._run(endpoint, self._token, [PLANNED_BY_ROLE] * REPEATS)
+
+    def _run(self, endpoint: str, secret: str, queries: Sequence[str]) -> list[Any]:
+        with closing(DriverSession([endpoint], secret, self._ca_file)) as session:
+            return [session.run(text)[0] for text in queries]
