@@ -104,6 +104,7 @@ class Workload:
         self.history: list[Operation] = []  # appends are atomic
         self.faults: list[Fault] = []
         self._pending_writes: dict[str, int] = {}  # start time by client name
+        self._causes: dict[int, str] = {}  # of the failed operations, by start time
         self._numbers = itertools.count(1)  # no value is written twice
         self._stopped = threading.Event()
         self._errors: list[BaseException] = []
@@ -211,7 +212,7 @@ class Workload:
         """Return the operations that failed in `fauna_client` threads despite its retries."""
         names = {f"client-{number}" for number in range(0, self._clients, 2)}
         return [
-            f"{o.kind} {o.outcome}"
+            f"{o.kind} {o.outcome} {self._causes.get(o.start, '')}"
             for o in self.history
             if o.outcome is not Outcome.OK and o.client in names
         ]
@@ -299,7 +300,7 @@ class Workload:
         try:
             with contextlib.closing(self._session(number)) as session:
                 client = _RecordingClient(
-                    session, f"client-{number}", self.history, self._pending_writes
+                    session, f"client-{number}", self.history, self._pending_writes, self._causes
                 )
                 while not self._stopped.is_set():
                     if not self._run_random_operation(client, rng):
@@ -343,7 +344,7 @@ class Workload:
 
     def _read_everything(self, session: Session) -> None:
         """Read all registers, seats and balances, and resolve transfers with unknown outcomes."""
-        client = _RecordingClient(session, "last", self.history, self._pending_writes)
+        client = _RecordingClient(session, "last", self.history, self._pending_writes, self._causes)
         for register in self._registers:
             key = f"register-{register}"
             self._retry(partial(client.run, key, "read", None, _READ, id=register))
@@ -401,10 +402,15 @@ class _RecordingClient:
     """A client that appends each of its operations to the history."""
 
     def __init__(
-        self, session: Session, name: str, history: list[Operation], pending_writes: dict[str, int]
+        self,
+        session: Session,
+        name: str,
+        history: list[Operation],
+        pending_writes: dict[str, int],
+        causes: dict[int, str],
     ) -> None:
         self._session, self._name, self._history = session, name, history
-        self._pending_writes = pending_writes
+        self._pending_writes, self._causes = pending_writes, causes
         self.last_values: dict[str, Any] = {}  # the latest value observed for each key
 
     def run(self, key: str, kind: Kind, argument: Any, text: str, **values: Any) -> bool:
@@ -426,10 +432,9 @@ class _RecordingClient:
                 result, ts = False, 0
             else:
                 raise
-        except NotApplied:
-            outcome = Outcome.FAILED
-        except Unknown:
-            outcome = Outcome.UNKNOWN
+        except (NotApplied, Unknown) as error:
+            outcome = Outcome.UNKNOWN if isinstance(error, Unknown) else Outcome.FAILED
+            self._causes[start] = f"at {time.strftime('%T')}: {error}"
         finally:
             self._pending_writes.pop(self._name, None)  # before `end`: see `Workload.fault`
         end = time.monotonic_ns()
