@@ -43,7 +43,8 @@ class Application:
         self._secret, self._ca_file, self._edits = secret, ca_file, 0
         login = 'Token.create({ document: User.byEmail("u7").first()! }).secret'
         with Client(endpoint, secret=secret, ca_file=ca_file, query_timeout=60) as client:
-            *_, self._token, self._cursor = map(client.query, [*_SET_UP, login, _CURSOR])
+            results: list[Any] = [client.query(text) for text in (*_SET_UP, login, _CURSOR)]
+        self._token, self._cursor = results[-2:]
 
     def check(self, endpoint: str) -> None:
         """Write as a user, and resume the cursor that the previous endpoint issued."""
