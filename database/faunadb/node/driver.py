@@ -54,7 +54,7 @@ class MemberDriver:
     ) -> None:
         self._check_memory, self._checked_cpu_s = check_memory, 0.0
         self._cpu_time_s, self._pipeline = cpu_time_s, pipeline or Pipeline()
-        self.member, self._pipeline.on_write_error = member, self._crash
+        self.member = member
         self._clock, self._fatal = clock, fatal
         self._loop = asyncio.get_running_loop()
         self._flush_scheduled = self._is_flushing = self._stopped = False
@@ -179,6 +179,7 @@ class MemberDriver:
         self._is_flushing = True
         try:
             self.member.flush_batch()
+            self._pipeline.finish()  # Peers and clients need not wait for the timer to be set.
             self._is_flushing = False
             self._set_timer()
             if self.member.has_backlog:

@@ -28,7 +28,6 @@ class Pipeline:
         self.process = partial(self._add, self._flushes)
         self.respond = partial(self._add, self._responses)
         self.replicate = partial(self._add, self._writes)
-        self.on_write_error: Callable[[Exception], None] = _raise
 
     def finish(self) -> None:
         """Run the last two stages now.
@@ -37,13 +36,11 @@ class Pipeline:
         WAL thread then wakes when the loop is about to sleep and to release the interpreter lock.
         """
         if self._responses:
-            _run_stage(self._responses)
-            _run_stage(self._responses)  # An HTTP/2 connection writes all its responses together.
-        try:
-            while self._writes:
-                self._writes.pop()()
-        except Exception as error:  # noqa: BLE001 - the member treats it as fatal
-            self.on_write_error(error)
+            self._run_stage(self._responses)
+        if self._responses:  # An HTTP/2 connection writes all its responses together.
+            self._run_stage(self._responses)
+        while self._writes:
+            self._writes.pop()()
 
     def _add(self, stage: deque[Work], work: Work) -> None:
         stage.append(work)
@@ -53,23 +50,26 @@ class Pipeline:
 
     def _run(self) -> None:
         try:
-            # A commit that has just arrived is acknowledged before any new work.
-            for stage in filter(None, (self._responses, self._inputs, self._flushes)):
-                _run_stage(stage)
-            self.finish()
+            if self._responses:  # A commit that has just arrived is acknowledged first.
+                self._run_stage(self._responses)
+            if self._inputs:
+                self._run_stage(self._inputs)
+            if self._flushes:  # A member has at most one.
+                self._flushes.popleft()()
+            if self._responses or self._writes:
+                self.finish()
         finally:
             if self._inputs or self._flushes or self._responses or self._writes:
                 self._loop.call_soon(self._run)
             else:
                 self._is_scheduled = False
 
-
-def _raise(error: Exception) -> None:
-    raise error
-
-
-def _run_stage(stage: deque[Work]) -> None:
-    count = len(stage)
-    while count and stage:
-        count -= 1
-        stage.popleft()()
+    def _run_stage(self, stage: deque[Work]) -> None:
+        """Run the queued work of client connections, whose failures must not stop the member."""
+        count = len(stage)
+        while count and stage:
+            count -= 1
+            try:
+                stage.popleft()()
+            except Exception as error:  # noqa: BLE001 - reported like that of any other callback
+                self._loop.call_exception_handler({"message": "stage failed", "exception": error})

@@ -4,13 +4,13 @@ python: '3.11'
 operations:
   read by ID:
     reason: One record carries a request, and a pipeline receives and responds in batches.
-    counts: {allocated_bytes: 52891, bytecodes: 11069, syncs: 0.05, system_calls: 5.075}
-    bytecodes_by_package: {api: 1860, cache: 143, disk: 349, errors: 1, fql: 2045, histogram: 90, model: 23, net: 167, node: 4624, other: 233, ports: 2, raft: 785, server: 44, state_machine: 13, store: 637,
+    counts: {allocated_bytes: 52786, bytecodes: 11037, syncs: 0.05, system_calls: 5.075}
+    bytecodes_by_package: {api: 1860, cache: 143, disk: 349, errors: 1, fql: 2045, histogram: 90, model: 23, net: 167, node: 4592, other: 233, ports: 2, raft: 785, server: 44, state_machine: 13, store: 637,
       syscalls: 50}
   read by index:
-    reason: One record carries a request, and a pipeline receives and responds in batches.
-    counts: {allocated_bytes: 65135, bytecodes: 13076, syncs: 0.05, system_calls: 5.075}
-    bytecodes_by_package: {api: 1860, cache: 143, disk: 535, errors: 1, fql: 2980, histogram: 91, model: 86, net: 167, node: 4695, other: 333, ports: 2, raft: 785, server: 44, state_machine: 13, store: 1289,
+    reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
+    counts: {allocated_bytes: 63212, bytecodes: 12679, syncs: 0.05, system_calls: 5.075}
+    bytecodes_by_package: {api: 1736, cache: 143, disk: 535, errors: 1, fql: 2981, histogram: 91, model: 86, net: 63, node: 4525, other: 333, ports: 2, raft: 785, server: 44, state_machine: 13, store: 1289,
       syscalls: 50}
   page with a projection:
     reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
@@ -72,8 +72,8 @@ operations:
     bytecodes_by_package: {api: 1736, cache: 132, disk: 288, fql: 2904, histogram: 69, model: 103, net: 63, node: 3379, other: 218, ports: 40, raft: 164, server: 33, store: 2460, syscalls: 7}
   read under a role predicate:
     reason: One record carries a request, and a pipeline receives and responds in batches.
-    counts: {allocated_bytes: 58898, bytecodes: 12583, syncs: 0.05, system_calls: 5.05}
-    bytecodes_by_package: {api: 1876, cache: 227, disk: 350, errors: 1, fql: 3283, histogram: 92, model: 107, net: 167, node: 4701, other: 249, ports: 2, raft: 785, server: 44, state_machine: 13, store: 633,
+    counts: {allocated_bytes: 58792, bytecodes: 12551, syncs: 0.05, system_calls: 5.05}
+    bytecodes_by_package: {api: 1876, cache: 227, disk: 350, errors: 1, fql: 3283, histogram: 92, model: 107, net: 167, node: 4670, other: 249, ports: 2, raft: 785, server: 44, state_machine: 13, store: 633,
       syscalls: 50}
   scan under a role predicate:
     reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
@@ -87,8 +87,8 @@ operations:
       syscalls: 799}
   'three members: read on a follower':
     reason: One record carries a request, and a pipeline receives and responds in batches.
-    counts: {allocated_bytes: 155464, bytecodes: 19856, syncs: 0.15, system_calls: 20.775}
-    bytecodes_by_package: {api: 1860, cache: 143, disk: 431, errors: 1, failures: 3, fql: 2045, histogram: 151, model: 23, net: 2843, node: 8300, other: 368, ports: 4, raft: 2724, server: 253, state_machine: 15,
+    counts: {allocated_bytes: 154914, bytecodes: 19750, syncs: 0.15, system_calls: 20.775}
+    bytecodes_by_package: {api: 1860, cache: 143, disk: 431, errors: 1, failures: 3, fql: 2045, histogram: 151, model: 23, net: 2843, node: 8193, other: 368, ports: 4, raft: 2724, server: 253, state_machine: 15,
       store: 639, syscalls: 54}
   'three members: create on the leader':
     reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.

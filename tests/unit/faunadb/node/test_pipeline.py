@@ -59,8 +59,8 @@ def test_failure_is_reported_and_loses_no_other_work(failing: str) -> None:
             work = partial(ran.append, stage)
             for each in (work, Mock(side_effect=OSError if stage == failing else None), work):
                 getattr(pipeline, stage)(each)
-        await asyncio.sleep(0)
-        await asyncio.sleep(0)
+        for _ in STAGES:
+            await asyncio.sleep(0)
         assert sorted(STAGES * 2) == sorted(ran)
         assert 1 == report.call_count
 
