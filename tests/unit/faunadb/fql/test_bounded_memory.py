@@ -308,7 +308,7 @@ NODES = {
 
 @pytest.mark.parametrize("node", lower._LOWER, ids=lambda node: node.__name__)
 def test_long_function_of_every_kind_of_node_is_bounded(store: EngineStore, node: type) -> None:
-    body = times(f"({NODES[node]})", 400)
+    body = times(f"({NODES[node]})", 500)
     text = f"let s = text\nlet a = [1]\nlet o = wide\nSet.sequence(0, 1900).map(_ => [{body}])"
     assert {} == excesses(store, [f"{text}.toArray().length"])
 
