@@ -473,6 +473,9 @@ class _OutboundLink:
     # ------------------------------------------------------------ ChannelHandler
 
     def on_open(self, channel: Channel) -> None:
+        if self._dropped:  # The dial was cancelled, which closes the socket without notice.
+            channel.abort()
+            return
         network = self._network
         self.channel = channel
         hello = make_hello(

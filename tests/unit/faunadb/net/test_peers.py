@@ -11,6 +11,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -182,6 +183,18 @@ async def test_messages_arrive_with_their_sender(folder: Path) -> None:
         hello = b.network.last_hello(a.id)
         assert hello is not None
         assert (a.identity.nonce, "0.1") == (hello.nonce, hello.version)
+
+
+async def test_dropped_link_sends_nothing_if_its_tls_handshake_still_ends(folder: Path) -> None:
+    """uvloop closes the socket of the cancelled dial, but its TLS transport would look open."""
+    a, b, channel = Host(folder / "ours/m-1", 1), Host(folder / "ours/m-2", 2), Mock()
+    connect_all(a, b)
+    link = a.network._outbound[b.id]
+
+    link.drop()
+    link.on_open(channel)
+
+    assert ["abort"] == [name for name, _, _ in channel.mock_calls]
 
 
 async def test_control_messages_overtake_bulk_data(folder: Path) -> None:
