@@ -79,11 +79,15 @@ class Application:
     seen: list[tuple[int, dict[str, str], dict[str, Any]]] = field(default_factory=list)
     changes: dict[int, dict[str, str]] = field(default_factory=dict)  # the queries, by revision
 
+    def results(self) -> dict[str, Any]:
+        """Return the present result or error code of each query."""
+        errors = {name: entry["error"]["code"] for name, entry in self.client.errors.items()}
+        return self.client.results | errors
+
     def on_update(self, ts: int) -> None:
         self.queries = self.changes.pop(self.client.revision, self.queries)
         assert ts >= self.ts
-        errors = {name: entry["error"]["code"] for name, entry in self.client.errors.items()}
-        self.ts, results = ts, self.client.results | errors
+        self.ts, results = ts, self.results()
         self.seen.append((ts, self.queries, {name: results[name] for name in self.queries}))
         ended = {name for name, entry in self.client.errors.items() if "recovers" not in entry}
         self.queries = {name: text for name, text in self.queries.items() if name not in ended}
@@ -283,7 +287,7 @@ def test_every_result_is_that_of_the_query_at_its_timestamp(
         for name, text in application.queries.items():
             if "Time.now()" not in text and not has_timed_role(leader, application):
                 final = model.expected(application.secret, text, leader.clock.wall_us())
-                assert final == normalized(application.client.results[name]), text
+                assert final == normalized(application.results()[name]), text
         application.client.disconnect()
     assert sum(len(application.seen) for application in model.applications) > 40
     assert [0, 0, 0] == [live.statistics.held_bytes for live in model.live.values()]
