@@ -1,5 +1,7 @@
 """Tests of store URLs, credentials and the folder store. S3 is tested in `tests/integration`."""
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from threading import Thread
@@ -95,19 +97,25 @@ class _Bucket(BaseHTTPRequestHandler):
         """Suppress the request log."""
 
 
+@contextmanager
+def _serving(bucket: type[_Bucket], credentials: Path) -> Iterator[str]:
+    """Write the key `old` to the folder `credentials`, and yield the URL of a running bucket."""
+    (credentials / "access-key-id").write_text("old")
+    (credentials / "secret-access-key").write_text("x")
+    with ThreadingHTTPServer(("127.0.0.1", 0), bucket) as server:
+        Thread(target=server.serve_forever, daemon=True).start()
+        yield f"s3://b?endpoint=http://127.0.0.1:{server.server_port}&path_style=true"
+        server.shutdown()
+
+
 def test_rotated_credentials_replace_the_old_ones_once_they_work(tmp_path: Path) -> None:
     """An archiver runs for months, but a session token expires within hours."""
-    (tmp_path / "access-key-id").write_text("old")
-    (tmp_path / "secret-access-key").write_text("x")
-    with ThreadingHTTPServer(("127.0.0.1", 0), _Bucket) as server:
-        Thread(target=server.serve_forever, daemon=True).start()
-        url = f"s3://b?endpoint=http://127.0.0.1:{server.server_port}&path_style=true"
+    with _serving(_Bucket, tmp_path) as url:
         events: list[str] = []
         store = open_store(url, tmp_path, log=lambda event, **_: events.append(event))
         for key_id in ("old", "typo", "typo", "", "new", "typo"):
             (tmp_path / "access-key-id").write_text(key_id)
             store.put("a", b"1")
-        server.shutdown()
 
     assert ["old", "typo", "old", "old", "old", "new", "typo", "new"] == _Bucket.keys
     assert ["credentials_rejected"] * 2 == events
@@ -125,18 +133,13 @@ class _ReadableBucket(_Bucket):
 
 
 def test_read_does_not_clear_the_warning_about_read_only_credentials(tmp_path: Path) -> None:
-    (tmp_path / "access-key-id").write_text("old")
-    (tmp_path / "secret-access-key").write_text("x")
-    with ThreadingHTTPServer(("127.0.0.1", 0), _ReadableBucket) as server:
-        Thread(target=server.serve_forever, daemon=True).start()
-        url = f"s3://b?endpoint=http://127.0.0.1:{server.server_port}&path_style=true"
+    with _serving(_ReadableBucket, tmp_path) as url:
         store, warns = open_store(url, tmp_path), []
         for key_id in ("typo", "typo", "new"):
             (tmp_path / "access-key-id").write_text(key_id)
             list(store.list(""))
             warns.append(bool(secrets_warning(store)))
             store.put("a", b"1")
-        server.shutdown()
 
     assert [False, True, False] == warns
 
