@@ -23,8 +23,8 @@ from faunadb.node.activity.models import Shape
 from faunadb.node.requests import Query
 from faunadb.node.tenants.tenant import databases_of
 
-SHAPES_MAX, SHAPES_KEPT = 1000, 900  # before and after an eviction
-ALIASES_MAX = 4096
+SHAPES_MAX, SHAPES_KEPT = 5000, 4500  # before and after an eviction
+ALIASES_MAX = 4 * SHAPES_MAX
 LOOKUP_CPU_S_MAX, LOOKUP_WINDOW_S = 0.02, 0.2
 OTHER = "(other)"  # the shape of the queries beyond that limit
 LARGE_KEYS = 200  # a shape that has read this many keys at once gets its plan sampled

@@ -7,7 +7,7 @@ no queue of queries. A member of version 0.1.0 ignores the message, and is repor
 import asyncio
 import secrets
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 from functools import partial
 from operator import attrgetter
@@ -35,6 +35,7 @@ RESPONSE_TIMEOUT_S = 2.0
 # Each top-level database has this many rounds. One that has ended rests, which limits their rate.
 ROUNDS_MAX, REST_S = 8, 0.5
 URGENT_BYTES_MAX = 32 * 1024  # a larger response must not delay heartbeats
+REPORTED_SHAPES_MAX = 1000  # so that a response fits in one message, and is merged quickly
 
 Done = Callable[[Activity], None]
 
@@ -114,10 +115,10 @@ class ActivityCollector:
                 done(self._node.act(running.oldest, scope, limit) or Activity())
             case CancelRequest(target):
                 done(self._node.act(running.cancel, scope, target) or Activity())
-            case TopRequest(interval_s=interval_s):
+            case TopRequest(sort=sort, interval_s=interval_s):
                 earlier = running.totals.snapshot(scope) if interval_s else {}
                 self._loop.call_later(
-                    interval_s, lambda: done(Activity(shapes=running.totals.since(scope, earlier)))
+                    interval_s, lambda: done(rank(running.totals.since(scope, earlier), sort))
                 )
 
     def _add(self, sender: MemberId, number: int, report: Activity) -> None:
@@ -147,6 +148,13 @@ class ActivityCollector:
         self._used -= Counter([scope[:1]])
 
 
+def rank(shapes: Collection[Shape], sort: str, limit: int = REPORTED_SHAPES_MAX) -> Activity:
+    """Set `wait_s`, and return the `limit` shapes with the highest values in the field `sort`."""
+    for shape in shapes:
+        shape.wait_s = max(0.0, shape.total_s - shape.cpu_s)
+    return Activity(len(shapes), sorted(shapes, key=attrgetter(sort), reverse=True)[:limit])
+
+
 def merge(request: ActivityRequest, reports: dict[str, Activity]) -> Activity:
     """Combine the reports of the named members. The result reuses their rows."""
     result = Activity(sum(report.count for report in reports.values()))
@@ -156,10 +164,9 @@ def merge(request: ActivityRequest, reports: dict[str, Activity]) -> Activity:
         for shape in report.shapes:
             if (total := shapes.setdefault(shape.id, shape)) is not shape:
                 total.add(shape)
-            total.wait_s = max(0.0, total.total_s - total.cpu_s)
     if isinstance(request, TopRequest):
-        ranked = sorted(shapes.values(), key=attrgetter(request.sort), reverse=True)
-        result.count, result.shapes = len(ranked), ranked[: request.limit]
+        result = rank(shapes.values(), request.sort, request.limit)
+        result.count = max(each.count for each in (result, *reports.values()))
     elif isinstance(request, ListRequest):
         result.queries = sorted(result.queries, key=lambda each: -each.age_s)[: request.limit]
     return result

@@ -3,16 +3,20 @@
 import json
 from itertools import count
 
+import msgspec
 import pytest
 
 from faunadb.errors import CancelledInDoubt, QueryCancelled
+from faunadb.fql.wire.plans import SAMPLE_CHARACTERS_MAX
+from faunadb.fql.wire.query_shape import SHAPE_CHARACTERS_MAX
 from faunadb.node.activity import totals
 from faunadb.node.activity.models import Activity, Shape, TopRequest
 from faunadb.node.activity.totals import OTHER, ShapeTotals
 from faunadb.node.call import Call
 from faunadb.node.requests import Fql, LiveQuery, Query
 from faunadb.node.tenants.tenant import Tenant
-from faunadb.server.monitoring.activity import merge
+from faunadb.raft.messages import MESSAGE_BYTES_MAX
+from faunadb.server.monitoring.activity import merge, rank
 from support.node.cluster import Cluster, Host, query
 from support.node.helpers import request
 
@@ -71,6 +75,18 @@ def test_tenant_cannot_evict_the_shapes_of_others(flooded, monkeypatch):
 
     assert others == table.snapshot((1, 3)).keys()
     assert len(table.snapshot(())) <= 50
+
+
+@pytest.mark.parametrize("sort", ["cpu_s", "wait_s", "calls", "keys", "errors"])
+def test_report_of_a_full_table_fits_in_a_message_and_has_the_highest_totals(sort):
+    text, sample = "\U00010000" * SHAPE_CHARACTERS_MAX, "\U00010000" * SAMPLE_CHARACTERS_MAX
+    shapes = [Shape(str(n), "0", text, plan=sample, hint=sample) for n in range(totals.SHAPES_MAX)]
+    setattr(shapes[-1], sort.replace("wait", "total"), 1)
+    report = rank(shapes, sort)
+    result = merge(TopRequest(sort, limit=1), {"a": report})
+
+    assert len(msgspec.msgpack.encode(report)) < MESSAGE_BYTES_MAX
+    assert (len(shapes), shapes[-1:]) == (result.count, result.shapes)
 
 
 def test_time_for_new_shapes_is_limited_for_each_tenant():
