@@ -57,6 +57,13 @@ class Unknown(Exception):
     """The query may or may not have been applied."""
 
 
+class Retried(Unknown):
+    """A retry got the query's result without writing, but an earlier attempt may still write.
+
+    The call has not failed. It happens when a member closes its port just as a request arrives.
+    """
+
+
 class Session(Protocol):
     def run(self, text: str, **values: Any) -> tuple[Any, int]:
         """Run a query with `${name}` placeholders and return (value, transaction time).
@@ -86,7 +93,8 @@ class ClientSession:
             result = self._client.run(fauna_client.fql(text, **values))
         except fauna_client.QueryError as error:
             if not error.certain:
-                raise Unknown(str(error)) from error
+                is_result = error.code == "constraint_failure"
+                raise (Retried if is_result else Unknown)(str(error)) from error
             if error.status == 400:
                 raise Refused(error.code) from error
             raise NotApplied(str(error)) from error
@@ -95,7 +103,7 @@ class ClientSession:
         except fauna_client.OutcomeUnknown as error:
             raise Unknown(str(error)) from error
         if not result.certain:
-            raise Unknown("an earlier attempt may still be applied")
+            raise Retried
         return result.value, result.txn_ts
 
     def close(self) -> None:

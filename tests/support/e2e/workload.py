@@ -33,7 +33,15 @@ from devcluster.commands import wait_for
 from devcluster.failures import WaitTimeout
 from faunadb_sim.history import Kind, Operation, Outcome, to_lines
 from faunadb_sim.linearizable import Bank, check, check_order
-from support.e2e.sessions import ClientSession, DriverSession, NotApplied, Refused, Session, Unknown
+from support.e2e.sessions import (
+    ClientSession,
+    DriverSession,
+    NotApplied,
+    Refused,
+    Retried,
+    Session,
+    Unknown,
+)
 from support.pacing import Pacing
 from support.process.cluster import SECRET
 
@@ -212,9 +220,9 @@ class Workload:
         """Return the operations that failed in `fauna_client` threads despite its retries."""
         names = {f"client-{number}" for number in range(0, self._clients, 2)}
         return [
-            f"{o.kind} {o.outcome} {self._causes.get(o.start, '')}"
+            f"{o.kind} {o.outcome} {self._causes[o.start]}"
             for o in self.history
-            if o.outcome is not Outcome.OK and o.client in names
+            if o.start in self._causes and o.client in names
         ]
 
     def in_flight(self, fault: Fault) -> int:
@@ -427,11 +435,13 @@ class _RecordingClient:
                 result = True
         except Refused as refused:
             if refused.code == "read_only_standby":
-                outcome = Outcome.FAILED
+                outcome, self._causes[start] = Outcome.FAILED, refused.code
             elif (kind, refused.code) == ("insert", "constraint_failure"):
                 result, ts = False, 0
             else:
                 raise
+        except Retried:
+            outcome = Outcome.UNKNOWN
         except (NotApplied, Unknown) as error:
             outcome = Outcome.UNKNOWN if isinstance(error, Unknown) else Outcome.FAILED
             self._causes[start] = f"at {time.strftime('%T')}: {error}"
