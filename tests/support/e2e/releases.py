@@ -151,5 +151,8 @@ def await_leader(release: Release, other_than: str = "") -> str:
 
 def await_metric(release: Release, pod: str, name: str, value: float) -> None:
     """Wait until the metric `name` of `pod` equals `value`."""
+    # A new pod can hold the Lease before the kubelet has reported its address.
+    ready = ("--for=condition=Ready", f"--timeout={TIMEOUT_S:g}s")
+    release.cluster.kubectl("wait", f"pod/{pod}", "-n", release.namespace, *ready)
     scrape = partial(release.scrape, pod)
     wait_for(f"{name} of {pod}", lambda: scrape().get(name) == value, seconds_max=TIMEOUT_S)
