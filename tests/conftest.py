@@ -48,16 +48,19 @@ class _ClosingSocket(ssl.SSLSocket):
 ssl.SSLContext.sslsocket_class = _ClosingSocket
 
 
-def _keep_coverage_out_of_memory_measurements(tool: Any) -> None:
-    """Postpone SlipCover's removal of its probes, which allocates several MiB, during tracing."""
+def _keep_coverage_out_of_measurements(tool: Any) -> None:
+    """Postpone SlipCover's removal of its probes while a test counts memory, objects or calls.
+
+    The removal allocates several MiB, and leaves a reference cycle with the running frames.
+    """
     remove_probes = tool.deinstrument_seen
 
-    def remove_unless_tracing(self: Any) -> None:
-        if not tracemalloc.is_tracing():
+    def remove_unless_measuring(self: Any) -> None:
+        if gc.isenabled() and not (tracemalloc.is_tracing() or sys.getprofile() or sys.gettrace()):
             remove_probes(self)
 
-    tool.deinstrument_seen = remove_unless_tracing
+    tool.deinstrument_seen = remove_unless_measuring
 
 
 if hasattr(_tool := getattr(sys.modules.get("slipcover"), "Slipcover", None), "deinstrument_seen"):
-    _keep_coverage_out_of_memory_measurements(_tool)
+    _keep_coverage_out_of_measurements(_tool)
