@@ -34,6 +34,8 @@ PATHS = [ROOT / "README.md", *ROOT.glob("docs/*/*.md"), *ROOT.glob("examples/*/R
 PAGES = {str(path.relative_to(ROOT)): path.read_text() for path in sorted(PATHS)}
 TUTORIAL, FUNCTIONS = "docs/tutorials/first-application.md", "docs/reference/fql-functions.md"
 SAMPLE_DATA = "docs/how-to/sample-data.md"
+# This page shows no query. Its command repeats its own, with thousands of different values.
+WORKLOAD = "docs/how-to/workload.md"
 FQL_PAGES = [
     name
     for name, page in PAGES.items()
@@ -42,7 +44,7 @@ FQL_PAGES = [
 SHELL_PAGES = [
     name
     for name, page in PAGES.items()
-    if re.search(r"-->\n```sh\nfaunadb (dev|serve)\s", page) and name != TUTORIAL
+    if re.search(r"-->\n```sh\nfaunadb (dev|serve)\s", page) and name not in (TUTORIAL, WORKLOAD)
 ]
 PYTHON_PAGES = [
     "docs/how-to/connect.md",
@@ -179,6 +181,8 @@ def test_queries_of_shell_commands_can_be_repeated(name: str, tmp_path: Path) ->
     page = (PAGES[CONTINUES[name]] if name in CONTINUES else "") + PAGES[name]
     if " --members 3\n" in page:  # Further members of `faunadb dev` would not save their queries.
         page = re.sub(r":844[69]\b", ":8443", page.replace(" --members 3\n", "\n"))
+    # A command must not delete the database in which its queries are then repeated.
+    page = page.replace("Database.byName(name)!.delete(); ", "")
 
     run_with_repetition(page, tmp_path)
 
