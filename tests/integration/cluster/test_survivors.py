@@ -161,9 +161,11 @@ def test_clients_leave_no_descriptor_charge_or_subscription(tmp_path: Path) -> N
         abandon_queries(member)
         download_backups(member)
 
-        with suppress(WaitTimeout):
+        # A second measurement right after the wait could count the connection of the first.
+        try:
             wait_until(lambda: not excess(), "the resources are released")
-        assert {} == excess()
+        except WaitTimeout:
+            pytest.fail(f"the member holds {excess()}, and began with {limits}")
         assert_nothing_survives(member, SHORT_LIVED - OF_A_TERM)
 
 
