@@ -147,7 +147,7 @@ def check_single_voter(
     assert old["incarnation_salt"] != status["incarnation_salt"]
     assert not status["open"]
     last_index = old["log"]["last"]["index"]
-    assert f"everything up to {last_index} is kept" in survivor.log.read_text()
+    survivor.wait_for_log(f"everything up to {last_index} is kept")
 
 
 def check_old_member_is_fenced(members: Cluster, former: MemberProcess, saved_dir: Path) -> None:

@@ -36,10 +36,6 @@ def wait_for_offset(member: MemberProcess, offset_s: float) -> None:
     wait_until(matches, f"cluster time is {offset_s} s from the clocks")
 
 
-def wait_for_event(member: MemberProcess, event: str) -> None:
-    wait_until(lambda: event in member.log.read_text(), f"{event} is logged")
-
-
 def wait_for_saved_time(members: Cluster) -> None:
     files = [member.data_dir / CLOCK_FILE for member in members.members]
     wait_until(lambda: all(each.exists() and each.stat().st_size for each in files), "CLOCK exists")
@@ -62,7 +58,7 @@ def test_jump_is_held_across_restart_and_followed_once_it_is_certain(tmp_path: P
         create_session(members.leader())
         clock.set_jump(YEAR_S)
         for member in members.members:
-            wait_for_event(member, "cluster_time_behind")
+            member.wait_for_log("cluster_time_behind")
         leader = restart_all(members)
         wait_for_offset(leader, -YEAR_S)
         metric = re.search(
@@ -99,9 +95,9 @@ def test_wrong_clock_after_reboot_and_the_way_back(tmp_path: Path) -> None:
         create_session(members[1])
         clock.set_jump(YEAR_S)
         member = restart_all(members, reboot=True)
-        wait_for_event(member, "cluster_time_provisional")
+        member.wait_for_log("cluster_time_provisional")
         clock.set_jump(0)
-        wait_for_event(member, "cluster_time_in_sync")
+        member.wait_for_log("cluster_time_in_sync")
         assert member.query(EXISTS).data, "no query saw the wrong time, so it was revoked"
 
         wait_for_saved_time(members)
@@ -110,7 +106,7 @@ def test_wrong_clock_after_reboot_and_the_way_back(tmp_path: Path) -> None:
         member = restart_all(members, reboot=True)
         assert lead_s(member) == pytest.approx(YEAR_S, abs=TOLERANCE_S), "it may be a long stop"
         clock.set_jump(0)
-        wait_for_event(member, "cluster_time_ahead")
+        member.wait_for_log("cluster_time_ahead")
         assert not member.query(EXISTS).data
         run_program(*backup_args(members, "ahead", *store))
 

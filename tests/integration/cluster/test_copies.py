@@ -172,7 +172,7 @@ def test_snapshot_of_a_spare_reports_that_writes_outrun_it_and_ends_without_them
 
         error = wait_until(error_after_a_step, "an attempt fails", SNAPSHOT_S_MAX)
         assert "the cluster wrote" in error
-        assert "the cluster wrote" in spare.log.read_text()
+        spare.wait_for_log("the cluster wrote")
         wait_until(
             lambda: 'faunadb_copy_outrun{kind="incoming"} 1' in spare.admin("/metrics").body,
             "the metric reports it",

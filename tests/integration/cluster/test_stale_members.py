@@ -66,7 +66,7 @@ def test_only_the_member_with_a_stale_page_is_repaired(role: str) -> None:
             assert written.body["txn_ts"] == mismatch["txn_ts"]
             assert ["Account(500)"] == [each["name"] for each in mismatch["documents"]]
             assert 'documents="Account(500)"' in reporter.admin("/metrics").body
-            assert "transaction_mismatch" in reporter.log.read_text()
+            reporter.wait_for_log("transaction_mismatch")
         stale.start()
         wait_until(lambda: balance(stale) == written.data, "the stale member is repaired")
         before = f"Time.epoch({written.body['txn_ts'] - 1}, 'microseconds')"

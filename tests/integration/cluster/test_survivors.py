@@ -114,10 +114,6 @@ def assert_nothing_survives(member: MemberProcess, names: set[str] = SHORT_LIVED
     assert set() == unreachable - MAY_BE_IN_CYCLES
 
 
-def wait_for_event(member: MemberProcess, event: str) -> None:
-    wait_until(lambda: f" {event} " in member.log.read_text(), f"the member logs {event}")
-
-
 def held_resources(member: MemberProcess) -> dict[str, float]:
     """Return the gauges of what clients hold, and the number of the member's descriptors."""
     assert member.process is not None
@@ -186,10 +182,10 @@ def test_nothing_outlives_a_term_a_connection_or_a_copy(tmp_path: Path) -> None:
         wait_until(stall.read_text, "the snapshot has stalled")
         new.kill()
         stall.unlink()
-        wait_for_event(old, "snapshot_send_failed")
+        old.wait_for_log(" snapshot_send_failed ")
         new.start()
         members.add_voters([new])
-        wait_for_event(new, "snapshot_installed")
+        new.wait_for_log(" snapshot_installed ")
         assert_nothing_survives(new)
 
         members.move_leadership(old)

@@ -183,7 +183,7 @@ def test_torn_state_is_rebuilt(saved: SavedDirectories, how: str) -> None:
         starts = restart_until_serving(member, saved)
 
     assert starts <= 2
-    assert "rebuilding" in member.log.read_text()
+    member.wait_for_log("rebuilding")
 
 
 def restart_until_serving(member: MemberProcess, saved: SavedDirectories) -> int:

@@ -180,7 +180,7 @@ def test_damage_to_last_write_of_idle_member_is_detected(member: MemberProcess) 
     member.start()
     wait_until(lambda: _responds(member), "the member has restarted")
     assert MARKER == member.query("A.byId(1)!.text").data
-    assert f"bytes at byte {last} of wal/{segment.name}" in member.log.read_text()
+    member.wait_for_log(f"bytes at byte {last} of wal/{segment.name}")
 
 
 def test_single_member_starts_despite_damage_that_its_checkpoint_covers(
@@ -199,7 +199,7 @@ def test_single_member_starts_despite_damage_that_its_checkpoint_covers(
     wait_until(lambda: _responds(member), "the member has restarted")
     assert MARKER == member.query("A.byId(1)!.text").data
     assert member.query("A.create({id: 3})").status == 200
-    assert "skipped damage" in member.log.read_text()
+    member.wait_for_log("skipped damage")
 
 
 @pytest.mark.extended

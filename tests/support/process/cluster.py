@@ -231,6 +231,10 @@ class MemberProcess:
         lines = self.admin("/metrics").body.splitlines()
         return next(float(line.split()[1]) for line in lines if line.startswith(f"{name} "))
 
+    def wait_for_log(self, text: str) -> None:
+        """Wait until the log contains `text`. A member can log a change after it is visible."""
+        wait_until(lambda: text in self.log.read_text(), f"the member logs {text!r}")
+
     def is_leader(self) -> bool:
         return self.status().get("role") == "leader"
 
