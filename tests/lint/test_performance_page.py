@@ -62,11 +62,8 @@ def test_page_and_charts_are_generated_from_the_result_file(report: ModuleType) 
 
 def test_recorded_results_can_be_published(report: ModuleType) -> None:
     recorded = report.results.read(report.results.RESULTS)
-    objections = report.publication.objections(recorded)
-    if {"7f7fb8f5"} == set(map(report.publication.commit, recorded.values())):
-        del objections["orders"]  # The results of 0.1.0 predate this part.
 
-    assert not recorded or {} == objections
+    assert not recorded or {} == report.publication.objections(recorded)
 
 
 def test_summary_begins_with_orders_and_keeps_the_losses(report: ModuleType, parts: Parts) -> None:
