@@ -34,7 +34,8 @@ Direction = tuple[str, str, str]
 
 # Prints a container's PIDs in the node's PID namespace, for either cgroup version.
 PIDS = 'find /sys/fs/cgroup -path "*$1*" -name cgroup.procs -exec cat {} + | sort -un'
-SIGNAL = f'pids=$({PIDS}); test -n "$pids" && kill -"$2" $pids'
+# This succeeds if any process gets the signal, because workers exit with a killed member.
+SIGNAL = f'pids=$({PIDS}); r=1; for p in $pids; do kill -"$2" $p && r=0; done; exit $r'
 # Prints the anonymous memory in KiB and the file descriptors of each process that still exists.
 USAGE = (
     f"for pid in $({PIDS}); do awk '/^RssAnon/ {{ print $2, fds }}'"
