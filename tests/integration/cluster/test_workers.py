@@ -177,6 +177,20 @@ def test_damage_that_a_worker_finds_is_fatal_unless_the_state_was_replaced(root:
     assert survived
 
 
+def test_job_of_an_older_request_precedes_those_that_were_queued_before_it(root: Path) -> None:
+    """Other writes wait for as long as an attempt with a reservation stays in the queue."""
+
+    async def run() -> None:
+        async with running(Pool(root, workers_max=1)) as pool:
+            newer = [pool.submit(LONG, seconds=25, timeout_ms=25_000) for _ in range(3)]
+            older = pool.submit(LONG, seconds=20, timeout_ms=25_000)
+            await newer[0]
+            assert older.done()
+            await asyncio.gather(*newer)
+
+    asyncio.run(run())
+
+
 def test_oversized_read_result_stays_in_the_worker(root: Path) -> None:
     doubled = 'Array.sequence(0, 20).fold("x", (s, _) => s + s)'  # 1 MiB
 
@@ -566,7 +580,7 @@ def test_job_that_cannot_finish_in_time_is_not_started(root: Path) -> None:
     async def run() -> None:
         pool = Pool(root)
         pool.pool._costs.record(query(ENDLESS), DEADLINE_S)
-        late, other = pool.submit(ENDLESS, timeout_ms=1000), pool.submit(NEEDS_WORKER)
+        late, other = (pool.submit(text, timeout_ms=1000) for text in (ENDLESS, NEEDS_WORKER))
         await asyncio.sleep(0.3)
         async with running(pool):
             assert [429, 200] == [(await each).http_status for each in (late, other)]

@@ -9,6 +9,9 @@ for another write, and a write that waits holds nothing, so there can be no dead
 that has kept writes waiting is followed by a pause of the same length, so reservations cannot block
 a key for more than half of the time.
 
+Turns go by arrival, except that a write with too little time left comes last. Otherwise, a backlog
+would give each turn to a write that times out, and the clients' retries would keep it alive.
+
 A user or a public key reserves only `Effects.reservable`, so that it cannot hold up the writes to
 documents that it may not change itself. Its turn comes after those of the other callers.
 
@@ -37,6 +40,7 @@ from faunadb.store.writes.effects import PART_PAIRS_MAX, Effects, ReadSet, confl
 RESERVATION_S_MIN = 2.0
 RESERVATION_S_MAX = 30.0
 SLOWDOWN_MAX = 4
+ESTIMATE_DECAY = 0.9  # for each turn that takes less than `_Database.needed_s`
 DEADLINE_MARGIN_S = 0.15  # longer than the interval between two calls of `expire`
 # The memory of the waiting writes and of their read sets, which the tenants share.
 WAITING_BYTES_MAX = 64 * 1024 * 1024
@@ -91,7 +95,7 @@ class Decisions:
 
 
 class _Request(msgspec.Struct, frozen=True, eq=False):
-    """A long write's request to reserve `reads` for `duration_s`."""
+    """A long write's request to reserve `reads`. Its attempt should take at most `duration_s`."""
 
     write: Call
     attempts_left: int
@@ -116,6 +120,7 @@ class _Database:
     reservation: _Reservation | None = None
     requests: deque[_Request] = field(default_factory=deque)
     pause_until_s: float = 0.0
+    needed_s: float = 0.0  # the time that a turn needs, to judge by the recent ones
 
 
 class Reservations:
@@ -179,7 +184,7 @@ class Reservations:
         if _waiting_bytes(reads) > WAITING_BYTES_MAX // 2:
             reads = _widened(reads)
         size_bytes = _waiting_bytes(reads)
-        duration_s = RESERVATION_S_MIN + SLOWDOWN_MAX * conflict.duration_s
+        duration_s = SLOWDOWN_MAX * conflict.duration_s
         request = _Request(
             write, attempt.attempts_left, reads, duration_s, size_bytes, effects.reservable
         )
@@ -230,7 +235,7 @@ class Reservations:
                 self._end(database, database.reservation, now_s)
             if database.reservation is None and now_s >= database.pause_until_s:
                 if database.requests:
-                    first = min(database.requests, key=lambda each: each.reservable is not None)
+                    first = _next_request(database, now_s)
                     database.requests.remove(first)
                     database.reservation = self._grant(first, now_s)
                 else:
@@ -260,6 +265,10 @@ class Reservations:
 
     def _end(self, database: _Database, reservation: _Reservation, now_s: float) -> None:
         database.reservation = None
+        needed_s = now_s - reservation.granted_s
+        if now_s + DEADLINE_MARGIN_S >= reservation.request.write.deadline_s:
+            needed_s *= 2  # The deadline may have cut the turn short.
+        database.needed_s = max(needed_s, ESTIMATE_DECAY * database.needed_s)
         if reservation.first_held_s is not None:
             database.pause_until_s = now_s + (now_s - reservation.first_held_s)
         self._shares.release(
@@ -307,8 +316,23 @@ def _widened(reads: ReadSet) -> ReadSet:
     return ReadSet(ranges=tuple([(head, keys.successor(head)) for head in sorted(heads)]))
 
 
+def _next_request(database: _Database, now_s: float) -> _Request:
+    """Return the request whose turn it is: the first one that is not late, or the least late.
+
+    A request is late only if both its own attempt and the recent turns suggest that, so that
+    neither a slow write among quick ones nor a quick write among slow ones loses its place.
+    """
+
+    def rank(request: _Request) -> tuple[bool, float]:
+        end_s = now_s + min(request.duration_s, database.needed_s)
+        return request.reservable is not None, max(0.0, end_s - request.write.deadline_s)
+
+    return min(database.requests, key=rank)
+
+
 def _end_s(request: _Request, granted_s: float, now_s: float) -> float:
-    return min(now_s + request.duration_s, granted_s + RESERVATION_S_MAX, request.write.deadline_s)
+    attempt_end_s = now_s + RESERVATION_S_MIN + request.duration_s
+    return min(attempt_end_s, granted_s + RESERVATION_S_MAX, request.write.deadline_s)
 
 
 def _is_busy(database: _Database, now_s: float) -> bool:

@@ -179,6 +179,7 @@ class WorkerPool(Workers):
         known_dead: DeadRanges | None = None,
     ) -> None:
         now_s = self._clock.monotonic_s()
+        remaining_s = deadline_s - now_s
         task = _Task(
             query,
             ts,
@@ -189,9 +190,9 @@ class WorkerPool(Workers):
             known_dead,
             tenant=query.tenant.path,
             since_s=now_s,
+            age_s=max(0.0, query.timeout_ms / 1000 - remaining_s),
             lane=self._costs.lane(query),
         )
-        remaining_s = deadline_s - now_s
         task.timer = asyncio.get_running_loop().call_later(remaining_s, self._expire, task)
         if remaining_s > 0:
             self._tasks[id(query)] = task

@@ -58,17 +58,23 @@ USAGE_HALF_LIFE_S = 600.0
 
 
 class Scheduled(msgspec.Struct, eq=False, kw_only=True):
-    """The scheduling state of a job. `since_s` is when it began to wait, or to run."""
+    """The scheduling state of a job. `since_s` is when it began to wait, or to run.
+
+    `age_s` is the age of its request when it was queued. An attempt after a conflict thus precedes
+    the later requests of its tenant, instead of waiting for them while it holds a reservation.
+    """
 
     tenant: TenantPath
     since_s: float
+    age_s: float = 0.0
     was_preempted: bool = False
     lane: Lane = Lane.COSTLY
 
     @property
     def rank(self) -> tuple[bool, float]:
         """The key by which the waiting jobs of a tenant are ordered."""
-        return not self.was_preempted, self.since_s + OVERTAKING_S * (self.lane is Lane.COSTLY)
+        arrived_s = self.since_s - self.age_s
+        return not self.was_preempted, arrived_s + OVERTAKING_S * (self.lane is Lane.COSTLY)
 
 
 J = TypeVar("J", bound=Scheduled)

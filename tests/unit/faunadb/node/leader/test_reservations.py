@@ -435,3 +435,53 @@ def test_backend_holds_up_writes_and_a_visitor_does_not(
     while leader.workers.jobs:
         finish_job(leader)
     assert [200] == statuses([*long])
+
+
+@pytest.mark.parametrize("arrivals", [2, 3, 5])
+def test_long_writes_keep_committing_when_more_arrive_than_can_get_a_turn(
+    leader: Host, arrivals: int
+) -> None:
+    """Each attempt takes half a second. The oldest write that waits has less time than that."""
+    sent, committed = [], []
+    for _ in range(24):
+        sent += [send(leader, SLOW + HOT, timeout_ms=2800) for _ in range(arrivals)]
+        results = [leader.workers.evaluate() for _ in range(len(leader.workers.jobs))]
+        leader.cluster.tick(SECONDS // 4)
+        for deliver in results[-arrivals:]:  # The first attempts are faster.
+            deliver()
+        leader.cluster.tick(SECONDS // 2 - SECONDS // 4)
+        for deliver in results[:-arrivals]:
+            deliver()
+        leader.cluster.pump()
+        committed.append(statuses([outcome for each in sent for outcome in each]).count(200))
+
+    assert committed[-1] - committed[-11] >= 9
+
+
+def test_write_with_just_enough_time_keeps_its_turn(leader: Host) -> None:
+    reserve(leader)
+    hurried = send(leader, SLOW + HOT, timeout_ms=2300)
+    send(leader, SLOW + HOT, timeout_ms=60_000)
+    holder, *others = [leader.workers.evaluate() for _ in range(3)]
+    leader.cluster.tick(SECONDS)
+    for deliver in (*others, holder):
+        deliver()
+    leader.cluster.pump()
+    finish_job(leader, lambda: leader.cluster.tick(SECONDS))
+
+    assert [200] == statuses([*hurried])
+
+
+def test_quick_write_with_a_short_timeout_keeps_its_turn_between_slow_ones(leader: Host) -> None:
+    reserve(leader)
+    deliver = leader.workers.evaluate()
+    quick = send(leader, SLOW + HOT, timeout_ms=2000)
+    finish_job(leader)
+    send(leader, UPDATE_ALL, timeout_ms=60_000)
+    finish_job(leader)
+    leader.cluster.tick(SECONDS)
+    deliver()
+    leader.cluster.pump()
+    finish_job(leader)
+
+    assert [200] == statuses([*quick])
