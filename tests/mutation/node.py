@@ -330,6 +330,27 @@ MUTATIONS = (
         test=f"{TESTS}/test_churn.py::test_delayed_reads_return_their_own_snapshots",
     ),
     Mutation(
+        name="long write skips a document before its deletion is stored",
+        file="store/writes/dead_ranges.py",
+        old="index >= self.found_index",
+        new="True",
+        test=f"{TESTS}/test_churn.py::test_dead_ranges_never_change_what_a_long_write_sees",
+    ),
+    Mutation(
+        name="long write skips a document before it expires",
+        file="store/writes/dead_ranges.py",
+        old="ts >= self.found_ts",
+        new="True",
+        test=f"{TESTS}/test_churn.py::test_dead_ranges_never_change_what_a_long_write_sees",
+    ),
+    Mutation(
+        name="long write skips a document that was stored after its job was sent",
+        file="store/writes/dead_ranges.py",
+        old="(term, last_ts) <= self.last_write",
+        new="True",
+        test=f"{TESTS}/test_churn.py::test_dead_ranges_never_change_what_a_long_write_sees",
+    ),
+    Mutation(
         name="dead range from a worker hides staged writes",
         file="store/replicated/overlay.py",
         old="        if self._staged_count:\n",

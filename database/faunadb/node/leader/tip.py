@@ -183,7 +183,13 @@ class LeaderTip:
                 done(refusal)
             else:
                 self._workers.write(
-                    query, ts, self._term, deadline_s, on_result, is_pinned=is_pinned
+                    query,
+                    ts,
+                    self._term,
+                    deadline_s,
+                    on_result,
+                    is_pinned=is_pinned,
+                    known_dead=self._overlay.dead_ranges,  # They stay current while the job waits.
                 )
 
         self._state.when_stored(start)  # Workers see only what is in the store.

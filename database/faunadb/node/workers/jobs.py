@@ -83,10 +83,11 @@ class Workers(ABC):
         done: Callable[[Evaluated | FaunaError], None],
         *,
         is_pinned: bool = False,
+        known_dead: DeadRanges | None = None,
     ) -> None:
         """Evaluate a write against the applied state. The effects record which state was used.
 
-        See `Job` for `is_pinned`.
+        See `Job` for `is_pinned` and `known_dead`.
         """
 
         def on_result(outcome: JobResult | FaunaError) -> None:
@@ -97,7 +98,9 @@ class Workers(ABC):
                 assert outcome.effects is not None
                 done(Evaluated(outcome.response, outcome.effects))
 
-        self.submit(query, ts, term, deadline_s, on_result, is_pinned=is_pinned)
+        self.submit(
+            query, ts, term, deadline_s, on_result, is_pinned=is_pinned, known_dead=known_dead
+        )
 
     def read(
         self,
@@ -223,7 +226,10 @@ def _evaluate_write(
     record = read_metadata(reader)
     ts = job.ts if job.is_pinned else record.write_snapshot_ts(job.ts)
     schema_of = partial(schemas.at, reader, ts=ts)
-    root = engine.view(reader, schema_of, ts, ids.generate, record.last_ts)
+    known_dead = job.known_dead
+    if known_dead and not known_dead.hold_for(record.applied, record.last_ts, ts):
+        known_dead = None
+    root = engine.view(reader, schema_of, ts, ids.generate, record.last_ts, known_dead=known_dead)
     if isinstance(job.query.kind, IndexBuild):
         return _evaluate_build_step(
             job, job.query.kind.step, root, budget, base=record.applied, engine=engine

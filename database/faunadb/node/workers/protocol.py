@@ -36,7 +36,8 @@ class Job(msgspec.Struct, frozen=True, array_like=True):
     member's leased worker number for document IDs, and `share` selects the part of its ID space
     that this process uses (see `store.keyspace.ids`). `is_pinned` makes a write read at exactly
     `ts`, like a read, instead of at the newest state. Its effects can then never be proposed.
-    A read skips the ranges in `known_dead`, which must hold at `ts`.
+    A read skips the ranges in `known_dead`, which must hold at `ts`. A write gets those of the
+    tip, and skips them only if they hold for the state that the worker opens.
     """
 
     query: Query

@@ -126,11 +126,12 @@ class Overlay:
 
     def extend(self, transaction: Transaction) -> None:
         """Add a transaction to the last entry, which must not be in the log yet."""
-        _, index = self.last
+        term, index = self.last
         assert transaction.ts > self.last_ts, "timestamps must increase in log order"
         self.last_ts = transaction.ts
         self.ceiling = max(self.ceiling, transaction.ceiling)
         self.stage(transaction.writes[self._staged_count :])
+        self.dead_ranges.last_write = term, transaction.ts
         if transaction.request is not None:
             self._requests[transaction.request] = transaction
         self._entries.append((index, transaction))
@@ -146,6 +147,9 @@ class Overlay:
             for start, end in effects.dead_ranges:
                 self.dead_ranges.add(start, end)
             self.dead_ranges.written(self.window.written_after(base))
+            self.dead_ranges.found_index = max(self.dead_ranges.found_index, base)
+            self.dead_ranges.found_ts = max(self.dead_ranges.found_ts, effects.snapshot_ts)
+            self.dead_ranges.last_write = effects.leader_term, self.last_ts
 
     def prune(self, through: int) -> None:
         """Drop the entries up to index `through`, which every open reader must already contain."""

@@ -24,16 +24,34 @@ Range = tuple[bytes, bytes]  # [start, end)
 
 
 class DeadRanges(msgspec.Struct, array_like=True):
-    """Sorted, disjoint key ranges in which every document or index entry is deleted or expired."""
+    """Sorted, disjoint key ranges in which every document or index entry is deleted or expired.
+
+    The owner records for which snapshots they hold. `found_index` and `found_ts` are the highest
+    log index and time at which a range was found. `last_write` is the leader's term and the time of
+    the last transaction that was passed to `written`. Ranges for reads use only `found_ts`.
+    """
 
     _starts: list[bytes] = msgspec.field(default_factory=list)
     _ends: list[bytes] = msgspec.field(default_factory=list)
+    found_index: int = 0
+    found_ts: int = 0
+    last_write: tuple[int, int] = (0, 0)
 
     def __len__(self) -> int:
         return len(self._starts)
 
     def copy(self) -> "DeadRanges":
         return DeadRanges(self._starts.copy(), self._ends.copy())
+
+    def hold_for(self, applied: tuple[int, int], last_ts: int, ts: int) -> bool:
+        """Return whether a leader's ranges hold for a snapshot of a stored state at the time `ts`.
+
+        `applied` is the term and index of the state's last entry, and `last_ts` is the timestamp of
+        its last transaction.
+        """
+        term, index = applied
+        is_recent_enough = index >= self.found_index and ts >= self.found_ts
+        return is_recent_enough and (term, last_ts) <= self.last_write
 
     def add(self, start: bytes, end: bytes) -> None:
         """Add [start, end) and merge it with the ranges it touches. A full cache starts again."""
@@ -81,14 +99,13 @@ class StoredDeadRanges:
 
     def __init__(self, last_ts: int) -> None:
         self._ranges = DeadRanges()
-        self._valid_from_ts = 0  # The latest snapshot in which a range was found.
         self._recent: deque[tuple[int, Sequence[bytes]]] = deque()
         self._recent_count = 0
         self._forgotten_ts = last_ts  # `_recent` has all writes after this time.
 
     def at(self, ts: int) -> DeadRanges | None:
         """Return the ranges for a read at `ts`, or None if they do not hold for that snapshot."""
-        return self._ranges if ts >= self._valid_from_ts else None
+        return self._ranges if ts >= self._ranges.found_ts else None
 
     def copy_at(self, ts: int) -> DeadRanges | None:
         """Like `at`, for a read that runs later, when newer snapshots may have added ranges."""
@@ -98,7 +115,7 @@ class StoredDeadRanges:
     def add(self, ranges: Sequence[Range], ts: int) -> None:
         """Add the ranges that a read at `ts` has found, unless too much was written since then."""
         if ranges and ts >= self._forgotten_ts:
-            self._valid_from_ts = max(self._valid_from_ts, ts)
+            self._ranges.found_ts = max(self._ranges.found_ts, ts)
             for start, end in ranges:
                 self._ranges.add(start, end)
             for written_ts, keys in self._recent:

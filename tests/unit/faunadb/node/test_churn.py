@@ -2,11 +2,13 @@
 
 from collections.abc import Callable, Iterator
 from contextlib import closing, nullcontext
+from copy import deepcopy
 from random import Random
 from types import SimpleNamespace
 from typing import Any
 from unittest.mock import patch
 
+import msgspec
 import pytest
 
 from faunadb.fql.runtime.budget import OverBudget
@@ -16,7 +18,7 @@ from faunadb.node.state.reads import LocalReads
 from faunadb.store.writes import buffer
 from support.node import Cluster, Host
 from support.node.cluster import query
-from support.node.helpers import run_workers, statuses, value
+from support.node.helpers import SECONDS, run_workers, statuses, value
 from support.store.memory import MemoryTransaction
 
 # Each query, and its result for the sorted numbers of the live jobs.
@@ -28,6 +30,7 @@ READS: dict[str, Callable[[list[int]], object]] = {
     "Job.byN().take(3).map(.n).toArray()": lambda live: live[:3],
     "Job.byN().reverse().map(.n).toArray()": lambda live: live[::-1],
 }
+LONG_WRITE = "Set.sequence(0, 5000).count()\nLog.create({})\n"  # It always needs a worker.
 
 
 @pytest.fixture
@@ -35,6 +38,7 @@ def host(monkeypatch: pytest.MonkeyPatch) -> Host:
     """A leader whose workers read in blocks, as real ones do."""
     host = Cluster().elect()
     host.data('Collection.create({name: "Job", indexes: {byN: {values: [{field: "n"}]}}})')
+    host.data('Collection.create({name: "Log"})')
     sliced = SimpleNamespace(read=lambda: closing(SlicedReader(host.kv, host.clock)))
     monkeypatch.setattr(host.workers, "_kv", sliced)
     return host
@@ -65,10 +69,14 @@ def visited_keys(host: Host, text: str, *, in_worker: bool = False) -> int:
     return len(visited)
 
 
-@pytest.mark.parametrize("in_worker", [False, True])
+@pytest.mark.parametrize(
+    ("start", "in_worker"),
+    [("", False), ("", True), ("Log.create({})\n", False), (LONG_WRITE, True)],
+    ids=["short read", "long read", "short write", "long write"],
+)
 @pytest.mark.parametrize("text", READS)
-def test_cost_of_a_repeated_read_does_not_grow_with_deletions(
-    host: Host, text: str, in_worker: bool
+def test_cost_of_a_repeated_query_does_not_grow_with_deletions(
+    host: Host, start: str, text: str, in_worker: bool
 ) -> None:
     costs = []
     for first, end in [(0, 150), (150, 500)]:
@@ -76,7 +84,7 @@ def test_cost_of_a_repeated_read_does_not_grow_with_deletions(
             host, f"Set.sequence({first}, {end}).forEach(n => Job.create({{id: n, n: n}}))"
         )
         visited_keys(host, f"Job.where(.n < {end - 50}).forEach(.delete())")
-        costs.append(min(visited_keys(host, text, in_worker=in_worker) for _ in range(4)))
+        costs.append(min(visited_keys(host, start + text, in_worker=in_worker) for _ in range(4)))
 
     assert costs[1] <= 1.3 * costs[0]
 
@@ -101,3 +109,48 @@ def test_delayed_reads_return_their_own_snapshots(
 
     for text, snapshot, (outcome,) in reads:
         assert READS[text](snapshot) == value(outcome), text
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_dead_ranges_never_change_what_a_long_write_sees(
+    host: Host, monkeypatch: pytest.MonkeyPatch, seed: int
+) -> None:
+    """A worker's snapshot can be older or newer than the ranges that were sent with its job."""
+    monkeypatch.setattr(buffer, "DEAD_RUN_KEYS_MIN", 1)
+    random, scan = Random(seed), "Job.all().map(.id).toArray()"
+
+    def change() -> None:
+        n, ttl = random.randrange(4), random.choice(["null", 'Time.now().add(1, "second")'])
+        if random.random() < 0.5:
+            create = f"Job.create({{id: {n}, ttl: {ttl}}})"
+            submit(host, f"if (Job.byId({n}).exists()) Job.byId({n})!.delete() else {create}")
+        elif not host.log.stalled:
+            host.cluster.tick(SECONDS)
+        submit(host, f"if (false) Log.create({{}})\n{scan}")  # It finds ranges at the tip.
+
+    def stall(*, is_stalled: bool) -> None:
+        for each in host.cluster.hosts:
+            each.log.stalled = is_stalled
+        host.cluster.pump()
+
+    for _ in range(40):
+        stall(is_stalled=random.random() < 0.5)
+        change()
+        submit(host, LONG_WRITE + scan)
+        job, done = host.workers.jobs.pop()
+        if random.random() < 0.5:
+            change()
+        sent = deepcopy(job.known_dead)
+        change()
+        host.state.flush()
+        results: list[Any] = []
+        for known in (None, sent):
+            host.workers.jobs.append(
+                (msgspec.structs.replace(job, known_dead=known), results.append)
+            )
+        run_workers(host)
+
+        assert results[0].response.data == results[1].response.data
+        done(results[1])
+        stall(is_stalled=False)
+        run_workers(host)
