@@ -237,10 +237,10 @@ def test_attempt_at_a_fixed_timestamp_cannot_write(leader: Host) -> None:
 
 
 def test_attempt_at_a_fixed_timestamp_does_not_hide_later_documents(leader: Host) -> None:
-    """The range that it finds dead has a new document by then."""
+    """Only the second attempt scans. The range that it finds dead has a new document by then."""
     leader.data("Set.sequence(0, 34).forEach(n => Other.create({id: 2 * n}))")
     leader.data("Other.all().forEach(.delete())")
-    reserve(leader, SLOW + "if (Job.byId(1)!.n + Other.all().count() < 0) Other.create({})")
+    reserve(leader, SLOW + "if (Job.byId(1)!.n > 0 && Other.all().count() < 0) Other.create({})")
     leader.data("Other.create({id: 41})")
     leader.cluster.tick(5)
     leader.state.flush()
