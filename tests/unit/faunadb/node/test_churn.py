@@ -89,6 +89,24 @@ def test_cost_of_a_repeated_query_does_not_grow_with_deletions(
     assert costs[1] <= 1.3 * costs[0]
 
 
+def test_new_leader_skips_deletions_before_its_first_write() -> None:
+    """Consumers that poll an empty queue write nothing."""
+    cluster = Cluster(3)
+    old = cluster.elect()
+    old.data('Collection.create({name: "Job"})')
+    visited_keys(old, "Set.sequence(0, 200).forEach(n => Job.create({id: n}))")
+    visited_keys(old, "Job.all().forEach(.delete())")
+    cluster.isolate(old)
+    new, poll = (
+        cluster.elect(after=old),
+        "Set.sequence(0, 5000).count()\nJob.all().first()?.delete()",
+    )
+
+    first, second = (visited_keys(new, poll, in_worker=True) for _ in range(2))
+
+    assert second < first / 10
+
+
 @pytest.mark.parametrize("seed", range(5))
 def test_delayed_reads_return_their_own_snapshots(
     host: Host, monkeypatch: pytest.MonkeyPatch, seed: int

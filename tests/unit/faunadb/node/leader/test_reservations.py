@@ -485,3 +485,18 @@ def test_quick_write_with_a_short_timeout_keeps_its_turn_between_slow_ones(leade
     finish_job(leader)
 
     assert [200] == statuses([*quick])
+
+
+def test_write_with_the_most_time_left_gets_the_turn_when_all_are_late(leader: Host) -> None:
+    """The last turn took a second, and the next one takes half of that."""
+    reserve(leader)
+    send(leader, SLOW + HOT, timeout_ms=1300)
+    patient = send(leader, SLOW + HOT, timeout_ms=1900)
+    holder, *others = [leader.workers.evaluate() for _ in range(3)]
+    leader.cluster.tick(SECONDS)
+    for deliver in (*others, holder):
+        deliver()
+    leader.cluster.pump()
+    finish_job(leader, lambda: leader.cluster.tick(SECONDS // 2))
+
+    assert [200] == statuses([*patient])
