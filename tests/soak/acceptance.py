@@ -19,6 +19,7 @@ class Usage:
     """The state of the pods at one time. All fields after `containers` describe the members."""
 
     time_s: float
+    idle_s: float  # of the whole machine, summed over its cores
     containers: dict[str, str]  # the container ID of each pod that does not belong to a Job
     cpu_s: float  # in total, with the workers
     memory_mib: list[float]  # anonymous, with the workers
@@ -39,6 +40,11 @@ class Sample:
         """Return the members' CPU time for each transaction since `previous`."""
         transactions = self.per_s * (self.usage.time_s - previous.usage.time_s)
         return 1000 * (self.usage.cpu_s - previous.usage.cpu_s) / max(transactions, 1)
+
+    def idle_cores(self, previous: "Sample") -> float:
+        """Return the average number of the machine's cores that were idle since `previous`."""
+        before, now = previous.usage, self.usage
+        return (now.idle_s - before.idle_s) / (now.time_s - before.time_s)
 
 
 def judge_samples(samples: Sequence[Sample]) -> Iterator[Verdict]:

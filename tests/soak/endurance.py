@@ -94,9 +94,11 @@ def metric_totals(site: Database, pod: str) -> dict[str, float]:
 def read_usage(site: Database) -> Usage:
     faults, members = Faults.of(site.cluster), site.pods()
     time_s, cpu_s = time.monotonic(), sum(map(faults.cpu_time_s, members))
+    idle_s = float(Path("/proc/uptime").read_text().split()[1])
     metrics = [metric_totals(site, pod["metadata"]["name"]) for pod in members]
     return Usage(
         time_s=time_s,
+        idle_s=idle_s,
         containers={
             pod["metadata"]["name"]: pod["status"]["containerStatuses"][0]["containerID"]
             for pod in site.cluster.api.items(f"/api/v1/namespaces/{site.namespace}/pods")
@@ -134,6 +136,7 @@ def sample_interval(site: Database, mix: Mix, previous: Sample) -> Sample:
     say(
         f"{sample.number:3}  {sample.per_s:6.1f}/s  {sum(failed)} failed or skipped"
         f"  CPU {sample.cpu_ms(previous):.2f} ms each  calibration {sample.calibration_ms:.2f} ms"
+        f"  idle cores {sample.idle_cores(previous):.2f}"
         f"  memory {usage.memory_mib} MiB  elections {usage.term - previous.usage.term}"
     )
     return sample

@@ -8,7 +8,7 @@ import pytest
 
 from soak.acceptance import Sample, Usage, Verdict, judge_pods, judge_report, judge_samples
 
-USAGE = Usage(0, {"orders-1": "a"}, cpu_s=0, memory_mib=[100], failures=[0, 0], term=1)
+USAGE = Usage(0, 0, {"orders-1": "a"}, cpu_s=0, memory_mib=[100], failures=[0, 0], term=1)
 
 
 def outcomes(verdicts: Iterable[Verdict]) -> list[bool]:
