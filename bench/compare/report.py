@@ -94,6 +94,7 @@ class Report:
             "applications-cpu": self._table(f"{cpu} per operation", APPLICATIONS, "cpu_us"),
             "orders": self._orders(),
             "large": self._compared("large", f"{cpu} (less is better)", LARGE, "cpu_us"),
+            "large-rates": self._table("Queries or documents per second", LARGE, "per_second"),
             "mongodb": self._table("Operations per second", MONGODB, "per_second"),
             "mongodb-cpu": self._table(f"{cpu} per operation", MONGODB, "cpu_us"),
             "write-costs": self._table(f"{cpu} per operation", WRITE_COSTS, "cpu_us"),
