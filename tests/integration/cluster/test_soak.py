@@ -47,9 +47,9 @@ SCHEMA = (
     "Large.create({id: 1, n: 0, blob: blob}).id",
     f"Set.sequence(0, {COUNTERS}).forEach(n => Counter.create({{id: n + 1, n: 0}}))",
 )
-# For each resource, by how much its mean in days 21 to 30 may exceed that in days 11 to 20.
+# For each resource, by how much its level in days 21 to 30 may exceed that in days 11 to 20.
 # File sizes depend on the timing of snapshots and compactions, and vary by about 6%.
-DISK_GROWTH_MAX = {"volume_kib": 0.20, "state_file_kib": 0.20, "data_kib": 0.05}
+DISK_GROWTH_MAX = {"volume_kib": 0.20, "state_file_kib": 0.10, "data_kib": 0.05}
 # These apply to member 1. The others start afresh in each cycle, and start a worker only on demand.
 PROCESS_GROWTH_MAX = {"memory_kib": 0.05, "descriptors": 0.05}
 
@@ -218,9 +218,14 @@ def process_tree(pid: int) -> list[Path]:
 
 
 def growth(samples: list[Sample], member: int, resource: str) -> float:
-    """Return the relative growth of a resource's mean from days 11 to 20 to days 21 to 30."""
+    """Return the relative growth of a resource's level from days 11 to 20 to days 21 to 30.
+
+    The level is the mean, except for the state file, whose peak counts. Only some cycles free
+    enough of that file for a second compaction, which changes its mean by a fifth.
+    """
+    level = max if resource == "state_file_kib" else mean
     earlier, late = (
-        mean(getattr(s, resource) for s in samples if s.member == member and 0 < s.day - day <= 10)
+        level(getattr(s, resource) for s in samples if s.member == member and 0 < s.day - day <= 10)
         for day in (10, 20)
     )
     return late / earlier - 1
