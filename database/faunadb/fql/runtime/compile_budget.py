@@ -27,9 +27,13 @@ def check_compilable(text: str, budget: Budget) -> None:
 def is_long(text: str) -> bool:
     """Return whether `text` is too long to compile on the event loop."""
     return len(text) > PUNCTUATION_ON_LOOP_MAX and (
-        len(text) > CHARS_ON_LOOP_MAX
-        or len(text.translate(_DELETE_WORD_CHARS)) > PUNCTUATION_ON_LOOP_MAX
+        len(text) > CHARS_ON_LOOP_MAX or punctuation_count(text) > PUNCTUATION_ON_LOOP_MAX
     )
+
+
+def punctuation_count(text: str) -> int:
+    """Return the number of characters other than those of words and spaces."""
+    return len(text.translate(_DELETE_WORD_CHARS))
 
 
 def within_budget(compiler: Compiler, budget: Budget) -> Compiler:

@@ -45,7 +45,7 @@ class ShapeEntry(msgspec.Struct, eq=False, gc=False):
     scope: Scope
     is_complete: bool  # `shape.query` is neither truncated nor `OTHER`
     is_read_only: bool = False  # a prediction, which each evaluation checks
-    mentions_login: tuple[int, bool] = (-1, False)  # with the schema version for which it holds
+    no_login_version: int = -1  # the schema version for which it is known not to be a login
     is_large: bool = False
     next_sample_s: float = 0.0
 

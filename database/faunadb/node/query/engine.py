@@ -42,7 +42,7 @@ from faunadb.node.query.past_roles import with_role_times
 from faunadb.node.query.program_cache import ProgramCache
 from faunadb.node.query.responses import forbidden_response, unauthorized_response
 from faunadb.node.requests import Access, Fql, NotReadOnly, Query
-from faunadb.node.tenants.logins import handles_passwords, plain_call
+from faunadb.node.tenants.logins import handles_passwords, parse_request, plain_call
 from faunadb.ports import Clock
 from faunadb.store.indexes.entries import Compute
 from faunadb.store.keyspace.ports import Reader
@@ -339,10 +339,12 @@ def _reservable(query: Query, context: Context, schema: Schema) -> frozenset[int
                 owners.update([found.id], [index.id for index in found.backing_indexes])
     if context.token is not None or context.payload is not None:
         return frozenset(owners)
+    if owners or not may_log_in:
+        return None
     kind = query.kind
-    called = plain_call(kind.body, kind.format) if may_log_in and isinstance(kind, Fql) else ""
-    is_backend = owners or not may_log_in or (called and not handles_passwords([called], schema))
-    return None if is_backend else frozenset()
+    parsed = parse_request(kind.body, kind.format) if isinstance(kind, Fql) else None
+    called = plain_call(parsed) if parsed else ""
+    return None if called and not handles_passwords([called], schema) else frozenset()
 
 
 def _computer(schema: Schema) -> Compute:

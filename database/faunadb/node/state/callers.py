@@ -26,8 +26,12 @@ from faunadb.node.requests import Caller, Fql, NotReadOnly, Query
 from faunadb.node.state.applied import AppliedState
 from faunadb.node.tenants.logins import (
     LOGIN_BYTES_MAX,
+    LOGIN_CODE_CHARS_MAX,
+    LOGIN_PUNCTUATION_MAX,
     handles_passwords,
+    has_template,
     mentions_login,
+    parse_request,
     plain_call,
 )
 from faunadb.node.tenants.tenant import (
@@ -171,8 +175,8 @@ class Callers:
             if schema is None and self._clock.monotonic_s() >= self._next_load_s:
                 self._next_load_s = self._clock.monotonic_s() + _LOAD_INTERVAL_S
                 schema = self.schema_at(query.caller, self._state.last_ts)
-            if schema is not None and _mentions_login(entry, kind.body, schema):
-                return not group or handles_passwords([plain_call(kind.body, kind.format)], schema)
+            if schema is not None and entry.no_login_version != schema.version:
+                return _is_login_text(kind, entry, schema, is_trusted=not group)
         except OverBudget:
             pass
         except Exception as error:  # noqa: BLE001 - a failure boundary
@@ -197,12 +201,20 @@ class Callers:
                 return None
 
 
-def _mentions_login(entry: ShapeEntry, body: bytes, schema: Schema) -> bool:
-    if not entry.is_complete:
-        return mentions_login(body.decode("latin-1").replace("\\n", " "), schema)
-    if entry.mentions_login[0] != schema.version:
-        entry.mentions_login = schema.version, mentions_login(entry.shape.query, schema)
-    return entry.mentions_login[1]
+def _is_login_text(kind: Fql, entry: ShapeEntry, schema: Schema, *, is_trusted: bool) -> bool:
+    """Parse a query to decide whether it is a login.
+
+    A shape omits the code in string templates. It therefore remembers only that it has no login,
+    and learns that only from a query without templates.
+    """
+    parsed = parse_request(kind.body, kind.format, LOGIN_PUNCTUATION_MAX)
+    if parsed is None:
+        return False
+    if not mentions_login(parsed, schema):
+        if entry.is_complete and not has_template(parsed):
+            entry.no_login_version = schema.version
+        return False
+    return is_trusted or handles_passwords([plain_call(parsed)], schema, LOGIN_CODE_CHARS_MAX)
 
 
 @contextmanager

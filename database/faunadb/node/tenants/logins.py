@@ -3,79 +3,198 @@
 All visitors of an application share one public key, so only its text sets a login apart from an
 attack. With a user-defined role, a login is therefore a plain call of a function that handles
 passwords. It contains no code of the caller, and costs only what that function costs. A key with a
-built-in role is trusted, so it is enough that its query mentions such a call.
+built-in role is trusted, so it is enough that its query mentions such a function.
 
-Note: this runs before a request is admitted, so it matches patterns instead of compiling. The
-result never affects what a query may do.
+Invariants: every decision is made on the syntax tree of the parser that also compiles the query.
+This runs before a request is admitted, so the amount of text that is parsed has a limit. The result
+never affects what a query may do.
 """
 
-import re
-from collections.abc import Iterable
+import sys
+from collections.abc import Collection, Iterable, Sequence
+
+import msgspec
 
 from faunadb.cache import memoized, text_bytes
 from faunadb.errors import InvalidRequest, QueryError
-from faunadb.fql.wire.request_body import decode_request
-from faunadb.fql.wire.tagged import Format
+from faunadb.fql.runtime.compile_budget import punctuation_count
+from faunadb.fql.runtime.program import walk_nodes
+from faunadb.fql.syntax import nodes
+from faunadb.fql.syntax.parser import parse_lambda, parse_query
+from faunadb.fql.wire.request_body import DecodedQuery, decode_request
+from faunadb.fql.wire.tagged import Format, ModuleArgument, RequestValue
 from faunadb.model.schema import FunctionDefinition, Schema
 
 LOGIN_BYTES_MAX = 2048  # of the request's body
-_FUNCTIONS_MAX, _FUNCTION_CHARS_MAX = 16, 8192  # how much stored code is searched
-_PASSWORDS = re.compile(r"\.(?:login|verify)\(|Credentials?\.create\(")
-_CALLED = re.compile(r"(?<![\w.])(\w++)\(")
-# No group is possessive, because Python 3.11.2 matches those incorrectly.
-_COMMENT_OR_VALUE = re.compile(
-    r"""(//[^\r\n]*+) | \0\d++\0 | \b\d++\.\d++
-    | (["']) (?: \\[^\n\0] | (?!\2|\#\{) [^\\\n\0] )* (?:\2|(?P<unfinished>))""",
-    re.VERBOSE,
-)
-# Each value has been replaced by 0. Generated clients bind the arguments with `let`.
-_PLAIN_CALL = re.compile(
-    r"""(?P<bindings> (?: [\s;({]*+ let\ [\w :<>|?,{}\[\]]++ =\ *+ 0 [;\n] )* )
-    [\s({]*+ (?P<name>\w++) \( [\w\s,:{}\[\]-]*+ \)
-    [\w.!?]*+ \s*+ (?: \{ [\w\s,]*+ \} )? [\s;)}]*+""",
-    re.VERBOSE,
-)
+LOGIN_PUNCTUATION_MAX = 256  # of its text; parsing this much takes about a millisecond
+LOGIN_CODE_CHARS_MAX = 16 * 1024  # of all the functions that are searched for one request
+_SELECTIONS_MAX = 2  # levels of fields in the result, each of which can read a document
 
 
-def mentions_login(text: str, schema: Schema) -> bool:
-    """Return whether a query's text has a call that handles passwords."""
-    return bool(_PASSWORDS.search(text)) or handles_passwords(_CALLED.findall(text), schema)
+class Mentions(msgspec.Struct, frozen=True):
+    """Whether some code hashes a password itself, and the names that it refers to."""
+
+    hashes_password: bool = False
+    names: tuple[str, ...] = ()
 
 
-def plain_call(body: bytes, form: str) -> str:
-    """Return the name of the function if a query only calls it with data, and otherwise ""."""
+class ParsedRequest(msgspec.Struct, frozen=True):
+    """A decoded request and the syntax tree of its text."""
+
+    request: DecodedQuery
+    tree: nodes.Block
+
+
+def parse_request(
+    body: bytes, form: str, punctuation_max: int = sys.maxsize
+) -> ParsedRequest | None:
+    """Parse the body of a query. Return None if it is invalid or exceeds `punctuation_max`."""
     try:
         request = decode_request(body, Format(form))
-    except (InvalidRequest, QueryError):
-        return ""
-    call = _PLAIN_CALL.fullmatch(_COMMENT_OR_VALUE.sub(_mask, request.text))
-    if call is None:
-        return ""
-    is_variable = call["name"] in (*request.arguments, *re.findall(r"\w+", call["bindings"]))
-    return "" if is_variable else call["name"]
+        if punctuation_count(request.text) > punctuation_max:
+            return None
+        return ParsedRequest(request, parse_query(request.text, placeholders=len(request.values)))
+    except (InvalidRequest, QueryError, RecursionError):
+        return None
 
 
-def handles_passwords(names: Iterable[str], schema: Schema) -> bool:
-    """Return whether one of the named functions, or one that they call, hashes a password."""
-    pending, seen = list(names), set[int]()
+def mentions_login(parsed: ParsedRequest, schema: Schema) -> bool:
+    """Return whether a query hashes a password, or refers to a function that does."""
+    found = _mentions(parsed.tree)
+    return found.hashes_password or handles_passwords(found.names, schema, LOGIN_CODE_CHARS_MAX)
+
+
+def has_template(parsed: ParsedRequest) -> bool:
+    """Return whether a query has a string with interpolated code."""
+    return any(isinstance(node, nodes.Template) for node in walk_nodes(parsed.tree))
+
+
+def plain_call(parsed: ParsedRequest) -> str:
+    """Return the name of the function if a query only calls it with data, and otherwise "".
+
+    The query may bind data with `let`, as generated clients do, and select fields of the result.
+    """
+    request = parsed.request
+    if _contains_module([*request.values, request.arguments]):
+        return ""
+    variables = set(request.arguments)
+    expression: nodes.Node = parsed.tree
+    while True:
+        match expression:
+            case nodes.Tuple(elements=[inner]):
+                expression = inner
+            case nodes.Block(statements=[*statements, last]):
+                for statement in statements:
+                    if not isinstance(statement, nodes.Let) or not _binds_data(statement):
+                        return ""
+                    variables.add(statement.name)
+                expression = last
+            case _:
+                return _called_name(expression, variables)
+
+
+def handles_passwords(names: Iterable[str], schema: Schema, chars_max: int = sys.maxsize) -> bool:
+    """Return whether one of the named functions, or one that they refer to, hashes a password.
+
+    The search ends after `chars_max` characters of code.
+    """
+    pending = list(names)
+    seen = set[int]()
     for name in pending:
         function = schema.names.get(name)
-        if isinstance(function, FunctionDefinition) and function.id not in seen:
-            has_password, called = _summary(schema.scope, function.body[:_FUNCTION_CHARS_MAX])
-            seen.add(function.id)
-            if has_password or len(seen) >= _FUNCTIONS_MAX:
-                return has_password
-            pending += called
+        if not isinstance(function, FunctionDefinition) or function.id in seen:
+            continue
+        seen.add(function.id)
+        chars_max -= len(function.body)
+        if chars_max < 0:
+            break
+        found = _stored_mentions(schema.scope, function.body)
+        if found.hashes_password:
+            return True
+        pending += found.names
     return False
 
 
-def _mask(found: re.Match[str]) -> str:
-    if found[1]:
-        return ""
-    return "0" if found["unfinished"] is None else "#"
+def _called_name(expression: nodes.Node, variables: Collection[str]) -> str:
+    selections = 0
+    if isinstance(expression, nodes.Project) and _only_selects(expression.entries):
+        expression = expression.base
+        selections = 1
+    match expression:
+        case nodes.Chain(base=nodes.Variable(name=name), links=[nodes.Call() as call, *links]):
+            selections += sum(isinstance(link, nodes.Field) for link in links)
+            if (
+                name not in variables
+                and selections <= _SELECTIONS_MAX
+                and all(isinstance(link, nodes.Field | nodes.Bang) for link in links)
+                and all(_is_data(argument, variables) for argument in call.arguments)
+            ):
+                return name
+    return ""
 
 
-@memoized(lambda _, code: text_bytes(code) + 64 * _FUNCTIONS_MAX)
-def _summary(_database: int, code: str) -> tuple[bool, list[str]]:
-    called = list(dict.fromkeys(_CALLED.findall(code)))
-    return bool(_PASSWORDS.search(code)), called[:_FUNCTIONS_MAX]
+def _only_selects(entries: Sequence[nodes.Entry]) -> bool:
+    """Return whether each entry of a projection is a different field, without further code."""
+    fields = set[str]()
+    for entry in entries:
+        match entry.value:
+            case nodes.Chain(base=nodes.This(), links=[nodes.Field(name=name)]):
+                fields.add(name)
+    return len(fields) == len(entries)
+
+
+def _binds_data(binding: nodes.Let) -> bool:
+    """Return whether a `let` is as cheap as its text is short.
+
+    A variable in the value could double the data with each binding, and an intersection of unions
+    could do the same to the type.
+    """
+    multiplies = any(isinstance(node, nodes.TypeIntersection) for node in walk_nodes(binding.type))
+    return not multiplies and _is_data(binding.value, ())
+
+
+def _is_data(expression: nodes.Expr, variables: Collection[str]) -> bool:
+    match expression:
+        case nodes.Literal() | nodes.Placeholder():
+            return True
+        case nodes.Variable(name=name):
+            return name in variables
+        case nodes.Array(elements=elements) | nodes.Tuple(elements=elements):
+            return all(_is_data(element, variables) for element in elements)
+        case nodes.Object(entries=entries):
+            return all(_is_data(entry.value, variables) for entry in entries)
+    return False
+
+
+def _contains_module(value: RequestValue) -> bool:
+    """Return whether a value names a function or another module, which a callee might call."""
+    if isinstance(value, dict):
+        return any(map(_contains_module, value.values()))
+    if isinstance(value, list):
+        return any(map(_contains_module, value))
+    return isinstance(value, ModuleArgument)
+
+
+def _mentions(tree: nodes.Node) -> Mentions:
+    names: dict[str, None] = {}
+    for node in walk_nodes(tree):
+        match node:
+            case (
+                nodes.Method(name="login" | "verify")
+                | nodes.Chain(
+                    base=nodes.Variable(name="Credential" | "Credentials"),
+                    links=[nodes.Method(name="create"), *_],
+                )
+            ):
+                return Mentions(hashes_password=True)
+            case nodes.Variable(name=name):
+                names[name] = None
+    return Mentions(names=tuple(names))
+
+
+@memoized(lambda _, body: 2 * text_bytes(body))
+def _stored_mentions(_database: int, body: str) -> Mentions:
+    try:
+        return _mentions(parse_lambda(body))
+    except (QueryError, RecursionError):
+        return Mentions()

@@ -1,6 +1,7 @@
 """Tests of the shared budgets against a visitor with the public key and some free accounts."""
 
 import json
+import random
 from collections import Counter
 
 import pytest
@@ -27,6 +28,8 @@ SCHEMA = """
 Function.create({name: "logIn", body: "(a, b) => Credential.byId(a)!.login(b)"})
 Function.create({name: "enter", body: "(a, b) => logIn(a, b)"})
 Function.create({name: "report", body: "(a, b) => 1"})
+Function.create({name: "pretend", body: "(a, b) => 'a.login(b)' /* logIn(a, b) */"})
+Function.create({name: "guest", body: "(a, b) => if (false) logIn(a, b) else { a: 1 }"})
 Role.create({name: "visitor"})
 """
 
@@ -44,7 +47,7 @@ def host() -> Host:
 
 def is_login(host: Host, role: str, text: object, **arguments: object) -> bool:
     caller = Caller("", claim=decode_secret(host.data(f"Key.create({{role: '{role}'}}).secret")))
-    body = json.dumps({"query": text, "arguments": arguments}).encode()
+    body = json.dumps({"query": text, "arguments": {"a": "a", "b": "b", **arguments}}).encode()
     return LOGINS == group_of(identified(host, Query(Fql(body), caller)).query.tenant.path)
 
 
@@ -79,6 +82,12 @@ def test_plain_call_of_a_password_function_is_a_login(host: Host, text: object) 
         "[logIn(a, b), logIn(a, b)]",
         "report('logIn(', b)",
         "let logIn = 0; logIn(a, b)",
+        "logIn({ a': CODE, b': 1 }, b)",
+        "logIn(report, b)",
+        "let c = [a, a]; let d = [c, c]; logIn(d, b)",
+        "logIn(a, b).document.next.next",
+        "logIn(a, b) { one: .slow, two: .slow }",
+        "pretend(a, b)",
     ],
 )
 def test_code_of_a_visitor_is_never_a_login(host: Host, text: str) -> None:
@@ -87,6 +96,49 @@ def test_code_of_a_visitor_is_never_a_login(host: Host, text: str) -> None:
 
 def test_argument_cannot_pose_as_the_login_function(host: Host) -> None:
     assert not is_login(host, "visitor", "logIn(1, 2)", logIn={"@mod": "report"})
+
+
+def test_function_in_an_argument_is_not_data(host: Host) -> None:
+    function = {"value": {"trim": {"@mod": "report"}}}
+    assert not is_login(host, "visitor", {"fql": ["logIn(", function, ", b)"]})
+
+
+def test_template_does_not_decide_for_the_other_queries_of_its_shape(
+    host: Host, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("faunadb.node.tenants.logins.LOGIN_CODE_CHARS_MAX", 45)
+    assert not is_login(host, "visitor", 'logIn(b, "#{pretend}")')  # It exhausts the search.
+    assert is_login(host, "visitor", 'logIn(b, "password")')
+
+    assert not is_login(host, "visitor", 'report(b, "#{logIn(a, b)}")')
+    assert not is_login(host, "server", 'report(b, "text")')
+
+
+def test_generated_logins_run_no_code_of_their_caller(host: Host) -> None:
+    """Code is placed between every kind of quote, comment and bracket, and aborts if it runs."""
+    pieces = [
+        ("'", "'"), ('"', '"'), ("/*", "*/ 1"), ("1 //", "\n"), ("1 //\r,", "\n"), ("[", "]"),
+        ("{ a': ", ", b': 1 }"), ('"#{', '}"'), ("'#{", "}'"), ('"\\#{', '}"'), ("(", ")"),
+        ("['\\\\', ", ", '']"), ("<<+A\n#{", "}\nA\n"), ("<<-A\n", "\nA\n"), ("{ ", " }"),
+        ("/* /* */", "/* */ */ 1"), ("{ let c' = ", "; c' }"), ("-", ""), ("a[", "]"),
+    ]  # fmt: skip
+    places = ["guest(%s, 1)", "let c = %s; guest(c, 1)", "guest(1, 1) { c: %s }", "guest(1, 1)%s"]
+    secret = host.data("Key.create({role: 'visitor'}).secret")
+    caller = Caller("", claim=decode_secret(secret))
+    generator = random.Random(1)
+    logins = set[str]()
+    for _ in range(3000):
+        code = "abort(0)"
+        for before, after in generator.choices(pieces, k=generator.randint(1, 3)):
+            code = before + code + generator.choice([after] * 5 + [generator.choice(pieces)[1]])
+        text = generator.choice(places) % code
+        call = identified(host, Query(Fql(json.dumps({"query": text}).encode()), caller))
+        if group_of(call.query.tenant.path) == LOGINS:
+            logins.add(text)
+
+    assert len(logins) > 100
+    for text in logins:
+        assert host.data(text) == {"a": 1}, text
 
 
 def test_server_key_may_write_its_logins_freely(host: Host) -> None:
