@@ -81,6 +81,7 @@ class Pool:
     def __init__(self, root: Path, command: list[str] | None = None, workers_max: int = 2) -> None:
         self.clock, self.state, self.exits = SystemClock(), STATE, 0
         self.memory = MemoryBudget()
+        self.totals = ShapeTotals()
         command = command or worker_command(root)
         self.pool = WorkerPool(
             command,
@@ -92,7 +93,7 @@ class Pool:
             ended=self._on_exit,
             crashed=lambda: None,
             memory=self.memory,
-            totals=ShapeTotals(),
+            totals=self.totals,
         )
 
     @staticmethod
@@ -376,6 +377,7 @@ def test_worker_is_killed_at_deadline(root: Path) -> None:
             assert 199_990_000 == other
             await until(lambda: pool.exits)
             assert 1 == pool.exits
+            assert [2, 1] == [shape.evaluations for shape in pool.totals.since((), {})]
             assert engine.reader_check() > 0
             assert [7] == await pool.read("A.all().map(.n).toArray()")
         engine.close()

@@ -7,7 +7,7 @@ import msgspec
 ROWS_MAX = 200
 INTERVAL_S_MAX = 30
 ID_PATTERN = r"^[qs][0-9a-f]{12}\Z"  # of a query or a shape
-SUMS = ("calls", "total_s", "cpu_s", "keys", "errors", "refusals", "timeouts")
+SUMS = ("calls", "total_s", "cpu_s", "keys", "evaluations", "errors", "refusals", "timeouts")
 _Limit = Annotated[int, msgspec.Meta(ge=1, le=ROWS_MAX)]
 
 
@@ -48,11 +48,16 @@ class Shape(msgspec.Struct, gc=False):
     cpu_s: float = 0.0
     wait_s: float = 0.0
     keys: int = 0
+    evaluations: int = 0  # that have started, on the event loop or in a worker
     errors: int = 0  # including `refusals` and `timeouts`
     refusals: int = 0
     timeouts: int = 0
     plan: str = ""
     hint: str = ""
+
+    @property
+    def has_activity(self) -> bool:
+        return bool(self.calls or self.evaluations or self.cpu_s or self.keys)
 
     def add(self, other: "Shape", sign: int = 1) -> None:
         """Add the totals of `other`, or subtract them if `sign` is -1."""

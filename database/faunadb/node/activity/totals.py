@@ -82,12 +82,13 @@ class ShapeTotals:
         except KeyError:
             return self._look_up(query, template)
 
-    def begin(self) -> None:
-        """Start to measure an evaluation on the event loop."""
+    def begin(self, entry: ShapeEntry) -> None:
+        """Count an evaluation on the event loop, and start to measure it."""
+        entry.shape.evaluations += 1
         self._began_s = self._cpu_time_s()
 
     def end(self, entry: ShapeEntry, keys: int) -> bool:
-        """Count an evaluation on the event loop, even if it failed. Return whether to sample it."""
+        """Add the cost of that evaluation, even if it failed. Return whether to sample it."""
         entry.shape.cpu_s += self._cpu_time_s() - self._began_s
         entry.shape.keys += keys
         if keys >= LARGE_KEYS:
@@ -98,8 +99,12 @@ class ShapeTotals:
         entry.next_sample_s = due_s + SAMPLE_INTERVAL_S
         return True
 
+    def begin_job(self, query: Query) -> None:
+        """Count an evaluation in a worker, which may exit before its cost is known."""
+        self.find(query).shape.evaluations += 1
+
     def add_job(self, query: Query, cpu_s: float, keys: int) -> None:
-        """Count an evaluation in a worker."""
+        """Add the cost of an evaluation in a worker."""
         entry = self.find(query)
         entry.is_large = True
         entry.shape.cpu_s += cpu_s
@@ -114,7 +119,7 @@ class ShapeTotals:
         current = self.snapshot(scope)
         for entry in current.keys() & earlier.keys():
             current[entry].add(earlier[entry], -1)
-        return [shape for shape in current.values() if shape.calls or shape.cpu_s or shape.keys]
+        return [shape for shape in current.values() if shape.has_activity]
 
     def _look_up(self, query: Query, template: Hashable) -> ShapeEntry:
         scope = () if query.tenant.database == ROOT else databases_of(query.tenant.path)

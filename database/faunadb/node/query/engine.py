@@ -27,9 +27,9 @@ from faunadb.fql.runtime.authorization import BUILT_IN_ROLES, may_ever_write
 from faunadb.fql.runtime.budget import STEPS_ON_LOOP, Budget, OverBudget
 from faunadb.fql.runtime.compile_budget import within_budget
 from faunadb.fql.runtime.state import SERVER_ROLES, Context
-from faunadb.fql.wire.plans import PlanSample
 from faunadb.model.codec import PasswordCheck, QueryResponse
 from faunadb.model.schema import ROOT, CollectionDefinition, Schema
+from faunadb.node.activity.models import Shape
 from faunadb.node.activity.totals import ShapeTotals
 from faunadb.node.call import Call
 from faunadb.node.query.audit_record import with_audit_record, with_denial
@@ -234,7 +234,7 @@ class QueryEngine:
         """
         entry = call.shape or self.totals.find(call.query)
         reader = MeteredReader(stored, clock.monotonic_s, clock.working_s)
-        self.totals.begin()
+        self.totals.begin(entry)
         try:
             root = root_of(reader)
             return evaluate(call.query, root, reader.budget, *arguments), root
@@ -244,13 +244,14 @@ class QueryEngine:
                 self.sample(call.query, entry.shape, reader.budget, partial(root_of, reader))
 
     def sample(
-        self, query: Query, into: PlanSample, budget: Budget, root: Callable[[], QueryView]
+        self, query: Query, into: Shape, budget: Budget, root: Callable[[], QueryView]
     ) -> None:
         """Evaluate an FQL query once more for its plan and hints, and discard its effects.
 
         Hints can change the plan, and so the statistics and errors, which no client may notice.
         """
         if not query.kind.label:
+            into.evaluations += 1
             budget.sample = into
             with suppress(OverBudget, NotReadOnly, FaunaError):
                 self.execute(query, root(), budget)

@@ -369,6 +369,7 @@ class WorkerPool(Workers):
             query, task.ts, task.term, *self._job_context(), share, task.is_pinned, task.known_dead
         )
         cpu_s, keys = self.cpu_time_s(worker.process.pid), 0
+        self._totals.begin_job(query)
         worker.is_exhausted = True  # not reusable unless it responds
         task.timeout, task.grace_s = asyncio.timeout(max(remaining_s, grace_s)), grace_s
         try:

@@ -105,7 +105,7 @@ def test_forwarded_write_counts_once_with_the_work_of_the_leader(hosts):
     follower.data("T.create({n: T.all().count()}).id")
     shape = top(leader, follower)["T.create({n: T.all().count()}).id"]
 
-    assert (1, 0) == (shape.calls, shape.errors)
+    assert (1, 1, 0) == (shape.calls, shape.evaluations, shape.errors)
     assert shape.keys > 0
 
 
@@ -123,6 +123,7 @@ def test_sample_changes_no_response(hosts, monkeypatch, write, condition):
 
     assert {(plain.data, plain.stats)} == {(each.data, each.stats) for each in sampled}
     assert any("index" in shape.hint for shape in top(leader).values())
+    assert (3, 5) in {(shape.calls, shape.evaluations) for shape in top(leader).values()}
     assert 3 * created == leader.data("U.all().count()")
 
 
@@ -137,6 +138,7 @@ def test_errors_include_refusals_and_timeouts(hosts):
     shape = top(follower)["abort(?)"]
 
     assert (3, 3, 1, 1) == (shape.calls, shape.errors, shape.refusals, shape.timeouts)
+    assert 1 == shape.evaluations
 
 
 @pytest.mark.parametrize("is_forwarded", [False, True])
