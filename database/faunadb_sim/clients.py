@@ -44,7 +44,7 @@ ITEM_INDEX_STATUS = "Item.definition.indexes.byM?.status"
 IS_ITEM_INDEX_RIGHT = "Item.byM().map(.m).toArray() == Item.all().map(.m).toArray().order()"
 READ = "Register.byId(id)!.value"
 WRITE = "Register.byId(id)!.update({ value: value }).value"
-SLOW = "Set.sequence(0, 5000).count()\n"  # sends the query after it to a worker
+SLOW = "'a'.matches('(a*)*')\n"  # sends the query after it to a worker
 COMPARE_AND_SET = (
     "let register = Register.byId(id)!\n"
     "if (register.value == old) {\n  register.update({ value: value })\n  true\n} else false"

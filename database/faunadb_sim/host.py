@@ -242,6 +242,7 @@ class Process:
             supported_feature_level=host.options.feature_level_at(host.scheduler.now_us),
             is_disk_behind=self.directory.checkpoints.is_behind,
         )
+        state.run_queue.guard.memory_bytes = lambda: 0
         state.on_apply = partial(host.checker.applied, host.id)
         state.on_flush = partial(host.checker.state_at, host.id)
         host.checker.state_at(host.id, state.applied, state.state_hash)

@@ -9,8 +9,44 @@ STALE = f"{TESTS}/routing/test_staleness.py"
 SCHEMAS = "tests/unit/faunadb/fql/test_bounded_schemas.py"
 MEMORY = "tests/unit/faunadb/fql/test_bounded_memory.py"
 BOUNDED = f"{TESTS}/test_bounded_work.py"
+MEDIUM = f"{TESTS}/test_medium_queries.py"
 
 MUTATIONS = (
+    Mutation(
+        name="costly evaluation sends no heartbeats",
+        file="node/overload/loop_guard.py",
+        old="guard.repeat_heartbeats()",
+        new="pass",
+        test=f"{MEDIUM}::test_heartbeats_leave_during_an_evaluation",
+    ),
+    Mutation(
+        name="former leader repeats its heartbeats",
+        file="node/effects.py",
+        old="self._heartbeats.clear()",
+        new="pass",
+        test=f"{MEDIUM}::test_former_leader_repeats_no_heartbeat",
+    ),
+    Mutation(
+        name="costly evaluations follow each other without a cooldown",
+        file="node/query/engine.py",
+        old="limit.start_cooldown()",
+        new="pass",
+        test=f"{MEDIUM}::test_small_read_does_not_wait_for_the_queued_queries_of_visitors",
+    ),
+    Mutation(
+        name="steps are refilled however much the process has grown",
+        file="fql/runtime/budget.py",
+        old="if has_grown or ",
+        new="if ",
+        test=f"{MEMORY}::test_many_small_charges_cannot_add_up_to_much_memory",
+    ),
+    Mutation(
+        name="steps are refilled however large the result is",
+        file="fql/runtime/budget.py",
+        old=" or data_steps > DATA_STEPS_MAX",
+        new="",
+        test=f"{MEMORY}::test_many_small_charges_cannot_add_up_to_much_memory",
+    ),
     Mutation(
         name="new leader ignores its inherited log tail",
         file="node/state/applied.py",

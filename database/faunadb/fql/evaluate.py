@@ -94,6 +94,8 @@ def run(
     rt = Runtime(query_view(view), context, compiler, budget.steps_max, IndexPlanner())
     rt.predicates = PredicateCache()
     rt.is_on_loop = budget.check_time is not None
+    if budget.memory_bytes is not None:
+        rt.refill = budget.refill
     if context.live is not None:
         rt.effect_limit, rt.effect_scope = READ, "live queries"
     elif program.read_only:
@@ -115,7 +117,7 @@ def run(
         if error.constraint_failures:  # Many paths can repeat one long field name.
             charge_value(rt, error.constraint_failures)
         error.log = _log_lines(rt)
-        error.stats = reported_stats(rt, budget.steps_max - rt.steps_left)
+        error.stats = reported_stats(rt, budget.steps_max + budget.refilled - rt.steps_left)
         raise
     except RecursionError:
         if not budget.deep:
@@ -126,7 +128,7 @@ def run(
         if budget.sample and rt.plan:
             budget.sample.plan = plan_text(rt.plan)[:SAMPLE_CHARACTERS_MAX]
             budget.sample.hint = rt.hints.advice(rt, budget.sample.query)[:SAMPLE_CHARACTERS_MAX]
-        budget.spent = budget.steps_max - rt.steps_left
+        budget.spent = budget.steps_max + budget.refilled - rt.steps_left
     stats = reported_stats(rt, budget.spent)
     return EvaluationResult(result, _log_lines(rt), stats)
 

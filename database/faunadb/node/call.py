@@ -56,6 +56,9 @@ class Call(msgspec.Struct, eq=False):
     leader_count: int = 0  # the leaders that it was sent to
     leader_number: int = -1  # identifies the last of them
 
+    # Evaluate
+    is_costly: bool = False  # It has held the event loop for long; see `overload/loop_guard.py`.
+
     # Evaluate, on the leader
     has_waited: bool = False  # for a reservation; see `leader/reservations.py`
     is_recorded: bool = False  # an earlier attempt has recorded that this request wrote nothing

@@ -55,6 +55,7 @@ class MemberDriver:
         self._check_memory, self._checked_cpu_s = check_memory, 0.0
         self._cpu_time_s, self._pipeline = cpu_time_s, pipeline or Pipeline()
         self.member = member
+        member.state.run_queue.guard.send_queued = self._pipeline.send_writes
         self._clock, self._fatal = clock, fatal
         self._loop = asyncio.get_running_loop()
         self._flush_scheduled = self._is_flushing = self._stopped = False

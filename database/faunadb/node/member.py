@@ -142,6 +142,7 @@ class Member:
         self.submit, totals.in_use = self.router.submit, self.router.shapes_in_use
         self.running = RunningQueries(totals, self.router.admitted, clock.monotonic_s)
         self._effects = EffectRunner(core, log, peers, self.leadership, self)
+        state.run_queue.guard.repeat_heartbeats = self._effects.repeat_heartbeats
         self.coordinator = self._make_coordinator()
         self._ticks = self._flush_at_tick = self._stall_ticks = self._change_tokens = 0
         self._is_apply_paused = False
@@ -201,6 +202,7 @@ class Member:
             self.state.unstored.is_flushing
             or self.state.unstored.is_due
             or self._stall_ticks
+            or self.state.run_queue.guard.is_cooling_down
             or self._is_starting_to_lead
             or self.router.has_unsent
             or self.coordinator.is_disk_check_urgent

@@ -30,15 +30,20 @@ class Pipeline:
         self.replicate = partial(self._add, self._writes)
 
     def finish(self) -> None:
-        """Run the last two stages now.
-
-        The writes are made in reverse order, because Raft submits an entry before it sends it. The
-        WAL thread then wakes when the loop is about to sleep and to release the interpreter lock.
-        """
+        """Run the last two stages now."""
         if self._responses:
             self._run_stage(self._responses)
         if self._responses:  # An HTTP/2 connection writes all its responses together.
             self._run_stage(self._responses)
+        if self._writes:
+            self.send_writes()
+
+    def send_writes(self) -> None:
+        """Run the last stage now. It does not call the member, so an evaluation may do this.
+
+        The writes are made in reverse order, because Raft submits an entry before it sends it. The
+        WAL thread then wakes when the loop is about to sleep and to release the interpreter lock.
+        """
         while self._writes:
             self._writes.pop()()
 

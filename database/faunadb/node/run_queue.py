@@ -1,11 +1,12 @@
 """The queue that spreads query evaluation over iterations of the event loop.
 
-Each evaluation is short, but thousands can become ready at once: a read point releases all reads of
-its batch, and a new leader receives all writes that waited for it. Work runs immediately until the
-current batch has used its time slice. The rest waits for later batches, so that ticks and Raft
-messages are handled in between (safety rule 29 in `docs/internals/safety.md`). Waiting tenants get
-equal time, and the cheap work of one tenant runs in order. A read or write that would wait
-too long is refused (`overload/backlog.py`). Other work is never refused.
+Thousands of evaluations can become ready at once: a read point releases all reads of its batch, and
+a new leader receives all writes that waited for it. Work runs immediately until the current batch
+has used its time slice. The rest waits for later batches, so that ticks and Raft messages are
+handled in between (safety rule 29 in `docs/internals/safety.md`). The costly lane also waits during
+a cooldown (`overload/loop_guard.py`). Waiting tenants get equal time, and the cheap work of one
+tenant runs in order. A read or write that would wait too long is refused (`overload/backlog.py`).
+Other work is never refused.
 
 Note: anything can happen while work waits, including the loss of leadership. Work must check its
 preconditions when it runs.
@@ -18,8 +19,10 @@ from faunadb.errors import Overloaded
 from faunadb.node.call import Call
 from faunadb.node.overload.backlog import TARGET_S, Backlog, Lane
 from faunadb.node.overload.costs import LoopCosts, lane_of_kind
+from faunadb.node.overload.loop_guard import LoopGuard
 from faunadb.node.tenants.fair_queue import QUANTUM_S, FairQueue
 from faunadb.node.tenants.tenant import TenantPath
+from faunadb.ports import Clock
 
 SLICE_S = 0.01
 Work = Callable[[], None]
@@ -37,16 +40,21 @@ class _Turn(list[Call]):
 
 
 class RunQueue:
-    """Runs work for about `SLICE_S` in each batch. `now_s` is a monotonic clock."""
+    """Runs work for about `SLICE_S` in each batch."""
 
-    def __init__(self, now_s: Callable[[], float]) -> None:
-        self._now_s = now_s
+    def __init__(self, clock: Clock) -> None:
+        self._now_s = clock.monotonic_s
         self._waiting = FairQueue[Work]()
-        self.backlog, self.costs = Backlog("the event loop"), LoopCosts(now_s)
+        self.backlog = Backlog("the event loop")
+        self.costs = LoopCosts(clock.monotonic_s)
+        self.guard = LoopGuard(clock)
         self._left_s = SLICE_S
         self._until_s: float | None = None  # the end of the slice, while work is running
 
     def __len__(self) -> int:
+        """Return the number of items that the next slice may run."""
+        if self.guard.is_cooling_down:
+            return self._waiting.count - self._waiting.count_of(Lane.COSTLY)
         return self._waiting.count
 
     def run(self, work: Work, tenant: TenantPath = ()) -> None:
@@ -87,7 +95,10 @@ class RunQueue:
                 for call in calls:
                     if at_s >= until_s:
                         break
-                    yield call
+                    if self.guard.is_cooling_down and may_refuse and self.costs.is_costly(call):
+                        self.enqueue([call], resume)
+                    else:
+                        yield call
                     count, at_s = count + 1, now_s()
             finally:
                 self._until_s = outer_until_s
@@ -96,9 +107,14 @@ class RunQueue:
         if type(calls) is _Turn:
             calls.rest = calls[count:]
         elif count < len(calls):
-            for turn in self._admit(calls[count:], may_refuse=may_refuse):
-                work = partial(self._take_turn, turn, resume)
-                self._waiting.push(turn.path, work, first=is_continuation)
+            self.enqueue(calls[count:], resume, may_refuse=may_refuse, first=is_continuation)
+
+    def enqueue(
+        self, calls: Sequence[Call], resume: Stage, *, may_refuse: bool = True, first: bool = False
+    ) -> None:
+        """Let calls wait for their turn, as in `in_slice`. See `FairQueue.push` for `first`."""
+        for turn in self._admit(calls, may_refuse=may_refuse):
+            self._waiting.push(turn.path, partial(self._take_turn, turn, resume), first=first)
 
     def defer(self, work: Work, tenant: TenantPath = ()) -> None:
         """Queue `work` without running it."""
@@ -107,8 +123,12 @@ class RunQueue:
     def next_slice(self) -> None:
         """Begin a new time slice and run the waiting work that fits into it."""
         self._left_s = SLICE_S
-        while self._waiting.count and self._left_s > 0:
-            (tenant, work), before_s = self._waiting.pop(), self._left_s
+        guard = self.guard
+        if guard.is_cooling_down:
+            guard.advance_cooldown()
+        while self._waiting.count and self._left_s > 0 and len(self):
+            tenant, work = self._waiting.pop((Lane.COSTLY,) if guard.is_cooling_down else ())
+            before_s = self._left_s
             self._run(work)
             self._waiting.charge(tenant, before_s - self._left_s)
 

@@ -386,6 +386,11 @@ def _queue_metrics(running: RunningMember) -> Iterator[Metric]:
         "Queries that were not tried on the event loop, because they were known to need a worker.",
         run_queue.costs.skips_total,
     )
+    yield _counter(
+        "event_loop_cooldown_seconds",
+        "Time that was kept free for short queries after costly queries.",
+        run_queue.guard.cooldown_s_total,
+    )
 
 
 def _tenant_metrics(running: RunningMember) -> Iterator[Metric]:
@@ -404,7 +409,7 @@ def _tenant_metrics(running: RunningMember) -> Iterator[Metric]:
         ),
         (
             "queries_preempted",
-            "Long queries restarted to give their worker to another tenant.",
+            "Long queries restarted to give their worker to another query.",
             workers.preemptions_total,
         ),
         (

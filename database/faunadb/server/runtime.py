@@ -55,6 +55,7 @@ from faunadb.server.process.memory import (
     MIB,
     GrowthCollector,
     MemoryPlan,
+    anonymous_bytes,
     configure_collector,
     current_plan,
 )
@@ -142,6 +143,7 @@ class RunningMember:
         self.retention = self.snapshots.policy.retention = self._create_retention(core)
         self._audit_writer, self.collation = AuditWriter(logger.audit), CollationCheck(logger)
         member.on_audited = self._audit_writer.committed
+        self.state.run_queue.guard.memory_bytes = anonymous_bytes
         check = GrowthCollector().check
         self.node = MemberDriver(
             member, clock, self.fatal, time.thread_time, pipeline, check_memory=check

@@ -12,6 +12,7 @@ Note: standard output carries protocol frames. Nothing else may be printed there
 """
 
 import ctypes
+import select
 import sys
 import threading
 import time
@@ -23,7 +24,14 @@ import msgspec
 from faunadb.cache import MEMO
 from faunadb.disk.lmdb_engine import LmdbEngine
 from faunadb.disk.ports import DATA_NAME
-from faunadb.errors import Corrupt, FaunaError, InvalidRequest, TooManyPending, UnsupportedFormat
+from faunadb.errors import (
+    Corrupt,
+    DeadlineExceeded,
+    FaunaError,
+    InvalidRequest,
+    TooManyPending,
+    UnsupportedFormat,
+)
 from faunadb.failures import FAILURES, Boundary
 from faunadb.fql.executor.cursors import KEY_BYTES
 from faunadb.fql.runtime.budget import (
@@ -32,10 +40,11 @@ from faunadb.fql.runtime.budget import (
 )
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.query.internal_error import INTERNAL_ERROR_RESPONSE
-from faunadb.node.query.sliced_reader import SlicedReader
+from faunadb.node.query.sliced_reader import Interrupted, SlicedReader
 from faunadb.node.routing.error_codec import encode_refusal
 from faunadb.node.workers.jobs import WORKER_FAILED, evaluate_job
 from faunadb.node.workers.protocol import (
+    INTERRUPT,
     LENGTH,
     READY,
     Job,
@@ -103,7 +112,7 @@ def _supervise(worker: "_Worker", thread: threading.Thread, parent: int) -> None
     while thread.is_alive():
         worker.needs_supervision.wait()
         thread.join(_RUN_SLICE_S)
-        worker.release_if_expired()
+        worker.check_job()
         if worker.is_evaluating and len(allowed_cpus()) == 1:
             last_own_s, last_member_s = own_s, member_s
             own_s, member_s = time.process_time(), cpu_time_s(parent)
@@ -127,11 +136,13 @@ class _Worker:
     def is_evaluating(self) -> bool:
         return self._reader is not None
 
-    def release_if_expired(self) -> None:
-        """Release a read transaction that has been open for too long. Called by `_supervise`."""
+    def check_job(self) -> None:
+        """Release an old read transaction, and pass on an interrupt. Called by `_supervise`."""
         reader = self._reader
         if reader is not None:
             reader.release_if_expired()
+            if select.select([sys.stdin], [], [], 0)[0]:  # Only `INTERRUPT` arrives during a job.
+                reader.is_interrupted = True
 
     def serve(self) -> None:
         try:
@@ -144,6 +155,8 @@ class _Worker:
         sink.write(READY)
         sink.flush()
         while len(header := source.read(LENGTH.size)) == LENGTH.size:
+            if header == INTERRUPT:
+                continue
             self.needs_supervision.set()
             parts = self._answer(decode_job(source.read(LENGTH.unpack(header)[0])))
             if sum(map(len, parts)) > MIB:
@@ -164,6 +177,8 @@ class _Worker:
 
         try:
             return encode(self._evaluate(job))
+        except Interrupted:
+            done = _error_result(DeadlineExceeded("The query was preempted. Nothing was applied."))
         except MemoryError:
             done = _error_result(self._out_of_memory, is_exhausted=True)
         except FaunaError as error:

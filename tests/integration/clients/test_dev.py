@@ -16,6 +16,7 @@ from faunadb.cli.dev_cluster import member_settings
 from faunadb.server.dev import dev_settings
 from faunadb.server.process.exit_codes import IO_ERROR, USAGE
 from faunadb.server.settings import Address
+from support.fql.workers import SUM_IN_WORKER
 from support.process.cluster import SECRET, TIMEOUT_S, run_program, wait_until
 from support.process.dev_server import DevServer, dev_server, free_listen_address
 from support.process.interpreters import LIKE_MACOS
@@ -59,7 +60,7 @@ def test_demo_loads_once_and_its_examples_work(tmp_path: Path) -> None:
 def test_misspelled_field_is_an_error_unless_type_checking_is_turned_off(tmp_path: Path) -> None:
     """The long query runs in a worker, which must have the member's setting."""
     typo = "Book.where(.prise != 9).count()"
-    long = f"Set.sequence(0, 100000).fold(0, (a, b) => a + b); {typo}"
+    long = f"{SUM_IN_WORKER}; {typo}"
     with (
         dev_server(tmp_path, "--demo") as server,
         pytest.raises(AssertionError, match="Did you mean `price`"),

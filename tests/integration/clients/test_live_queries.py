@@ -9,12 +9,13 @@ from typing import Any
 import httpx
 import pytest
 
+from support.fql.workers import COUNT_IN_WORKER
 from support.process.cluster import SECRET, TIMEOUT_S, Cluster, MemberProcess, cluster, wait_until
 
 pytestmark = pytest.mark.process
 QUERIES = {
     "count": "Item.all().count()",
-    "slow": "Set.sequence(0, 5000).count() + Item.all().count()",
+    "slow": f"{COUNT_IN_WORKER} + Item.all().count()",
 }
 Messages = Iterator[dict[str, Any]]
 

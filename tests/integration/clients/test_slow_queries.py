@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from support.fql.workers import SUM_IN_WORKER
 from support.process.cluster import SECRET, TIMEOUT_S, cluster, wait_until
 
 pytestmark = pytest.mark.process
@@ -26,9 +27,7 @@ def test_forwarded_query_is_logged_once_and_without_values():
         )
         key = created.data
         # The loop takes far longer than the threshold on any machine.
-        text = (
-            'Collection.create({name: "PRIVATE"}); Set.sequence(0, 20000).fold(0, (a, b) => a + b)'
-        )
+        text = 'Collection.create({name: "PRIVATE"}); ' + SUM_IN_WORKER
         headers = {"authorization": f"Bearer {key}", "x-query-tags": "a=b", "traceparent": TRACE}
         assert follower.query(text, TIMEOUT_S, headers).status == 200
 
@@ -60,7 +59,7 @@ def test_entry_names_the_plan():
     with cluster(1, arguments=["--slow-query-ms=1", "--log-format=json"]) as members:
         [member] = members.members
         member.query('Collection.create({name: "T"})')
-        member.query("T.all().count() + Set.sequence(0, 20000).fold(0, (a, b) => a + b)")
+        member.query(f"T.all().count() + {SUM_IN_WORKER}")
         [plan] = wait_until(
             lambda: [entry["plan"] for entry in entries(member) if "plan" in entry], "it is logged"
         )

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from faunadb.server.process.exit_codes import IO_ERROR
+from support.fql.workers import SUM_IN_WORKER
 from support.process.broken_functions import FOLDER_VARIABLE, PROGRAM
 from support.process.cluster import (
     CONNECTION_ERRORS,
@@ -20,7 +21,7 @@ from support.process.cluster import (
 from support.process.failure_logs import new_failures
 
 pytestmark = pytest.mark.process
-LONG = "Set.sequence(0, 20000).fold(0, (a, b) => a + b)"
+LONG = SUM_IN_WORKER
 
 
 @pytest.fixture(scope="module")

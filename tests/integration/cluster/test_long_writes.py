@@ -6,6 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from support.fql.workers import ZERO_IN_WORKER
 from support.process.cluster import Cluster, MemberProcess, wait_until
 
 pytestmark = pytest.mark.process
@@ -63,7 +64,9 @@ def test_update_of_a_whole_collection_commits_while_short_writes_change_it(
             control_count = len(short_s)
             for number in range(rounds):
                 started_s = time.monotonic()
-                text = f"Job.all().forEach(job => job.update({{ seen: {number} }}))"
+                text = (
+                    f"{ZERO_IN_WORKER}; Job.all().forEach(job => job.update({{ seen: {number} }}))"
+                )
                 statuses.append(follower.query(text, TIMEOUT_S).status)
                 long_s.append(time.monotonic() - started_s)
         finally:

@@ -15,13 +15,14 @@ from faunadb.store.keyspace.ports import PAGE_BYTES
 from faunadb.store.replicated.metadata import metadata_pair, read_metadata
 from fuzz.bit_flips.layout import Target, live_spans
 from support.disk.edit import edited_state
+from support.fql.workers import COUNT_IN_WORKER
 from support.process.cluster import CONNECTION_ERRORS, MemberProcess, cluster, wait_until
 
 pytestmark = pytest.mark.process
 CORRUPTION = 78
 ACCOUNT = keys.document_prefix(0, 1024, 500)
 BALANCE = "Account(500)!.balance"
-READ_IN_WORKER = "Set.sequence(0, 5000).count()"  # It waits until all earlier writes are stored.
+READ_IN_WORKER = COUNT_IN_WORKER  # It waits until all earlier writes are stored.
 
 
 def balance(member: MemberProcess) -> object:

@@ -14,6 +14,7 @@ import httpx
 import pytest
 
 from integration.disk.test_small_volumes import BLOB, query
+from support.fql.workers import ZERO_IN_WORKER
 from support.process import survivors
 from support.process.cluster import (
     SECRET,
@@ -29,7 +30,7 @@ from support.process.short_log import STALL_VARIABLE
 
 pytestmark = pytest.mark.process
 INSERT = "Set.sequence(0, 4).forEach(_ => Item.create({ b: b }))"
-LONG_WRITE = "Set.sequence(0, 1100).forEach(n => Item.create({ n: n }))"
+LONG_WRITE = ZERO_IN_WORKER + "; Set.sequence(0, 1100).forEach(n => Item.create({ n: n }))"
 ENDLESS = "Set.sequence(0, 1000000000).where(n => n < 0).count()"
 CREATE_INDEXED = (
     "Collection.create({ name: 'Item', indexes: { byN: { terms: [{ field: 'n' }] } } })"
@@ -47,7 +48,7 @@ SHORT_LIVED = {
     *("Transfer", "BlockRead", "Block", "Receiver", "OutgoingSnapshot"),
 }
 # These hold no buffers. The errors of a peer connection keep its link, and a type check its limit.
-MAY_BE_IN_CYCLES = {"_OutboundLink", "FrameQueue", "TimeLimit"}
+MAY_BE_IN_CYCLES = {"_OutboundLink", "FrameQueue", "TimeLimit", "EvaluationLimit"}
 
 
 def use_connections(member: MemberProcess, *, is_http2: bool) -> None:

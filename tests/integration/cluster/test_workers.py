@@ -49,6 +49,7 @@ from faunadb.node.workers.protocol import (
 from faunadb.server.process.system import SystemClock
 from faunadb.store.indexes.entries import DeferredKey
 from faunadb.store.writes.effects import Effects, ReadSet
+from support.fql.workers import COUNT_IN_WORKER, SUM_IN_WORKER
 from support.node import Cluster
 from support.node.cluster import query
 from support.process.cluster import DIE_WITH_PARENT, PROGRAM, cluster, wait_until
@@ -59,8 +60,8 @@ pytestmark = pytest.mark.process
 STATE = "state-1"
 TIMEOUT_S = 30.0  # far above any expected duration
 DEADLINE_S = 25.0
-LONG = "Set.sequence(0, 20000).fold(0, (a, b) => a + b)"
-NEEDS_WORKER = "Set.sequence(0, 5000).count()"
+LONG = SUM_IN_WORKER
+NEEDS_WORKER = COUNT_IN_WORKER
 ENDLESS = "Set.sequence(0, 90000000).fold(0, (a, b) => a + b)"
 MEMORY_HUNGRY = """
     let big = Set.sequence(0, 22).fold("x", (s, n) => s + s)
@@ -563,6 +564,28 @@ def test_other_tenant_preempts_a_worker_and_cancelled_jobs_stop(root: Path) -> N
     asyncio.run(run())
 
 
+def test_report_gives_its_process_to_a_short_query_of_its_own_tenant(
+    root: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("faunadb.node.workers.pool.INTERRUPT_S_MAX", TIMEOUT_S)
+    report = "Set.sequence(0, 90000000).forEach(n => A.all().count())"
+
+    async def run() -> None:
+        async with running(Pool(root)) as pool:
+            reports = [pool.submit(report, seconds=600) for _ in range(3)]
+            await until(lambda: pool.pool.busy_count == 2)
+            waiting = await pool.read(report, seconds=0.1)
+            assert "did not get a worker process" in str(waiting)
+
+            for _ in range(3):
+                assert 199_990_000 == await pool.read(LONG)
+            assert 1 == pool.pool.preemptions_total
+            assert 0 == pool.exits
+            assert not any(each.done() for each in reports)
+
+    asyncio.run(run())
+
+
 def test_job_that_would_wait_too_long_is_refused_immediately(root: Path) -> None:
 
     async def run() -> None:
@@ -581,7 +604,7 @@ def test_job_that_cannot_finish_in_time_is_not_started(root: Path) -> None:
 
     async def run() -> None:
         pool = Pool(root)
-        pool.pool._costs.record(query(ENDLESS), DEADLINE_S)
+        pool.pool._costs.record(pool.pool._costs.key(query(ENDLESS)), DEADLINE_S)
         late, other = (pool.submit(text, timeout_ms=1000) for text in (ENDLESS, NEEDS_WORKER))
         await asyncio.sleep(0.3)
         async with running(pool):

@@ -13,13 +13,14 @@ import pytest
 
 from faunadb.store.keyspace import keys
 from fuzz.bit_flips.layout import Target, live_spans
+from support.fql.workers import COUNT_IN_WORKER
 from support.process.cluster import CONNECTION_ERRORS, Cluster, MemberProcess, cluster, wait_until
 
 pytestmark = pytest.mark.process
 CORRUPTION = 78
 BALANCE = 'Account.byId("1200")!.balance'
 WITHDRAW = 'let a = Account.byId("1200")!; a.update({ balance: a.balance - 30 }).balance'
-IN_WORKER = "Set.sequence(0, 5000).count()"
+IN_WORKER = COUNT_IN_WORKER
 
 
 def open_accounts(members: Cluster) -> None:

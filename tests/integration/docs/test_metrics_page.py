@@ -7,6 +7,7 @@ import urllib.request
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
+from support.fql.workers import SUM_IN_WORKER
 from support.process.cluster import ROOT, cluster
 
 pytestmark = pytest.mark.process
@@ -17,7 +18,7 @@ PAGE = (ROOT / "docs/reference/metrics.md").read_text().partition("## Archiver m
 def test_metrics_reference_matches_scrape() -> None:
     """`docs/reference/metrics.md` lists exactly the exported families, with their types."""
     with cluster(1) as members:
-        members[1].query("Set.sequence(0, 20000).fold(0, (a, b) => a + b)")  # runs in a worker
+        members[1].query(SUM_IN_WORKER)  # runs in a worker
         context = ssl.create_default_context()
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
         handler = urllib.request.HTTPSHandler(context=context)

@@ -11,12 +11,13 @@ from fauna import fql
 from integration.backup.test_backup import backup_args, parse_result, restore_args
 from integration.clients.test_schema_files import SchemaClient
 from integration.security.test_secrets import Session, Sessions
+from support.fql.workers import SUM_IN_WORKER
 from support.process.cluster import SECRET, Cluster, cluster, run_program, wait_until
 
 pytestmark = pytest.mark.process
 TENANTS = {"north": 3, "south": 5}
 # long enough to run in a worker process
-LONG_QUERY = "Set.sequence(0, 20000).fold(0, (a, b) => a + b)"
+LONG_QUERY = SUM_IN_WORKER
 
 
 class Tenants(Sessions):

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from support.fql.workers import SUM_IN_WORKER
 from support.process.cluster import (
     CONNECTION_ERRORS,
     PROGRAM,
@@ -74,7 +75,7 @@ def test_idle_connections_on_every_port_leave_descriptors_for_log_snapshots_and_
                 assert 200 == query_status(
                     client, f'A.create({{text: "{incompressible_text(100_000)}"}}).id'
                 )
-            assert 200 == query_status(client, "Set.sequence(0, 20000).fold(0, (a, b) => a + b)")
+            assert 200 == query_status(client, SUM_IN_WORKER)
             assert 200 == first.admin("/snapshot?fresh=true").status
             members.add_voters([second])
 

@@ -421,7 +421,8 @@ def reraise(error: Exception) -> None:
 class Cluster:
     """A cluster of `size` voters. Call `elect` before submitting queries.
 
-    Each message takes `delay_ticks` to arrive.
+    Each message takes `delay_ticks` to arrive. Time stands still during an evaluation, so queries
+    have no reserve of steps unless a test sets `LoopGuard.memory_bytes`.
     """
 
     size: int = 1

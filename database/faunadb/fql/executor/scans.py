@@ -23,7 +23,7 @@ from operator import attrgetter, itemgetter
 from typing import Any
 
 from faunadb.fql.runtime.authorization import counts_reads, may_read_all
-from faunadb.fql.runtime.budget import READ_STEPS, ROW_STEPS, OverBudget
+from faunadb.fql.runtime.budget import READ_STEPS, ROW_STEPS
 from faunadb.fql.runtime.documents import SPECIAL_FIELDS, computed_field_names, from_stored, read_at
 from faunadb.fql.runtime.registry import METHODS
 from faunadb.fql.runtime.state import (
@@ -177,8 +177,8 @@ class CollectionScan(_Scan):
         coll, view, counted = self.coll, rt.view, rt.run_as(self.reader, counts_reads, rt)
         for doc_id, row in self._rows:
             rt.steps_left -= ROW_STEPS
-            if rt.steps_left < 0:
-                raise OverBudget
+            if rt.steps_left < rt.checkpoint:
+                rt.check_budget()
             if view.bytes_read - rt.bytes_charged > FREE_READ_BYTES:
                 rt.charge_bytes_read()
             rt.reads += 1
@@ -232,8 +232,8 @@ class IndexScan(_Scan):
         counted = rt.run_as(reader, counts_reads, rt)
         for doc_id, values in rows:
             rt.steps_left -= INDEX_ROW_STEPS
-            if rt.steps_left < 0:
-                raise OverBudget
+            if rt.steps_left < rt.checkpoint:
+                rt.check_budget()
             if view.bytes_read - rt.bytes_charged > FREE_READ_BYTES:
                 rt.charge_bytes_read()
             rt.reads += 1

@@ -1,7 +1,7 @@
 """The step budget, which limits the work of one evaluation.
 
 The budget keeps a query on the event loop from delaying Raft heartbeats (safety rule 1 in
-`docs/internals/safety.md`), and from allocating more than a few MiB there. A query that runs out
+`docs/internals/safety.md`), and from allocating much memory there. A query that runs out
 is abandoned without effects, and the node may evaluate it again on a worker with a larger budget.
 
 A step is roughly one call or `STEP_BYTES` of data. Steps are charged before the work is done:
@@ -12,6 +12,9 @@ A step is roughly one call or `STEP_BYTES` of data. Steps are charged before the
 - Any other loop or allocation whose size a query chooses must charge for itself.
 - Work that cannot be interrupted calls `Runtime.require_worker` first.
 - A built-in that is not in `SMALL_BUILT_INS` is not trusted to charge, and requires a worker.
+
+On the event loop, a query refills its steps from a reserve (`Budget.refill`). The steps alone would
+then allow too much memory, so each refill also checks how much the process has grown.
 
 Note: the Python stack is limited too. `Budget.deep` means that the caller runs on a thread with a
 stack of `STACK_BYTES_DEEP` and a recursion limit of `RECURSION_LIMIT_DEEP`. Without it, a deeply
@@ -29,7 +32,11 @@ RECURSION_LIMIT_DEEP = 60_000  # 2,048 FQL frames of at most 20 Python frames ea
 # From Python 3.14 on, C code such as a JSON decoder ignores that limit and may fill the stack.
 STACK_BYTES_DEEP = (512 if sys.version_info < (3, 14) else 64) * 1024 * 1024
 FRAMES_MAX = 2048  # The maximum call depth, as in Fauna.
-STEPS_ON_LOOP = 4_000  # The budget on the event loop: about 1 ms.
+STEPS_ON_LOOP = 4_000  # What an evaluation on the event loop holds at a time: about 1 ms.
+RESERVE_STEPS = 600_000  # A query draws further steps from these. Its time usually ends first.
+OVERDRAFT_STEPS = 16_000  # What one operation, which cannot be interrupted, may take in advance.
+DATA_STEPS_MAX = 32_000  # For whole values, whose copy or text can be allocated later and at once.
+GROWTH_BYTES_MAX = 12 * 1024 * 1024  # Of the process, while a query draws from the reserve.
 CLOCK_STEPS = 128  # On the event loop, the time limit is checked after this many steps.
 STEP_BYTES = 64  # The characters or bytes that one step may process.
 ELEMENT_BYTES = 16  # The size of an array element or a field, besides its content.
@@ -43,10 +50,6 @@ TYPE_ERROR_STEPS = 20  # Reporting one field type error in the response and its 
 STEPS_IN_WORKER = 100_000_000
 LOG_LINES_MAX = 10_000
 VALUE_BYTES_MAX = 128 * 1024 * 1024  # The limit on the expanded size of a value, also in a worker.
-# A loop over an array leaves the event loop early if, going by this many elements, it needs this
-# multiple of the remaining steps.
-FORECAST_ELEMENTS = 8
-FORECAST_MARGIN = 1.5
 
 _ITERATION = """
     aggregate any concat distinct drop every first firstWhere flatMap fold foldRight forEach
@@ -126,7 +129,8 @@ class Budget(msgspec.Struct, eq=False, gc=False):
 
     `check_time` is set only on the event loop. It raises `OverBudget` when the time has run out.
     In a worker, `is_late` returns true when a feed page, a build step or a bulk batch should end.
-    A `sample` is filled in at the same time as `spent`.
+    A `sample` is filled in at the same time as `spent`. `memory_bytes` returns the memory of the
+    process. Only a budget that has this function has a reserve, of which it has used `refilled`.
     """
 
     steps_max: int = STEPS_ON_LOOP
@@ -135,9 +139,31 @@ class Budget(msgspec.Struct, eq=False, gc=False):
     check_time: Callable[[], None] | None = None
     is_late: Callable[[], bool] = _never_late
     sample: PlanSample | None = None
+    memory_bytes: Callable[[], int] | None = None
+    refilled: int = 0
+    first_memory_bytes: int = 0  # at the first refill
+
+    def refill(self, steps_left: int, data_steps: int) -> int:
+        """Return `steps_left` with steps from the reserve. Raises `OverBudget`.
+
+        `data_steps` is the part of all steps so far that was charged for whole values.
+        """
+        assert self.memory_bytes is not None
+        steps = min(self.steps_max - steps_left, RESERVE_STEPS - self.refilled)
+        if not steps:
+            return steps_left
+        memory_bytes = self.memory_bytes()
+        if not self.refilled:
+            self.first_memory_bytes = memory_bytes
+        has_grown = memory_bytes - self.first_memory_bytes > GROWTH_BYTES_MAX
+        if has_grown or steps_left < -OVERDRAFT_STEPS or data_steps > DATA_STEPS_MAX:
+            raise OverBudget("memory")
+        self.refilled += steps
+        return steps_left + steps
 
     def check_text(self, pieces: int, size_bytes: int) -> None:
         """Raise `OverBudget` if a text that is built after the evaluation has become too long."""
-        bytes_max = min(self.steps_max * STEP_BYTES, VALUE_BYTES_MAX)
+        steps = self.steps_max + min(self.refilled, DATA_STEPS_MAX)
+        bytes_max = min(steps * STEP_BYTES, VALUE_BYTES_MAX)
         if pieces * ELEMENT_BYTES + size_bytes > bytes_max:
             raise OverBudget("memory")

@@ -10,7 +10,7 @@ Note: a document counts as a reference. Code that expands one must charge for it
 from collections.abc import Callable, Collection, Iterable
 from typing import Any
 
-from faunadb.fql.runtime.budget import ELEMENT_BYTES, STEP_BYTES, VALUE_BYTES_MAX
+from faunadb.fql.runtime.budget import ELEMENT_BYTES, OVERDRAFT_STEPS, STEP_BYTES, VALUE_BYTES_MAX
 from faunadb.fql.runtime.errors import too_large
 from faunadb.fql.runtime.state import (
     BoundMethod,
@@ -47,7 +47,8 @@ def charge_value(rt: Runtime, value: Any, *, with_code: bool = False) -> set[typ
     search for them. Integers and booleans are never reported. `str` stands for a string or a field
     name that is not ASCII, and `list` for deep nesting of arrays or objects.
     """
-    limit = (rt.steps_left + 1) * STEP_BYTES if rt.steps_left < _STEPS_MAX else VALUE_BYTES_MAX
+    steps = rt.steps_left if rt.refill is None else rt.steps_left + OVERDRAFT_STEPS
+    limit = (steps + 1) * STEP_BYTES if steps < _STEPS_MAX else VALUE_BYTES_MAX
     size = levels = 0
     found: set[type] = set()
     pending: list[Any] = [value if type(value) in _CONTAINER_TYPES else (value,)]
@@ -82,7 +83,7 @@ def charge_value(rt: Runtime, value: Any, *, with_code: bool = False) -> set[typ
                     elif part is not None:
                         size += _FORMATTED_BYTES + (_LENGTHS[kind](part) if kind in _LENGTHS else 0)
                         pending += _held_values(part) if with_code else ()
-    rt.charge((size if size < limit else limit) // STEP_BYTES)  # noqa: FURB136 - `min` is slower
+    rt.charge_data((size if size < limit else limit) // STEP_BYTES)  # noqa: FURB136 - `min` is slower
     if size > VALUE_BYTES_MAX:
         raise too_large(
             f"it exceeds {VALUE_BYTES_MAX >> 20} MiB when its repeated parts are written out. "

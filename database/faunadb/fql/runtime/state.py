@@ -568,6 +568,8 @@ class Runtime:
     # Set if the snapshot itself is in the caller's past, as for an event before its source existed.
     past_snapshot: ReadTime | None = None
     past: Past | None = None  # Set if `read` also requires the privileges of an earlier time.
+    refill: Callable[[int, int], int] | None = None  # `Budget.refill`, if there is a reserve.
+    data_steps: int = 0  # Those that `charge_data` has charged.
     is_on_loop: bool = False  # True if `OverBudget` moves the query to a worker.
     is_importing: bool = False  # True while an imported schema is written, which may be outdated.
     in_predicate: bool = False  # True while a role predicate runs.
@@ -677,8 +679,17 @@ class Runtime:
         if self.steps_left < self.checkpoint:
             self.check_budget()
 
+    def charge_data(self, steps: int) -> None:
+        """Like `charge`, for data whose memory may be allocated only after further charges."""
+        self.data_steps += steps
+        self.steps_left -= steps
+        if self.steps_left < self.checkpoint:
+            self.check_budget()
+
     def check_budget(self) -> None:
         """Raise `OverBudget` if the steps or the time have run out, and set the next checkpoint."""
+        if self.refill is not None and self.steps_left < STEPS_ON_LOOP // 2:
+            self.steps_left = self.refill(self.steps_left, self.data_steps)
         if self.steps_left < 0:
             raise OverBudget
         self.compiler.check_time()

@@ -6,7 +6,7 @@ of `order`.
 Note: methods that search for an element use `structurally_equal`, which differs from `==`.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -15,9 +15,6 @@ from faunadb.fql.executor.sets import ArraySet
 from faunadb.fql.executor.sorting import ordered
 from faunadb.fql.runtime.budget import (
     COPIED_ELEMENTS_PER_STEP,
-    FORECAST_ELEMENTS,
-    FORECAST_MARGIN,
-    OverBudget,
 )
 from faunadb.fql.runtime.calls import call_value, predicate_result
 from faunadb.fql.runtime.comparison import match_key, structurally_equal
@@ -312,28 +309,8 @@ def for_each(rt: Runtime, this: Items, callback: Any) -> None:
     Author.where(.name == "Sappho").count()
     // => 1
     """
-    for item in _with_forecast(rt, this):
+    for item in this:
         call_value(rt, callback, (item,))
-
-
-def _with_forecast(rt: Runtime, items: Items) -> Iterable[Any]:
-    """Return `items`, but move the query to a worker if the first few show that it must go there.
-
-    The worker begins anew, so all work until the budget runs out would be done twice.
-    """
-    if not rt.is_on_loop or len(items) <= 2 * FORECAST_ELEMENTS:
-        return items
-
-    def elements() -> Iterator[Any]:
-        yield items[0]  # The first call may fill caches, so it is not typical.
-        before = rt.steps_left
-        yield from items[1 : FORECAST_ELEMENTS + 1]
-        rest = items[FORECAST_ELEMENTS + 1 :]
-        if (before - rt.steps_left) * len(rest) > FORECAST_MARGIN * FORECAST_ELEMENTS * before:
-            raise OverBudget
-        yield from rest
-
-    return elements()
 
 
 def _check_index(index: int | None, items: Items) -> None:
@@ -485,7 +462,7 @@ def map_(rt: Runtime, this: Items, mapper: Any) -> Items:
 
     [1, 2, 3].map(n => n * 10) // => [10, 20, 30]
     """
-    return [call_value(rt, mapper, (item,)) for item in _with_forecast(rt, this)]
+    return [call_value(rt, mapper, (item,)) for item in this]
 
 
 def parse_orderings(rt: Runtime, orderings: tuple[Any, ...]) -> tuple[tuple[Any, bool], ...]:

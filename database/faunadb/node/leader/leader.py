@@ -2,7 +2,7 @@
 
 A `Leader` exists for one term. It evaluates a write at the tip (the applied state plus all later
 log entries) and appends the result without yielding to the event loop. No other write can
-intervene, so no validation is needed (safety rule 1). A query that exceeds the step budget runs in
+intervene, so no validation is needed (safety rule 1). A query that exceeds its budget there runs in
 a worker process instead. Its effects are checked for conflicts with the writes made meanwhile, and
 it is evaluated again on a conflict, by default up to five times in total. For those attempts it
 reserves what it has read, and conflicting writes wait (`reservations.py`).
@@ -65,6 +65,7 @@ from faunadb.node.leader.read_index import ReadIndexBatcher
 from faunadb.node.leader.reservations import Attempt, Conflict, ReservationCounts, Reservations
 from faunadb.node.leader.timestamps import LeaderTimestamps
 from faunadb.node.leader.tip import LeaderTip
+from faunadb.node.overload.loop_guard import CoolingDown
 from faunadb.node.query.responses import fill_txn_time
 from faunadb.node.requests import Done, Evaluated, NotLeader, Outcome, Query
 from faunadb.node.run_queue import RunQueue, Work
@@ -128,6 +129,11 @@ BACKLOG_FULL = (
 _CONTENDED = (
     "Transaction was aborted due to detection of concurrent modification. The limit of {retries} "
     "retries (x-max-contention-retries) was reached, so retry later or use a shorter transaction."
+)
+_EXPIRED = (
+    "Transaction was aborted, because a document that it read reached its `ttl` before the "
+    "transaction could commit. Nothing was applied. Use shorter transactions, or read the expiring "
+    "documents in a read-only query and write the result in a second query."
 )
 _TOO_MANY_WRITES = f"The leader has {PROPOSALS_PENDING_MAX} writes in flight. Retry later."
 _WRITES_NOT_ENABLED = "The cluster is not open for writes yet. Retry when all voters have joined."
@@ -224,9 +230,13 @@ class Leader:
             elif self.proposals.count + len(self._waiting_for_space) >= PROPOSALS_PENDING_MAX:
                 write.done(TooManyPending(_TOO_MANY_WRITES, retry_after_s=1))
             elif not self.has_worker_number or self._is_staging:
-                self._held.append(partial(self.write, [write]))
+                self._held.append(partial(self._write_in_turn, [write]))
             elif not self._handle_retry(write, now_us):
                 self._evaluate(write, now_us, write.query.attempts_max)
+
+    def _write_in_turn(self, writes: Sequence[Call]) -> None:
+        """Resume writes that have waited."""
+        self.write(self._run_queue.in_slice(writes, self._write_in_turn))
 
     def _evaluate(
         self, write: Call, now_us: int | None, attempts_left: int, conflict: Conflict | None = None
@@ -245,13 +255,15 @@ class Leader:
             evaluated = self._tip.evaluate(write, ts, after_conflict=conflict is not None)
         except InvalidRequest as error:
             write.done(error)
-        except OverBudget:
+        except OverBudget as over:
             attempt = Attempt(write, attempts_left, self._clock.monotonic_s())
-            if conflict is None:
+            if conflict is not None:
+                reservations.request(attempt, conflict)
+            elif isinstance(over, CoolingDown):
+                self._run_queue.enqueue([write], self._write_in_turn)
+            else:
                 ts, done = self.timestamps.issue(now_us), partial(self._on_worker_result, attempt)
                 self._tip.evaluate_in_worker(query, ts, write.deadline_s, done)
-            else:
-                reservations.request(attempt, conflict)
         else:
             if reservations.is_active and reservations.hold(
                 write, evaluated, ts, self._clock.monotonic_s()
@@ -421,7 +433,7 @@ class Leader:
             self.reservations.expire(now_s)
         decided = self.reservations.advance(now_s)
         for write in decided.resumed:
-            defer(partial(self.write, [write]), write.query.tenant.path)
+            defer(partial(self._write_in_turn, [write]), write.query.tenant.path)
         for attempt in decided.started:
             defer(partial(self._retry_in_worker, attempt), attempt.write.query.tenant.path)
         for write, error in decided.refused:
@@ -579,7 +591,7 @@ class Leader:
         query, now_us = write.query, self._cluster_clock.now_us()
         ts = self.timestamps.issue(now_us)
         retries = query.attempts_max - attempts_left
-        conflict = Conflict(outcome, self._clock.monotonic_s() - attempt.started_s)
+        conflict = Conflict(outcome, self._clock.monotonic_s() - attempt.started_s, ts)
         if _is_request_id_expired(query, ts):
             write.done(DeadlineExceeded(_WRITE_TOO_SLOW))
         elif self._handle_retry(write, now_us):
@@ -598,6 +610,8 @@ class Leader:
             self._finish_write(write, _with_retry_count(outcome, retries), ts)
         elif attempts_left > 1:
             self._evaluate(write, now_us, attempts_left - 1, conflict)
+        elif self._tip.expired(outcome, ts):
+            write.done(Contended(_EXPIRED))
         else:
             write.done(Contended(_CONTENDED.format(retries=retries)))
 

@@ -4,12 +4,12 @@ A long write runs in a worker and is validated afterwards, so a short write alwa
 After a conflict, the long write therefore reserves its read set for the next attempt. A write into
 that read set waits until the reservation ends, and is then evaluated again.
 
-Each database has at most one reservation, and its long writes take turns. The holder never waits
-for another write, and a write that waits holds nothing, so there can be no deadlock. A reservation
-that has kept writes waiting is followed by a pause of the same length, so reservations cannot block
-a key for more than half of the time.
+Long writes take turns if one writes what the other reads, and otherwise hold their reservations at
+the same time. A write that waits holds nothing, and a holder gives way only to an older one, so
+there can be no deadlock. A reservation that has kept writes waiting is followed by a pause of the
+same length for their keys, so reservations cannot block a key for more than half of the time.
 
-Turns go by arrival, except that a write with too little time left comes last. Otherwise, a backlog
+Turns go by arrival. A write whose turn would come too late is refused at once. Otherwise, a backlog
 would give each turn to a write that times out, and the clients' retries would keep it alive.
 
 A user or a public key reserves only `Effects.reservable`, so that it cannot hold up the writes to
@@ -19,15 +19,16 @@ Invariants: no clock and no I/O. Times are monotonic seconds. Reservations affec
 every result from a worker is still validated (safety rule 1 in `docs/internals/safety.md`).
 """
 
-from collections import deque
+from bisect import insort
+from collections import defaultdict
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
-from itertools import chain
+from itertools import chain, count, islice, takewhile, zip_longest
 from operator import itemgetter
 
 import msgspec
 
-from faunadb.errors import Contended, DeadlineExceeded, FaunaError, TooManyPending
+from faunadb.errors import Contended, DeadlineExceeded, FaunaError, Overloaded, TooManyPending
 from faunadb.model.schema import USER_COLLECTION_MIN, SystemCollection
 from faunadb.node.call import Call
 from faunadb.node.requests import CANCELLED, Evaluated, Query
@@ -40,7 +41,10 @@ from faunadb.store.writes.effects import PART_PAIRS_MAX, Effects, ReadSet, confl
 RESERVATION_S_MIN = 2.0
 RESERVATION_S_MAX = 30.0
 SLOWDOWN_MAX = 4
-ESTIMATE_DECAY = 0.9  # for each turn that takes less than `_Database.needed_s`
+# These limit the comparisons between the long writes of one database.
+HOLDERS_MAX = 8
+QUEUED_MAX = 128
+SAMPLE_KEYS_MAX = 128  # of the keys that a write changes; a missed conflict costs one evaluation
 DEADLINE_MARGIN_S = 0.15  # longer than the interval between two calls of `expire`
 # The memory of the waiting writes and of their read sets, which the tenants share.
 WAITING_BYTES_MAX = 64 * 1024 * 1024
@@ -50,6 +54,10 @@ READ_SET_WEIGHT = 4  # Read sets therefore hold at most 16 MiB.
 _WAITED_TOO_LONG = (
     "The write was not applied, because a long transaction had reserved data in this database "
     "until the write's timeout. Retry, or raise the timeout."
+)
+_NO_TURN = (
+    "Other long transactions are waiting to change the same data, so this one would not get its "
+    "turn before its timeout. Nothing was applied. Retry later, or use shorter transactions."
 )
 _TOO_MANY_WAITING = (
     "Too many writes are waiting for a long transaction. All clients share "
@@ -74,6 +82,7 @@ class Conflict(msgspec.Struct, frozen=True):
 
     evaluated: Evaluated
     duration_s: float
+    ts: int  # at which it would have been proposed
 
 
 @dataclass(slots=True)
@@ -94,33 +103,91 @@ class Decisions:
     refused: list[tuple[Call, FaunaError]] = field(default_factory=list)
 
 
-class _Request(msgspec.Struct, frozen=True, eq=False):
-    """A long write's request to reserve `reads`. Its attempt should take at most `duration_s`."""
+@dataclass(slots=True, eq=False)
+class _Reservation:
+    """A long write's claim on its read set. It is first queued, and then held."""
 
+    number: int
     write: Call
     attempts_left: int
-    reads: ReadSet
-    duration_s: float
+    duration_s: float  # that its attempt should take at most
     size_bytes: int
     reservable: frozenset[int] | None
+    reads_any: Callable[[Iterable[bytes]], bool]
+    written: list[bytes]  # a sample of the keys that its previous attempt wrote
+    conflicts: dict[int, bool] = field(default_factory=dict)  # by the other's number
+    granted_s: float = 0.0
+    until_s: float = 0.0
+    delayed: set[bytes] = field(default_factory=set)  # a sample of the keys whose writes waited
+    first_delay_s: float | None = None
+
+    def covers_any(self, prefixes: Iterable[bytes]) -> bool:
+        if (owners := self.reservable) is not None:
+            prefixes = [each for each in prefixes if int.from_bytes(each[keys.OWNER]) in owners]
+        return self.reads_any(prefixes)
+
+    def conflicts_with(self, other: "_Reservation") -> bool:
+        """Return whether one of the two writes changes what the other one reserves."""
+        if other.number not in self.conflicts:
+            found = self.covers_any(other.written) or other.covers_any(self.written)
+            self.conflicts[other.number] = found
+        return self.conflicts[other.number]
+
+    def record_delay(self, prefixes: list[bytes], now_s: float) -> None:
+        if self.first_delay_s is None:
+            self.first_delay_s = now_s
+        if len(self.delayed) < SAMPLE_KEYS_MAX:
+            self.delayed.add(next(each for each in prefixes if self.covers_any([each])))
+
+    def hold_from(self, granted_s: float, now_s: float) -> None:
+        """Set the time limit for an attempt that starts now."""
+        self.granted_s = granted_s
+        attempt_end_s = now_s + RESERVATION_S_MIN + self.duration_s
+        self.until_s = min(attempt_end_s, granted_s + RESERVATION_S_MAX, self.write.deadline_s)
 
 
-@dataclass(slots=True)
-class _Reservation:
-    request: _Request
-    covers_any: Callable[[Iterable[bytes]], bool]
-    granted_s: float
+class _Pause(msgspec.Struct, frozen=True, eq=False):
+    """The time for which no new reservation may cover the keys in `delayed`."""
+
+    delayed: set[bytes]
     until_s: float
-    held: list[Call] = field(default_factory=list)
-    first_held_s: float | None = None
 
 
 @dataclass(slots=True)
 class _Database:
-    reservation: _Reservation | None = None
-    requests: deque[_Request] = field(default_factory=deque)
-    pause_until_s: float = 0.0
-    needed_s: float = 0.0  # the time that a turn needs, to judge by the recent ones
+    """The reservations of one database, each list in the order of its turns."""
+
+    holders: list[_Reservation] = field(default_factory=list)
+    queued: list[_Reservation] = field(default_factory=list)
+    pauses: list[_Pause] = field(default_factory=list)
+    # The short writes that wait, each with the holders that it waits for.
+    held: dict[Call, list[Call]] = field(default_factory=dict)
+    turn_s: float = 0.0  # the moving average of a turn and its pause
+    has_changed: bool = False  # since the queue was last examined
+
+    def blockers(self, write: Call, prefixes: list[bytes]) -> list[_Reservation]:
+        """Return the reservations that `write` would break, except those younger than its own."""
+        older = takewhile(lambda holder: holder.write is not write, self.holders)
+        return [holder for holder in older if holder.covers_any(prefixes)]
+
+    def obstacle(
+        self, wanted: _Reservation, first: _Reservation | None
+    ) -> _Reservation | _Pause | None:
+        """Return what `wanted` has to wait for, or None.
+
+        It may not overtake `first`, the head of the queue, which could otherwise wait forever.
+        """
+        for holder in self.holders:
+            if wanted.conflicts_with(holder) or wanted.covers_any(holder.delayed):
+                return holder
+        for pause in self.pauses:
+            if wanted.covers_any(pause.delayed):
+                return pause
+        if first is not None and wanted.conflicts_with(first):
+            return first
+        # The last place is kept for a caller without restrictions.
+        places = HOLDERS_MAX if wanted.reservable is None else HOLDERS_MAX - 1
+        return self.holders[0] if len(self.holders) >= places else None
 
 
 class Reservations:
@@ -133,44 +200,35 @@ class Reservations:
         self.is_active = False
         self._counts = counts
         self._databases: dict[int, _Database] = {}
+        self._numbers = count()
         self._shares = Shares(WAITING_BYTES_MAX)
         self._decided = Decisions()
         self._cancelled: dict[int, Query] = {}  # by `id`, until the next `expire`
 
     def blocks(self, write: Call, evaluated: Evaluated, ts: int) -> bool:
         """Return whether proposing `evaluated` at `ts` would break another write's reservation."""
-        effects = evaluated.effects
-        database = self._databases.get(effects.database)
-        reservation = None if database is None else database.reservation
-        if reservation is None or reservation.request.write is write or not evaluated.writes:
-            return False
-        # Resolving a deferred key is slow. A conflict that is missed here only costs an attempt.
-        prefixes = [key.prefix_at(ts) for key, _ in effects.deferred[:PART_PAIRS_MAX]]
-        prefixes += [prefix for prefix, _ in effects.writes]
-        if (owners := reservation.request.reservable) is not None:
-            prefixes = [each for each in prefixes if int.from_bytes(each[keys.OWNER]) in owners]
-        return reservation.covers_any(prefixes) and not _changes_catalog(effects)
+        return bool(self._blockers(write, evaluated, ts))
 
     def hold(self, write: Call, evaluated: Evaluated, ts: int, now_s: float) -> bool:
         """Take over a write that was evaluated at the tip, or return False if it may be proposed.
 
-        A write waits for at most one reservation.
+        A write waits only once, for the reservations that exist at that time.
         """
-        if write.has_waited or not self.blocks(write, evaluated, ts):
-            return False
-        reservation = self._databases[evaluated.effects.database].reservation
-        assert reservation is not None
-        if self._admit(write, WRITE_BYTES, now_s):
+        blockers = [] if write.has_waited else self._blockers(write, evaluated, ts)
+        if blockers and self._admit(write, WRITE_BYTES):
             write.has_waited = True
-            reservation.held.append(write)
-            if reservation.first_held_s is None:
-                reservation.first_held_s = now_s
             self._counts.writes_delayed += 1
-        return True
+            database = self._databases[evaluated.effects.database]
+            if self._keeps_waiting(write, WRITE_BYTES, now_s, _waited_too_long):
+                database.held[write] = [holder.write for holder in blockers]
+            for holder in blockers:
+                holder.record_delay(_written(evaluated.effects, ts), now_s)
+        return bool(blockers)
 
     def request(self, attempt: Attempt, conflict: Conflict) -> None:
         """Take over the attempt that follows `conflict`. `advance` decides when it starts."""
-        write, effects, now_s = attempt.write, conflict.evaluated.effects, attempt.started_s
+        write = attempt.write
+        effects = conflict.evaluated.effects
         self.is_active = True
         if not conflict.evaluated.writes:
             # A resent query needs a log entry even if it writes nothing (safety rule 5).
@@ -180,32 +238,25 @@ class Reservations:
         if effects.reservable is not None and not effects.reservable:
             self._decided.started.append(attempt)
             return
-        reads = effects.reads
-        if _waiting_bytes(reads) > WAITING_BYTES_MAX // 2:
-            reads = _widened(reads)
-        size_bytes = _waiting_bytes(reads)
-        duration_s = SLOWDOWN_MAX * conflict.duration_s
-        request = _Request(
-            write, attempt.attempts_left, reads, duration_s, size_bytes, effects.reservable
-        )
         database = self._databases.setdefault(effects.database, _Database())
-        current = database.reservation
-        if current is not None and current.request.write is write:
-            # The attempt read more than it had reserved, or a change to the catalog overtook it.
-            self._shares.take(write.query.tenant.path, size_bytes - current.request.size_bytes)
-            current.request, current.covers_any = request, conflict_test(reads)
-            current.until_s = _end_s(request, current.granted_s, now_s)
-            self._decided.started.append(attempt)
-        elif _is_busy(database, now_s) and _changes_catalog(effects):
+        database.has_changed = True
+        wanted = _reservation(next(self._numbers), attempt, conflict)
+        blockers = self._blockers(write, conflict.evaluated, conflict.ts)
+        wanted.conflicts = {holder.number: True for holder in blockers}  # A sample may miss them.
+        own = next((holder for holder in database.holders if holder.write is write), None)
+        if own is not None and not blockers:
+            self._renew(database, own, wanted, attempt)
+        elif _changes_catalog(effects) and (database.queued or database.obstacle(wanted, None)):
             self._decided.started.append(attempt)  # It never waits for a turn.
-        elif self._admit(write, size_bytes, now_s):
-            database.requests.append(request)
+        elif self._admit(write, wanted.size_bytes):
+            insort(database.queued, wanted, key=lambda each: each.reservable is not None)
 
     def release(self, write: Call) -> None:
         """Let the next `advance` end the reservation of `write`, unless `request` renews it."""
         for database in self._databases.values():
-            if database.reservation is not None and database.reservation.request.write is write:
-                database.reservation.until_s = 0.0
+            for holder in database.holders:
+                if holder.write is write:
+                    holder.until_s = 0.0
 
     def cancel(self, query: Query) -> None:
         """Let the next `expire` drop this very `query` object, whether it waits or reserves."""
@@ -215,31 +266,30 @@ class Reservations:
     def expire(self, now_s: float) -> None:
         """Let the next `advance` fail the waiting writes that are cancelled or out of time."""
         for database in self._databases.values():
-            database.requests = deque(
-                each
-                for each in database.requests
-                if self._keeps_waiting(each.write, each.size_bytes, now_s)
-            )
-            if (current := database.reservation) is not None:
-                current.held = [
-                    each for each in current.held if self._keeps_waiting(each, WRITE_BYTES, now_s)
-                ]
-                if id(current.request.write.query) in self._cancelled:
-                    current.until_s = 0.0
+            for each in list(database.queued):
+                if not self._keeps_waiting(each.write, each.size_bytes, now_s, _no_turn):
+                    database.queued.remove(each)
+                    database.has_changed = True
+            for write in list(database.held):
+                if not self._keeps_waiting(write, WRITE_BYTES, now_s, _waited_too_long):
+                    del database.held[write]
+            for holder in database.holders:
+                if id(holder.write.query) in self._cancelled:
+                    holder.until_s = 0.0
         self._cancelled.clear()
 
     def advance(self, now_s: float) -> Decisions:
         """End and grant the reservations that are due, and return all decisions made so far."""
         for number, database in list(self._databases.items()):
-            if database.reservation is not None and now_s >= database.reservation.until_s:
-                self._end(database, database.reservation, now_s)
-            if database.reservation is None and now_s >= database.pause_until_s:
-                if database.requests:
-                    first = _next_request(database, now_s)
-                    database.requests.remove(first)
-                    database.reservation = self._grant(first, now_s)
-                else:
-                    del self._databases[number]
+            for holder in [each for each in database.holders if now_s >= each.until_s]:
+                self._end(database, holder, now_s)
+            for pause in [each for each in database.pauses if now_s >= each.until_s]:
+                database.pauses.remove(pause)
+                database.has_changed = True
+            if database.has_changed:
+                self._examine_queue(database, now_s)
+            if not (database.holders or database.pauses):
+                del self._databases[number]
         if not self._databases:
             self.is_active = False
             self._cancelled.clear()
@@ -253,45 +303,92 @@ class Reservations:
         writes = decided.resumed + [attempt.write for attempt in decided.started]
         writes += [write for write, _ in decided.refused]
         for database in databases.values():
-            writes += database.reservation.held if database.reservation else []
-            writes += [request.write for request in database.requests]
+            writes += database.held
+            writes += [each.write for each in database.queued]
         return writes
 
-    def _grant(self, request: _Request, now_s: float) -> _Reservation:
+    def _blockers(self, write: Call, evaluated: Evaluated, ts: int) -> list[_Reservation]:
+        effects = evaluated.effects
+        database = self._databases.get(effects.database)
+        if database is None or not database.holders or not evaluated.writes:
+            return []
+        blockers = database.blockers(write, _written(effects, ts))
+        return [] if blockers and _changes_catalog(effects) else blockers
+
+    def _examine_queue(self, database: _Database, now_s: float) -> None:
+        """Grant the reservations that have no obstacle, and refuse those that would be late."""
+        database.has_changed = False
+        queued, database.queued = database.queued, []
+        waits_s = defaultdict[_Reservation | _Pause | None, float](float)  # behind each obstacle
+        for wanted in queued:
+            obstacle = database.obstacle(wanted, next(iter(database.queued), None))
+            turn_s = min(wanted.duration_s, database.turn_s)
+            is_late = now_s + waits_s[obstacle] + turn_s > wanted.write.deadline_s
+            is_alone = wanted is queued[-1] and not waits_s[obstacle]  # It may as well try.
+            is_full = obstacle is not None and len(database.queued) >= QUEUED_MAX
+            if is_full or (is_late and not is_alone):
+                self._shares.release(wanted.write.query.tenant.path, wanted.size_bytes)
+                self._refuse(wanted.write, _no_turn())
+            elif obstacle is None:
+                self._grant(database, wanted, now_s)
+                waits_s[wanted] = turn_s
+            else:
+                database.queued.append(wanted)
+                waits_s[obstacle] += turn_s
+
+    def _grant(self, database: _Database, wanted: _Reservation, now_s: float) -> None:
         self._counts.granted += 1
-        self._decided.started.append(Attempt(request.write, request.attempts_left, now_s))
-        covers_any = conflict_test(request.reads)
-        return _Reservation(request, covers_any, now_s, _end_s(request, now_s, now_s))
+        wanted.hold_from(now_s, now_s)
+        database.holders.append(wanted)
+        self._decided.started.append(Attempt(wanted.write, wanted.attempts_left, now_s))
 
-    def _end(self, database: _Database, reservation: _Reservation, now_s: float) -> None:
-        database.reservation = None
-        needed_s = now_s - reservation.granted_s
-        if now_s + DEADLINE_MARGIN_S >= reservation.request.write.deadline_s:
-            needed_s *= 2  # The deadline may have cut the turn short.
-        database.needed_s = max(needed_s, ESTIMATE_DECAY * database.needed_s)
-        if reservation.first_held_s is not None:
-            database.pause_until_s = now_s + (now_s - reservation.first_held_s)
-        self._shares.release(
-            reservation.request.write.query.tenant.path, reservation.request.size_bytes
-        )
-        for write in reservation.held:
-            self._shares.release(write.query.tenant.path, WRITE_BYTES)
-        self._decided.resumed += reservation.held
+    def _renew(
+        self, database: _Database, own: _Reservation, wanted: _Reservation, attempt: Attempt
+    ) -> None:
+        """Continue a turn whose attempt read more than it had reserved, or was overtaken."""
+        self._shares.take(own.write.query.tenant.path, wanted.size_bytes - own.size_bytes)
+        wanted.hold_from(own.granted_s, attempt.started_s)
+        wanted.delayed = own.delayed
+        wanted.first_delay_s = own.first_delay_s
+        database.holders[database.holders.index(own)] = wanted
+        self._decided.started.append(attempt)
 
-    def _admit(self, write: Call, size_bytes: int, now_s: float) -> bool:
+    def _end(self, database: _Database, holder: _Reservation, now_s: float) -> None:
+        database.holders.remove(holder)
+        database.has_changed = True
+        self._shares.release(holder.write.query.tenant.path, holder.size_bytes)
+        turn_s = now_s - holder.granted_s
+        if now_s + DEADLINE_MARGIN_S >= holder.write.deadline_s:
+            turn_s *= 2  # The deadline may have cut the turn short.
+        if holder.first_delay_s is not None:
+            pause_s = now_s - holder.first_delay_s
+            database.pauses.append(_Pause(holder.delayed, now_s + pause_s))
+            turn_s += pause_s
+        database.turn_s = (turn_s + (database.turn_s or turn_s)) / 2
+        for write, awaited in list(database.held.items()):
+            if holder.write in awaited:
+                awaited.remove(holder.write)
+            if not awaited:
+                del database.held[write]
+                self._shares.release(write.query.tenant.path, WRITE_BYTES)
+                self._decided.resumed.append(write)
+
+    def _admit(self, write: Call, size_bytes: int) -> bool:
         """Charge a write that has to wait to its tenant, or refuse it and return False."""
         if not self._shares.allows(write.query.tenant.path, size_bytes):
             self._refuse(write, TooManyPending(_TOO_MANY_WAITING, retry_after_s=1))
             return False
         self._shares.take(write.query.tenant.path, size_bytes)
-        return self._keeps_waiting(write, size_bytes, now_s)
+        return True
 
-    def _keeps_waiting(self, write: Call, size_bytes: int, now_s: float) -> bool:
+    def _keeps_waiting(
+        self, write: Call, size_bytes: int, now_s: float, late_error: Callable[[], FaunaError]
+    ) -> bool:
         """Return whether a write may go on waiting, and refuse it otherwise."""
         if id(write.query) in self._cancelled:
             self._decided.refused.append((write, DeadlineExceeded(CANCELLED)))
         elif now_s + DEADLINE_MARGIN_S >= write.deadline_s:
-            self._refuse(write, Contended(_WAITED_TOO_LONG))
+            self._refuse(write, late_error())
         else:
             return True
         self._shares.release(write.query.tenant.path, size_bytes)
@@ -300,6 +397,47 @@ class Reservations:
     def _refuse(self, write: Call, error: FaunaError) -> None:
         self._counts.writes_refused += 1
         self._decided.refused.append((write, error))
+
+
+def _waited_too_long() -> FaunaError:
+    return Contended(_WAITED_TOO_LONG)
+
+
+def _no_turn() -> FaunaError:
+    return Overloaded(_NO_TURN, retry_after_s=1)
+
+
+def _reservation(number: int, attempt: Attempt, conflict: Conflict) -> _Reservation:
+    effects = conflict.evaluated.effects
+    reads = effects.reads
+    if _waiting_bytes(reads) > WAITING_BYTES_MAX // 2:
+        reads = _widened(reads)
+    written = _sample(_written(effects, conflict.ts))
+    return _Reservation(
+        number,
+        attempt.write,
+        attempt.attempts_left,
+        duration_s=SLOWDOWN_MAX * conflict.duration_s,
+        size_bytes=_waiting_bytes(reads) + sum(map(len, written)),
+        reservable=effects.reservable,
+        reads_any=conflict_test(reads),
+        written=written,
+    )
+
+
+def _written(effects: Effects, ts: int) -> list[bytes]:
+    # Resolving a deferred key is slow. A conflict that is missed here only costs an attempt.
+    prefixes = [key.prefix_at(ts) for key, _ in effects.deferred[:PART_PAIRS_MAX]]
+    return [*prefixes, *map(itemgetter(0), effects.writes)]
+
+
+def _sample(prefixes: list[bytes]) -> list[bytes]:
+    """Return up to `SAMPLE_KEYS_MAX` keys, taken in turn from each collection and index."""
+    by_owner = defaultdict[bytes, list[bytes]](list)
+    for prefix in prefixes:
+        by_owner[prefix[: keys.HEAD_BYTES]].append(prefix)
+    in_turn = filter(None, chain.from_iterable(zip_longest(*by_owner.values())))
+    return list(islice(in_turn, SAMPLE_KEYS_MAX))
 
 
 def _waiting_bytes(reads: ReadSet) -> int:
@@ -314,29 +452,6 @@ def _widened(reads: ReadSet) -> ReadSet:
     starts = chain(reads.points, map(itemgetter(0), reads.ranges))
     heads = set(map(itemgetter(slice(keys.HEAD_BYTES)), starts))
     return ReadSet(ranges=tuple([(head, keys.successor(head)) for head in sorted(heads)]))
-
-
-def _next_request(database: _Database, now_s: float) -> _Request:
-    """Return the request whose turn it is: the first one that is not late, or the least late.
-
-    A request is late only if both its own attempt and the recent turns suggest that, so that
-    neither a slow write among quick ones nor a quick write among slow ones loses its place.
-    """
-
-    def rank(request: _Request) -> tuple[bool, float]:
-        end_s = now_s + min(request.duration_s, database.needed_s)
-        return request.reservable is not None, max(0.0, end_s - request.write.deadline_s)
-
-    return min(database.requests, key=rank)
-
-
-def _end_s(request: _Request, granted_s: float, now_s: float) -> float:
-    attempt_end_s = now_s + RESERVATION_S_MIN + request.duration_s
-    return min(attempt_end_s, granted_s + RESERVATION_S_MAX, request.write.deadline_s)
-
-
-def _is_busy(database: _Database, now_s: float) -> bool:
-    return bool(database.reservation or database.requests) or now_s < database.pause_until_s
 
 
 def _changes_catalog(effects: Effects) -> bool:

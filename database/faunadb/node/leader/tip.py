@@ -111,7 +111,7 @@ class LeaderTip:
         (response, effects), _ = engine.metered(
             write,
             tip,
-            self._clock,
+            self._state.run_queue.guard,
             root_of,
             engine.execute_with_effects,
             self._overlay.last,

@@ -14,16 +14,21 @@ from faunadb.fql.runtime.budget import OverBudget
 from faunadb.node.activity.totals import OTHER, ShapeEntry, ShapeTotals
 from faunadb.node.call import Call
 from faunadb.node.overload.backlog import Lane
+from faunadb.node.overload.loop_guard import CoolingDown
 from faunadb.node.requests import FeedRequest, Fql, LiveQuery, Query
 from faunadb.node.tenants.tenant import LIMITED, TenantPath, group_of
 from faunadb.store.schema import SchemaCache
 
-MODERATE_ON_LOOP_S, COSTLY_ON_LOOP_S, COSTLY_IN_WORKER_S = 0.0004, 0.003, 0.005
+MODERATE_ON_LOOP_S = 0.0004
+COSTLY_IN_WORKER_S = 0.005
+COSTLY_CALLS = 3  # the calls of a tenant that are expected to be costly after one that was
 SAME_OVERRUNS = 3  # An earlier one may have been caused by cold caches.
 VARIED_OVERRUNS = 8  # requests with different values, from which all values are assumed to overrun
 SKIPS_MAX = 32  # A shape is then tried on the event loop again.
 REMEMBER_S = 60.0
 SHAPES_MAX, TENANTS_PER_SHAPE_MAX, JOBS_MAX = 256, 16, 4096
+COSTLY_TENANTS_MAX = 64  # for each shape
+JobKey = tuple[TenantPath, str]  # with the ID of a shape
 K = TypeVar("K")
 V = TypeVar("V")
 Arguments = TypeVarTuple("Arguments")
@@ -50,13 +55,13 @@ class _Shape(msgspec.Struct):
     mixed_until_s: float = 0.0  # Some values have fitted the budget, so others may too.
     # The consecutive overruns of each tenant, by the hash of the request's body.
     overruns: dict[TenantPath, dict[int, int]] = {}
+    # Each tenant has its own count, so that a visitor cannot make others wait for cooldowns.
+    costly_calls: dict[TenantPath, int] = {}
 
     @property
     def lane(self) -> Lane:
         median_s = sorted(self.times_s)[1]  # One time can include a pause of the process.
-        if median_s < MODERATE_ON_LOOP_S:
-            return Lane.CHEAP
-        return Lane.MODERATE if median_s < COSTLY_ON_LOOP_S else Lane.COSTLY
+        return Lane.CHEAP if median_s < MODERATE_ON_LOOP_S else Lane.MODERATE
 
     def has_overrun(self, query: Query, now_s: float) -> bool:
         """Return whether the tenant's own requests predict that `query` overruns."""
@@ -67,12 +72,18 @@ class _Shape(msgspec.Struct):
             return True
         return counts.get(hash(query.kind.body), 0) >= SAME_OVERRUNS
 
-    def record(self, query: Query, now_s: float, took_s: float, *, is_overrun: bool) -> None:
+    def record(self, call: Call, now_s: float, took_s: float, *, is_overrun: bool) -> None:
+        query = call.query
+        tenant = query.tenant.path
+        if call.is_costly:
+            _put(self.costly_calls, tenant, COSTLY_CALLS, COSTLY_TENANTS_MAX)
+        elif calls_left := self.costly_calls.pop(tenant, 1) - 1:
+            self.costly_calls[tenant] = calls_left
         self.times_s = (*self.times_s[1:], took_s)
         if took_s >= MODERATE_ON_LOOP_S or is_overrun:
             self.expires_s = now_s + REMEMBER_S
         if is_overrun:
-            tenant, body = query.tenant.path, hash(query.kind.body)
+            body = hash(query.kind.body)
             counts = self.overruns.get(tenant, {})
             self.streak, self.skips = self.streak + 1, 0
             _put(counts, body, counts.get(body, 0) + 1, VARIED_OVERRUNS)
@@ -80,7 +91,7 @@ class _Shape(msgspec.Struct):
         else:
             self.streak, self.mixed_until_s = 0, now_s + REMEMBER_S
             if self.overruns:
-                self.overruns.get(query.tenant.path, {}).pop(hash(query.kind.body), None)
+                self.overruns.get(tenant, {}).pop(hash(query.kind.body), None)
 
 
 class LoopCosts:
@@ -97,11 +108,20 @@ class LoopCosts:
         A shape that is not cheap has a branch below its tenant, and does not delay the others.
         """
         lane, tenant = lane_of_kind(call.query), call.query.tenant.path
+        if self.is_costly(call):
+            return Lane.COSTLY, (*tenant, Lane.COSTLY, id(call.shape))
         if lane is Lane.CHEAP and self._shapes:
             shape = self._shapes.get(call.shape)
             if shape is not None and (lane := shape.lane) is not Lane.CHEAP:
                 return lane, (*tenant, lane, id(call.shape))
         return lane, tenant
+
+    def is_costly(self, call: Call) -> bool:
+        """Return whether this call, or a recent one of its tenant and shape, has been costly."""
+        if call.is_costly:
+            return True
+        shape = self._shapes.get(call.shape)
+        return shape is not None and call.query.tenant.path in shape.costly_calls
 
     def expects_worker(self, call: Call) -> bool:
         """Return whether the query has needed a worker, or every recent call of its shape has."""
@@ -130,23 +150,25 @@ class LoopCosts:
             raise OverBudget
         try:
             return evaluate(*arguments)
+        except CoolingDown:
+            raise
         except OverBudget:
             is_overrun = loads == schemas.interrupted_loads
             raise
         finally:
             took_s = self._now_s() - began_s
-            is_costly = took_s >= MODERATE_ON_LOOP_S or is_overrun
-            if is_costly and shape is None and _has_own_shape(call):
+            is_notable = took_s >= MODERATE_ON_LOOP_S or is_overrun
+            if is_notable and shape is None and _has_own_shape(call):
                 _put(self._shapes, call.shape, shape := _Shape(), SHAPES_MAX)
             if shape is not None:
-                shape.record(call.query, began_s, took_s, is_overrun=is_overrun)
+                shape.record(call, began_s, took_s, is_overrun=is_overrun)
 
     def forget_old(self) -> None:
         """Drop the shapes that are no longer costly."""
         now_s = self._now_s()
         for key, shape in list(self._shapes.items()):
             is_cheap = max(shape.times_s) < MODERATE_ON_LOOP_S and not shape.overruns
-            if is_cheap or now_s >= shape.expires_s:
+            if (is_cheap and not shape.costly_calls) or now_s >= shape.expires_s:
                 del self._shapes[key]
 
 
@@ -155,24 +177,24 @@ class JobCosts:
 
     def __init__(self, totals: ShapeTotals) -> None:
         self._totals = totals
-        self._runs_s: dict[tuple[TenantPath, str], tuple[float, float]] = {}
+        self._runs_s: dict[JobKey, tuple[float, float]] = {}
 
-    def expected_s(self, query: Query) -> float:
+    def key(self, query: Query) -> JobKey:
+        return query.tenant.path, self._totals.find(query).shape.id
+
+    def expected_s(self, key: JobKey) -> float:
         """Return the shorter of the last two times, or 0 if the shape has not run."""
-        return min(self._runs_s.get(self._key(query), (0.0,)))
+        return min(self._runs_s.get(key, (0.0,)))
 
     def lane(self, query: Query) -> Lane:
         """Return the lane in which `query` waits for a worker."""
         lane = lane_of_kind(query)
-        is_costly = lane is Lane.CHEAP and not 0 < self.expected_s(query) < COSTLY_IN_WORKER_S
-        return Lane.COSTLY if is_costly else lane
+        if lane is Lane.CHEAP and not 0 < self.expected_s(self.key(query)) < COSTLY_IN_WORKER_S:
+            return Lane.COSTLY
+        return lane
 
-    def record(self, query: Query, run_s: float) -> None:
-        key = self._key(query)
+    def record(self, key: JobKey, run_s: float) -> None:
         _put(self._runs_s, key, (self._runs_s.get(key, (run_s,))[-1], run_s), JOBS_MAX)
-
-    def _key(self, query: Query) -> tuple[TenantPath, str]:
-        return query.tenant.path, self._totals.find(query).shape.id
 
 
 def _has_own_shape(call: Call) -> bool:

@@ -32,6 +32,7 @@ from faunadb.model.schema import ROOT, CollectionDefinition, Schema
 from faunadb.node.activity.models import Shape
 from faunadb.node.activity.totals import ShapeTotals
 from faunadb.node.call import Call
+from faunadb.node.overload.loop_guard import EvaluationLimit, LoopGuard
 from faunadb.node.query.audit_record import with_audit_record, with_denial
 from faunadb.node.query.caller_cache import CallerCache, WatchedView
 from faunadb.node.query.feeds import CachedChanges
@@ -43,7 +44,6 @@ from faunadb.node.query.program_cache import ProgramCache
 from faunadb.node.query.responses import forbidden_response, unauthorized_response
 from faunadb.node.requests import Access, Fql, NotReadOnly, Query
 from faunadb.node.tenants.logins import handles_passwords, parse_request, plain_call
-from faunadb.ports import Clock
 from faunadb.store.indexes.entries import Compute
 from faunadb.store.keyspace.ports import Reader
 from faunadb.store.transaction import QueryView, SchemaOf
@@ -223,7 +223,7 @@ class QueryEngine:
         self,
         call: Call,
         stored: Reader,
-        clock: Clock,
+        guard: LoopGuard,
         root_of: Callable[[Reader], QueryView],
         evaluate: Callable[[Query, QueryView, Budget, *Arguments], T],
         *arguments: *Arguments,
@@ -233,15 +233,20 @@ class QueryEngine:
         Return its result, and its view of the root database.
         """
         entry = call.shape or self.totals.find(call.query)
-        reader = MeteredReader(stored, clock.monotonic_s, clock.working_s)
+        limit = EvaluationLimit(guard, call)
+        reader = MeteredReader(stored, limit.now_s, limit)
+        reader.budget.memory_bytes = guard.memory_bytes
         self.totals.begin(entry)
         try:
             root = root_of(reader)
             return evaluate(call.query, root, reader.budget, *arguments), root
         finally:
             if self.totals.end(entry, reader.keys_read):
-                reader = MeteredReader(stored, clock.monotonic_s)
+                reader = MeteredReader(stored, limit.now_s)
                 self.sample(call.query, entry.shape, reader.budget, partial(root_of, reader))
+            if limit.is_costly:
+                call.is_costly = True
+                limit.start_cooldown()
 
     def sample(
         self, query: Query, into: Shape, budget: Budget, root: Callable[[], QueryView]

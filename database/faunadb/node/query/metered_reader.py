@@ -11,50 +11,19 @@ from collections.abc import Callable, Iterator, Sequence
 
 from faunadb.fql.runtime.budget import STEPS_ON_LOOP, Budget, OverBudget
 from faunadb.model.values import Value
+from faunadb.node.overload.loop_guard import EvaluationLimit, TimeLimit
 from faunadb.store.keyspace.blocks import Block, BlockSource, blocks_of
 from faunadb.store.keyspace.ports import Reader
 from faunadb.store.meter import EXPANSION_MAX, Meter, decoded_bytes, sorting_bytes
 
 KEYS_ON_LOOP = 2_000  # Skipping this many takes about 5 ms.
 BYTES_PER_KEY = 4096  # A value counts as one more key for each page that it fills.
-TIME_ON_LOOP_S = 0.01
-PREEMPTED_S_MAX = 0.1  # The period in which the kernel enforces a CPU limit.
 BLOCK_BYTES_ON_LOOP = 16 * 1024  # A block is read without checking the time, so it has few pages.
 MEMORY_ON_LOOP_BYTES = 4 * 1024 * 1024  # For decoded documents and computed index entries.
+# The evaluation of a request has more time than other work, and higher limits to match.
+EVALUATION_KEYS_MAX = 40_000
+EVALUATION_BYTES_MAX = 16 * 1024 * 1024
 _SMALL_VALUE_BYTES = 64  # The limits on keys and steps suffice for values up to this size.
-
-
-class TimeLimit:
-    """The elapsed time that one evaluation may use. `now_s` is a monotonic clock.
-
-    The operating system can preempt the process at any moment, and a short query should not move
-    to a worker because of that. The first overrun therefore only restarts the limit. From then on,
-    it applies to `working_s` (see `Clock`), for at most `PREEMPTED_S_MAX` of elapsed time.
-    """
-
-    __slots__ = ("_ends_s", "_now_s", "_working_s", "until_s")
-
-    def __init__(
-        self, now_s: Callable[[], float], working_s: Callable[[], float] | None = None
-    ) -> None:
-        self._now_s, self._working_s = now_s, working_s
-        self.until_s = now_s() + TIME_ON_LOOP_S
-        self._ends_s: tuple[float, float] | None = None  # on the two clocks
-
-    def check(self) -> None:
-        """Raise `OverBudget` if the time has run out."""
-        if (now_s := self._now_s()) >= self.until_s:
-            self.overrun(now_s)
-
-    def overrun(self, now_s: float) -> None:
-        """Postpone `until_s` by the time that is left, or raise `OverBudget` if there is none."""
-        worked_s = self._working_s() if self._working_s else now_s
-        if self._ends_s is None:
-            self._ends_s = now_s + PREEMPTED_S_MAX, worked_s + TIME_ON_LOOP_S
-        left_s = min(self._ends_s[0] - now_s, self._ends_s[1] - worked_s)
-        if left_s <= 0:
-            raise OverBudget("time")
-        self.until_s = now_s + left_s
 
 
 class MeteredReader(Meter, BlockSource):
@@ -63,9 +32,12 @@ class MeteredReader(Meter, BlockSource):
     `budget` is the step budget of the same evaluation. It shares the time limit. As a `Meter`, it
     also limits the memory for documents and index entries. A value to decode is charged with an
     upper bound, which is refined to an estimate only once the memory seems to have run out.
+    Without `limit`, the reader has the short limits.
     """
 
     __slots__ = (
+        "_bytes_max",
+        "_keys_max",
         "_limit",
         "_memory_left",
         "_now_s",
@@ -79,12 +51,16 @@ class MeteredReader(Meter, BlockSource):
         self,
         reader: Reader,
         now_s: Callable[[], float],
-        working_s: Callable[[], float] | None = None,
+        limit: EvaluationLimit | None = None,
     ) -> None:
-        self._reader, self._now_s = reader, now_s
-        self.keys_read, self._memory_left = 0, MEMORY_ON_LOOP_BYTES
+        self._reader = reader
+        self._now_s = now_s
+        self._limit = limit or TimeLimit(now_s)
+        self._keys_max = EVALUATION_KEYS_MAX if limit else KEYS_ON_LOOP
+        self._bytes_max = EVALUATION_BYTES_MAX if limit else MEMORY_ON_LOOP_BYTES
+        self._memory_left = self._bytes_max
         self._unestimated: list[bytes] = []
-        self._limit = TimeLimit(now_s, working_s)
+        self.keys_read = 0
         self.budget = Budget(STEPS_ON_LOOP, check_time=self._limit.check)
 
     def get(self, key: bytes) -> bytes | None:
@@ -138,7 +114,7 @@ class MeteredReader(Meter, BlockSource):
         """Replace the upper bounds with estimates, and raise `OverBudget` if they do not fit."""
         for raw in self._unestimated:
             # The estimate for this much of a value already exceeds the limit.
-            estimate = decoded_bytes(raw[: MEMORY_ON_LOOP_BYTES // 4])
+            estimate = decoded_bytes(raw[: self._bytes_max // 4])
             self._memory_left += EXPANSION_MAX * len(raw) - estimate
         self._unestimated.clear()
         if self._memory_left < 0:
@@ -146,7 +122,7 @@ class MeteredReader(Meter, BlockSource):
 
     def _charge(self, value: bytes) -> None:
         self.keys_read += 1 + len(value) // BYTES_PER_KEY
-        if self.keys_read > KEYS_ON_LOOP:
+        if self.keys_read > self._keys_max:
             raise OverBudget("keys")
         if (now_s := self._now_s()) >= self._limit.until_s:
             self._limit.overrun(now_s)

@@ -27,8 +27,15 @@ from faunadb.store.keyspace.ports import KeyValue, Reader
 SLICE_S = 0.5
 
 
+class Interrupted(BaseException):
+    """The job has to give up its worker. No handler of a query's errors may catch this."""
+
+
 class SlicedReader(BlockReader):
-    """A `Reader` whose underlying read transactions last about `SLICE_S` each."""
+    """A `Reader` whose underlying read transactions last about `SLICE_S` each.
+
+    Any thread may set `is_interrupted`, after which every read raises `Interrupted`.
+    """
 
     def __init__(self, kv: KeyValue, clock: Clock) -> None:
         self._kv, self._clock = kv, clock
@@ -37,6 +44,7 @@ class SlicedReader(BlockReader):
         self._reader: Reader | None = None
         self._opened_s = 0.0
         self.keys_read = 0
+        self.is_interrupted = False
 
     def get(self, key: bytes) -> bytes | None:
         self.keys_read += 1
@@ -106,6 +114,8 @@ class SlicedReader(BlockReader):
             self._context = self._reader = None
 
     def _current_reader(self) -> Reader:
+        if self.is_interrupted:
+            raise Interrupted
         if self._is_expired():
             self._close()
         if self._reader is None:

@@ -98,7 +98,7 @@ class AppliedState:
             is_disk_behind,
         )
         self._waiting_for_store: deque[tuple[Index, Work, TenantPath]] = deque()
-        self.run_queue = RunQueue(clock.monotonic_s)
+        self.run_queue = RunQueue(clock)
         self.subscriptions, self.watches = Subscriptions(self), ReadWatches(self, clock)
         self._change_cache = ChangeCache(change_cache_keys)
         self._conflict_window_bytes = conflict_window_bytes

@@ -17,9 +17,10 @@ from faunadb.fql.wire.request_body import check_nesting
 from faunadb.model.codec import QueryResponse
 from faunadb.model.schema import Schema
 from faunadb.node.call import Call
+from faunadb.node.overload.loop_guard import CoolingDown, TimeLimit
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.query.internal_error import INTERNAL_ERROR_RESPONSE, INTERNAL_ERRORS
-from faunadb.node.query.metered_reader import MeteredReader, TimeLimit
+from faunadb.node.query.metered_reader import MeteredReader
 from faunadb.node.query.program_cache import is_large
 from faunadb.node.query.responses import fill_txn_time
 from faunadb.node.requests import Access, Cancel, FeedRequest, Fql, NotReadOnly, Outcome, Query
@@ -198,6 +199,8 @@ class LocalReads:
                 for read in due:
                     try:
                         outcomes.append((read, self._try_read(stored, revision, read)))
+                    except CoolingDown:
+                        self._state.run_queue.enqueue([read], self._read_batch)
                     except Exception as error:  # noqa: BLE001 - a failure boundary
                         FAILURES.contain(Boundary.QUERY, error)
                         outcomes.append((read, INTERNAL_ERROR_RESPONSE))
@@ -232,13 +235,15 @@ class LocalReads:
     def _try_read(
         self, stored: Reader, revision: object, read: Call
     ) -> Outcome | NotReadOnly | None:
-        """Return the outcome of a read, or None if it needs a worker."""
+        """Return the outcome of a read, or None if it needs a worker. Raises `CoolingDown`."""
         if self._clock.monotonic_s() >= read.deadline_s:
             return DeadlineExceeded("The deadline passed before the query began.")
         try:
             check_snapshot_is_kept(self._state.record, read.ts)
             costs, schemas = self._state.run_queue.costs, self._state.schemas
             return costs.attempt(read, schemas, self._read, stored, revision, read)
+        except CoolingDown:
+            raise
         except OverBudget:
             return None if self._is_read_only_at(read) else NotReadOnly()
         except (InvalidRequest, NotReadOnly, TooManyPending) as error:
@@ -247,9 +252,10 @@ class LocalReads:
 
     def _read(self, stored: Reader, revision: object, read: Call) -> QueryResponse:
         state, engine, root_of = self._state, self._engine, partial(self._root, read)
+        guard = state.run_queue.guard
         try:
             response, root = engine.metered(
-                read, stored, self._clock, root_of, engine.read, state.cached_changes, revision
+                read, stored, guard, root_of, engine.read, state.cached_changes, revision
             )
             if root.found_dead:
                 state.dead_ranges.add(root.found_dead, read.ts)

@@ -1,10 +1,12 @@
 """A queue that gives each tenant the same time, by deficit round robin over the tree of tenants.
 
 The children of a node take turns. A turn lasts until the child has been charged `QUANTUM_S`, and a
-child that overruns its turn skips later ones. The items of one tenant stay in order.
+child that overruns its turn skips later ones. It keeps that debt while it has no items, so that
+sending one long item at a time gains nothing. The items of one tenant stay in order.
 """
 
 from collections import OrderedDict, deque
+from collections.abc import Container
 from typing import Generic, TypeVar
 
 from faunadb.node.tenants.tenant import TenantPath
@@ -14,12 +16,13 @@ T = TypeVar("T")
 
 
 class _Node(Generic[T]):
-    __slots__ = ("children", "credit_s", "items")
+    __slots__ = ("children", "count", "credit_s", "items")
 
     def __init__(self) -> None:
         self.children: OrderedDict[int | None, _Node[T]] = OrderedDict()  # None holds own items
         self.items: deque[T] = deque()
         self.credit_s = QUANTUM_S
+        self.count = 0  # of its items and those of its descendants
 
 
 class FairQueue(Generic[T]):
@@ -40,34 +43,44 @@ class FairQueue(Generic[T]):
             if child is None:
                 child = node.children[name] = _Node()
             node = child
+            node.count += 1
         if first:
             node.items.appendleft(item)
         else:
             node.items.append(item)
         self.count += 1
 
-    def pop(self) -> tuple[TenantPath, T]:
-        """Remove and return the next item and its tenant. The queue must not be empty."""
-        node, trail = self._top, []
+    def count_of(self, name: int) -> int:
+        """Return the number of items whose path begins with `name`."""
+        child = self._top.children.get(name)
+        return 0 if child is None else child.count
+
+    def pop(self, skipped: Container[int | None] = ()) -> tuple[TenantPath, T]:
+        """Remove and return the next item and its tenant.
+
+        The queue must have an item whose path does not begin with one of `skipped`.
+        """
+        node = self._top
+        path: list[int] = []
         while node.children:
             name, child = next(iter(node.children.items()))
             if child.credit_s <= 0:
                 child.credit_s += QUANTUM_S
                 node.children.move_to_end(name)
+            elif not child.count:
+                del node.children[name]
+            elif not path and name in skipped:
+                node.children.move_to_end(name)
             else:
-                trail.append((node, name))
                 node = child
-        item = node.items.popleft()
+                node.count -= 1
+                if name is not None:
+                    path.append(name)
         self.count -= 1
-        for parent, name in reversed(trail):
-            if node.items or node.children:
-                break
-            del parent.children[name]
-            node = parent
-        return tuple([name for _, name in trail if name is not None]), item
+        return tuple(path), node.items.popleft()
 
     def charge(self, path: TenantPath, seconds: float) -> None:
-        """Charge time to a tenant and its ancestors, as far as they still have items."""
+        """Charge time to a tenant and its ancestors."""
         node = self._top
         for name in (*path, None):
             child = node.children.get(name)

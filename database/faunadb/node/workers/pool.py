@@ -10,6 +10,8 @@ the worker needed to start. Without that grace period, a busy node could start w
 to be killed by a job that had spent almost all its time in the queue.
 
 The same applies to a job that is cancelled. `scheduler.py` shares the workers between tenants.
+A preempted job is asked to stop at its next read, so that the waiting job need not wait for a new
+process. Its worker is killed if it does not stop in time, and at once for a limited caller.
 
 A large result stays in its worker until the memory budget has room for it, for up to
 `RESULT_WAIT_S`. The worker gets no other job until the result is delivered, so the member's copies
@@ -47,10 +49,11 @@ import msgspec
 from faunadb.errors import Corrupt, DeadlineExceeded, FaunaError, Malformed, TooManyPending
 from faunadb.failures import FAILURES, Boundary
 from faunadb.node.activity.totals import ShapeTotals
-from faunadb.node.overload.costs import JobCosts
+from faunadb.node.overload.costs import JobCosts, JobKey
 from faunadb.node.requests import CANCELLED, Query
 from faunadb.node.routing.error_codec import decode_refusal
 from faunadb.node.tenants.budget import SMALL_BYTES, WRITE_BYTES_MAX, MemoryBudget, Refusal
+from faunadb.node.tenants.tenant import LIMITED, group_of
 from faunadb.node.workers.jobs import (
     RESULT_BYTES_MAX,
     WORKER_FAILED,
@@ -60,6 +63,7 @@ from faunadb.node.workers.jobs import (
     Workers,
 )
 from faunadb.node.workers.protocol import (
+    INTERRUPT,
     JOB_BYTES_MAX,
     READY,
     RESULT_HEAD,
@@ -77,6 +81,7 @@ from faunadb.syscalls import allowed_cpus, restrict_cpus
 START_TIMEOUT_S = 120.0  # a start needs about 0.4 s of CPU time
 RESULT_WAIT_S, RESULT_POLL_S = 2.0, 0.01
 RUN_TIME_MARGIN = 1.5  # A recorded time can be that of a job that was stopped at its deadline.
+INTERRUPT_S_MAX = 0.3  # for a preempted job to stop, even if its process is throttled
 READ_BYTES = 256 * 1024  # about as much of a result is buffered before it is admitted
 T = TypeVar("T")
 _DAMAGE_MESSAGE = "The query read a damaged state file. Nothing was applied. Retry the query."
@@ -84,13 +89,6 @@ _WORKER_DIED_MESSAGE = (
     "The worker process exited while evaluating the query. The query may need too much memory. "
     "Retry, and process less data per query if it fails again."
 )
-
-
-def _deadline_message(query: Query) -> str:
-    return (
-        f"The query did not finish within the {query.timeout_ms} ms that were left of its timeout. "
-        "Nothing was applied. Process less data per query, or raise the query timeout."
-    )
 
 
 def worker_cpus(cpus: set[int]) -> set[int]:
@@ -106,8 +104,10 @@ class _Task(Scheduled, eq=False):
     done: JobDone
     is_pinned: bool
     known_dead: DeadRanges | None
+    cost_key: JobKey
     timer: asyncio.TimerHandle | None = None  # fires at the deadline; None once `done` was called
     timeout: asyncio.Timeout | None = None  # ends the job while a worker runs it
+    writer: asyncio.StreamWriter | None = None  # to that worker
     grace_s: float = 0.0  # the least time for which that worker runs it
 
 
@@ -146,7 +146,7 @@ class WorkerPool(Workers):
         self._cursor_key, self._on_worker_exit = cursor_key, ended
         self._on_worker_crash = crashed
         self._workers_max, self._memory = workers_max, memory
-        self._scheduler = WorkerScheduler[_Task](workers_max)
+        self._scheduler = WorkerScheduler[_Task](workers_max, self._expected_s)
         self.backlog, self._costs = self._scheduler.backlog, JobCosts(totals)
         self.workers_max, self.busy_s_total = workers_max, 0.0
         self._tasks: dict[int, _Task] = {}  # those without an outcome, by the identity of the query
@@ -188,6 +188,7 @@ class WorkerPool(Workers):
             done,
             is_pinned,
             known_dead,
+            self._costs.key(query),
             tenant=query.tenant.path,
             since_s=now_s,
             age_s=max(0.0, query.timeout_ms / 1000 - remaining_s),
@@ -225,9 +226,34 @@ class WorkerPool(Workers):
 
     def _expire(self, task: _Task) -> None:
         self._scheduler.discard(task)
+        self._deliver(task, self._deadline_error(task))
+
+    def _deadline_error(self, task: _Task) -> DeadlineExceeded:
+        """Return the error that says whether a job has spent its time running or waiting."""
+        timeout_ms = task.query.timeout_ms
         running_ms = (self._clock.monotonic_s() - task.since_s) * 1000 if task.timeout else 0
-        error = JobTooSlow if running_ms > task.query.timeout_ms / 2 else DeadlineExceeded
-        self._deliver(task, error(_deadline_message(task.query)))
+        if running_ms > timeout_ms / 2:
+            return JobTooSlow(
+                f"The query did not finish within the {timeout_ms} ms that were left of its "
+                "timeout. Nothing was applied. Process less data per query, or raise the query "
+                "timeout."
+            )
+        if running_ms:
+            event = f"had a worker process for only the last {running_ms:.0f} ms of"
+        elif task.was_preempted:
+            event = "gave up its worker process to another query, and did not get one again within"
+        else:
+            event = "did not get a worker process within"
+        return DeadlineExceeded(
+            f"The query {event} its timeout of {timeout_ms} ms. Nothing was applied. Retry later "
+            "or raise the query timeout. `faunadb query list` shows the queries that are running."
+        )
+
+    def _expected_s(self, task: _Task) -> float:
+        """Predict a job's time from the finished jobs of its shape, or else the running ones."""
+        now_s = self._clock.monotonic_s()
+        alike = [each for each in self._scheduler.running if each.cost_key == task.cost_key]
+        return self._costs.expected_s(task.cost_key) or (now_s - alike[0].since_s if alike else 0.0)
 
     async def _preempt_periodically(self) -> None:
         while True:
@@ -236,9 +262,16 @@ class WorkerPool(Workers):
             if (task := self._scheduler.preempt(self._clock.monotonic_s())) is not None:
                 self.preemptions_total += 1
                 self._preempted.add(task)
-                self._interrupt(task, 0.0)
+                self._ask_to_stop(task)
                 continue  # `_end_job` follows, once it is known whether the worker is lost
             self._changed.set()  # a restraint may have ended
+
+    def _ask_to_stop(self, task: _Task) -> None:
+        if task.writer is None or task.writer.is_closing() or group_of(task.tenant) in LIMITED:
+            self._interrupt(task, 0.0)
+        else:
+            task.writer.write(INTERRUPT)
+            self._interrupt(task, INTERRUPT_S_MAX)
 
     @staticmethod
     def _interrupt(task: _Task, after_s: float) -> None:
@@ -308,7 +341,7 @@ class WorkerPool(Workers):
     def _refuse_if_late(self, task: _Task) -> bool:
         """Refuse a waiting job that would probably not finish in time, and return whether so."""
         now_s, query = self._clock.monotonic_s(), task.query
-        spare_s = task.deadline_s - now_s - RUN_TIME_MARGIN * self._costs.expected_s(query)
+        spare_s = task.deadline_s - now_s - RUN_TIME_MARGIN * self._costs.expected_s(task.cost_key)
         if refusal := self.backlog.late_refusal(task.lane, query, now_s - task.since_s, spare_s):
             self._scheduler.discard(task)
             self._deliver(task, refusal)
@@ -317,10 +350,11 @@ class WorkerPool(Workers):
     def _end_job(self, task: _Task, outcome: JobResult | FaunaError, run_s: float) -> None:
         """Report the outcome of a job, or queue the job again if it was preempted."""
         task.timeout = None
+        task.writer = None
         self._scheduler.finish(task, self._clock.monotonic_s())
         self.busy_s_total += run_s
-        if task not in self._preempted:
-            self._costs.record(task.query, run_s)
+        if task not in self._preempted or run_s > self._costs.expected_s(task.cost_key):
+            self._costs.record(task.cost_key, run_s)
         was_interrupted = task in self._preempted and isinstance(outcome, DeadlineExceeded)
         self._preempted.discard(task)
         if was_interrupted and task.timer is not None:
@@ -370,6 +404,7 @@ class WorkerPool(Workers):
         )
         cpu_s, keys = self.cpu_time_s(worker.process.pid), 0
         self._totals.begin_job(query)
+        task.writer = worker.writer
         worker.is_exhausted = True  # not reusable unless it responds
         task.timeout, task.grace_s = asyncio.timeout(max(remaining_s, grace_s)), grace_s
         try:
@@ -393,7 +428,7 @@ class WorkerPool(Workers):
                 self.exhaustions_total += done.is_exhausted
                 return outcome
         except TimeoutError:
-            return DeadlineExceeded(_deadline_message(task.query))
+            return self._deadline_error(task)
         except (asyncio.IncompleteReadError, OSError, Malformed):
             message = _WORKER_DIED_MESSAGE
         except Exception as error:  # noqa: BLE001 - a failure boundary

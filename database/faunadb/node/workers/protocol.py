@@ -25,6 +25,7 @@ PART_ITEMS_MAX = 2000  # of each kind; decoding a part takes a few milliseconds
 LENGTH = struct.Struct("<I")
 RESULT_HEAD = struct.Struct("<II")  # the length and `object_bytes`
 READY = b"\x06"
+INTERRUPT = LENGTH.pack(0)  # an empty frame, which asks the worker to abandon its current job
 _EMPTY_BINARY, _BINARY_32 = b"\xc4\x00", b"\xc6"  # in MessagePack
 _encoder = msgspec.msgpack.Encoder()
 

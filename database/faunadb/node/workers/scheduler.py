@@ -9,6 +9,10 @@ job of another tenant is therefore stopped and queued again, provided that this 
 
 A restart costs CPU time, so the preempted tenant then leaves one worker free for `RESTRAINT_S`.
 
+A tenant's own reports must not stop its other queries either. If no other tenant has to give way, a
+job that has run for `LONG_S` gives way to a much shorter job of the same tenant or database. Its
+tenant then leaves the last worker to shorter jobs, for as long as they keep arriving.
+
 Within a database, each key and each user is a tenant, and so are the logins of each key. Logins go
 first. All users together get one turn, which goes to the one that has used the least worker time.
 
@@ -17,16 +21,18 @@ and the login's own key, they are therefore confined: they leave the last worker
 each other instead.
 
 Invariants: the job that has run longest is not preempted, so that every job finishes eventually.
+It gives way only once to a shorter job, and only if no younger job can.
 A stranger must not occupy that place, so a limited caller loses it to a job of its own database
 whose caller has used much less time. A visitor also loses it to a login that has no other worker.
 """
 
+import math
 from bisect import bisect_left, insort
 from collections import Counter, deque
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import lru_cache
-from itertools import chain, count
+from itertools import chain, count, islice
 from operator import attrgetter
 from typing import Generic, TypeVar
 
@@ -52,6 +58,8 @@ OVERTAKING_S = 2.0  # for which a costly job lets later jobs of its tenant's oth
 WAIT_S = 0.2
 LONG_S = 1.0
 RESTRAINT_S = 10.0
+MUCH_SHORTER = 4  # the factor between the times of two jobs
+SEARCHED_MAX = 64  # of a tenant's waiting jobs, for a short one
 CONFINEMENT_S = 60.0
 SHORT_WEIGHT = 0.1  # of a short job in the usage, as it needs no preemption
 USAGE_HALF_LIFE_S = 600.0
@@ -80,10 +88,24 @@ class Scheduled(msgspec.Struct, eq=False, kw_only=True):
 J = TypeVar("J", bound=Scheduled)
 
 
-class WorkerScheduler(Generic[J]):
-    """The waiting and running jobs of up to `workers_max` workers. Times are monotonic."""
+class _Spare(msgspec.Struct):
+    """Until `until_s`, a tenant uses the last worker only for jobs shorter than `limit_s`."""
 
-    def __init__(self, workers_max: int) -> None:
+    limit_s: float
+    until_s: float
+
+
+class WorkerScheduler(Generic[J]):
+    """The waiting and running jobs of up to `workers_max` workers. Times are monotonic.
+
+    `expected_s` predicts for how long a waiting job will run. By default, no job is short.
+    """
+
+    def __init__(
+        self, workers_max: int, expected_s: Callable[[J], float] = lambda _: math.inf
+    ) -> None:
+        self._expected_s = expected_s
+        self._spares: dict[TenantPath, _Spare] = {}
         self._workers_max = workers_max
         self._shares = Shares(TENANTS_WAITING_MAX)
         self.backlog = Backlog("a worker process")
@@ -100,6 +122,10 @@ class WorkerScheduler(Generic[J]):
     @property
     def waiting_count(self) -> int:
         return self.backlog.count
+
+    @property
+    def running(self) -> Sequence[J]:
+        return self._running
 
     def has_room(self, tenant: TenantPath) -> bool:
         return tenant in self._waiting or self._shares.allows(tenant, 1)
@@ -128,7 +154,7 @@ class WorkerScheduler(Generic[J]):
 
     def next(self, now_s: float) -> J | None:
         """Return the job that should get a free worker, if there is one."""
-        return self._first([jobs[0] for jobs in self._waiting.values()], now_s)
+        return self._first(self._heads(now_s), now_s)
 
     def start(self, job: J, now_s: float) -> None:
         """Record that a waiting job has been given to a worker."""
@@ -140,6 +166,9 @@ class WorkerScheduler(Generic[J]):
         others = chain(self._running, (jobs[0] for jobs in self._waiting.values()))
         if is_at_risk and any(_is_visitor(other, job.tenant) for other in others):
             self._confined_until_s[job.tenant] = now_s + CONFINEMENT_S
+        spare = self._spare_of(job.tenant, now_s)
+        if spare is not None and self._held()[job.tenant]:
+            spare.until_s = now_s + RESTRAINT_S
         job.since_s = now_s
         self._running.append(job)
         if len(self._last_turn) > 16 * TENANTS_WAITING_MAX:
@@ -175,17 +204,69 @@ class WorkerScheduler(Generic[J]):
         self._confined_until_s = {
             key: end_s for key, end_s in self._confined_until_s.items() if end_s > now_s
         }
-        due = [jobs[0] for jobs in self._waiting.values() if now_s - jobs[0].since_s >= WAIT_S]
+        self._spares = {key: each for key, each in self._spares.items() if each.until_s > now_s}
+        due = [job for job in self._heads(now_s) if now_s - job.since_s >= WAIT_S]
         found = self._conflict(due, now_s) or self._conflict_of_visitors(due, now_s)
-        if found is None:
+        if found is not None:
+            job, waiting = found
+            if _is_login(waiting) and _is_visitor(job, waiting.tenant):
+                self._confined_until_s[waiting.tenant] = now_s + CONFINEMENT_S
+            self._restrained_until_s[_rivals(job, waiting)[0], _is_login(job)] = now_s + RESTRAINT_S
+        elif (report := self._blocking_report(now_s)) is not None:
+            job = report
+            self._spares[job.tenant] = _Spare(now_s - job.since_s, now_s + RESTRAINT_S)
+        else:
             return None
-        job, waiting = found
-        if _is_login(waiting) and _is_visitor(job, waiting.tenant):
-            self._confined_until_s[waiting.tenant] = now_s + CONFINEMENT_S
         self.finish(job, now_s)
-        self._restrained_until_s[_rivals(job, waiting)[0], _is_login(job)] = now_s + RESTRAINT_S
         job.was_preempted, job.since_s = True, now_s
         return job
+
+    def _heads(self, now_s: float) -> list[J]:
+        """Return the job that each tenant would start next."""
+        heads = []
+        for tenant, jobs in self._waiting.items():
+            spare = self._spare_of(tenant, now_s)
+            job = jobs[0] if spare is None else self._shorter_job(tenant, spare.limit_s)
+            if job is not None:
+                heads.append(job)
+        return heads
+
+    def _spare_of(self, tenant: TenantPath, now_s: float) -> _Spare | None:
+        """Return the limit on the job that a tenant may start now, if it has one."""
+        spare = self._spares.get(tenant)
+        is_last_worker = len(self._running) + 1 >= self._workers_max
+        return spare if spare is not None and is_last_worker and now_s < spare.until_s else None
+
+    def _shorter_job(self, tenant: TenantPath, limit_s: float) -> J | None:
+        """Return the first waiting job of a tenant that should take less than `limit_s`."""
+        for job in islice(self._waiting[tenant], SEARCHED_MAX):
+            if not job.was_preempted and self._expected_s(job) < limit_s:
+                return job
+        return None
+
+    def _blocking_report(self, now_s: float) -> J | None:
+        """Return a job that must give way to a much shorter one, while all jobs are long."""
+        if len(self._running) < max(2, self._workers_max):
+            return None
+        if now_s - self._running[-1].since_s < LONG_S:
+            return None
+        for tenant in self._waiting:
+            job = next((j for j in reversed(self._running) if self._gives_way(j, tenant)), None)
+            if job is None or (job is self._running[0] and job.was_preempted):
+                continue
+            short = self._shorter_job(tenant, (now_s - job.since_s) / MUCH_SHORTER)
+            if short is not None and now_s - short.since_s >= WAIT_S:
+                return job
+        return None
+
+    def _gives_way(self, job: J, tenant: TenantPath) -> bool:
+        """Return whether a long job may be stopped for a short job of `tenant`."""
+        if _is_login(job) or databases_of(job.tenant) != databases_of(tenant):
+            return False
+        if job.tenant == tenant or group_of(tenant) not in LIMITED:
+            return True
+        # A visitor's job may only seem short. It stops another job once, if it has no other chance.
+        return not job.was_preempted and self._held()[databases_of(tenant)] == 1
 
     def _overtakes(self, tenant: TenantPath) -> bool:
         """Return whether a user would pass nearly all waiting users, who have used far more."""

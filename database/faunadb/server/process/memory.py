@@ -142,8 +142,8 @@ class GrowthCollector:
         if size_bytes < self._lowest_bytes + GROWTH_BYTES_MAX:
             self._lowest_bytes = min(self._lowest_bytes, size_bytes)
             return
-        if gc.collect(1):
-            trim_heap()  # Otherwise the next cycles could fill the free heap unnoticed.
+        gc.collect(1)
+        trim_heap()  # Otherwise the next cycles or queries could fill the free heap unnoticed.
         self._lowest_bytes = anonymous_bytes()
 
 

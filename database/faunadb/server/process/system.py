@@ -2,12 +2,14 @@
 
 import os
 import random
+import resource
 import time
 
 from faunadb import syscalls
-from faunadb.disk.lmdb_pages import major_faults
 
-PAGE_FAULT_S = 0.01  # The kernel reports only their number, so each counts as a slow read.
+PAGE_FAULT_S = 0.002  # The kernel reports only their number, so each counts as a slow read.
+# The page faults of other threads, such as those of a backup, do not delay this one.
+_THREAD = getattr(resource, "RUSAGE_THREAD", resource.RUSAGE_SELF)
 
 
 class SystemClock:
@@ -17,7 +19,7 @@ class SystemClock:
     uptime_us = staticmethod(syscalls.uptime_us)
 
     def working_s(self) -> float:
-        return time.thread_time() + PAGE_FAULT_S * major_faults()
+        return time.thread_time() + PAGE_FAULT_S * resource.getrusage(_THREAD).ru_majflt
 
     def wall_us(self) -> int:
         return time.time_ns() // 1000

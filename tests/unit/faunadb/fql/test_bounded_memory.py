@@ -1,4 +1,4 @@
-"""An evaluation on the event loop allocates a few MiB at most, whatever it does (safety rule 29).
+"""An evaluation on the event loop has bounded memory, whatever it does (safety rule 29).
 
 The functions, operators, syntax nodes and formats come from the product's own tables. A new
 function is therefore tested without any change here, unless it needs a new entry in `SAMPLES`.
@@ -36,20 +36,25 @@ from faunadb.fql.syntax import nodes
 from faunadb.fql.wire.tagged import Format
 from faunadb.model.codec import QueryResponse
 from faunadb.model.values import Uuid
+from faunadb.node.call import Call
+from faunadb.node.overload.loop_guard import EvaluationLimit, LoopGuard, TimeLimit
 from faunadb.node.query.handlers import Evaluation, _run_prepared
-from faunadb.node.query.metered_reader import MeteredReader, TimeLimit
+from faunadb.node.query.metered_reader import MeteredReader
 from faunadb.node.query.program_cache import PreparedQuery
 from faunadb.node.requests import Caller, FeedRequest, Query
 from faunadb.text import MESSAGE, SUMMARY
 from support.fql import shapes
 from support.fql.engine_store import EngineStore, caller_of
 from support.fql.requests import fql_query
+from support.node.cluster import Clock
 
 ALLOCATED_BYTES_MAX = 6 * 1024 * 1024
+REFILLED_BYTES_MAX = 32 * 1024 * 1024  # for a query that refills its steps
 GARBAGE_BYTES_MAX = 32 * 1024  # A member collects reference cycles only after many requests.
 # This limit detects exponential work. Tracing makes evaluation up to ten times slower.
 CPU_S_MAX = 400 * timeit("sum(n * n for n in range(100_000))", timer=time.thread_time, number=5) / 5
-REPEATS = 16  # With more, `map` could leave the event loop early because of its forecast.
+TRACING_SLOWDOWN = 5
+REPEATS = 16
 # The enumerations are faster with a part of the budget, and then get the same part of the memory.
 with_steps = pytest.mark.parametrize(
     "steps", [STEPS_ON_LOOP // 4, pytest.param(STEPS_ON_LOOP, marks=pytest.mark.extended)]
@@ -163,10 +168,12 @@ def small_store() -> EngineStore:
 
 
 @contextlib.contextmanager
-def on_loop(store: EngineStore) -> Iterator[tuple[Any, MeteredReader]]:
+def on_loop(
+    store: EngineStore, limit: EvaluationLimit | None = None
+) -> Iterator[tuple[Any, MeteredReader]]:
     """Yield a view of the root database and its reader, with the limits of the event loop."""
     with store.world.kv.read() as stored:
-        reader, ts = MeteredReader(stored, lambda: 0.0), store.now_us + 1
+        reader, ts = MeteredReader(stored, limit.now_s if limit else float, limit), store.now_us + 1
         schema_of = partial(store.world.schemas.at, stored, ts=ts)
         yield store.engine.view(reader, schema_of, ts, store.world.ids.generate), reader
 
@@ -352,6 +359,43 @@ def test_other_consumers_of_values_are_bounded(store: EngineStore, steps: int) -
 )
 def test_documents_and_stored_code_are_bounded(store: EngineStore, text: str) -> None:
     assert {} == excesses(store, [text])
+
+
+def refilled_excesses(
+    store: EngineStore, texts: Iterable[str], form: str = "tagged"
+) -> dict[str, str]:
+    """Like `excesses`, with the reserve of steps and the other limits of a request."""
+    found = {}
+    for text in dict.fromkeys(texts):
+        limit = EvaluationLimit(
+            LoopGuard(Clock(lambda: time.thread_time() / TRACING_SLOWDOWN)), Call()
+        )
+        with on_loop(store, limit) as (view, reader):
+            reader.budget.memory_bytes = lambda: tracemalloc.get_traced_memory()[0]
+            action = evaluation(store, text, form, view, reader.budget)
+            if problem := excess(action, STEPS_ON_LOOP * REFILLED_BYTES_MAX // ALLOCATED_BYTES_MAX):
+                found[text[:300]] = problem
+    return found
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("owner", DECLARATIONS)
+def test_every_built_in_is_bounded_with_the_reserve(store: EngineStore, owner: str) -> None:
+    assert {} == refilled_excesses(store, calls(owner))
+
+
+@pytest.mark.parametrize("form", Format)
+def test_many_small_charges_cannot_add_up_to_much_memory(store: EngineStore, form: str) -> None:
+    each = "Set.sequence(0, 1000).map(_ => %s).pageSize(1000)"
+    texts = [
+        each % "text.slice(0, 30000)", each % "text", each % "Set.single(text)", each % "Large(1)",
+        each % "Set.single(blob)", each % "numbers.append(1)", each % "log(text)",
+        each % "C.create({ c: text }).id", (each % "text") + ".toArray().join('')",
+        (each % "text") + ".toArray().toString()", (each % "text") + ".order().first()",
+        (each % "numbers") + ".toArray().flatten()", (each % "Large(1)") + ".toArray().toString()",
+        '"' + "#{text}" * 1000 + '"', "text.slice(0, 3000).replaceAll('a', text)",
+    ]  # fmt: skip
+    assert {} == refilled_excesses(store, texts, form)
 
 
 def test_result_with_a_shared_part_moves_to_worker(store: EngineStore) -> None:

@@ -3,7 +3,6 @@
 import re
 import time
 from collections.abc import Iterator
-from contextlib import suppress
 from functools import partial
 from itertools import product
 from random import Random
@@ -19,7 +18,7 @@ from faunadb.fql.runtime.budget import OverBudget
 from faunadb.fql.runtime.state import Planner
 from faunadb.fql.stdlib import regex
 from faunadb.fql.stdlib.regex.cost import is_quick
-from faunadb.node.query.metered_reader import MeteredReader, TimeLimit
+from faunadb.node.query.metered_reader import MeteredReader
 from faunadb.node.requests import Caller, Fql, Query
 from support.fql.engine_store import EngineStore
 
@@ -126,18 +125,6 @@ def test_time_is_checked_before_each_search(store: EngineStore, call: str) -> No
         run_on_loop(store, f"text.{call}", lambda: search.call_count, text="a" * 30)
 
     assert search.call_count <= 4
-
-
-@pytest.mark.parametrize(("share", "expected_ms"), [(1, 20), (0.25, 50), (0.01, 110)])
-def test_preempted_query_gets_more_time_up_to_a_limit(share: float, expected_ms: int) -> None:
-    elapsed_ms = 0
-    limit = TimeLimit(lambda: elapsed_ms / 1000, lambda: share * elapsed_ms / 1000)
-
-    with suppress(OverBudget):
-        while (elapsed_ms := elapsed_ms + 1) < 1000:
-            limit.check()
-
-    assert pytest.approx(expected_ms, abs=1) == elapsed_ms
 
 
 def pattern_parts(rng: Random, depth: int) -> Iterator[str]:

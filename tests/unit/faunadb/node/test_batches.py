@@ -35,7 +35,7 @@ from faunadb.store.history.changes import Change, KeyRange
 from faunadb.store.keyspace import keys
 from faunadb.store.replicated.idempotency import RequestTable, request_pairs
 from support.node import Cluster, Host
-from support.node.cluster import query
+from support.node.cluster import Clock, query
 from support.node.helpers import SECONDS, stall_log, statuses, value
 from support.store import MemoryKeyValue
 from support.texts import incompressible_text
@@ -245,7 +245,7 @@ def test_writes_with_a_key_cause_no_store_commit_of_their_own(one: Host) -> None
 def test_batch_that_exceeds_the_slice_waits_by_tenant() -> None:
     """The tenant with one item does not wait for all the items of the other."""
     now_s, done, group_sizes = [0.0], list[str](), list[int]()
-    queue = RunQueue(lambda: now_s[0])
+    queue = RunQueue(Clock(lambda: now_s[0]))
 
     def process(items: Sequence[Call]) -> None:
         group_sizes.append(len(items))

@@ -8,19 +8,18 @@ import math
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from typing import Any
-from unittest.mock import create_autospec
 
 import pytest
 
 from faunadb.fql import compile as compile_module
-from faunadb.fql.runtime.budget import FORECAST_ELEMENTS
 from faunadb.fql.syntax.parser import parse_lambda
 from faunadb.model.codec import QueryResponse, Transaction
 from faunadb.node.call import Call
 from faunadb.node.leader import leadership
 from faunadb.node.member import FLUSH_AFTER_TICKS, TICK_S
+from faunadb.node.overload.loop_guard import FULL
 from faunadb.node.query import metered_reader
-from faunadb.node.query.metered_reader import KEYS_ON_LOOP, TIME_ON_LOOP_S
+from faunadb.node.query.metered_reader import KEYS_ON_LOOP
 from faunadb.node.requests import Outcome
 from faunadb.node.routing.messages import ReadPointRequest
 from faunadb.node.run_queue import SLICE_S
@@ -28,7 +27,6 @@ from faunadb.node.state.flush_queue import BACKLOG_ENTRIES_MAX
 from faunadb.state_machine import STEP_PAIRS_MAX
 from faunadb.store.catalog import index_backfill
 from faunadb.store.replicated.overlay import Overlay
-from faunadb.store.transaction import QueryView
 from faunadb.store.writes import dead_ranges
 from faunadb.store.writes.buffer import DEAD_RUN_KEYS_MIN
 from faunadb.store.writes.effects import PART_PAIRS_MAX
@@ -42,6 +40,13 @@ DEAD = KEYS_ON_LOOP + 500
 FIRST_DEAD = 1000
 CONSUME = "let job = Job.all().first()\nlet n = job?.n\njob?.delete()\nn"
 FAULT_S = 0.001
+EVALUATION_S = FULL.unmeasured_s + FULL.work_s
+
+
+@pytest.fixture(autouse=True)
+def low_key_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Give evaluations the limit of other work, so that the tests need fewer documents."""
+    monkeypatch.setattr(metered_reader, "EVALUATION_KEYS_MAX", KEYS_ON_LOOP)
 
 
 class CountingStore(MemoryKeyValue):
@@ -106,6 +111,9 @@ def finish(host: Host, outcomes: list[Outcome]) -> Any:
     """Run the worker jobs of a submitted query and return its value."""
     host.cluster.pump()
     while not outcomes:
+        if any(each.state.run_queue.guard.is_cooling_down for each in host.cluster.hosts):
+            host.cluster.tick()
+            continue
         worker = next(other for other in host.cluster.hosts if other.workers.jobs)
         worker.workers.evaluate()()
         host.cluster.pump()
@@ -163,7 +171,7 @@ def test_scan_over_dead_keys_moves_to_worker(queue: Host, text: str) -> None:
 def test_unique_check_over_dead_entries_moves_to_worker(monkeypatch: pytest.MonkeyPatch) -> None:
     leader = start()
     run(leader, for_each_id('Job.create({lock: 1, ttl: Time.now().add(-1, "seconds")})', 200))
-    monkeypatch.setattr(metered_reader, "KEYS_ON_LOOP", 100)
+    monkeypatch.setattr(metered_reader, "EVALUATION_KEYS_MAX", 100)
 
     outcomes, visited = submit_counted(leader, "Job.create({lock: 1}).lock")
 
@@ -282,23 +290,6 @@ def test_index_build_passes_dead_documents_in_bounded_steps(
     assert 200 == run(queue, "Job.byM().count()")
 
 
-@pytest.mark.parametrize("method", ["forEach", "map"])
-def test_long_loop_over_array_moves_to_worker_after_few_elements(
-    method: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    leader, put = start(), create_autospec(QueryView.put, side_effect=QueryView.put)
-    monkeypatch.setattr(QueryView, "put", put)
-    text = "Array.sequence(0, %d)." + method + "(n => Job.create({n: n}).n)"
-
-    outcomes = leader.submit(query(text % 1000))
-    leader.cluster.pump()
-
-    assert 1 + FORECAST_ELEMENTS == put.call_count
-    assert (list(range(1000)) if method == "map" else None) == finish(leader, outcomes)
-    assert (list(range(100)) if method == "map" else None) == leader.data(text % 100)
-    assert 1100 == run(leader, "Job.all().count()")
-
-
 def test_query_that_waits_for_disk_moves_to_worker() -> None:
     leader = start()
     leader.data("Set.sequence(0, 100).forEach(n => Job.create({n: n}))")
@@ -307,7 +298,7 @@ def test_query_that_waits_for_disk_moves_to_worker() -> None:
 
     outcomes, visited = submit_counted(leader, "Job.all().count()")
 
-    assert visited * FAULT_S <= 3 * TIME_ON_LOOP_S
+    assert visited * FAULT_S <= EVALUATION_S + 0.01
     assert leader.workers.jobs
     assert 100 == finish(leader, outcomes)
 
@@ -435,7 +426,7 @@ def test_large_schema_is_loaded_in_bounded_steps() -> None:
     for expected in range(1, 11):
         before_s = store(leader).waited_s
         outcomes = leader.submit(query(increment))
-        assert store(leader).waited_s - before_s <= 5 * TIME_ON_LOOP_S
+        assert store(leader).waited_s - before_s <= EVALUATION_S + 0.03
         assert expected == finish(leader, outcomes)
 
     assert 11 == leader.data(increment)

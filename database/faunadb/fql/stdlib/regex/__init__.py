@@ -174,7 +174,7 @@ def _replace(rt: Runtime, text: str, regex: str, replacement: str, amount: int |
         found = _pattern_for(rt, regex, text).search(text)
         if found is None:
             break
-        rt.charge(len(replacement) // STEP_BYTES)
+        rt.charge_data(len(replacement) // STEP_BYTES)
         part = text[: found.start()] + replacement
         if not found[0] and not found.start():
             if amount is None:

@@ -487,6 +487,7 @@ def test_lagging_member_uses_no_read_point_that_it_has_not_reached(
     follower = world.cluster.others(world.leader)[0]
     client = Client() if is_first else world.subscribe(follower, count=COUNT)
     monkeypatch.setattr(metered_reader, "KEYS_ON_LOOP", 0)
+    monkeypatch.setattr(metered_reader, "EVALUATION_KEYS_MAX", 0)
     send, forwarded = follower.send_node, list[tuple[Any, ...]]()
 
     def delay_forwarded_queries(*message: Any, is_bulk: bool = False) -> bool:

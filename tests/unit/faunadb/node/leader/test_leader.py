@@ -160,6 +160,9 @@ class LeaderHarness:
     def last(self) -> EntryId:
         return EntryId(TERM, Index(self.log_last))
 
+    def in_slice(self, calls: list[Call], _resume: object) -> list[Call]:
+        return calls
+
     def run(self, work: Callable[[], None], tenant: object = ()) -> None:
         work()
 

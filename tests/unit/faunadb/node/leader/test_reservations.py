@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from faunadb.errors import Contended, DeadlineExceeded, TooManyPending
+from faunadb.errors import Contended, DeadlineExceeded, Overloaded, TooManyPending
 from faunadb.fql.auth.credentials import decode_secret
 from faunadb.model.codec import QueryResponse
 from faunadb.node.call import Call
@@ -500,3 +500,100 @@ def test_write_with_the_most_time_left_gets_the_turn_when_all_are_late(leader: H
     finish_job(leader, lambda: leader.cluster.tick(SECONDS // 2))
 
     assert [200] == statuses([*patient])
+
+
+def increment(number: int) -> str:
+    return f"Job.byId({number})!.update({{n: Job.byId({number})!.n + 1}}).n"
+
+
+def conflict_once(leader: Host, texts: list[str], **options: Any) -> list[list[Outcome]]:
+    """Send long writes, and change every job during their first attempts."""
+    sent = [send(leader, SLOW + text, **options) for text in texts]
+    results = [leader.workers.evaluate() for _ in texts]
+    leader.data("Job.all().forEach(job => job.update({n: job.n + 1}))")
+    for deliver in results:
+        deliver()
+    leader.cluster.pump()
+    return sent
+
+
+@pytest.mark.parametrize(
+    ("second", "at_once"),
+    [
+        (increment(2), 2),
+        ("Other.create({n: Job.byId(3)!.n})", 2),
+        (increment(1), 1),
+        (increment(3), 1),
+        ("Other.create({n: Job.all().count()})", 1),
+    ],
+)
+def test_long_writes_take_turns_only_if_they_conflict(
+    leader: Host, second: str, at_once: int
+) -> None:
+    sent = conflict_once(leader, [f"Job.byId(3)!.n\n{increment(1)}", second])
+    assert at_once == len(leader.workers.jobs)
+    for _ in sent:
+        finish_job(leader)
+
+    assert [200, 200] == statuses([outcome for (outcome,) in sent])
+
+
+def test_short_write_waits_for_every_reservation_that_covers_it(leader: Host) -> None:
+    conflict_once(leader, ["Other.create({n: Job.byId(1)!.n})"] * 2)
+    waiting = send(leader, HOT)
+    finish_job(leader)
+    assert [] == waiting
+    finish_job(leader)
+
+    assert [200] == statuses([*waiting])
+
+
+@pytest.mark.parametrize("sample_keys", [0, reservations.SAMPLE_KEYS_MAX])
+@pytest.mark.parametrize("seed", range(8))
+def test_long_writes_with_random_overlaps_never_deadlock(
+    leader: Host, seed: int, sample_keys: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Without a sample, every conflict is found only after both writes hold a reservation."""
+    monkeypatch.setattr(reservations, "SAMPLE_KEYS_MAX", sample_keys)
+    rng = random.Random(seed)
+    texts = [f"Job.byId({rng.randint(1, 3)})!.n\n{increment(rng.randint(1, 3))}" for _ in range(12)]
+    long = conflict_once(leader, texts)
+    short: list[list[Outcome]] = []
+    running: list[Callable[[], None]] = []
+    while not all(long) and leader.cluster.now_s < 10:
+        while leader.workers.jobs:
+            running.append(leader.workers.evaluate())
+        short.append(send(leader, increment(rng.randint(1, 3))))
+        leader.cluster.tick()
+        if running:
+            running.pop(rng.randrange(len(running)))()
+        leader.cluster.pump()
+    results = statuses([outcome for (outcome,) in long + short])
+
+    assert set(results) <= ({200} if sample_keys else {200, Contended})
+    assert 3 + results.count(200) == leader.data("Job.all().fold(0, (sum, job) => sum + job.n)")
+
+
+def test_writes_that_would_not_get_a_turn_are_refused_after_the_first_turn(leader: Host) -> None:
+    sent = [send(leader, SLOW + HOT, timeout_ms=5500) for _ in range(10)]
+    results = [leader.workers.evaluate() for _ in sent]
+    leader.cluster.tick(SECONDS)
+    for deliver in results:
+        deliver()
+    leader.cluster.pump()
+    finish_job(leader, lambda: leader.cluster.tick(SECONDS))
+    assert [Overloaded] * 5 == statuses([outcome for (outcome,) in sent[5:]])
+    while leader.workers.jobs:
+        finish_job(leader, lambda: leader.cluster.tick(SECONDS))
+
+    assert [200] * 5 == statuses([outcome for (outcome,) in sent[:5]])
+
+
+def test_conflict_with_an_expiry_names_the_ttl(leader: Host) -> None:
+    leader.data('Set.sequence(1, 9).forEach(n => Job.create({ttl: Time.now().add(n, "seconds")}))')
+    long = send(leader, SLOW + "Other.create({n: Job.all().count()})")
+    while not long:
+        finish_job(leader, lambda: leader.cluster.tick(SECONDS + 1))
+
+    assert [Contended] == statuses([*long])
+    assert "`ttl`" in str(long[0])

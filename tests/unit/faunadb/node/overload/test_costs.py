@@ -92,7 +92,7 @@ def test_expensive_values_do_not_move_cheap_ones_to_a_worker() -> None:
 
 @pytest.mark.parametrize(
     ("times_s", "lane"),
-    [((0, 0.1, 0), Lane.CHEAP), ((0.001, 0.1), Lane.MODERATE), ((0.01, 0.01, 0), Lane.COSTLY)],
+    [((0, 0.1, 0), Lane.CHEAP), ((0.001, 0.1), Lane.MODERATE), ((0.01, 0.01, 0), Lane.MODERATE)],
 )
 def test_usual_time_selects_the_lane(times_s: tuple[float, ...], lane: Lane) -> None:
     spent_s: list[float] = []
@@ -125,7 +125,7 @@ def test_shapes_keep_their_own_costs_when_there_is_no_time_to_learn_new_ones() -
         for name in ("known", "unknown"):
             costs.attempt(of(f"{name}({number})"), SchemaCache(), spent_s.append, 0.01)
 
-    assert Lane.COSTLY is costs.place(of("known(9)"))[0]
+    assert Lane.MODERATE is costs.place(of("known(9)"))[0]
     assert Lane.CHEAP is costs.place(of("cheap(9)"))[0]
 
 
@@ -154,7 +154,7 @@ def test_member_passes_a_known_long_query_straight_to_a_worker(one: Host, prefix
 def test_short_job_overtakes_a_long_one_for_a_while(arrival_s: float, first: Lane) -> None:
     costs, scheduler = JobCosts(ShapeTotals()), WorkerScheduler[Scheduled](1)
     for text, run_s, since_s in (("long", 0.1, 0.0), ("short", 0.001, arrival_s)):
-        costs.record(query(text), run_s)
+        costs.record(costs.key(query(text)), run_s)
         scheduler.add(Scheduled(tenant=(), since_s=since_s, lane=costs.lane(query(text))))
     job = scheduler.next(arrival_s)
 

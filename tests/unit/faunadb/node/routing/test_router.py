@@ -83,7 +83,7 @@ def make_router(
         messenger=follower,
         clock=clock or Fixed(),
         random=Fixed(first),
-        run_queue=RunQueue(Fixed().monotonic_s),
+        run_queue=RunQueue(Fixed()),
     )
 
     def submit() -> None:

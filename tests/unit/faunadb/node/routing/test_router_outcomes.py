@@ -70,7 +70,7 @@ class FakeMember:
             messenger=self,
             clock=self,
             random=self,
-            run_queue=RunQueue(self.monotonic_s),
+            run_queue=RunQueue(self),
         )
 
     # The router's ports
