@@ -45,7 +45,8 @@ class ShapeEntry(msgspec.Struct, eq=False, gc=False):
     scope: Scope
     is_complete: bool  # `shape.query` is neither truncated nor `OTHER`
     is_read_only: bool = False  # a prediction, which each evaluation checks
-    no_login_version: int = -1  # the schema version for which it is known not to be a login
+    # The schema version in which it is no login, and the hash of the text unless all texts agree.
+    no_login: tuple[int, int | None] = (-1, None)
     is_large: bool = False
     next_sample_s: float = 0.0
 

@@ -14,6 +14,7 @@ from faunadb.errors import Unauthorized
 from faunadb.failures import FAILURES, Boundary
 from faunadb.fql.auth.database_scope import select_database
 from faunadb.fql.runtime.budget import OverBudget
+from faunadb.fql.wire.query_shape import template_of
 from faunadb.model.codec import QueryResponse
 from faunadb.model.schema import Document, Schema, database_path
 from faunadb.node.activity.totals import ShapeEntry
@@ -175,7 +176,7 @@ class Callers:
             if schema is None and self._clock.monotonic_s() >= self._next_load_s:
                 self._next_load_s = self._clock.monotonic_s() + _LOAD_INTERVAL_S
                 schema = self.schema_at(query.caller, self._state.last_ts)
-            if schema is not None and entry.no_login_version != schema.version:
+            if schema is not None and entry.no_login != (schema.version, None):
                 return _is_login_text(kind, entry, schema, is_trusted=not group)
         except OverBudget:
             pass
@@ -204,15 +205,18 @@ class Callers:
 def _is_login_text(kind: Fql, entry: ShapeEntry, schema: Schema, *, is_trusted: bool) -> bool:
     """Parse a query to decide whether it is a login.
 
-    A shape omits the code in string templates. It therefore remembers only that it has no login,
-    and learns that only from a query without templates.
+    A shape omits the code in string templates, and may be truncated. It therefore remembers only
+    the absence of a login, and in those two cases only for one text.
     """
+    text_hash = hash(template_of(kind.body))
+    if entry.no_login == (schema.version, text_hash):
+        return False
     parsed = parse_request(kind.body, kind.format, LOGIN_PUNCTUATION_MAX)
     if parsed is None:
         return False
     if not mentions_login(parsed, schema):
-        if entry.is_complete and not has_template(parsed):
-            entry.no_login_version = schema.version
+        is_typical = entry.is_complete and not has_template(parsed)
+        entry.no_login = schema.version, None if is_typical else text_hash
         return False
     return is_trusted or handles_passwords([plain_call(parsed)], schema, LOGIN_CODE_CHARS_MAX)
 

@@ -3,12 +3,14 @@
 import json
 import random
 from collections import Counter
+from unittest.mock import patch
 
 import pytest
 
 from faunadb.errors import InvalidRequest
 from faunadb.fql.auth.access_providers import jwt_secret_claim
 from faunadb.fql.auth.credentials import decode_secret
+from faunadb.fql.syntax.parser import parse_query
 from faunadb.model.audit import AuditCharge
 from faunadb.node.overload.backlog import Lane
 from faunadb.node.overload.costs import lane_of_kind
@@ -112,6 +114,14 @@ def test_template_does_not_decide_for_the_other_queries_of_its_shape(
 
     assert not is_login(host, "visitor", 'report(b, "#{logIn(a, b)}")')
     assert not is_login(host, "server", 'report(b, "text")')
+
+
+@pytest.mark.parametrize("text", ["report(a, a)", '"#{a}"', f"report(a, {'b' * 1200})"], ids=len)
+def test_repeated_query_is_parsed_once_before_admission(host: Host, text: str) -> None:
+    with patch("faunadb.node.tenants.logins.parse_query", wraps=parse_query) as parse:
+        assert not any(is_login(host, "server", text, a=value) for value in "xyz")
+
+    assert 1 == parse.call_count
 
 
 def test_generated_logins_run_no_code_of_their_caller(host: Host) -> None:
