@@ -37,6 +37,7 @@ BESIDE_REPORTS = {
     "an invoice of 200 lines": INVOICE % 200,
     "a short query that needs a worker": '"ab".matches("(a*)*")',
 }
+LARGE_RESULT = "let a = Array.sequence(0, 16000); [a, a, a, a]"
 COMPUTE = "Set.sequence(0, %d).fold(0, (sum, n) => sum + n)"
 
 
@@ -129,6 +130,7 @@ def visitor(members: Cluster, seconds: int) -> Iterator[str]:
         "45 ms": lambda: COMPUTE % (45 * per_ms),
         "45 ms, new shapes": lambda: f"let v{next(names)} = 1; {COMPUTE % (45 * per_ms)}",
         "12 ms, new shapes": lambda: f"let v{next(names)} = 1; {COMPUTE % (12 * per_ms)}",
+        "large results": lambda: f"let v{next(names)} = 1; {LARGE_RESULT}",
         "90 ms, new shapes": lambda: f"let v{next(names)} = 1; {COMPUTE % (90 * per_ms)}",
     }
     for name, text_of in attacks.items():

@@ -29,7 +29,7 @@ MUTATIONS = (
     Mutation(
         name="costly evaluations follow each other without a cooldown",
         file="node/query/engine.py",
-        old="limit.start_cooldown()",
+        old="limit.finish()",
         new="pass",
         test=f"{MEDIUM}::test_small_read_does_not_wait_for_the_queued_queries_of_visitors",
     ),

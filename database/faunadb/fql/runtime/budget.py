@@ -163,6 +163,8 @@ class Budget(msgspec.Struct, eq=False, gc=False):
 
     def check_text(self, pieces: int, size_bytes: int) -> None:
         """Raise `OverBudget` if a text that is built after the evaluation has become too long."""
+        if self.check_time is not None:
+            self.check_time()
         steps = self.steps_max + min(self.refilled, DATA_STEPS_MAX)
         bytes_max = min(steps * STEP_BYTES, VALUE_BYTES_MAX)
         if pieces * ELEMENT_BYTES + size_bytes > bytes_max:

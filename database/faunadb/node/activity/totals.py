@@ -45,8 +45,7 @@ class ShapeEntry(msgspec.Struct, eq=False, gc=False):
     scope: Scope
     is_complete: bool  # `shape.query` is neither truncated nor `OTHER`
     is_read_only: bool = False  # a prediction, which each evaluation checks
-    # The schema version in which it is no login, and the hash of the text unless all texts agree.
-    no_login: tuple[int, int | None] = (-1, None)
+    no_login_version: int = -1  # the schema version in which it lacks the words of a login
     is_large: bool = False
     next_sample_s: float = 0.0
 
@@ -87,6 +86,10 @@ class ShapeTotals:
         """Count an evaluation on the event loop, and start to measure it."""
         entry.shape.evaluations += 1
         self._began_s = self._cpu_time_s()
+
+    def current_cpu_s(self) -> float:
+        """Return the CPU time of that evaluation so far."""
+        return self._cpu_time_s() - self._began_s
 
     def end(self, entry: ShapeEntry, keys: int) -> bool:
         """Add the cost of that evaluation, even if it failed. Return whether to sample it."""

@@ -56,7 +56,7 @@ _WAITED_TOO_LONG = (
     "until the write's timeout. Retry, or raise the timeout."
 )
 _NO_TURN = (
-    "Other long transactions are waiting to change the same data, so this one would not get its "
+    "Other long transactions have reserved data in this database, so this one would not get its "
     "turn before its timeout. Nothing was applied. Retry later, or use shorter transactions."
 )
 _TOO_MANY_WAITING = (
@@ -116,6 +116,7 @@ class _Reservation:
     reads_any: Callable[[Iterable[bytes]], bool]
     written: list[bytes]  # a sample of the keys that its previous attempt wrote
     conflicts: dict[int, bool] = field(default_factory=dict)  # by the other's number
+    is_overtaken: bool = False  # It has had to wait for a later write.
     granted_s: float = 0.0
     until_s: float = 0.0
     delayed: set[bytes] = field(default_factory=set)  # a sample of the keys whose writes waited
@@ -149,6 +150,7 @@ class _Reservation:
 class _Pause(msgspec.Struct, frozen=True, eq=False):
     """The time for which no new reservation may cover the keys in `delayed`."""
 
+    number: int  # of the reservation that it follows
     delayed: set[bytes]
     until_s: float
 
@@ -175,7 +177,8 @@ class _Database:
     ) -> _Reservation | _Pause | None:
         """Return what `wanted` has to wait for, or None.
 
-        It may not overtake `first`, the head of the queue, which could otherwise wait forever.
+        It may not overtake `first`, the head of the queue, if the two conflict or if `first` is
+        waiting for a write that has overtaken it. Otherwise `first` could wait forever.
         """
         for holder in self.holders:
             if wanted.conflicts_with(holder) or wanted.covers_any(holder.delayed):
@@ -183,7 +186,7 @@ class _Database:
         for pause in self.pauses:
             if wanted.covers_any(pause.delayed):
                 return pause
-        if first is not None and wanted.conflicts_with(first):
+        if first is not None and (first.is_overtaken or wanted.conflicts_with(first)):
             return first
         # The last place is kept for a caller without restrictions.
         places = HOLDERS_MAX if wanted.reservable is None else HOLDERS_MAX - 1
@@ -333,6 +336,7 @@ class Reservations:
                 self._grant(database, wanted, now_s)
                 waits_s[wanted] = turn_s
             else:
+                wanted.is_overtaken |= not database.queued and obstacle.number > wanted.number
                 database.queued.append(wanted)
                 waits_s[obstacle] += turn_s
 
@@ -362,7 +366,7 @@ class Reservations:
             turn_s *= 2  # The deadline may have cut the turn short.
         if holder.first_delay_s is not None:
             pause_s = now_s - holder.first_delay_s
-            database.pauses.append(_Pause(holder.delayed, now_s + pause_s))
+            database.pauses.append(_Pause(holder.number, holder.delayed, now_s + pause_s))
             turn_s += pause_s
         database.turn_s = (turn_s + (database.turn_s or turn_s)) / 2
         for write, awaited in list(database.held.items()):

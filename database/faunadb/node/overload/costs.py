@@ -57,6 +57,7 @@ class _Shape(msgspec.Struct):
     overruns: dict[TenantPath, dict[int, int]] = {}
     # Each tenant has its own count, so that a visitor cannot make others wait for cooldowns.
     costly_calls: dict[TenantPath, int] = {}
+    short_until_s: float = 0.0  # Some calls were not costly, so one tenant predicts no other.
 
     @property
     def lane(self) -> Lane:
@@ -77,8 +78,10 @@ class _Shape(msgspec.Struct):
         tenant = query.tenant.path
         if call.is_costly:
             _put(self.costly_calls, tenant, COSTLY_CALLS, COSTLY_TENANTS_MAX)
-        elif calls_left := self.costly_calls.pop(tenant, 1) - 1:
-            self.costly_calls[tenant] = calls_left
+        else:
+            self.short_until_s = now_s + REMEMBER_S
+            if calls_left := self.costly_calls.pop(tenant, 1) - 1:
+                self.costly_calls[tenant] = calls_left
         self.times_s = (*self.times_s[1:], took_s)
         if took_s >= MODERATE_ON_LOOP_S or is_overrun:
             self.expires_s = now_s + REMEMBER_S
@@ -117,11 +120,14 @@ class LoopCosts:
         return lane, tenant
 
     def is_costly(self, call: Call) -> bool:
-        """Return whether this call, or a recent one of its tenant and shape, has been costly."""
+        """Return whether this call has been costly, or the recent calls of its shape predict it."""
         if call.is_costly:
             return True
         shape = self._shapes.get(call.shape)
-        return shape is not None and call.query.tenant.path in shape.costly_calls
+        if shape is None:
+            return False
+        is_uniform = len(shape.costly_calls) > 1 and self._now_s() >= shape.short_until_s
+        return is_uniform or call.query.tenant.path in shape.costly_calls
 
     def expects_worker(self, call: Call) -> bool:
         """Return whether the query has needed a worker, or every recent call of its shape has."""

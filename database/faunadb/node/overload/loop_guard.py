@@ -110,61 +110,71 @@ class LoopGuard:
 
 
 class EvaluationLimit(TimeLimit):
-    """The limit on a request's evaluation. `is_costly` means that it does not suit a cooldown."""
+    """The limit on the evaluation of `call`, whose CPU time so far `cpu_s` returns."""
 
     __slots__ = (
-        "_allowance",
-        "_began_s",
-        "_guard",
-        "_heartbeat_s",
-        "_is_first",
-        "_work_from_s",
-        "is_costly",
-    )
+        "_allowance", "_began_s", "_call", "_cpu_s", "_guard", "_heartbeat_s", "_work_from_s",
+        "memory_bytes",
+    )  # fmt: skip
 
-    def __init__(self, guard: LoopGuard, call: Call) -> None:
+    def __init__(self, guard: LoopGuard, call: Call, cpu_s: Callable[[], float] = float) -> None:
         tenant = call.query.tenant.path
         if tenant and group_of(tenant) in LIMITED:
             self._allowance = LIMITED_SHORT if guard.is_cooling_down else LIMITED_FULL
         else:
             self._allowance = SHORT if guard.is_cooling_down else FULL
+        # With a reserve of steps, a single operation could exceed the shortest allowance by far.
+        self.memory_bytes = None if self._allowance is LIMITED_SHORT else guard.memory_bytes
         self._guard = guard
-        self._is_first = not call.is_costly
+        self._call = call
+        self._cpu_s = cpu_s
         self.now_s = guard.clock.monotonic_s
         self._began_s = self.now_s()
         self.until_s = self._began_s + self._allowance.unmeasured_s
         self._measured_from_s = None
-        self.is_costly = False
 
     def overrun(self, now_s: float) -> None:
+        work_s, elapsed_s = self._measure(now_s)
+        if work_s >= self._allowance.work_s or elapsed_s >= self._allowance.elapsed_s:
+            raise OverBudget("time")
+        self.until_s = now_s + MEASURE_INTERVAL_S
+
+    def may_wait(self, over: OverBudget) -> bool:
+        """Return whether the query gets another attempt on the event loop, after the cooldown.
+
+        A limited caller also gets one if workers have used up the CPU limit. Otherwise its query
+        would join them, and so deprive the next query in turn.
+        """
+        if self._guard.is_cooling_down:
+            return over.resource == "time" or self._allowance is LIMITED_SHORT
+        if self._allowance is not LIMITED_FULL or self._call.is_costly:
+            return False
+        work_s, elapsed_s = self._measure(self.now_s())
+        return work_s < LIMITED_FULL.work_s and elapsed_s >= LIMITED_FULL.elapsed_s
+
+    def finish(self) -> None:
+        """Mark the call if it was costly, and start a cooldown unless one is in progress."""
+        held_s = self.now_s() - self._began_s
+        if held_s < self._allowance.unmeasured_s:
+            return
+        work_s, elapsed_s = self._measure(self._began_s + held_s)
+        if work_s >= COSTLY_WORK_S or elapsed_s >= self._allowance.elapsed_s:
+            self._call.is_costly = True
+            if not self._guard.is_cooling_down:
+                self._guard.add_cooldown(held_s)
+
+    def _measure(self, now_s: float) -> tuple[float, float]:
+        """Send the heartbeats that are due, and return the work and the elapsed time that count."""
         guard = self._guard
         working_s = guard.clock.working_s()
         if self._measured_from_s is None:
-            self._measured_from_s = now_s
-            self._work_from_s = working_s
+            excess_s = max(0.0, self._cpu_s() - self._allowance.unmeasured_s)  # of one operation
+            self._measured_from_s = now_s - excess_s
+            self._work_from_s = working_s - excess_s
             self._heartbeat_s = self._began_s
         if now_s - self._heartbeat_s >= HEARTBEAT_INTERVAL_S:
             self._heartbeat_s = now_s
             guard.repeat_heartbeats()
             guard.send_queued()
         elapsed_s = now_s - self._measured_from_s
-        work_s = min(working_s - self._work_from_s, elapsed_s)
-        is_over = work_s >= self._allowance.work_s or elapsed_s >= self._allowance.elapsed_s
-        self.is_costly = is_over or work_s >= COSTLY_WORK_S
-        if is_over:
-            raise CoolingDown("time") if self._may_wait(work_s) else OverBudget("time")
-        self.until_s = now_s + MEASURE_INTERVAL_S
-
-    def start_cooldown(self) -> None:
-        """End an evaluation that `is_costly`. One that ran during a cooldown does not extend it."""
-        if not self._guard.is_cooling_down:
-            self._guard.add_cooldown(self.now_s() - self._began_s)
-
-    def _may_wait(self, work_s: float) -> bool:
-        """Return whether a query that is out of time gets another attempt on the event loop.
-
-        A limited caller gets one if workers have used up the CPU limit. Otherwise its query would
-        join them, and so deprive the next query in turn.
-        """
-        is_throttled = self._allowance is LIMITED_FULL and work_s < LIMITED_FULL.work_s
-        return self._guard.is_cooling_down or (is_throttled and self._is_first)
+        return min(working_s - self._work_from_s, elapsed_s), elapsed_s

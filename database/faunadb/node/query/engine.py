@@ -32,7 +32,7 @@ from faunadb.model.schema import ROOT, CollectionDefinition, Schema
 from faunadb.node.activity.models import Shape
 from faunadb.node.activity.totals import ShapeTotals
 from faunadb.node.call import Call
-from faunadb.node.overload.loop_guard import EvaluationLimit, LoopGuard
+from faunadb.node.overload.loop_guard import CoolingDown, EvaluationLimit, LoopGuard
 from faunadb.node.query.audit_record import with_audit_record, with_denial
 from faunadb.node.query.caller_cache import CallerCache, WatchedView
 from faunadb.node.query.feeds import CachedChanges
@@ -230,23 +230,25 @@ class QueryEngine:
     ) -> tuple[T, QueryView]:
         """Call `evaluate` within the limits of the event loop, and count it for the call's shape.
 
-        Return its result, and its view of the root database.
+        Return its result, and its view of the root database. Raises `OverBudget` or `CoolingDown`.
         """
         entry = call.shape or self.totals.find(call.query)
-        limit = EvaluationLimit(guard, call)
+        limit = EvaluationLimit(guard, call, self.totals.current_cpu_s)
         reader = MeteredReader(stored, limit.now_s, limit)
-        reader.budget.memory_bytes = guard.memory_bytes
         self.totals.begin(entry)
         try:
             root = root_of(reader)
             return evaluate(call.query, root, reader.budget, *arguments), root
+        except OverBudget as over:
+            if not limit.may_wait(over):
+                raise
+            call.is_costly = True
+            raise CoolingDown(over.resource) from None
         finally:
+            limit.finish()
             if self.totals.end(entry, reader.keys_read):
                 reader = MeteredReader(stored, limit.now_s)
                 self.sample(call.query, entry.shape, reader.budget, partial(root_of, reader))
-            if limit.is_costly:
-                call.is_costly = True
-                limit.start_cooldown()
 
     def sample(
         self, query: Query, into: Shape, budget: Budget, root: Callable[[], QueryView]
@@ -340,7 +342,7 @@ def _reservable(query: Query, context: Context, schema: Schema) -> frozenset[int
         for name, privileges in schema.privileges(role).items():
             found = schema.names.get(name)
             if not isinstance(found, CollectionDefinition):
-                may_log_in = may_log_in or handles_passwords([name], schema)
+                may_log_in = may_log_in or bool(handles_passwords([name], schema))
             elif any(True in (each.get("write"), each.get("delete")) for each in privileges):
                 owners.update([found.id], [index.id for index in found.backing_indexes])
     if context.token is not None or context.payload is not None:

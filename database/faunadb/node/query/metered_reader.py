@@ -62,6 +62,7 @@ class MeteredReader(Meter, BlockSource):
         self._unestimated: list[bytes] = []
         self.keys_read = 0
         self.budget = Budget(STEPS_ON_LOOP, check_time=self._limit.check)
+        self.budget.memory_bytes = limit.memory_bytes if limit else None
 
     def get(self, key: bytes) -> bytes | None:
         found = self._reader.get(key)

@@ -14,7 +14,7 @@ from faunadb.errors import Unauthorized
 from faunadb.failures import FAILURES, Boundary
 from faunadb.fql.auth.database_scope import select_database
 from faunadb.fql.runtime.budget import OverBudget
-from faunadb.fql.wire.query_shape import template_of
+from faunadb.fql.wire.query_shape import query_text
 from faunadb.model.codec import QueryResponse
 from faunadb.model.schema import Document, Schema, database_path
 from faunadb.node.activity.totals import ShapeEntry
@@ -27,13 +27,8 @@ from faunadb.node.requests import Caller, Fql, NotReadOnly, Query
 from faunadb.node.state.applied import AppliedState
 from faunadb.node.tenants.logins import (
     LOGIN_BYTES_MAX,
-    LOGIN_CODE_CHARS_MAX,
-    LOGIN_PUNCTUATION_MAX,
-    handles_passwords,
-    has_template,
-    mentions_login,
-    parse_request,
-    plain_call,
+    has_login_words,
+    is_login,
 )
 from faunadb.node.tenants.tenant import (
     LOGINS,
@@ -176,8 +171,8 @@ class Callers:
             if schema is None and self._clock.monotonic_s() >= self._next_load_s:
                 self._next_load_s = self._clock.monotonic_s() + _LOAD_INTERVAL_S
                 schema = self.schema_at(query.caller, self._state.last_ts)
-            if schema is not None and entry.no_login != (schema.version, None):
-                return _is_login_text(kind, entry, schema, is_trusted=not group)
+            if schema is not None and _needs_parser(entry, kind.body, schema):
+                return is_login(kind.body, kind.format, schema, is_trusted=not group)
         except OverBudget:
             pass
         except Exception as error:  # noqa: BLE001 - a failure boundary
@@ -202,23 +197,19 @@ class Callers:
                 return None
 
 
-def _is_login_text(kind: Fql, entry: ShapeEntry, schema: Schema, *, is_trusted: bool) -> bool:
-    """Parse a query to decide whether it is a login.
+def _needs_parser(entry: ShapeEntry, body: bytes, schema: Schema) -> bool:
+    """Return whether a query has the words of a login.
 
-    A shape omits the code in string templates, and may be truncated. It therefore remembers only
-    the absence of a login, and in those two cases only for one text.
+    Note: the cached answer must depend on the shape alone. A request can hide code from its shape,
+    and could otherwise decide for the logins of other callers.
     """
-    text_hash = hash(template_of(kind.body))
-    if entry.no_login == (schema.version, text_hash):
-        return False
-    parsed = parse_request(kind.body, kind.format, LOGIN_PUNCTUATION_MAX)
-    if parsed is None:
-        return False
-    if not mentions_login(parsed, schema):
-        is_typical = entry.is_complete and not has_template(parsed)
-        entry.no_login = schema.version, None if is_typical else text_hash
-        return False
-    return is_trusted or handles_passwords([plain_call(parsed)], schema, LOGIN_CODE_CHARS_MAX)
+    if not entry.is_complete:
+        return has_login_words(query_text(body)[0], schema)
+    if entry.no_login_version != schema.version:
+        if has_login_words(entry.shape.query, schema):
+            return True
+        entry.no_login_version = schema.version
+    return False
 
 
 @contextmanager

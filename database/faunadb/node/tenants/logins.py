@@ -5,17 +5,18 @@ attack. With a user-defined role, a login is therefore a plain call of a functio
 passwords. It contains no code of the caller, and costs only what that function costs. A key with a
 built-in role is trusted, so it is enough that its query mentions such a function.
 
-Invariants: every decision is made on the syntax tree of the parser that also compiles the query.
+Invariants: a query counts as a login only by the syntax tree of the parser that also compiles it.
 This runs before a request is admitted, so the amount of text that is parsed has a limit. The result
 never affects what a query may do.
 """
 
+import re
 import sys
 from collections.abc import Collection, Iterable, Sequence
 
 import msgspec
 
-from faunadb.cache import memoized, text_bytes
+from faunadb.cache import MEMO, text_bytes
 from faunadb.errors import InvalidRequest, QueryError
 from faunadb.fql.runtime.compile_budget import punctuation_count
 from faunadb.fql.runtime.program import walk_nodes
@@ -27,7 +28,10 @@ from faunadb.model.schema import FunctionDefinition, Schema
 
 LOGIN_BYTES_MAX = 2048  # of the request's body
 LOGIN_PUNCTUATION_MAX = 256  # of its text; parsing this much takes about a millisecond
-LOGIN_CODE_CHARS_MAX = 16 * 1024  # of all the functions that are searched for one request
+LOGIN_CODE_CHARS_MAX = 16 * 1024  # of all the functions that are parsed for one request
+_NAMES_MAX = 1024  # that one search follows
+_WORD = re.compile(r"[\w']+")
+_PASSWORD_WORDS = frozenset({"login", "verify", "Credential", "Credentials"})
 _SELECTIONS_MAX = 2  # levels of fields in the result, each of which can read a document
 
 
@@ -58,15 +62,23 @@ def parse_request(
         return None
 
 
-def mentions_login(parsed: ParsedRequest, schema: Schema) -> bool:
-    """Return whether a query hashes a password, or refers to a function that does."""
-    found = _mentions(parsed.tree)
-    return found.hashes_password or handles_passwords(found.names, schema, LOGIN_CODE_CHARS_MAX)
+def has_login_words(text: str, schema: Schema) -> bool:
+    """Return False if `text` names nothing that handles passwords, and so need not be parsed."""
+    words = dict.fromkeys(_WORD.findall(text))
+    if not _PASSWORD_WORDS.isdisjoint(words):
+        return True
+    return handles_passwords(words, schema, LOGIN_CODE_CHARS_MAX) is not False
 
 
-def has_template(parsed: ParsedRequest) -> bool:
-    """Return whether a query has a string with interpolated code."""
-    return any(isinstance(node, nodes.Template) for node in walk_nodes(parsed.tree))
+def is_login(body: bytes, form: str, schema: Schema, *, is_trusted: bool) -> bool:
+    """Return whether a query is a login. `is_trusted` means that its key has a built-in role."""
+    parsed = parse_request(body, form, LOGIN_PUNCTUATION_MAX)
+    if parsed is None:
+        return False
+    found = _mentions(parsed.tree) if is_trusted else Mentions(names=(plain_call(parsed),))
+    return found.hashes_password or bool(
+        handles_passwords(found.names, schema, LOGIN_CODE_CHARS_MAX)
+    )
 
 
 def plain_call(parsed: ParsedRequest) -> str:
@@ -93,25 +105,35 @@ def plain_call(parsed: ParsedRequest) -> str:
                 return _called_name(expression, variables)
 
 
-def handles_passwords(names: Iterable[str], schema: Schema, chars_max: int = sys.maxsize) -> bool:
+def handles_passwords(
+    names: Iterable[str], schema: Schema, chars_max: int = sys.maxsize
+) -> bool | None:
     """Return whether one of the named functions, or one that they refer to, hashes a password.
 
-    The search ends after `chars_max` characters of code.
+    Return None if that takes parsing more than `chars_max` characters. The next call continues
+    where this one has stopped. A function that is longer by itself is skipped.
     """
     pending = list(names)
     seen = set[int]()
+    parsed_chars = 0
     for name in pending:
         function = schema.names.get(name)
         if not isinstance(function, FunctionDefinition) or function.id in seen:
             continue
         seen.add(function.id)
-        chars_max -= len(function.body)
-        if chars_max < 0:
-            break
-        found = _stored_mentions(schema.scope, function.body)
+        body = function.body
+        if len(body) > chars_max:
+            continue
+        key = Mentions, schema.scope, body
+        if (found := MEMO.get(key)) is None:
+            parsed_chars += len(body)
+            if parsed_chars > chars_max:
+                return None
+            found = _stored_mentions(body)
+            MEMO.put(key, found, 2 * text_bytes(body))
         if found.hashes_password:
             return True
-        pending += found.names
+        pending += found.names[: max(0, _NAMES_MAX - len(pending))]
     return False
 
 
@@ -192,8 +214,7 @@ def _mentions(tree: nodes.Node) -> Mentions:
     return Mentions(names=tuple(names))
 
 
-@memoized(lambda _, body: 2 * text_bytes(body))
-def _stored_mentions(_database: int, body: str) -> Mentions:
+def _stored_mentions(body: str) -> Mentions:
     try:
         return _mentions(parse_lambda(body))
     except (QueryError, RecursionError):

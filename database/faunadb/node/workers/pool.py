@@ -245,14 +245,14 @@ class WorkerPool(Workers):
         else:
             event = "did not get a worker process within"
         return DeadlineExceeded(
-            f"The query {event} its timeout of {timeout_ms} ms. Nothing was applied. Retry later "
-            "or raise the query timeout. `faunadb query list` shows the queries that are running."
+            f"The query's last attempt {event} the timeout of {timeout_ms} ms. Nothing was applied."
+            " Retry later or raise the query timeout. `faunadb query list` shows the other queries."
         )
 
     def _expected_s(self, task: _Task) -> float:
-        """Predict a job's time from the finished jobs of its shape, or else the running ones."""
+        """Predict a job's time from the finished jobs of its shape, or else a running copy."""
         now_s = self._clock.monotonic_s()
-        alike = [each for each in self._scheduler.running if each.cost_key == task.cost_key]
+        alike = [each for each in self._scheduler.running if each.query.kind == task.query.kind]
         return self._costs.expected_s(task.cost_key) or (now_s - alike[0].since_s if alike else 0.0)
 
     async def _preempt_periodically(self) -> None:
@@ -353,7 +353,7 @@ class WorkerPool(Workers):
         task.writer = None
         self._scheduler.finish(task, self._clock.monotonic_s())
         self.busy_s_total += run_s
-        if task not in self._preempted or run_s > self._costs.expected_s(task.cost_key):
+        if task not in self._preempted:
             self._costs.record(task.cost_key, run_s)
         was_interrupted = task in self._preempted and isinstance(outcome, DeadlineExceeded)
         self._preempted.discard(task)

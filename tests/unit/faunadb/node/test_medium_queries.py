@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -103,6 +104,26 @@ def test_contended_write_is_evaluated_once(
 
     assert set(range(1, 10)) == set(map(value, world.finish(sent)))
     assert 9 == world.evaluations("invoice")
+
+
+def test_writes_of_many_users_are_evaluated_once(world: World) -> None:
+    users = [world.user(number) for number in range(40)]
+    world.share = 0.25
+    world.finish([world.leader.submit(query(INVOICE % 150, caller=user)) for user in users])
+
+    assert world.evaluations("invoice") <= 42
+
+
+def test_work_after_the_last_check_is_followed_by_heartbeats_and_a_cooldown() -> None:
+    now_s = 0.0
+    guard = LoopGuard(Clock(lambda: now_s))
+    guard.repeat_heartbeats = Mock()
+    limit = EvaluationLimit(guard, Call(), lambda: now_s)
+    now_s = 0.06
+    limit.finish()
+
+    assert guard.is_cooling_down
+    guard.repeat_heartbeats.assert_called_once()
 
 
 def test_longer_write_moves_to_a_worker(world: World) -> None:

@@ -597,3 +597,23 @@ def test_conflict_with_an_expiry_names_the_ttl(leader: Host) -> None:
 
     assert [Contended] == statuses([*long])
     assert "`ttl`" in str(long[0])
+
+
+def test_write_that_reads_two_busy_documents_is_not_overtaken_forever(leader: Host) -> None:
+    """Two streams of long writes reserve one of the documents each, at alternating times."""
+    running: list[tuple[int, Callable[[], None]]] = []
+    wide: list[Outcome] = []
+    for step in range(200):
+        if step % 5 == 0:
+            send(leader, f"{SLOW}Other.create({{n: Job.byId({1 + step % 2})!.n}})")
+        if step == 20:
+            wide = send(leader, SLOW + "Other.create({n: Job.byId(1)!.n + Job.byId(2)!.n})")
+        while leader.workers.jobs:
+            running.append((step + 6, leader.workers.evaluate()))
+        send(leader, increment(1))
+        send(leader, increment(2))
+        leader.cluster.tick(2)
+        while running and running[0][0] <= step:
+            running.pop(0)[1]()
+
+    assert [200] == statuses([*wide])

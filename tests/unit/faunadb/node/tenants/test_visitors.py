@@ -105,23 +105,35 @@ def test_function_in_an_argument_is_not_data(host: Host) -> None:
     assert not is_login(host, "visitor", {"fql": ["logIn(", function, ", b)"]})
 
 
-def test_template_does_not_decide_for_the_other_queries_of_its_shape(
-    host: Host, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr("faunadb.node.tenants.logins.LOGIN_CODE_CHARS_MAX", 45)
-    assert not is_login(host, "visitor", 'logIn(b, "#{pretend}")')  # It exhausts the search.
-    assert is_login(host, "visitor", 'logIn(b, "password")')
+def test_hidden_code_does_not_decide_for_the_other_queries_of_its_shape(host: Host) -> None:
+    def generated(value: object) -> object:
+        return {"fql": ["{ let email = ", value, "; logIn(email, b) }"]}
+
+    assert not is_login(host, "visitor", generated({"array": ["1)]; 1 } //"]}))
+    assert is_login(host, "visitor", generated({"value": "ada"}))
 
     assert not is_login(host, "visitor", 'report(b, "#{logIn(a, b)}")')
     assert not is_login(host, "server", 'report(b, "text")')
 
 
+def test_search_of_much_code_continues_with_the_next_request(
+    host: Host, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("faunadb.node.tenants.logins.LOGIN_CODE_CHARS_MAX", 45)
+    for name, callee in ("one", "logIn"), ("two", "one"), ("three", "two"):
+        host.data(
+            f"Function.create({{name: '{name}', body: '(name, word) => {callee}(name, word)'}})"
+        )
+
+    assert [False, True] == [is_login(host, "visitor", "three(a, b)") for _ in range(2)]
+
+
 @pytest.mark.parametrize("text", ["report(a, a)", '"#{a}"', f"report(a, {'b' * 1200})"], ids=len)
-def test_repeated_query_is_parsed_once_before_admission(host: Host, text: str) -> None:
+def test_ordinary_query_is_not_parsed_before_admission(host: Host, text: str) -> None:
     with patch("faunadb.node.tenants.logins.parse_query", wraps=parse_query) as parse:
         assert not any(is_login(host, "server", text, a=value) for value in "xyz")
 
-    assert 1 == parse.call_count
+    assert 0 == parse.call_count
 
 
 def test_generated_logins_run_no_code_of_their_caller(host: Host) -> None:
