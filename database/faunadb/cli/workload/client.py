@@ -5,11 +5,13 @@ uses aiohttp, because httpx needs more CPU time for a request than a member does
 """
 
 import asyncio
+import re
 import secrets
 import time
 from collections import Counter, deque
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Callable, Collection, Mapping
 from contextlib import asynccontextmanager, suppress
+from functools import lru_cache
 from random import Random
 from typing import Any, NamedTuple
 
@@ -17,15 +19,19 @@ import aiohttp
 import msgspec
 
 from faunadb.cli.connection import Connection
+from faunadb.cli.workload.connector import PacedConnector
+from faunadb.cli.workload.retries import TOKENS_PER_SUCCESS, Attempts, RetryBudget
 
 CONNECT_S = 3.0
 GRACE_S = 1.0  # for a member to report a timeout itself
 AVOID_S = 5.0  # for which an endpoint that did not respond is passed over
 SILENCE_S = 15.0  # three heartbeats of a live query
-BACKOFF_S, BACKOFF_MAX_S = 0.02, 1.0
+BUDGETS_MAX = 1024
 RETRY_WINDOW_S = 100.0  # The cluster deduplicates request IDs for 120 s.
 _NOT_SENT, _NO_RESPONSE = 0, 599  # in place of an HTTP status
-_TEMPORARY = frozenset({_NOT_SENT, 409, 429, 440, 502, 503, 504, _NO_RESPONSE})
+_TIMED_OUT = 440
+_TEMPORARY = frozenset({_NOT_SENT, 409, 429, _TIMED_OUT, 502, 503, 504, _NO_RESPONSE})
+_FINAL_CODES = ("response_not_stored", "query_cancelled")
 _TRANSPORT_ERRORS = (aiohttp.ClientError, OSError, msgspec.DecodeError)
 _decode = msgspec.json.Decoder(dict[str, Any]).decode
 
@@ -38,14 +44,22 @@ class RetryPolicy(NamedTuple):
 
 
 class QueryFailed(Exception):
-    """A request that did not succeed. `response` is its decoded body."""
+    """A request that did not succeed. `response` is its decoded body.
 
-    def __init__(self, status: int, response: Mapping[str, Any]) -> None:
+    `reason` is its code. A temporary error has many causes, so the first sentence of its message
+    follows, with `N` in place of each number.
+    """
+
+    def __init__(self, status: int, response: Mapping[str, Any], retry_after: str = "") -> None:
+        self.status = status
+        self.retry_after_s = float(retry_after) if retry_after.isdecimal() else 0.0
         error = response.get("error")
         details = error if isinstance(error, dict) else {}  # A proxy has its own format.
         self.code: str = details.get("code", f"http_{status}")
-        self.is_temporary = status in _TEMPORARY and self.code != "response_not_stored"
+        self.is_temporary = status in _TEMPORARY and self.code not in _FINAL_CODES
         self.maybe_applied = status >= 500
+        cause = re.sub(r"\d[\d.,]*", "N", str(details.get("message", "")).partition(". ")[0])
+        self.reason = f"{self.code}: {cause}" if cause and self.is_temporary else self.code
         super().__init__(f"{self.code}: {response.get('summary') or details.get('message')}")
 
 
@@ -65,11 +79,13 @@ class Client:
     def __init__(self, session: aiohttp.ClientSession, endpoint: str, secret: str) -> None:
         self.policy = RetryPolicy()
         self.retries = Counter[str]()
+        self.on_retry: Callable[[QueryFailed], None] = lambda _: None
         self.endpoints = deque([endpoint])
         self._session, self._secret = session, secret
         self._avoided_until_s: dict[str, float] = {}
         self._clock_offset_us = 0
-        self._jitter = Random()
+        self._jitter = Random().random
+        self._budget_of = lru_cache(BUDGETS_MAX)(lambda _secret: RetryBudget())
 
     async def discover(self, secret: str, *, members: bool) -> None:
         """Learn the cluster's time for request IDs, and optionally its reachable members.
@@ -92,20 +108,34 @@ class Client:
         now_us = time.time_ns() // 1000 + self._clock_offset_us
         headers = self._headers(secret)
         headers["x-fauna-request-id"] = f"{now_us}-{secrets.token_hex(16)}"
-        give_up_s, backoff_s = time.monotonic() + RETRY_WINDOW_S, BACKOFF_S
-        tries, maybe_applied = self.policy.tries, False
+        return await self._send(body, headers, self._budget_of(secret))
+
+    async def _send(self, body: bytes, headers: dict[str, str], budget: RetryBudget) -> Any:
+        """Send attempts until one succeeds or the policy allows no more."""
+        now_s = asyncio.get_running_loop().time
+        give_up_s = now_s() + RETRY_WINDOW_S
+        tries = self.policy.tries
+        attempts = Attempts(budget, now_s, self._jitter)
         while True:
-            headers["x-fauna-request-attempt"] = "2" if maybe_applied else "1"
+            headers["x-fauna-request-attempt"] = "2" if attempts.maybe_applied else "1"
+            endpoint = self._next_endpoint(attempts.tried)
             try:
-                return await self._attempt(body, headers)
+                result = await self._attempt(endpoint, body, headers)
             except QueryFailed as error:
-                maybe_applied = error.maybe_applied = maybe_applied or error.maybe_applied
+                attempts.add(endpoint, error.status, error.retry_after_s)
+                error.maybe_applied = attempts.maybe_applied
                 tries -= 1
-                if not error.is_temporary or not tries or time.monotonic() > give_up_s:
+                if not error.is_temporary or error.status == _TIMED_OUT or not tries:
                     raise
+                for pause_s in attempts.pauses(error.status, len(self.endpoints)):
+                    if now_s() + pause_s > give_up_s:
+                        raise
+                    await asyncio.sleep(pause_s)
                 self.retries[error.code] += 1
-            await asyncio.sleep(backoff_s * self._jitter.uniform(0.5, 1.5))
-            backoff_s = min(2 * backoff_s, BACKOFF_MAX_S)
+                self.on_retry(error)
+            else:
+                budget.add(TOKENS_PER_SUCCESS, now_s())
+                return result
 
     async def subscribe(self, text: str, secret: str, on_result: Callable[[Any], None]) -> None:
         """Deliver a live query's results until it is interrupted. Raises `QueryFailed`."""
@@ -116,16 +146,17 @@ class Client:
                 headers=self._headers(secret),
                 timeout=aiohttp.ClientTimeout(connect=CONNECT_S, sock_read=SILENCE_S),
             ) as response:
+                retry_after = response.headers.get("retry-after", "")
                 async for line in response.content:
                     message = _decode(line)
                     for entry in message.get("results", [message]):
                         if "error" in entry:
-                            raise QueryFailed(entry.get("status", response.status), entry)
+                            status = entry.get("status", response.status)
+                            raise QueryFailed(status, entry, retry_after)
                         if "data" in entry:
                             on_result(entry["data"])
 
-    async def _attempt(self, body: bytes, headers: dict[str, str]) -> Any:
-        endpoint = self._next_endpoint()
+    async def _attempt(self, endpoint: str, body: bytes, headers: dict[str, str]) -> Any:
         timeout = aiohttp.ClientTimeout(self.policy.timeout_s + GRACE_S, connect=CONNECT_S)
         try:
             async with self._session.post(
@@ -138,10 +169,10 @@ class Client:
                 error, aiohttp.ClientConnectorError | aiohttp.ConnectionTimeoutError
             )
             status, code = (_NOT_SENT, "unreachable") if unsent else (_NO_RESPONSE, "no_response")
-            message = f"{endpoint}: {str(error) or 'timed out'}"
+            message = f"{type(error).__name__}. {endpoint}: {str(error) or 'timed out'}"
             raise QueryFailed(status, {"error": {"code": code, "message": message}}) from None
         if "data" not in content:
-            raise QueryFailed(response.status, content)
+            raise QueryFailed(response.status, content, response.headers.get("retry-after", ""))
         return content["data"]
 
     async def _describe(self, endpoint: str, secret: str) -> _Cluster | None:
@@ -160,13 +191,14 @@ class Client:
             "x-query-timeout-ms": str(self.policy.timeout_s * 1000),
         }
 
-    def _next_endpoint(self) -> str:
-        """Take the endpoints in turn. If all are avoided, they are used nevertheless."""
-        for _ in range(len(self.endpoints) + 1):
-            self.endpoints.rotate()
-            if self._avoided_until_s.get(self.endpoints[0], 0.0) <= time.monotonic():
-                break
-        return self.endpoints[0]
+    def _next_endpoint(self, tried: Collection[str] = ()) -> str:
+        """Take the untried endpoints in turn. If all are avoided, they are used nevertheless."""
+        now_s = time.monotonic()
+        untried = (each for each in self.endpoints if each not in tried)
+        endpoint = min(untried, key=lambda each: self._avoided_until_s.get(each, 0.0) > now_s)
+        self.endpoints.remove(endpoint)
+        self.endpoints.append(endpoint)
+        return endpoint
 
 
 @asynccontextmanager
@@ -174,7 +206,7 @@ async def open_client(
     connection: Connection, secret: str, *, discover: bool = False
 ) -> AsyncIterator[Client]:
     """Yield a client that authenticates with `secret` instead of the connection's secret."""
-    connector = aiohttp.TCPConnector(limit=0, ssl=connection.tls_context() or True)
+    connector = PacedConnector(connection.tls_context())
     async with aiohttp.ClientSession(
         connector=connector, cookie_jar=aiohttp.DummyCookieJar()
     ) as session:

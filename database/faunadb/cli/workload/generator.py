@@ -58,6 +58,9 @@ class Generator:
         click.echo(statistics.end_interval())
         return statistics.report(offered_s)
 
+    def count_retry(self, error: QueryFailed) -> None:
+        self._statistics.count_reason(error, "retried")
+
     async def keep_subscribed(self, name: str, subscriber: Action) -> None:
         """Reconnect a live query until cancelled. An error counts as a failed transaction."""
         while True:
@@ -67,6 +70,7 @@ class Generator:
                 if not error.is_temporary:
                     self._statistics.begin(name)
                     self._statistics.end(name, 0.0, error)
+                await asyncio.sleep(error.retry_after_s)
             await asyncio.sleep(RECONNECT_S)
 
     async def _show_progress(self, duration_s: float, interval_s: float) -> None:

@@ -109,6 +109,7 @@ async def _measure_and_check(
     endpoints = sorted(client.endpoints)
     click.echo(f"Sending requests to {', '.join(endpoints)}.\n")
     generator = Generator(transactions, options.seed)
+    client.on_retry = generator.count_retry
     async with asyncio.TaskGroup() as group:
         subscribers = [
             group.create_task(generator.keep_subscribed(f"{each.name}.live", subscriber))

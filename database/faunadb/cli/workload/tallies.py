@@ -3,7 +3,7 @@
 import math
 import time
 from collections import Counter, defaultdict
-from typing import Any
+from typing import Any, Literal
 
 from faunadb.cli.workload.client import QueryFailed
 
@@ -59,6 +59,7 @@ class Statistics:
         self._total, self._interval = Tally(), Tally()
         self._transactions = defaultdict[str, Tally](Tally)
         self._intervals: list[Summary] = []
+        self._reasons: dict[str, dict[str, int]] = {}  # in the current interval
         self._examples: dict[str, str] = {}
         self._started_s, self._interval_started_s = time.monotonic(), 0.0
 
@@ -79,15 +80,24 @@ class Statistics:
             tally.add(latency_s, error.code if error else "")
         if error and error.code != "abort":
             self._examples.setdefault(error.code, f"{name}: {error}")
+            self.count_reason(error, "failed")
+
+    def count_reason(self, error: QueryFailed, outcome: Literal["retried", "failed"]) -> None:
+        self._reasons.setdefault(error.reason, {"retried": 0, "failed": 0})[outcome] += 1
 
     def end_interval(self) -> str:
-        """Start the next interval, and return the table row of the one that has ended."""
+        """Start the next interval, and return the table row and the errors of the last one."""
         elapsed_s = self.elapsed_s
         duration_s = elapsed_s - self._interval_started_s
-        summary = self._interval.summary(duration_s, duration_s)
+        summary = self._interval.summary(duration_s, duration_s) | {"reasons": self._reasons}
+        self._reasons = {}
         self._intervals.append({"elapsed_s": round(elapsed_s, 3), "time": time.time(), **summary})
         self._interval, self._interval_started_s = Tally(), elapsed_s
-        return table_row(f"{elapsed_s:.0f}s", summary)
+        errors = (
+            f"  {counts['retried']:,} retried and {counts['failed']:,} failed after {reason}"
+            for reason, counts in sorted(summary["reasons"].items())
+        )
+        return "\n".join((table_row(f"{elapsed_s:.0f}s", summary), *errors))
 
     def report(self, offered_s: float) -> Summary:
         """Summarize the run, which started transactions for `offered_s` seconds."""

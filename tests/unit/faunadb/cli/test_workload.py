@@ -3,19 +3,26 @@
 import asyncio
 from contextlib import suppress
 from random import Random
+from types import SimpleNamespace
 from typing import Any
 
+import aiohttp
 import pytest
 from click.testing import CliRunner
 
+from fauna_client import FaunaError
+from fauna_client.endpoints import EndpointDirectory
+from fauna_client.retry import Call, execute_query
+from fauna_client.steps import Responded, Wait
 from faunadb.cli.main import commands
-from faunadb.cli.workload import client as client_module
 from faunadb.cli.workload.client import Client, QueryFailed, RetryPolicy
+from faunadb.cli.workload.connector import HANDSHAKES_MAX, PacedConnector
 from faunadb.cli.workload.generator import Generator, Transaction
 from faunadb.cli.workload.orders import Orders
 from faunadb.cli.workload.run import MIX
-from faunadb.cli.workload.tallies import Tally
+from faunadb.cli.workload.tallies import Statistics, Tally
 from faunadb.fql.codegen.interface import describe
+from support.recoverability.fakes import VirtualLoop
 
 
 class ScriptedClient(Client):
@@ -26,16 +33,16 @@ class ScriptedClient(Client):
         self.policy = RetryPolicy(tries=len(statuses))
         self.statuses, self.totals, self.headers = list(statuses), totals, []
 
-    async def _attempt(self, body: bytes, headers: dict[str, str]) -> Any:
+    async def _attempt(self, endpoint: str, body: bytes, headers: dict[str, str]) -> Any:
         self.headers.append(dict(headers))
         if self.statuses and (status := self.statuses.pop(0)) != 200:
             raise QueryFailed(status, {})
         return self.totals
 
 
-@pytest.fixture(autouse=True)
-def no_backoff(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(client_module, "BACKOFF_S", 0)
+def in_virtual_time(work: Any) -> Any:
+    with asyncio.Runner(loop_factory=VirtualLoop) as runner:
+        return runner.run(work)
 
 
 @pytest.mark.parametrize("kind", MIX)
@@ -113,3 +120,85 @@ def test_unknown_transaction_is_refused_with_the_choices() -> None:
     result = CliRunner().invoke(commands, "workload run queue --transaction orders.payment")
 
     assert "queue has no transaction orders.payment. Choose from queue.work," in result.stderr
+
+
+@pytest.mark.parametrize("members", [1, 3, 5])
+@pytest.mark.parametrize("seed", range(10))
+def test_attempts_are_sent_at_the_times_of_the_python_client(members: int, seed: int) -> None:
+    endpoints = [f"http://{number}" for number in range(members)]
+    script = Random(seed).choices([429, 409, 503, 440, 400, 200], [40, 3, 2, 1, 1, 10], k=300)
+
+    async def times_of(*, is_workload: bool) -> list[float]:
+        now_s, times = asyncio.get_running_loop().time, list[float]()
+        client, directory = Client(None, endpoints[0], ""), EndpointDirectory(endpoints)
+
+        def respond() -> int:
+            times.append(now_s())
+            return script[len(times) % len(script)]
+
+        async def attempt(*_: object) -> None:
+            if (status := respond()) != 200:
+                raise QueryFailed(status, {}, "1")
+
+        async def python_query() -> None:
+            steps = execute_query(Call("", b"", {}, 100, 1), directory, now_s, lambda: 0.5)
+            outcome = None
+            with suppress(StopIteration):
+                while step := steps.send(outcome):
+                    if isinstance(step, Wait):
+                        await asyncio.sleep(step.seconds)
+                    else:
+                        outcome = Responded(respond(), b'{"data":1,"txn_ts":1}', 1.0)
+
+        client.endpoints += endpoints[1:]
+        client.policy = RetryPolicy(tries=100)
+        client._attempt = attempt
+        client._jitter = lambda: 0.5
+        while len(times) < len(script):
+            with suppress(QueryFailed, FaunaError):
+                await (client.query("", {}, None) if is_workload else python_query())
+        return times
+
+    expected = in_virtual_time(times_of(is_workload=False))
+    assert pytest.approx(expected) == in_virtual_time(times_of(is_workload=True))
+
+
+@pytest.mark.parametrize(("handshake_cpu_s", "failures"), [(0.1, 0), (60, 200)])
+def test_burst_of_requests_fails_only_if_a_few_handshakes_cannot_finish(
+    monkeypatch: pytest.MonkeyPatch, handshake_cpu_s: float, failures: int
+) -> None:
+    running, begun = set(), []
+
+    async def handshake(*_: object) -> None:
+        running.add(task := asyncio.current_task())
+        begun.append(task)
+        async with asyncio.timeout(3):
+            await asyncio.sleep(handshake_cpu_s * len(running))  # They share one CPU.
+        running.remove(task)
+
+    async def burst() -> list[Any]:
+        async with PacedConnector(None) as connector:
+            requests = [SimpleNamespace(connection_key="member")] * 200
+            return await asyncio.gather(*map(connector.connect, requests), return_exceptions=True)
+
+    monkeypatch.setattr(aiohttp.TCPConnector, "connect", handshake)
+
+    assert failures == sum(isinstance(each, TimeoutError) for each in in_virtual_time(burst()))
+    assert (HANDSHAKES_MAX if failures else 200) == len(begun)
+
+
+def test_each_interval_reports_its_errors_by_reason() -> None:
+    def refusal(message: str) -> QueryFailed:
+        return QueryFailed(429, {"error": {"code": "limit_exceeded", "message": message}})
+
+    statistics = Statistics()
+    statistics.count_reason(refusal("No leader. Retry."), "retried")
+    statistics.count_reason(refusal("The wait is 1.5 s. Retry."), "retried")
+    statistics.end("payment", 1.0, refusal("The wait is 20 s. Retry."))
+
+    assert [
+        "  1 retried and 0 failed after limit_exceeded: No leader",
+        "  1 retried and 1 failed after limit_exceeded: The wait is N s",
+    ] == statistics.end_interval().splitlines()[1:]
+    statistics.end_interval()
+    assert [2, 0] == [len(each["reasons"]) for each in statistics.report(1)["intervals"]]
