@@ -1,7 +1,7 @@
 """The samples of the endurance test, and the criteria that they must meet."""
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from itertools import pairwise
 from statistics import mean
 
@@ -25,6 +25,7 @@ class Usage:
     memory_mib: list[float]  # anonymous, with the workers
     failures: list[float | None]  # contained ones, or None if a member lacks the metric
     term: int
+    counters: dict[str, int] = field(default_factory=dict)  # see `read_counters`
 
 
 @dataclass(frozen=True)

@@ -25,6 +25,7 @@ from devcluster.progress import say
 from kind_test_helpers.faults import Faults
 from kind_test_helpers.fixture import shared_cluster
 from soak.acceptance import Sample, Usage, Verdict, judge_pods, judge_report, judge_samples
+from soak.counters import describe_increase, read_counters
 from soak.mix import Mix, faunadb
 from soak.samples import MIB
 from support.e2e.backups import TIMEOUT_S, BackupEnv, backup_env, take_retained_backup
@@ -86,8 +87,8 @@ def calibration_ms() -> float:
     return 1000 * (time.thread_time() - began_s)
 
 
-def metric_totals(site: Database, pod: str) -> dict[str, float]:
-    families = text_string_to_metric_families(member_metrics(site, pod))
+def metric_totals(page: str) -> dict[str, float]:
+    families = text_string_to_metric_families(page)
     return {family.name: sum(each.value for each in family.samples) for family in families}
 
 
@@ -95,7 +96,8 @@ def read_usage(site: Database) -> Usage:
     faults, members = Faults.of(site.cluster), site.pods()
     time_s, cpu_s = time.monotonic(), sum(map(faults.cpu_time_s, members))
     idle_s = float(Path("/proc/uptime").read_text().split()[1])
-    metrics = [metric_totals(site, pod["metadata"]["name"]) for pod in members]
+    pages = [member_metrics(site, pod["metadata"]["name"]) for pod in members]
+    metrics = [metric_totals(page) for page in pages]
     return Usage(
         time_s=time_s,
         idle_s=idle_s,
@@ -108,6 +110,7 @@ def read_usage(site: Database) -> Usage:
         memory_mib=[round(faults.process_usage(pod)[0] / MIB, 1) for pod in members],
         failures=[each.get("faunadb_contained_failures") for each in metrics],
         term=int(max(each["faunadb_term"] for each in metrics)),
+        counters=read_counters(pages),
     )
 
 
@@ -138,7 +141,10 @@ def sample_interval(site: Database, mix: Mix, previous: Sample) -> Sample:
         f"  CPU {sample.cpu_ms(previous):.2f} ms each  calibration {sample.calibration_ms:.2f} ms"
         f"  idle cores {sample.idle_cores(previous):.2f}"
         f"  memory {usage.memory_mib} MiB  elections {usage.term - previous.usage.term}"
+        f"  {describe_increase(previous.usage.counters, usage.counters)}"
     )
+    for line in mix.reasons(previous.number, sample.number):
+        say(line)
     return sample
 
 

@@ -1,6 +1,7 @@
 """`faunadb workload` and the other client commands, run on this machine against a FaunaCluster."""
 
 import json
+import re
 import subprocess
 from pathlib import Path
 from typing import Self
@@ -58,6 +59,11 @@ class Mix:
         """Return the transactions per second, and those failed or skipped, of each interval."""
         rows = (line.split() for line in self._progress().splitlines() if line[:1].isdigit())
         return [(float(row[2]), int(row[4]) + int(row[5])) for row in rows]
+
+    def reasons(self, after: int, through: int) -> list[str]:
+        """Return the lines of errors for a range of intervals, whose numbers start at 1."""
+        intervals = re.split(r"(?m)^\d.*\n", self._progress())
+        return "".join(intervals[after + 1 : through + 1]).splitlines()
 
     def finish(self) -> Json:
         """End the load, wait for the checks of the invariants, and return the report."""

@@ -72,6 +72,8 @@ class Steps:
         report = self.mix.finish()
         total = report["total"]
         print(f"mix: {total['succeeded']} transactions, errors {total['errors']}", flush=True)
+        for interval in filter(lambda each: each["failed"], report["intervals"]):
+            print(f"mix: at {interval['elapsed_s']:.0f} s, {interval['reasons']}", flush=True)
         assert report["passed"], (report["checks"], report["check_error"])
         assert "internal_error" not in total["errors"], report["error_examples"]
         assert total["succeeded"] > total["failed"], report["error_examples"]

@@ -7,6 +7,8 @@ from typing import Any
 import pytest
 
 from soak.acceptance import Sample, Usage, Verdict, judge_pods, judge_report, judge_samples
+from soak.counters import describe_increase, read_counters
+from soak.mix import Mix
 
 USAGE = Usage(0, 0, {"orders-1": "a"}, cpu_s=0, memory_mib=[100], failures=[0, 0], term=1)
 
@@ -58,3 +60,21 @@ def test_lost_transaction_or_broken_invariant_fails_the_run(change: dict[str, An
     total = {"succeeded": 9, "aborted": 1, "failed": 0, "skipped": 0, **change}
     report = {"total": total, "retries": {}, "checks": {}, "check_error": None, "passed": True}
     assert (not change) == all(outcomes(judge_report(report | change)))
+
+
+def test_interval_shows_the_increase_of_the_counters_of_all_members() -> None:
+    page = (
+        "faunadb_worker_queue_wait_seconds_count %d\nfaunadb_reservations_total 1\n"
+        'faunadb_queue_refusals_total{queue="workers"} %d\nfaunadb_requests_over_rate_total 9\n'
+    )
+    before, now = (read_counters([page % counts] * 2) for counts in ((1, 1), (3, 6)))
+
+    expected = "jobs 4  reservations 0  refusals: queue_refusals/workers 10"
+    assert expected == describe_increase(before, now)
+
+
+def test_reasons_belong_to_the_row_above_them(tmp_path: Any) -> None:
+    mix = Mix(tmp_path / "mix")
+    mix._progress = lambda: "TIME\n1s\n  1 first\n2s\n3s\n  2 third\n"
+
+    assert [["  1 first"], [], ["  2 third"]] == [mix.reasons(n, n + 1) for n in range(3)]
