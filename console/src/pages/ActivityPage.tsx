@@ -18,11 +18,18 @@ interface Row {
   id: string;
   database: string;
   query: string;
+  name?: string;
+}
+
+interface Shape extends Row, Record<Total, number> {
+  evaluations?: number;
+  plan: string;
+  hint: string;
 }
 
 interface Activity {
   count: number;
-  shapes: (Row & Record<Total, number> & { plan: string; hint: string })[];
+  shapes: Shape[];
   queries: (Row & { age_s: number; member: string; source: string; cancelled: boolean })[];
   missing_members: string[];
 }
@@ -42,6 +49,28 @@ export function ActivityPage({ client }: PageProps) {
 function Missing({ names }: { names: string[] }) {
   if (names.length === 0) return null;
   return <Notice tone="warning">These members did not respond: {names.join(", ")}</Notice>;
+}
+
+/** Callers choose the names, so the text of a named query stays available. */
+function QueryText({ row: { name, query } }: { row: Row }) {
+  if (!name) return <code>{query}</code>;
+  return (
+    <details>
+      <summary>{name}</summary>
+      <code>{query}</code>
+    </details>
+  );
+}
+
+function CostOfCall({ shape: { calls, cpu_s, keys, evaluations = 0 } }: { shape: Shape }) {
+  if (calls === 0) return null;
+  const mean = (total: number, digits: number) => (total / calls).toFixed(digits);
+  return (
+    <div class="muted">
+      Per call: {mean(1000 * cpu_s, 2)} ms CPU, {mean(keys, 1)} keys, {mean(evaluations, 2)}{" "}
+      evaluations
+    </div>
+  );
 }
 
 function Running({ client }: { client: Client }) {
@@ -77,7 +106,7 @@ function Running({ client }: { client: Client }) {
                 {queries.map((each) => (
                   <tr>
                     <td>
-                      <code>{each.query}</code>
+                      <QueryText row={each} />
                     </td>
                     <td>{each.database}</td>
                     <td>{each.age_s.toFixed(1)} s</td>
@@ -146,7 +175,8 @@ function Shapes({ client }: { client: Client }) {
               {shapes.map((each) => (
                 <tr>
                   <td>
-                    <code>{each.query}</code>
+                    <QueryText row={each} />
+                    <CostOfCall shape={each} />
                     {each.plan && <div class="muted">Plan: {each.plan}</div>}
                     {each.hint && <div class="muted">Hint: {each.hint}</div>}
                   </td>

@@ -1,5 +1,6 @@
 """The console's page of query activity."""
 
+import re
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -20,7 +21,7 @@ def test_query_of_a_scoped_secret_is_shown_and_stopped(anonymous: Tab, database:
     shop.query("Collection.create({ name: 'T' })")
     shop.query("Set.sequence(0, 3000).forEach(n => T.create({ n: n }))")
     for number in range(4):
-        shop.query(f"T.where(.n == {number}).count()")
+        shop.query(f"/* query countByN */ T.where(.n == {number}).count()")
     tab.sign_in(shop.secret)
     expect(tab.page.get_by_label("Current database")).to_contain_text("/ shop")
 
@@ -29,6 +30,8 @@ def test_query_of_a_scoped_secret_is_shown_and_stopped(anonymous: Tab, database:
         call = pool.submit(shop.member.query, ENDLESS, TIMEOUT_S, headers)
         tab.go_to("Activity")
         expect(tab.table("Query shapes")).to_contain_text("terms [.n]")
+        named = tab.table("Query shapes").get_by_role("row").filter(has_text="countByN")
+        expect(named).to_contain_text(re.compile(r"Per call: .* ms CPU, .* keys, [1-9].* evalu"))
         tab.click("Refresh the queries")
         expect(tab.table("Queries in progress")).to_contain_text(ENDLESS)
         screenshot(tab, "activity")

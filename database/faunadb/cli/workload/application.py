@@ -24,6 +24,7 @@ import msgspec
 
 from faunadb.cli.workload.client import Client, QueryFailed
 from faunadb.fql.codegen.queries import parse_queries
+from faunadb.fql.wire.query_shape import name_comment
 
 Action = Callable[[], Awaitable[None]]
 
@@ -75,7 +76,8 @@ class Application(ABC):
     @classmethod
     def named_queries(cls, file: str) -> dict[str, str]:
         text = cls.source(file)
-        return {each.name.text: text[slice(*each.body.span)] for each in parse_queries(text)}
+        bodies = {each.name.text: text[slice(*each.body.span)] for each in parse_queries(text)}
+        return {name: name_comment(name) + body for name, body in bodies.items()}
 
     @abstractmethod
     async def load(self) -> None:

@@ -18,6 +18,7 @@ from faunadb.fql.typecheck.schema_changes import declared_schema, definition_err
 from faunadb.fql.typecheck.schema_types import SchemaTypes
 from faunadb.fql.typecheck.static_types import ANY, Record, Type, container
 from faunadb.fql.typecheck.work import WorkExceeded
+from faunadb.fql.wire.query_shape import name_comment
 from faunadb.model.schema import ROOT, USER_COLLECTION_MIN, Document, Schema
 from faunadb.text import MESSAGE
 
@@ -177,8 +178,8 @@ class _Describer:
         return Call(name, parameters, self._wire.result(found), fragments, bool(item.variadic))
 
     def query(self, item: nodes.Function, file: str) -> Call:
-        """Describe a query. It is sent as a block that starts with a `let` for each parameter."""
-        types, fragments = self._types, ["{"]
+        """Describe a query. Its block starts with its name and a `let` for each parameter."""
+        types, fragments = self._types, ["{ " + name_comment(item.name.text)]
         for argument, is_variadic in _arguments(item):
             annotation = ""
             if argument.type is not None:  # The server then checks the body with the same type.

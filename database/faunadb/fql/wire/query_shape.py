@@ -9,6 +9,7 @@ template values are never decoded.
 Invariants: the work is bounded, because it runs on the member's event loop.
 """
 
+import re
 from collections.abc import Hashable, Iterator
 
 import msgspec
@@ -22,6 +23,7 @@ SHAPE_CHARACTERS_MAX = 1000
 FRAGMENTS_MAX = 200
 DEPTH_MAX = 4  # of nested templates; each level scans its part of the body again
 TRUNCATED = "..."
+_NAME = re.compile(r"[\s{]*/\* query ([\w']{1,255}) \*/")
 _VALUES = frozenset(("string", "number", "heredoc", "placeholder", "template", "true", "false"))
 
 
@@ -78,6 +80,17 @@ def query_text(body: bytes) -> tuple[str, bool]:
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
         pass
     return text[:TEXT_CHARACTERS_MAX], is_complete
+
+
+def name_comment(name: str) -> str:
+    """Return the comment that labels a query if it comes first, or first in the query's block."""
+    return f"/* query {name} */"
+
+
+def query_name(text: str) -> str:
+    """Return the name in a query's `name_comment`, or "". Any caller can claim any name."""
+    match = _NAME.match(text)
+    return match[1] if match else ""
 
 
 def text_shape(text: str, *, is_complete: bool) -> str:

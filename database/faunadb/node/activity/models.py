@@ -54,6 +54,7 @@ class Shape(msgspec.Struct, gc=False):
     timeouts: int = 0
     plan: str = ""
     hint: str = ""
+    name: str = ""  # chosen by the caller, and only for display
 
     @property
     def has_activity(self) -> bool:
@@ -77,6 +78,7 @@ class RunningQuery(msgspec.Struct):
     source: str
     cancelled: bool
     member: str = ""
+    name: str = ""
 
 
 class Activity(msgspec.Struct):

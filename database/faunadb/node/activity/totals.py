@@ -17,7 +17,7 @@ import msgspec
 
 from faunadb.failures import FAILURES, Boundary
 from faunadb.fql.typecheck.arguments import mask_literals
-from faunadb.fql.wire.query_shape import TRUNCATED, query_text, template_of, text_shape
+from faunadb.fql.wire.query_shape import TRUNCATED, query_name, query_text, template_of, text_shape
 from faunadb.model.schema import ROOT
 from faunadb.node.activity.models import Shape
 from faunadb.node.requests import Query
@@ -63,7 +63,7 @@ class ShapeTotals:
         self, now_s: Callable[[], float] = float, cpu_time_s: Callable[[], float] = float
     ) -> None:
         self._now_s, self._cpu_time_s = now_s, cpu_time_s
-        self._entries: dict[tuple[Scope, str], ShapeEntry] = {}
+        self._entries: dict[tuple[Scope, str, str], ShapeEntry] = {}
         self._aliases: dict[_Alias, ShapeEntry] = {}
         self._lookup_s, self._window_end_s = defaultdict[Scope, float](float), 0.0
         self.in_use: Callable[[], set[ShapeEntry | None]] = set
@@ -156,19 +156,21 @@ class ShapeTotals:
         if (entry := self._aliases.get(alias)) is None:
             if not may_learn:
                 return self._entry(scope, OTHER)
-            entry = self._entry(scope, text_shape(text, is_complete=is_complete))
+            entry = self._entry(scope, text_shape(text, is_complete=is_complete), query_name(text))
             self._aliases[alias] = entry
         return entry
 
-    def _entry(self, scope: Scope, text: str) -> ShapeEntry:
-        if (entry := self._entries.get((scope, text))) is None:
+    def _entry(self, scope: Scope, text: str, name: str = "") -> ShapeEntry:
+        """Return the entry of a shape. Another name has its own, so no caller can rename one."""
+        if (entry := self._entries.get((scope, text, name))) is None:
             if len(self._entries) >= SHAPES_MAX:
                 self._evict()
             database = str(scope[-1] if scope else ROOT)
-            digest = blake2b(f"{database} {text}".encode(), digest_size=6).hexdigest()
-            shape = Shape(f"s{digest}", database, text)
+            identity = f"{database}/{name} {text}" if name else f"{database} {text}"
+            digest = blake2b(identity.encode(), digest_size=6).hexdigest()
+            shape = Shape(f"s{digest}", database, text, name=name)
             is_complete = text != OTHER and not text.endswith(TRUNCATED)
-            entry = self._entries[scope, text] = ShapeEntry(shape, scope, is_complete)
+            entry = self._entries[scope, text, name] = ShapeEntry(shape, scope, is_complete)
         return entry
 
     def _evict(self) -> None:

@@ -52,7 +52,14 @@ class RunningQueries:
     def _describe(self, call: Call, shape: Shape) -> RunningQuery:
         age_s, is_cancelled = self._now_s() - call.began_s, call.is_cancelled_by_admin
         return RunningQuery(
-            _id(call), shape.id, shape.database, shape.query, age_s, call.query.source, is_cancelled
+            _id(call),
+            shape.id,
+            shape.database,
+            shape.query,
+            age_s,
+            call.query.source,
+            is_cancelled,
+            name=shape.name,
         )
 
 

@@ -6,7 +6,9 @@ from itertools import count
 import msgspec
 import pytest
 
+from faunadb.cli.query.report import _top
 from faunadb.errors import CancelledInDoubt, QueryCancelled
+from faunadb.fql.codegen.interface import describe
 from faunadb.fql.wire.plans import SAMPLE_CHARACTERS_MAX
 from faunadb.fql.wire.query_shape import SHAPE_CHARACTERS_MAX
 from faunadb.node.activity import totals
@@ -80,13 +82,46 @@ def test_tenant_cannot_evict_the_shapes_of_others(flooded, monkeypatch):
 @pytest.mark.parametrize("sort", ["cpu_s", "wait_s", "calls", "keys", "errors"])
 def test_report_of_a_full_table_fits_in_a_message_and_has_the_highest_totals(sort):
     text, sample = "\U00010000" * SHAPE_CHARACTERS_MAX, "\U00010000" * SAMPLE_CHARACTERS_MAX
-    shapes = [Shape(str(n), "0", text, plan=sample, hint=sample) for n in range(totals.SHAPES_MAX)]
+    shapes = [
+        Shape(str(n), "0", text, plan=sample, hint=sample, name=text[:255])
+        for n in range(totals.SHAPES_MAX)
+    ]
     setattr(shapes[-1], sort.replace("wait", "total"), 1)
     report = rank(shapes, sort)
     result = merge(TopRequest(sort, limit=1), {"a": report})
 
     assert len(msgspec.msgpack.encode(report)) < MESSAGE_BYTES_MAX
     assert (len(shapes), shapes[-1:]) == (result.count, result.shapes)
+
+
+def test_generated_query_is_shown_with_its_name_and_the_cost_of_one_call():
+    [call] = describe({}, {"q.fql": "query listArticles(tag: String?) { tag }"}).calls
+    shape = ShapeTotals().find(query('"tea"'.join(call.fragments))).shape
+    assert "per call" not in "".join(_top(Activity(1, [shape])))
+    shape.add(Shape("", "", "", calls=4, cpu_s=0.05, keys=10, evaluations=5))
+
+    assert [
+        "  name: listArticles",
+        "  query: { let tag: String? = ?; tag }",
+        "  per call: 12.50 ms CPU, 2.5 keys, 1.25 evaluations",
+    ] == list(_top(Activity(1, [shape])))[2:5]
+
+
+def test_name_neither_joins_nor_renames_the_shape_of_another_query():
+    table = ShapeTotals()
+    texts = "f(1)", "/* query a1 */ f(1)", "/* query a2 */ f(1)", "/* query a1 */ g(1)"
+    shapes = [table.find(query(text)).shape for text in texts]
+
+    assert ["", "a1", "a2", "a1"] == [each.name for each in shapes]
+    assert ["f(?)", "f(?)", "f(?)", "g(?)"] == [each.query for each in shapes]
+    assert 4 == len({each.id for each in shapes})
+
+
+@pytest.mark.parametrize(
+    "text", ['"/* query a */"', "/* a */ 1", "1 /* query a */", "/* query (export) */ 1"]
+)
+def test_other_comments_and_values_are_not_names(text):
+    assert "" == ShapeTotals().find(query(text)).shape.name
 
 
 def test_time_for_new_shapes_is_limited_for_each_tenant():
