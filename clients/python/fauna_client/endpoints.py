@@ -16,7 +16,7 @@ import time
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from fauna_client.retry_budget import RetryBudget
+from fauna_client.retry_budget import budgets_by_secret
 
 # Latencies of up to twice the lowest latency plus 1 ms rank equally.
 NEAR_FACTOR, NEAR_S = 2.0, 0.001
@@ -76,7 +76,7 @@ class EndpointDirectory:
         is_encrypted = any(endpoint.startswith("https:") for endpoint in self._endpoints)
         self._scheme = "https:" if is_encrypted else "http:"
         self.cluster: Cluster | None = None
-        self.retry_budget = RetryBudget()
+        self.retry_budget_of = budgets_by_secret()
         self.clock_offset_us = 0  # the cluster's time minus the local time
 
     @property

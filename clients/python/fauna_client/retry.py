@@ -74,6 +74,7 @@ class Call:
 class _RetryState:
     deadline: float
     retry_until: float
+    budget: RetryBudget
     backoff_s: float = BACKOFF_S
     overdue_s: float = OVERDUE_S
     attempts: int = 0
@@ -111,16 +112,15 @@ def _execute(
     call: Call, directory: EndpointDirectory, now: Callable[[], float], random: Callable[[], float]
 ) -> Exchange[tuple[bytes, _RetryState]]:
     """Send attempts until one returns status 200."""
-    started, budget = now(), directory.retry_budget
-    state = _RetryState(started + call.timeout_s, started + RETRY_WINDOW_S)
+    started = now()
+    budget = directory.retry_budget_of(hash(call.headers.get("authorization")))
+    state = _RetryState(started + call.timeout_s, started + RETRY_WINDOW_S, budget)
     while (remaining_s := state.deadline - now()) > 0 and not (
         state.maybe_applied and now() > state.retry_until
     ):
         endpoints = directory.order()
         untried = [endpoint for endpoint in endpoints if endpoint not in state.tried]
-        pause_s = (
-            _budget_delay_s(state, budget, now, random) if untried else _end_round(state, random())
-        )
+        pause_s = _budget_delay_s(state, now, random) if untried else _end_round(state, random())
         if pause_s:
             yield Wait(min(remaining_s, pause_s))
             continue
@@ -163,10 +163,10 @@ def _end_round(state: _RetryState, jitter: float) -> float:
 
 
 def _budget_delay_s(
-    state: _RetryState, budget: RetryBudget, now: Callable[[], float], random: Callable[[], float]
+    state: _RetryState, now: Callable[[], float], random: Callable[[], float]
 ) -> float:
     """Return 0 if an attempt may be sent. One that could resolve an unknown outcome always may."""
-    delay_s = budget.delay_s(now()) if state.was_refused and not state.maybe_applied else 0.0
+    delay_s = state.budget.delay_s(now()) if state.was_refused and not state.maybe_applied else 0.0
     return delay_s and delay_s + BUDGET_JITTER_S * random()
 
 
@@ -237,7 +237,7 @@ def _handle_error(
             return BACKOFF_S
         directory.record_failure(endpoint, now)
         if state.was_refused:
-            directory.retry_budget.record_refused_retry(now)
+            state.budget.record_refused_retry(now)
         state.was_refused = True
         return 0.0
     if isinstance(error, DeadlineExceeded) and state.maybe_applied:

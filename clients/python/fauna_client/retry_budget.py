@@ -1,12 +1,17 @@
-"""The retry budget of a client, which keeps its retries from multiplying an overload.
+"""The retry budgets of a client, which keep its retries from multiplying an overload.
 
 Only a retry that is refused again costs a token. Without a token, retries wait and do not fail.
 Members also refuse requests during an election. After it, one token therefore admits every retry.
+
+Each secret has its own budget, because a member may refuse one user and serve the rest.
 """
 
 import math
 import threading
+from collections.abc import Callable
+from functools import lru_cache
 
+BUDGETS_MAX = 1024
 TOKENS_MAX = 10.0
 TOKENS_PER_S, TOKENS_PER_SUCCESS = 2.0, 0.1
 
@@ -33,3 +38,8 @@ class RetryBudget:
             refilled = min(TOKENS_MAX, self._tokens + (now - self._updated_at) * TOKENS_PER_S)
             self._tokens, self._updated_at = max(0.0, refilled + tokens), now
             return self._tokens
+
+
+def budgets_by_secret() -> Callable[[int], RetryBudget]:
+    """Return a function from the hash of a secret to its budget. It keeps the most recent ones."""
+    return lru_cache(BUDGETS_MAX)(lambda _: RetryBudget())

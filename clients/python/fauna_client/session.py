@@ -121,7 +121,7 @@ class Session:
 
     def _new_call(self, path: str, content: Mapping[str, Any]) -> Call:
         request_id = new_request_id(secrets.token_bytes(16), self.directory.clock_offset_us)
-        headers = {**self.headers(), ID_HEADER: request_id}
+        headers = {**self.headers(), ID_HEADER: request_id, "x-fauna-shared-client": "true"}
         return Call(path, json_bytes(content), headers, self.query_s, self.connect_s)
 
 

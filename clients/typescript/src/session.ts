@@ -2,16 +2,17 @@
 
 import { Discovery } from "./discovery.js";
 import { HealthMonitor } from "./health.js";
+import { Lanes } from "./lanes.js";
 import type { Settings } from "./settings.js";
 import { newTransport, type Transport } from "./transport.js";
-import { RetryBudget, Slots } from "./waiting.js";
+import { RetryBudgets } from "./waiting.js";
 
 export class Session {
   readonly transport: Transport;
   readonly discovery: Discovery;
   readonly health: HealthMonitor;
-  readonly slots: Slots;
-  readonly retryBudget = new RetryBudget();
+  readonly lanes: Lanes;
+  readonly retryBudgets = new RetryBudgets();
   /** The latest transaction time seen, in microseconds. */
   lastTxnTs = 0;
   isClosed = false;
@@ -23,7 +24,7 @@ export class Session {
     this.transport = newTransport(settings);
     this.discovery = new Discovery(settings, this.transport);
     this.health = new HealthMonitor(this.discovery.directory, this.transport);
-    this.slots = new Slots(settings.connections);
+    this.lanes = new Lanes(settings);
   }
 
   /** Return the headers that every request has. */

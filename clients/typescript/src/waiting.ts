@@ -2,6 +2,7 @@
 
 const BACKOFF_MS = 20;
 const BACKOFF_MAX_MS = 1000;
+const BUDGETS_MAX = 1024;
 const TOKENS_MAX = 10;
 const TOKENS_PER_MS = 2 / 1000;
 const TOKENS_PER_SUCCESS = 0.1;
@@ -76,7 +77,7 @@ export function backoffMs(pauses: number, retryAfterMs = 0, maxMs = BACKOFF_MAX_
  * Only a retry that is refused again costs a token. Without a token, retries wait and do not fail.
  * Members also refuse requests during an election. After it, one token therefore admits every retry.
  */
-export class RetryBudget {
+class RetryBudget {
   #tokens = TOKENS_MAX;
   #updatedAt = -Infinity;
 
@@ -102,6 +103,20 @@ export class RetryBudget {
   }
 }
 
+/** A budget for each recent secret, because a member may refuse one user and serve the rest. */
+export class RetryBudgets {
+  readonly #bySecret = new Map<string, RetryBudget>();
+
+  of(secret: string): RetryBudget {
+    const budgets = this.#bySecret;
+    const budget = budgets.get(secret) ?? new RetryBudget();
+    budgets.delete(secret);
+    budgets.set(secret, budget);
+    if (budgets.size > BUDGETS_MAX) budgets.delete(budgets.keys().next().value!);
+    return budget;
+  }
+}
+
 /** A limit on concurrent work. Waiting callers are admitted in their order. */
 export class Slots {
   #free: number;
@@ -113,15 +128,18 @@ export class Slots {
 
   /** Return whether a slot was taken within `ms`. If so, the caller must `release` it. */
   async take(ms: number, signal?: AbortSignal): Promise<boolean> {
-    if (this.#free > 0) {
-      this.#free -= 1;
-      return true;
-    }
+    if (this.takeIfFree()) return true;
     let admit!: () => void;
     const admitted = new Promise<void>((resolve) => (admit = resolve));
     this.#waiting.add(admit);
     await wait(ms, signal, admitted);
     return !this.#waiting.delete(admit);
+  }
+
+  takeIfFree(): boolean {
+    if (this.#free === 0) return false;
+    this.#free -= 1;
+    return true;
   }
 
   release(): void {

@@ -263,6 +263,23 @@ test("the retries of an overloaded cluster stay within the budget", async (t) =>
   assert.ok(requests.length <= 100 + 10 + 2 * 10, `${requests.length} requests`);
 });
 
+test("the refusals of one secret do not delay the retry of another", async (t) => {
+  const sentAt = [];
+  const respond = ({ headers }) => {
+    const isUser = headers.authorization === "Bearer user";
+    return isUser && sentAt.push(performance.now()) === 3 ? success(1) : refusal(1);
+  };
+  const { client } = scripted(t, [respond]);
+  await inVirtualTime(t, async () => {
+    const visits = many(client, 100);
+    await new Promise((resolve) => setTimeout(resolve, 3000));
+    await client.withSecret("user").query(fql`x`);
+    await visits;
+  });
+
+  assert.ok(sentAt[2] - sentAt[0] < 250, `${sentAt}`);
+});
+
 test("the budget fails no query during a long election", async (t) => {
   const electedAt = performance.now() + 7000;
   const { client } = scripted(t, [() => (performance.now() < electedAt ? refusal(1) : success(1))]);

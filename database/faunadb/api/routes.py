@@ -228,7 +228,8 @@ class Routes:
         if outcome.http_status != 200:
             self.failures.count_denial(outcome, request.source)
         if isinstance(outcome, QueryResponse) and outcome.password_checks:
-            self.failures.throttle(outcome, request.source, request.then(endpoint.reply))
+            if self.failures.throttle(outcome, request.source, request.then(endpoint.reply)):
+                request.announce_delay()
             return None
         return endpoint.reply(request, outcome)
 

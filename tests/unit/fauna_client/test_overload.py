@@ -63,3 +63,18 @@ def test_refusal_does_not_resolve_an_unknown_outcome(first: Outcome) -> None:
     outcomes = iter([first])
 
     assert {OutcomeUnknown} == simulate(1, lambda _: next(outcomes, REFUSED))[0]
+
+
+def test_refusals_of_one_secret_do_not_delay_the_retry_of_another() -> None:
+    directory = EndpointDirectory(["http://a", "http://b"])
+
+    def retries_at_once(secret: str) -> bool:
+        call = Call("/query/1", b"", {"authorization": secret}, 10.0, 1.0)
+        steps = execute_query(call, directory, float, float)
+        next(steps)
+        retry = steps.send(REFUSED)
+        steps.send(REFUSED)
+        return not isinstance(retry, Wait)
+
+    assert 10 == sum(retries_at_once("visitor") for _ in range(20))
+    assert retries_at_once("user")

@@ -6,8 +6,8 @@ in memory, for the requests that it has received from clients.
 Throttling only delays responses. A refusal would let an attacker lock users out, because behind a
 proxy or a public login function the attacker has the same address and the same key as they have.
 
-- The response to an invalid secret waits longer with each failure of its source address. A valid
-  secret never waits.
+- The response to a possible guess of the root secret waits longer with each failure of its source
+  address. A valid secret never waits, and neither does an invalid key, token or JWT.
 - Every response that depends on a credential with many recent failures waits for up to a second,
   even if the password was correct. Otherwise an attacker would not wait for the others.
 - Failures for such a credential also queue, so that more connections do not get more responses.
@@ -91,7 +91,7 @@ class FailedAuthentications:
         self._held_bytes = 0
 
     def secret_delay_s(self, source: str) -> float:
-        """Count an invalid secret from the address `source`, and return its response's delay."""
+        """Count an invalid secret from the address `source`, and return the delay for a guess."""
         self.totals["secret"] += 1
         self._count("secret.reject", source)
         excess = self._by_source.add(source, self._now_s()).failures - SECRETS_FREE
@@ -113,18 +113,18 @@ class FailedAuthentications:
             delay_s = max(delay_s, wait_s)
         return delay_s
 
-    def throttle(self, response: QueryResponse, source: str, reply: Reply) -> None:
-        """Pass a response that has `password_checks` to `reply`, after its delay."""
+    def throttle(self, response: QueryResponse, source: str, reply: Reply) -> bool:
+        """Pass a response with `password_checks` to `reply`. Return whether that is delayed."""
         delay_s = self.password_delay_s(response, source)
         if not delay_s:
             reply(response)
-            return
+            return False
         call_later = asyncio.get_running_loop().call_later
         size_bytes = len(response.data) + len(response.summary)
         held_bytes = size_bytes if size_bytes > SMALL_RESPONSE_BYTES else 0
         if self._held_bytes + held_bytes > HELD_BYTES_MAX:
             call_later(delay_s, reply, OutcomeUnknown(_DISCARDED))
-            return
+            return True
 
         def release() -> None:
             self._held_bytes -= held_bytes
@@ -132,6 +132,7 @@ class FailedAuthentications:
 
         self._held_bytes += held_bytes
         call_later(delay_s, release)
+        return True
 
     def count_denial(self, outcome: Outcome, source: str) -> None:
         """Count the outcome of a request for the next report, if it denies an audited action."""

@@ -30,6 +30,8 @@ from faunadb.model.codec import RequestId
 from faunadb.node.requests import Caller
 
 _PATH = re.compile(r"[A-Za-z0-9_/-]+", re.ASCII)
+# A key, a token or a JWT. The clients have the same pattern, and expect no delay for such a secret.
+GENERATED_SECRET = re.compile(r"fn[\w-]{38,}|ey[\w-]{16,}\.[\w-]*\.[\w-]*", re.ASCII)
 ROOT_KEY_FORMAT = (
     "the root secret must be printable ASCII, without `:` and without leading or trailing spaces"
 )
@@ -65,6 +67,7 @@ class Authenticator:
         """Accept exactly these root secrets from now on."""
         assert all(secrets), "a root secret must not be empty"
         self._roots = tuple(secret.encode() for secret in secrets)
+        self._has_root_like_generated = any(map(GENERATED_SECRET.fullmatch, secrets))
         self._jwts.clear()
         self._callers.clear()
         for callback in self.on_change:
@@ -78,6 +81,16 @@ class Authenticator:
             return self.caller(authorization).claim is not None
         except Unauthorized:
             return True
+
+    def is_guess(self, authorization: str | None) -> bool:
+        """Return whether a rejected header may be a wrong guess of a root secret.
+
+        People choose only root secrets. The others are random or signed, and cannot be guessed.
+        """
+        key = _credentials(authorization).partition(":")[0]
+        if self._is_root(key):
+            return False  # Only its scope is wrong.
+        return self._has_root_like_generated or not GENERATED_SECRET.fullmatch(key)
 
     def _is_root(self, key: str) -> bool:
         return any(hmac.compare_digest(key.encode(), root) for root in self._roots)
@@ -126,19 +139,20 @@ def scope_request_id(caller: Caller, request: RequestId | None) -> RequestId | N
 
 def parse_secret(authorization: str | None) -> Secret | None:
     """Parse `Bearer <secret>`, or Basic auth with the secret as the user. None if invalid."""
+    credentials = _credentials(authorization)
+    return _scoped(credentials) if len(credentials) <= _SECRET_CHARACTERS_MAX else None
+
+
+def _credentials(authorization: str | None) -> str:
+    """Return the secret of a header with its scope, or "" if it has none."""
     scheme, _, credentials = (authorization or "").partition(" ")
     credentials = credentials.strip()
-    if len(credentials) > _SECRET_CHARACTERS_MAX:
-        return None
-    if scheme.lower() == "bearer":
-        return _scoped(credentials)
     if scheme.lower() == "basic":
         try:
-            decoded = base64.b64decode(credentials, validate=True).decode()
+            return base64.b64decode(credentials, validate=True).decode().removesuffix(":")
         except (binascii.Error, ValueError):
-            return None
-        return _scoped(decoded.removesuffix(":"))
-    return None
+            return ""
+    return credentials if scheme.lower() == "bearer" else ""
 
 
 def is_valid_root_secret(secret: str) -> bool:

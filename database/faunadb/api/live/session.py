@@ -108,7 +108,7 @@ class LiveRequest:
     query: Query
     subscriptions: dict[str, Fql]
     is_revoked: Callable[[], bool]
-    throttle: Callable[[QueryResponse, Reply], None]
+    throttle: Callable[[QueryResponse, Reply], object]
     recovers: bool
 
 

@@ -18,6 +18,7 @@ from faunadb.api.responses import (
     error_response,
     refusal_for,
 )
+from faunadb.api.transport.announced import AnnouncedResponse
 from faunadb.api.transport.intake import Intake
 from faunadb.api.transport.server_state import ServerState
 from faunadb.errors import FaunaError
@@ -150,11 +151,35 @@ class Upload(Request, kw_only=True):
             return
         state.in_flight.remove(self)
         state.durations.add(state.now_s() - self._dispatched_s)
-        delay_s = state.failures.secret_delay_s(self.source) if response.status == 401 else 0.0
-        if delay_s or (isinstance(response, Response) and response.throttled):
+        is_throttled = isinstance(response, Response) and response.throttled
+        delay_s = self._count_rejection() if response.status == 401 else 0.0
+        if delay_s or (is_throttled and not self._is_client_shared):
             asyncio.get_running_loop().call_later(THROTTLE_S + delay_s, self._end, send, response)
         else:
             self._end(send, response)
+
+    def announce_delay(self) -> None:
+        if (send := self._send) is None or not self._is_client_shared:
+            return
+        announced = AnnouncedResponse()
+
+        def finish(_: Upload, response: AnyResponse) -> None:
+            assert isinstance(response, Response), "a stream delays its own messages"
+            announced.finish(response)
+
+        self._send = finish
+        send(self, StreamingResponse(announced, status=202))
+
+    @property
+    def _is_client_shared(self) -> bool:
+        """Whether other users may be waiting for this connection. A web page has only one user."""
+        return self.headers.get("x-fauna-shared-client") == "true" and "origin" not in self.headers
+
+    def _count_rejection(self) -> float:
+        """Count an invalid secret, and return the seconds for which to delay the response."""
+        delay_s = self.state.failures.secret_delay_s(self.source)
+        is_guess = self.state.routes.authenticator.is_guess(self.headers.get("authorization"))
+        return delay_s if is_guess else 0.0
 
     def _end(self, send: Send, response: AnyResponse) -> None:
         try:
