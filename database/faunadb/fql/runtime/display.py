@@ -59,7 +59,7 @@ def charge_string(rt: Runtime, length: int) -> None:
     """Charge for a string of `length` characters before it is built, or raise `value_too_large`."""
     if length > STRING_UNITS_MAX:
         raise string_too_large(length)
-    rt.charge_data(length // STEP_BYTES)
+    rt.charge(length // STEP_BYTES)
 
 
 def joined(rt: Runtime, separator: str, parts: Sequence[str]) -> str:

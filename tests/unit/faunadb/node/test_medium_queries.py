@@ -138,6 +138,7 @@ def test_longer_write_moves_to_a_worker(world: World) -> None:
     "text",
     [
         "Set.sequence(0, 50000).fold(0, (a, b) => a + 1)",
+        "Array.sequence(0, 1000).fold('', (text, n) => text + 'one line of a table')",
         "Array.sequence(0, 16000).map(n => n * 2).order().length",
         "Array.sequence(0, 3000).map(n => {n: n, text: 'x'.padEnd(200, 'y')})",
         "Array.sequence(0, 5000).map(n => Item.byId(n % 225)!.n).length",
