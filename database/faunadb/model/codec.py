@@ -42,6 +42,8 @@ _NANOS = 1_000_000_000
 
 def _to_ext(value: Any) -> Any:
     match value:
+        case Ref():
+            return msgspec.msgpack.Ext(4, _REF.pack(value.coll, value.id))
         case Long():
             return int(value)
         case Time():
@@ -50,8 +52,6 @@ def _to_ext(value: Any) -> Any:
             return msgspec.msgpack.Ext(2, _DATE.pack(value.days))
         case Uuid():
             return msgspec.msgpack.Ext(3, value.raw)
-        case Ref():
-            return msgspec.msgpack.Ext(4, _REF.pack(value.coll, value.id))
         case TransactionTime():
             return msgspec.msgpack.Ext(5, b"")
     raise AssertionError(f"{type(value).__name__} is not storable")

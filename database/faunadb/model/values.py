@@ -17,7 +17,7 @@ Note: in Python, `True == 1` and `1 == 1.0`. Compare values with FQL's compariso
 
 import re
 from collections.abc import Sequence
-from typing import Any, Self
+from typing import Any, Final, Self
 
 INT_MIN, INT_MAX = -(2**31), 2**31 - 1
 LONG_MIN, LONG_MAX = -(2**63), 2**63 - 1
@@ -122,18 +122,12 @@ class Uuid(_Scalar):
 class Ref(_Scalar):
     """A reference to a document by collection ID and document ID. The document may not exist."""
 
-    __slots__ = ()
+    __slots__ = ("coll", "id")
 
     def __init__(self, coll: int, doc_id: int) -> None:
+        self.coll: Final = int(coll)
+        self.id: Final = int(doc_id)
         self._key = (coll, doc_id)
-
-    @property
-    def coll(self) -> int:
-        return int(self._key[0])
-
-    @property
-    def id(self) -> int:
-        return int(self._key[1])
 
 
 class TransactionTime(_Scalar):
