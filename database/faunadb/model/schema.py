@@ -205,6 +205,11 @@ class CollectionDefinition(msgspec.Struct, frozen=True, dict=True):
     aggregates: tuple[IndexDefinition, ...] = ()  # One for each index that declares any.
 
     @cached_property
+    def cache_key(self) -> object:
+        """A key that no other definition has, not even an equal one in another `Schema`."""
+        return object()
+
+    @cached_property
     def backing_indexes(self) -> tuple[IndexDefinition, ...]:
         """The indexes and the aggregates, which are built and removed in the same way."""
         return (*self.indexes, *self.aggregates)

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable
 from random import Random
 
 from faunadb.fql.catalog.system_collections import DEFINITION_TYPES
-from faunadb.fql.documents.field_types import parsed_type
+from faunadb.fql.documents.write_plan import parsed_type
 from faunadb.fql.runtime.authorization import SYSTEM_NAMES
 from faunadb.fql.syntax.nodes import (
     Type,

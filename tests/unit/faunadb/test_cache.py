@@ -12,7 +12,7 @@ import pytest
 import faunadb
 from faunadb.cache import ENTRY_BYTES, MEMO, CacheTotal, LookupTable, SizedCache, code_bytes
 from faunadb.fql.compile import compile_query
-from faunadb.fql.documents.field_types import parsed_type
+from faunadb.fql.documents.write_plan import parsed_type
 from faunadb.fql.runtime.budget import Budget
 from faunadb.node.query.program_cache import ProgramCache
 from faunadb.node.requests import Fql

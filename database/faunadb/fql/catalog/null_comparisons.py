@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from enum import IntEnum
 from typing import Any, NamedTuple
 
-from faunadb.fql.documents.field_types import parsed_type
+from faunadb.fql.documents.write_plan import parsed_type
 from faunadb.fql.syntax import nodes
 from faunadb.fql.syntax.simple import THIS
 from faunadb.fql.syntax.unparse import unparse

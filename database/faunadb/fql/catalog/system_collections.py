@@ -37,7 +37,8 @@ from faunadb.fql.catalog.validate import (
 )
 from faunadb.fql.catalog.validate_collection import check_collection, with_stored_paths
 from faunadb.fql.catalog.validate_schema import charge_schema_change
-from faunadb.fql.documents.field_types import check_value, parsed_type
+from faunadb.fql.documents.field_types import check_value
+from faunadb.fql.documents.write_plan import parsed_type
 from faunadb.fql.documents.writes import (
     authorize_explicit_id,
     check_id_unused,

@@ -19,6 +19,7 @@ from faunadb.fql.catalog.validate_source import (
     signature_failure,
 )
 from faunadb.fql.documents.field_types import default_value
+from faunadb.fql.documents.write_plan import StoredCode
 from faunadb.fql.fsl.to_definition import path_text, split_path
 from faunadb.fql.runtime.compile_budget import (
     CHARS_ON_LOOP_MAX,
@@ -150,7 +151,7 @@ def _check_default(rt: Runtime, name: str, text: str) -> list[ConstraintFailure]
     if syntax_failure is not None:
         return [syntax_failure]
     try:
-        default_value(rt, text, f"*field:{name}*", (name,))
+        default_value(rt, StoredCode(text, f"*field:{name}*"), (name,))
     except QueryError as error:
         return list(error.constraint_failures)
     return []

@@ -14,8 +14,8 @@ from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 from faunadb.fql.catalog.indexed_code import forbidden_operations, indexed_fields
-from faunadb.fql.documents.field_types import parsed_type
 from faunadb.fql.documents.type_errors import find_mismatches, type_text
+from faunadb.fql.documents.write_plan import parsed_type
 from faunadb.fql.fsl.printer import fits_parameters
 from faunadb.fql.runtime.authorization import BUILT_IN_ROLES, as_object_list
 from faunadb.fql.runtime.budget import ROW_STEPS

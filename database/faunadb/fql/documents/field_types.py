@@ -1,6 +1,6 @@
 """Enforcement of a collection's field types, and evaluation of default values.
 
-The fields of a collection are compiled once into a `FieldPlan`. For a value that the plan does not
+The fields of a collection are compiled once into a `WritePlan`. For a value that the plan does not
 accept, `type_errors` finds the mismatches, and this module turns them into `constraint_failures`.
 
 Note: a missing field is checked as null. Stored objects never contain null fields.
@@ -8,87 +8,21 @@ Note: a missing field is checked as null. Stored objects never contain null fiel
 
 from typing import Any
 
-import msgspec
-
-from faunadb.cache import MEMO, code_bytes, memoized, text_bytes
 from faunadb.errors import ConstraintFailure, QueryError
-from faunadb.fql.documents.field_checks import Check, compile_check
+from faunadb.fql.documents.field_checks import run_checks
 from faunadb.fql.documents.type_errors import TypeMismatch, check_parts, find_mismatches
+from faunadb.fql.documents.write_plan import Default, StoredCode, write_plan
 from faunadb.fql.runtime.budget import TYPE_ERROR_STEPS
 from faunadb.fql.runtime.display import type_name
 from faunadb.fql.runtime.errors import constraint_error
 from faunadb.fql.runtime.sizes import charge_value
-from faunadb.fql.runtime.state import OBSERVATION, Lambda, Runtime
+from faunadb.fql.runtime.state import OBSERVATION, Runtime
 from faunadb.fql.runtime.storable import Path, to_stored
 from faunadb.fql.syntax.error_summary import SourceText, summary
-from faunadb.fql.syntax.nodes import Type, TypeObject
-from faunadb.fql.syntax.parser import parse_schema_type
-from faunadb.fql.syntax.unparse import unparse
-from faunadb.model.schema import CollectionDefinition, FieldDefinition
+from faunadb.fql.syntax.nodes import Type
+from faunadb.model.schema import CollectionDefinition
 
 Fields = dict[str, Any]
-
-
-@memoized(code_bytes)
-def parsed_type(text: str) -> Type:
-    """Parse a field's type, with caching. It was validated when the definition was written."""
-    return parse_schema_type(text)
-
-
-def _stored_type(rt: Runtime, text: str) -> Type:
-    rt.compiler.check(text)
-    return parsed_type(text)
-
-
-class FieldPlan(msgspec.Struct, frozen=True):
-    """The defined fields of a collection, compiled for writes."""
-
-    types: dict[str, Type]
-    checks: dict[str, Check]
-    with_defaults: tuple[FieldDefinition, ...]  # Those that have a default or may contain one.
-
-    def undecided(self, rt: Runtime, stored: Fields, wildcard: Check | None) -> list[str]:
-        """Return the names of the fields that no check accepts, and charge for the others."""
-        total, checks, names = 0, self.checks, []
-        for name in {**stored, **checks}:
-            check = checks.get(name, wildcard)
-            if check is not None and (steps := check(stored.get(name))):
-                total += steps
-            else:
-                names.append(name)
-        rt.charge(total)
-        return names
-
-
-def _field_plan(rt: Runtime, definition: CollectionDefinition) -> FieldPlan:
-    """Return the plan of a collection with fields. A query looks it up once for each definition."""
-    known = rt.field_plans.get(definition.id)
-    if known is None or known[0] is not definition:
-        known = rt.field_plans[definition.id] = definition, _compiled_fields(rt, definition.fields)
-    plan: FieldPlan = known[1]
-    return plan
-
-
-def _compiled_fields(rt: Runtime, fields: tuple[FieldDefinition, ...]) -> FieldPlan:
-    """Compile `fields`, with caching between queries."""
-    key = _compiled_fields, rt.schema.scope, fields
-    plan: FieldPlan | None = MEMO.get(key)
-    if plan is None:
-        types = {field.name: _stored_type(rt, field.signature) for field in fields}
-        plan = FieldPlan(
-            types,
-            {field.name: _compiled_check(field.signature) for field in fields},
-            tuple(f for f in fields if f.default is not None or type(types[f.name]) is TypeObject),
-        )
-        size_bytes = sum(code_bytes(f.signature) + text_bytes(f.name, f.default) for f in fields)
-        if size_bytes < MEMO.bytes_max // 16:  # otherwise it would evict too many others
-            MEMO.put(key, plan, size_bytes)
-    return plan
-
-
-@memoized(code_bytes)
-def _compiled_check(text: str) -> Check:
-    return compile_check(parsed_type(text))
 
 
 def check_fields(
@@ -97,14 +31,12 @@ def check_fields(
     """Return a document's type errors. A collection without defined fields accepts anything."""
     if not definition.fields:
         return []
-    plan = _field_plan(rt, definition)
-    wildcard = check_others = None
-    if definition.wildcard is not None:
-        wildcard = _stored_type(rt, definition.wildcard)
-        check_others = _compiled_check(definition.wildcard)
-    if not (names := plan.undecided(rt, stored, check_others)):
+    plan = write_plan(rt, definition)
+    steps, undecided = run_checks(plan.checks, plan.wildcard_check, stored)
+    rt.charge(steps)
+    if not undecided:
         return []
-    parts = ((name, plan.types.get(name, wildcard), stored.get(name)) for name in names)
+    parts = ((name, plan.types.get(name, plan.wildcard), stored.get(name)) for name in undecided)
     mismatches = check_parts(rt, parts, ())
     return [
         (
@@ -144,38 +76,20 @@ def with_defaults(rt: Runtime, definition: CollectionDefinition, provided: Field
     An explicit null is kept. An absent field of an object type is created, with its nested
     defaults.
     """
+    return _filled(rt, write_plan(rt, definition).defaults, provided, ())
+
+
+def _filled(rt: Runtime, defaults: tuple[Default, ...], provided: Fields, path: Path) -> Fields:
     filled = dict(provided)
-    plan = _field_plan(rt, definition)
-    for field in plan.with_defaults:
-        field_path = (field.name,)
-        field_type = plan.types[field.name]
-        if field.name not in provided and field.default is not None:
-            source = f"*field:{definition.name}:{field.name}*"
-            filled[field.name] = default_value(rt, field.default, source, field_path)
-        elif isinstance(field_type, TypeObject):
-            filled[field.name] = _nested_defaults(
-                rt, field_type, filled.get(field.name, {}), field_path
-            )
+    for name, code, nested in defaults:
+        if name not in filled and code is not None:
+            filled[name] = default_value(rt, code, (*path, name))
+        elif nested is not None and type(inner := filled.get(name, {})) is dict:
+            filled[name] = _filled(rt, nested, inner, (*path, name))
     return filled
 
 
-def _nested_defaults(rt: Runtime, object_type: TypeObject, value: Any, path: Path) -> Any:
-    if type(value) is not dict:
-        return value
-    filled = dict(value)
-    for field in object_type.fields:
-        field_path = (*path, field.key)
-        if field.key not in filled and field.default is not None:
-            text = unparse(field.default)
-            filled[field.key] = default_value(rt, text, f"*field:{field.key}*", field_path)
-        elif isinstance(field.type, TypeObject):
-            filled[field.key] = _nested_defaults(
-                rt, field.type, filled.get(field.key, {}), field_path
-            )
-    return filled
-
-
-def default_value(rt: Runtime, text: str, source: str, path: Path) -> Any:
+def default_value(rt: Runtime, code: StoredCode, path: Path) -> Any:
     """Evaluate a default value without any privileges. It may call `Time.now()` but may not read.
 
     Raises `constraint_failure` if the evaluation fails or the result cannot be stored.
@@ -184,13 +98,13 @@ def default_value(rt: Runtime, text: str, source: str, path: Path) -> Any:
     rt.context = context.child(role="", roles=(), identity=None, token=None)
     rt.effect_limit, rt.effect_scope = min(rt.effect_limit, OBSERVATION), "default values"
     try:
-        value = rt.call(Lambda(rt.compiler.expression(text, source), []), [])
+        value = rt.call(code.compiled(rt.compiler.expression), [])
         return to_stored(rt, value, path)
     except QueryError as error:
         if error.code == "invalid_type":
             reason = f"Value has type {type_name(value)}, which cannot be persisted"
         else:
-            reason = summary(error, SourceText(text, source))
+            reason = summary(error, SourceText(code.text, code.source))
         message = f"Default field evaluation failed.\n{reason}"
         raise constraint_error("create", "document", [((path,), message)]) from None
     finally:

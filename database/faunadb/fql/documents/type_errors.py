@@ -35,7 +35,7 @@ from faunadb.fql.syntax.nodes import (
 )
 from faunadb.fql.syntax.unparse import quote, unparse
 from faunadb.model.field_types import SCALARS
-from faunadb.model.schema import SECRET_TYPES, CollectionDefinition
+from faunadb.model.schema import SECRET_TYPES, CollectionDefinition, Schema
 from faunadb.model.values import INT_MAX, INT_MIN, Date, Ref, Time, TransactionTime, Uuid
 
 _ANY = TypeName("Any", (0, 0))
@@ -113,7 +113,7 @@ def _split(expected: Type, value: Any) -> Iterable[_Part] | None:
     """Pair the parts of a container with their types. Return None if the shapes differ."""
     if type(value) is dict and isinstance(expected, TypeObject):
         field_types = {field.key: field.type for field in expected.fields}
-        return _object_parts(field_types, _ANY if expected.open else expected.wildcard, value)
+        return _object_parts(field_types, wildcard_of(expected), value)
     if type(value) is list:
         match expected:
             case TypeApplication(name="Array", arguments=(element,)):
@@ -121,6 +121,11 @@ def _split(expected: Type, value: Any) -> Iterable[_Part] | None:
             case TypeTuple(elements=elements) if len(elements) == len(value):
                 return zip(range(len(value)), elements, value, strict=True)
     return None
+
+
+def wildcard_of(expected: TypeObject) -> Type | None:
+    """Return the type of the fields that `expected` does not list, or None if it allows none."""
+    return _ANY if expected.open else expected.wildcard
 
 
 def _object_parts(
@@ -153,7 +158,7 @@ def _compare(rt: Runtime, expected: Type, value: Any) -> Reason | None:
             return None if SCALARS[name](value) else Reason.WRONG_TYPE
         case TypeName(name=name) if type(value) is Ref:
             # Only the collection is checked. The referenced document need not exist.
-            return None if _collection_id(rt, name) == value.coll else Reason.WRONG_COLLECTION
+            return None if collection_id(rt.schema, name) == value.coll else Reason.WRONG_COLLECTION
         case TypeLiteral(value=literal) if type(literal) is type(value):
             if literal == value:
                 return None
@@ -163,10 +168,10 @@ def _compare(rt: Runtime, expected: Type, value: Any) -> Reason | None:
     return Reason.WRONG_TYPE
 
 
-def _collection_id(rt: Runtime, type_name: str) -> int | None:
+def collection_id(schema: Schema, type_name: str) -> int | None:
     """Return the ID of the collection whose document type is `C` or `NullC`."""
     for name in (type_name, type_name.removeprefix("Null")):
-        if isinstance(definition := rt.schema.names.get(name), CollectionDefinition):
+        if isinstance(definition := schema.names.get(name), CollectionDefinition):
             return definition.id
         if name in SECRET_TYPES:
             return SECRET_TYPES[name]

@@ -23,6 +23,7 @@ from faunadb.errors import ConstraintFailure, QueryError
 from faunadb.fql.documents.field_types import check_fields, with_defaults
 from faunadb.fql.documents.identities import delete_secrets
 from faunadb.fql.documents.type_errors import provided_type
+from faunadb.fql.documents.write_plan import write_plan
 from faunadb.fql.runtime.authorization import (
     SYSTEM_NAMES,
     as_role,
@@ -35,7 +36,7 @@ from faunadb.fql.runtime.budget import ENTRY_STEPS, WRITE_STEPS
 from faunadb.fql.runtime.documents import RESERVED_FIELDS, from_stored, not_found_error, read
 from faunadb.fql.runtime.errors import constraint_error, query_error
 from faunadb.fql.runtime.registry import MISMATCH, coerce_id
-from faunadb.fql.runtime.state import READ, WRITE, Doc, Lambda, Runtime
+from faunadb.fql.runtime.state import READ, WRITE, Doc, Runtime
 from faunadb.fql.runtime.storable import (
     NULL_OR_CONTAINER_TYPES,
     apply_patch,
@@ -368,15 +369,14 @@ def check_constraints(
     limit, place = rt.effect_limit, rt.effect_scope
     rt.effect_limit, rt.effect_scope = READ, "check constraints"
     try:
-        for check in definition.checks:
-            code = rt.compiler.function(check.body, f"*check_constraint:{check.name}*")
-            result = rt.run_as(context, rt.call, Lambda(code, []), [doc])
+        for name, code in write_plan(rt, definition).constraints:
+            result = rt.run_as(context, rt.call, code.compiled(rt.compiler.function), [doc])
             if result is False or result is None:
-                text = f"Document failed check constraint `{check.name}`"
+                text = f"Document failed check constraint `{name}`"
                 failures.append(((), text))
             elif result is not True:
                 text = (
-                    f"Error evaluating check constraint `{check.name}`: "
+                    f"Error evaluating check constraint `{name}`: "
                     "function returned a non-boolean value"
                 )
                 failures.append(((), text))

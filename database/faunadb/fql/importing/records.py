@@ -17,8 +17,8 @@ import msgspec
 
 from faunadb.errors import QueryError
 from faunadb.fql.auth.passwords import unusable_hash_reason
-from faunadb.fql.documents.field_types import parsed_type
 from faunadb.fql.documents.type_conversion import to_field_type
+from faunadb.fql.documents.write_plan import parsed_type
 from faunadb.fql.importing.conversions import Conversions
 from faunadb.fql.importing.messages import (
     CREDENTIALS,

@@ -575,8 +575,7 @@ class Runtime:
     in_predicate: bool = False  # True while a role predicate runs.
     predicates: Any = None  # A `PredicateCache`. With None, each predicate is evaluated in full.
     unique_values: int = 0  # The number of IDs, UUIDs and cursors that expressions have generated.
-    # The cache of `documents.field_types`, by collection ID.
-    field_plans: dict[int, tuple[CollectionDefinition, Any]] = field(default_factory=dict)
+    write_plans: dict[object, Any] = field(default_factory=dict)  # The cache of `write_plan`.
     has_secrets: bool | None = None  # The cache of `identities`.
     searched_arrays: dict[int, Any] | None = None  # The cache of `Array.includes`.
     spare_copies: Any = None  # A `SpareCopies`, once a large array or object has been extended.

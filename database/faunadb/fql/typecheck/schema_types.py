@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from faunadb.cache import code_bytes, memoized
-from faunadb.fql.documents.field_types import parsed_type
+from faunadb.fql.documents.write_plan import parsed_type
 from faunadb.fql.runtime.documents import MODULES
 from faunadb.fql.runtime.names import type_names
 from faunadb.fql.syntax import nodes

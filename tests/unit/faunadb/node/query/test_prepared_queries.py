@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from faunadb.cache import MEMO, LookupCounts
-from faunadb.fql.documents.field_types import FieldPlan
+from faunadb.fql.documents import field_types
 from faunadb.fql.executor import materialize
 from faunadb.fql.runtime import storable
 from faunadb.fql.runtime.budget import Budget
@@ -152,7 +152,7 @@ def switch_off_specializations(patch: pytest.MonkeyPatch) -> None:
         patch.setattr(module, "charge_value", lambda *args: charge_value(*args) | {object})
     begin = DocumentWriter._begin
     patch.setattr(DocumentWriter, "_begin", lambda *args: begin(*args[:-1], None))
-    patch.setattr(FieldPlan, "undecided", lambda plan, _rt, stored, _: [*stored | plan.checks])
+    patch.setattr(field_types, "run_checks", lambda checks, _, stored: (0, [*stored | checks]))
     patch.setattr(index_entries, "_SINGLE_TERMS", frozenset())
     patch.setattr(document_writer, "affected_indexes", lambda coll, *_: coll.maintained_indexes)
 
@@ -350,6 +350,33 @@ def test_name_is_bound_again_in_each_schema_version(database: Database) -> None:
         found.append(database.run_query("f()").get("data"))
 
     assert ["a", "b", "new"] == found
+
+
+def test_reference_check_ends_with_its_schema_version(database: Database) -> None:
+    """The definition of T stays the same, but the name in its type gets another collection."""
+    database.run_query("Collection.create({ name: 'Q' })")
+    database.run_query("Collection.create({ name: 'T', fields: { p: { signature: 'Ref<P>' } } })")
+    assert "data" in database.run_query("T.create({ p: P(1) }).delete()")
+    assert "data" in database.run_query(
+        "let p = P.definition; let q = Q.definition;"
+        "p.update({ name: 'Old' }); q.update({ name: 'P' })"
+    )
+
+    assert "data" in database.run_query("T.create({ p: P(1) })")
+    assert "error" in database.run_query("T.create({ p: Old(1) })")
+
+
+def test_prepared_defaults_and_constraints_are_evaluated_for_each_write(database: Database) -> None:
+    database.run_query(
+        """Collection.create({ name: 'T',
+          fields: { a: { signature: '{ b: String = newId().toString() }' } },
+          constraints: [{ check: { name: 'few', body: '_ => T.all().count() < 3' } }] })"""
+    )
+
+    first, second, third = [database.run_query("T.create({}).a.b") for _ in range(3)]
+
+    assert first["data"] != second["data"]
+    assert "constraint_failure" == third["error"]["code"]
 
 
 def test_update_back_to_stored_value_checks_unique_constraint(database: Database) -> None:
