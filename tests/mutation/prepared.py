@@ -4,6 +4,10 @@ from mutation.model import Mutation
 
 TESTS = "tests/unit/faunadb/node/query/test_prepared_queries.py"
 RANDOM = f"{TESTS}::test_preparation_changes_no_response_cost_read_or_write"
+SKIPPING = (
+    "tests/unit/faunadb/store/writes/test_unchanged_indexes.py"
+    "::test_skipping_unchanged_indexes_changes_no_error_read_or_write"
+)
 VERDICT_KEY = "(text, shapes, sees_schema, schema.scope, schema.version)"
 
 MUTATIONS = (
@@ -82,9 +86,65 @@ MUTATIONS = (
     Mutation(
         name="update skips the check of a unique constraint",
         file="store/indexes/entries.py",
-        old="            or index.unique\n",
+        old="            or (index.unique and not holds_entries)\n",
         new="",
         test=f"{TESTS}::test_update_back_to_stored_value_checks_unique_constraint",
+    ),
+    Mutation(
+        name="update skips an index on the timestamp",
+        file="model/schema.py",
+        old='| {"ts", "data"}',
+        new='| {"data"}',
+        test=SKIPPING,
+    ),
+    Mutation(
+        name="update skips an index on a path through data",
+        file="model/schema.py",
+        old='| {"ts", "data"}',
+        new='| {"ts"}',
+        test=SKIPPING,
+    ),
+    Mutation(
+        name="update skips an index on a computed field",
+        file="model/schema.py",
+        old="others = self.computed_field_names | ",
+        new="others = ",
+        test=SKIPPING,
+    ),
+    Mutation(
+        name="update skips an index on a nested field",
+        file="model/schema.py",
+        old="frozenset([str(path.parts[0])",
+        new="frozenset([str(path.parts[-1])",
+        test=SKIPPING,
+    ),
+    Mutation(
+        name="update skips an index whose covered or summed field changes",
+        file="model/schema.py",
+        old="for path in index.paths])\n            for index",
+        new="for path in (index.terms or index.paths)])\n            for index",
+        test=SKIPPING,
+    ),
+    Mutation(
+        name="update skips an index for an equal value of another type",
+        file="store/indexes/entries.py",
+        old="encode_value(before) != encode_value(after)",
+        new="before != after",
+        test=SKIPPING,
+    ),
+    Mutation(
+        name="update skips an index that is being built",
+        file="store/indexes/entries.py",
+        old="            or index.status is not _COMPLETE\n",
+        new="",
+        test=SKIPPING,
+    ),
+    Mutation(
+        name="expired document keeps its unique terms",
+        file="store/writes/document_writes.py",
+        old=" and mvcc.is_live(self.base.raw, ts)",
+        new="",
+        test=SKIPPING,
     ),
     Mutation(
         name="lookup of a distinct term ignores the snapshot",

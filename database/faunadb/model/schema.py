@@ -245,9 +245,23 @@ class CollectionDefinition(msgspec.Struct, frozen=True, dict=True):
         return tuple([index for index in indexes if index.has_other_analyzer])
 
     @cached_property
+    def index_inputs(self) -> Mapping[int, frozenset[str]]:
+        """The top-level fields that determine a document's entries or totals, by index ID.
+
+        They also depend on the document's ID and TTL. An index that depends on anything else, such
+        as `ts` or a computed field, is omitted.
+        """
+        others = self.computed_field_names | {"ts", "data"}
+        inputs = {
+            index.id: frozenset([str(path.parts[0]) for path in index.paths])
+            for index in self.backing_indexes
+        }
+        return {number: names for number, names in inputs.items() if names.isdisjoint(others)}
+
+    @cached_property
     def indexed_field_names(self) -> frozenset[str]:
-        """The `field_names` of all maintained indexes."""
-        return frozenset().union(*[index.field_names or () for index in self.maintained_indexes])
+        """The fields of all `index_inputs`."""
+        return frozenset().union(*self.index_inputs.values())
 
     @cached_property
     def indexed_paths(self) -> frozenset[tuple[str | int, ...]]:

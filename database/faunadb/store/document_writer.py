@@ -7,7 +7,7 @@ Note: a `TransactionTime` in a buffered version stays a placeholder until the le
 transaction's timestamp.
 """
 
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 
 import msgspec
 
@@ -15,7 +15,13 @@ from faunadb.errors import QueryError
 from faunadb.model.schema import Document, IndexDefinition
 from faunadb.store.catalog.index_backfill import retire_text_index
 from faunadb.store.documents import Decoded, as_staged, decode_document
-from faunadb.store.indexes.entries import Entry, IndexContext, affected_indexes, compute_entries
+from faunadb.store.indexes.entries import (
+    Entry,
+    IndexContext,
+    affected_indexes,
+    compute_entries,
+    unchanged_indexes,
+)
 from faunadb.store.indexes.totals import increments_between
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.writes.buffer import Buffer
@@ -48,11 +54,18 @@ class DocumentWriter(msgspec.Struct, frozen=True, eq=False):
         state = self._begin(context, prefix, known)
         state.deleted = False
         old = state.indexed
-        indexes = coll.maintained_indexes if old is None else affected_indexes(coll, old, new)
-        before = {} if old is None else self._entries(context, indexes, old)
+        indexes: Sequence[IndexDefinition] = coll.maintained_indexes
+        unchanged: Container[int] = ()
+        before: dict[bytes, Entry] = {}
+        if old is not None:
+            unchanged = unchanged_indexes(coll, old, new)
+            indexes = affected_indexes(
+                coll, unchanged, holds_entries=state.holds_entries(buffer.ts)
+            )
+            before = self._entries(context, indexes, old)
         entries = self._entries(context, indexes, new, before if enforce_unique else None)
         if coll.has_aggregates:
-            state.replace_increments(buffer, increments_between(context, old, new))
+            state.replace_increments(buffer, increments_between(context, old, new, unchanged))
         state.replace(buffer, prefix, Entry(raw, None), before, entries)
 
     def delete(self, context: IndexContext, doc_id: int, known: Decoded | None) -> None:

@@ -18,7 +18,7 @@ the field fails to evaluate. It receives the snapshot time in microseconds, whic
 timestamp of an uncommitted version.
 """
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Container, Iterable, Sequence
 from itertools import product
 from math import prod
 
@@ -152,33 +152,38 @@ def analyzer_mismatch(index: IndexDefinition) -> str:
     )
 
 
-def affected_indexes(
-    coll: CollectionDefinition, old: Document, new: Document
-) -> Sequence[IndexDefinition]:
-    """Return the indexes whose entries must be computed to replace the version `old` with `new`.
+def unchanged_indexes(coll: CollectionDefinition, old: Document, new: Document) -> set[int]:
+    """Return the IDs of the indexes and aggregates that provably hold the same for two versions.
 
-    The others provably keep their entries. A unique index is always included, because an earlier
-    write of the query may have released its entry. So is an index that is being built, which may
-    not be able to hold `old`.
+    Both versions must be migrated to the definition `coll`.
     """
     if old.ttl != new.ttl:
-        return coll.maintained_indexes
+        return set()
     changed = {
         name
         for name in coll.indexed_field_names
         if (before := old.data.get(name)) is not (after := new.data.get(name))
         and encode_value(before) != encode_value(after)  # Equality would confuse 1, 1.0 and true.
     }
+    return {number for number, names in coll.index_inputs.items() if changed.isdisjoint(names)}
+
+
+def affected_indexes(
+    coll: CollectionDefinition, unchanged: Container[int], *, holds_entries: bool
+) -> Sequence[IndexDefinition]:
+    """Return the indexes whose entries must be computed to replace a stored version.
+
+    An index that is being built is always included, because it may be unable to hold that version.
+    So is a unique index, unless the version still `holds_entries`: another document may have taken
+    its terms.
+    """
     affected = []
     for index in coll.maintained_indexes:
         check_collation(index)
-        names = index.field_names
         if (
-            names is None
-            or index.unique
-            or index.id in coll.computed_index_ids
+            index.id not in unchanged
             or index.status is not _COMPLETE
-            or not changed.isdisjoint(names)
+            or (index.unique and not holds_entries)
         ):
             affected.append(index)
     return affected

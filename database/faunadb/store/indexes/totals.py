@@ -13,13 +13,13 @@ transaction (`writes/increments.py`), so a write does not read the totals that i
 Note: a sum is exact. If a number exceeds 64 bits, all numbers are stored as decimal strings.
 """
 
-from operator import add, is_
+from collections.abc import Container
+from operator import add
 from typing import Any
 
 from faunadb.model.codec import decode_value, encode_value
 from faunadb.model.schema import (
     OTHER_TERM,
-    CollectionDefinition,
     Document,
     IndexDefinition,
     is_counted_term,
@@ -38,16 +38,20 @@ Increments = dict[bytes, tuple[bytes, list[Value], list[int]]]
 
 
 def increments_between(
-    context: IndexContext, old: Document | None, new: Document | None
+    context: IndexContext,
+    old: Document | None,
+    new: Document | None,
+    unchanged: Container[int] = (),
 ) -> Increments:
     """Return the increments for replacing `old` with `new`, in the active and the staged schema.
 
-    None stands for a document that does not exist.
+    None stands for a document that does not exist. The aggregates whose IDs are in `unchanged`
+    are skipped. If the versions add the same to any others, their increments cancel each other.
     """
     found: Increments = {}
     coll = context.coll
     for index in coll.maintained_aggregates:
-        if old is not None and new is not None and _is_unaffected(coll, index, old, new):
+        if index.id in unchanged:
             continue
         context.meter.charge_memory(_INCREMENT_BYTES)
         if old is not None:
@@ -62,19 +66,6 @@ def increments_between(
             new and as_staged(staged, new, meter),
         )
     return found
-
-
-def _is_unaffected(
-    coll: CollectionDefinition, index: IndexDefinition, old: Document, new: Document
-) -> bool:
-    """Return True if two versions certainly add the same to the totals of `index`.
-
-    An update keeps the objects of the fields that it leaves alone. If values are merely equal,
-    their increments cancel each other.
-    """
-    if (names := index.field_names) is None or index.id in coll.computed_index_ids:
-        return False
-    return old.ttl == new.ttl and all(map(is_, map(old.data.get, names), map(new.data.get, names)))
 
 
 def _row(context: IndexContext, index: IndexDefinition, document: Document) -> list[Value]:

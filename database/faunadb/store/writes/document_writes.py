@@ -35,6 +35,10 @@ class WrittenDocument(msgspec.Struct):
     deleted: bool = False
     increments: Increments | None = None  # What the latest write added to the buffered totals.
 
+    def holds_entries(self, ts: int) -> bool:
+        """Return True if `base` is live at `ts`, and no write of the query has replaced it."""
+        return not self.own and self.base is not None and mvcc.is_live(self.base.raw, ts)
+
     def replace(
         self,
         buffer: Buffer,

@@ -154,7 +154,7 @@ def switch_off_specializations(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(DocumentWriter, "_begin", lambda *args: begin(*args[:-1], None))
     patch.setattr(field_types, "run_checks", lambda checks, _, stored: (0, [*stored | checks]))
     patch.setattr(index_entries, "_SINGLE_TERMS", frozenset())
-    patch.setattr(document_writer, "affected_indexes", lambda coll, *_: coll.maintained_indexes)
+    patch.setattr(document_writer, "unchanged_indexes", lambda *_: ())
 
 
 def transcript(seed: int, *, is_prepared: bool) -> tuple[list[Any], ProgramCache]:
