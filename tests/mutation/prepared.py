@@ -8,6 +8,7 @@ SKIPPING = (
     "tests/unit/faunadb/store/writes/test_unchanged_indexes.py"
     "::test_skipping_unchanged_indexes_changes_no_error_read_or_write"
 )
+DECODED = "tests/unit/faunadb/store/test_decoded_versions.py"
 VERDICT_KEY = "(text, shapes, sees_schema, schema.scope, schema.version)"
 
 MUTATIONS = (
@@ -145,6 +146,20 @@ MUTATIONS = (
         old=" and mvcc.is_live(self.base.raw, ts)",
         new="",
         test=SKIPPING,
+    ),
+    Mutation(
+        name="decoded document is used for another version",
+        file="store/documents.py",
+        old=" and known[0] == found",
+        new="",
+        test=f"{DECODED}::test_each_read_gets_its_own_version",
+    ),
+    Mutation(
+        name="decoded document keeps the decision of a read predicate",
+        file="store/documents.py",
+        old="msgspec.structs.replace(known[2])",
+        new="known[2]",
+        test=f"{DECODED}::test_read_predicate_judges_a_decoded_version_again_after_a_write",
     ),
     Mutation(
         name="lookup of a distinct term ignores the snapshot",

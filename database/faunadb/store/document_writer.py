@@ -14,7 +14,7 @@ import msgspec
 from faunadb.errors import QueryError
 from faunadb.model.schema import Document, IndexDefinition
 from faunadb.store.catalog.index_backfill import retire_text_index
-from faunadb.store.documents import Decoded, as_staged, decode_document
+from faunadb.store.documents import DecodedVersions, as_staged
 from faunadb.store.indexes.entries import (
     Entry,
     IndexContext,
@@ -36,22 +36,20 @@ class DocumentWriter(msgspec.Struct, frozen=True, eq=False):
     """Writes documents to `buffer`. `written` has the state of each one by its prefix.
 
     `is_time_final` means that the query commits at exactly its snapshot time or not at all.
-    `known` is the query's last read. An update or a delete usually replaces that version.
     """
 
     buffer: Buffer
+    decoded: DecodedVersions
     is_time_final: bool
     written: dict[bytes, WrittenDocument] = {}
 
-    def put(
-        self, context: IndexContext, new: Document, known: Decoded | None, *, enforce_unique: bool
-    ) -> None:
+    def put(self, context: IndexContext, new: Document, *, enforce_unique: bool) -> None:
         """Write a version of a document in the collection of `context`. See `View.put`."""
         buffer, coll = self.buffer, context.coll
         raw = encode_document(new.data, new.ttl, new.original_ts)
         context.meter.charge_decoding(raw)
         prefix = keys.document_prefix(buffer.scope, coll.id, new.id)
-        state = self._begin(context, prefix, known)
+        state = self._begin(context, prefix)
         state.deleted = False
         old = state.indexed
         indexes: Sequence[IndexDefinition] = coll.maintained_indexes
@@ -68,11 +66,11 @@ class DocumentWriter(msgspec.Struct, frozen=True, eq=False):
             state.replace_increments(buffer, increments_between(context, old, new, unchanged))
         state.replace(buffer, prefix, Entry(raw, None), before, entries)
 
-    def delete(self, context: IndexContext, doc_id: int, known: Decoded | None) -> None:
+    def delete(self, context: IndexContext, doc_id: int) -> None:
         """Delete an existing document in the collection of `context`."""
         buffer, coll = self.buffer, context.coll
         prefix = keys.document_prefix(buffer.scope, coll.id, doc_id)
-        state = self._begin(context, prefix, known)
+        state = self._begin(context, prefix)
         state.deleted = True
         never_stored = state.base is None or state.base.deleted
         old, version = state.indexed, None if never_stored else Entry(mvcc.DELETED, None)
@@ -98,9 +96,7 @@ class DocumentWriter(msgspec.Struct, frozen=True, eq=False):
         self.written[prefix] = WrittenDocument(None)
         return True
 
-    def _begin(
-        self, context: IndexContext, prefix: bytes, known: Decoded | None
-    ) -> WrittenDocument:
+    def _begin(self, context: IndexContext, prefix: bytes) -> WrittenDocument:
         coll = context.coll
         for index in coll.outdated_text_indexes:
             retire_text_index(self.buffer, coll.id, index)
@@ -109,10 +105,7 @@ class DocumentWriter(msgspec.Struct, frozen=True, eq=False):
             base = self.buffer.current(prefix)
             state = self.written[prefix] = WrittenDocument(base)
             if base is not None and not base.deleted and (coll.indexes or coll.staged):
-                if known is not None and known[0] is base and known[1] is coll:
-                    state.indexed = known[2]
-                else:
-                    state.indexed = decode_document(base, coll, context.meter)
+                state.indexed = self.decoded.document(base, coll)
         return state
 
     def _entries(

@@ -15,11 +15,45 @@ from faunadb.model.schema import CollectionDefinition, Document
 from faunadb.model.values import Fields
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.keyspace.mvcc import COMPRESSED, Version
-from faunadb.store.meter import UNMETERED, Meter
+from faunadb.store.meter import EXPANSION_MAX, UNMETERED, Meter
 from faunadb.store.schema import UNCOMMITTED_US, visible
 
-# A version, the definition with which it was decoded, and the result.
-Decoded = tuple[Version, CollectionDefinition | None, Document]
+# The encoded size of the versions that a query keeps decoded. They take up to about 4 MiB.
+DECODED_BYTES_MAX = 4 * 1024 * 1024 // EXPANSION_MAX
+
+
+class DecodedVersions:
+    """The documents that one query has looked up, so that it decodes each version once.
+
+    It starts again when it is full, but always keeps the last document, which an update needs next.
+    """
+
+    __slots__ = ("_known", "_meter", "_size_bytes")
+
+    def __init__(self, meter: Meter) -> None:
+        self._meter = meter
+        self._known: dict[bytes, tuple[Version, CollectionDefinition | None, Document]] = {}
+        self._size_bytes = 0
+
+    def document(self, found: Version, coll: CollectionDefinition | None) -> Document:
+        """Return the result of `decode_document`.
+
+        Note: each result is a new `Document` with shared fields. The decision of a read predicate
+        belongs to that object, and must not be reused after a write.
+        """
+        known = self._known.get(found.prefix)
+        if known is not None and known[0] == found and known[1] is coll:
+            return msgspec.structs.replace(known[2])
+        document = decode_document(found, coll, self._meter)
+        size_bytes = len(found.prefix) + mvcc.uncompressed_bytes(found.raw)
+        if coll is not None and coll.migrations:  # They can add any number of fields.
+            size_bytes += len(document.data)
+        if self._size_bytes + size_bytes > DECODED_BYTES_MAX:
+            self._known.clear()
+            self._size_bytes = 0
+        self._known[found.prefix] = found, coll, document
+        self._size_bytes += size_bytes
+        return document
 
 
 def decode_document(

@@ -18,7 +18,7 @@ from faunadb.model.schema import (
 )
 from faunadb.model.text_query import TextQuery
 from faunadb.model.values import Time, Value, resolved
-from faunadb.store.documents import Decoded, decode_version
+from faunadb.store.documents import DecodedVersions
 from faunadb.store.horizon import check_readable, collection_horizon, system_horizon
 from faunadb.store.indexes.entries import Compute, IndexContext, check_analyzer, check_collation
 from faunadb.store.indexes.history import historical_entries, history_unavailable
@@ -58,7 +58,7 @@ class ReadView:
         self.found_dead = buffer.found_dead  # Shared with the views of other databases.
         self.bytes_read = 0  # The uncompressed size of the versions returned so far.
         self._meter = meter_of(buffer.reader)
-        self._last_read: Decoded | None = None
+        self._decoded = DecodedVersions(self._meter)
         self._computer, self._complete_through_us = computer, complete_through_us
 
     def reads(self) -> ReadSet:
@@ -84,10 +84,7 @@ class ReadView:
             return None
         raw = found.raw
         self.bytes_read += len(raw) if raw[0] < COMPRESSED else mvcc.uncompressed_bytes(raw)
-        definition = self.schema.collections.get(coll)
-        document = decode_version(raw, found.ts, coll, doc_id, definition, meter=self._meter)
-        self._last_read = found, definition, document
-        return document
+        return self._decoded.document(found, self.schema.collections.get(coll))
 
     def is_empty(self, coll: int) -> bool:
         """Return True if the collection has no stored version, not even a deleted or old one."""

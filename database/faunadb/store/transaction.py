@@ -59,7 +59,7 @@ class QueryView(ReadView):
             complete_through_us = snapshot_ts
         ReadView.__init__(self, buffer, schema, computer, complete_through_us)
         self.ancestors, self._schema_of, self._generate_id = ancestors, schema_of, generate_id
-        self._writer = DocumentWriter(buffer, complete_through_us == snapshot_ts)
+        self._writer = DocumentWriter(buffer, self._decoded, complete_through_us == snapshot_ts)
 
     # ------------------------------------------------------------ other databases
 
@@ -180,13 +180,13 @@ class QueryView(ReadView):
         document exceeds 8 MiB.
         """
         document = Document(coll.id, doc_id, None, data, ttl)
-        self._writer.put(self._index_context(coll), document, self._last_read, enforce_unique=True)
+        self._writer.put(self._index_context(coll), document, enforce_unique=True)
 
     def put_imported(
         self, coll: CollectionDefinition, document: Document, *, enforce_unique: bool
     ) -> None:
         """Write a document like `put`, with its `original_ts`."""
-        self._writer.put(self._index_context(coll), document, None, enforce_unique=enforce_unique)
+        self._writer.put(self._index_context(coll), document, enforce_unique=enforce_unique)
 
     def discard_write(self, coll: int, doc_id: int) -> None:
         """Undo this query's writes of a document, if there are any."""
@@ -194,7 +194,7 @@ class QueryView(ReadView):
 
     def delete(self, coll: CollectionDefinition, doc_id: int) -> None:
         """Delete an existing document and its index entries."""
-        self._writer.delete(self._index_context(coll), doc_id, self._last_read)
+        self._writer.delete(self._index_context(coll), doc_id)
 
     def new_id(self) -> int:
         """Generate a time-ordered ID that no other process generates."""

@@ -17,7 +17,7 @@ from faunadb.fql.executor import blocks, scans, sets
 from faunadb.fql.runtime.budget import Budget, OverBudget
 from faunadb.model.times import format_time
 from faunadb.model.values import Time
-from faunadb.store import read_view, row_blocks, rows
+from faunadb.store import documents, row_blocks, rows
 from faunadb.store.keyspace import keys
 from faunadb.store.writes.effects import conflicts
 from support.fql.engine_store import SECOND_US, EngineStore
@@ -184,7 +184,7 @@ def large() -> EngineStore:
 def decoded(monkeypatch: pytest.MonkeyPatch) -> list[int]:
     """The IDs of the user documents that are decoded in full."""
     ids: list[int] = []
-    for module in (rows, read_view):
+    for module in (rows, documents):
 
         def decode(*args: Any, inner: Any = module.decode_version, **options: Any) -> Any:
             document = inner(*args, **options)

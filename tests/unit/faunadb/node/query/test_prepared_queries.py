@@ -19,7 +19,7 @@ from faunadb.model.codec import QueryResponse
 from faunadb.node.query.program_cache import ProgramCache
 from faunadb.node.requests import Caller, Query
 from faunadb.store import document_writer
-from faunadb.store.document_writer import DocumentWriter
+from faunadb.store.documents import DecodedVersions, decode_document
 from faunadb.store.indexes import entries as index_entries
 from faunadb.store.transaction import QueryView
 from faunadb.store.writes.effects import Effects
@@ -150,8 +150,7 @@ def switch_off_specializations(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(materialize, "SPECIAL_FIELDS", _EveryName())
     for module in (materialize, storable):
         patch.setattr(module, "charge_value", lambda *args: charge_value(*args) | {object})
-    begin = DocumentWriter._begin
-    patch.setattr(DocumentWriter, "_begin", lambda *args: begin(*args[:-1], None))
+    patch.setattr(DecodedVersions, "document", lambda _, *args: decode_document(*args))
     patch.setattr(field_types, "run_checks", lambda checks, _, stored: (0, [*stored | checks]))
     patch.setattr(index_entries, "_SINGLE_TERMS", frozenset())
     patch.setattr(document_writer, "unchanged_indexes", lambda *_: ())
