@@ -8,10 +8,11 @@
     replicas      the leader's CPU time for each read that a read replica serves
     write-costs   the CPU time that an index and a declared aggregate add to a create
     orders        order entry with low and high contention, beside MongoDB and PostgreSQL
+    pages         pages of 20 rows with joins, beside MongoDB and PostgreSQL
     applications  YCSB A, B, C and E, and a shop checkout
     basic         create and read by ID with 1, 64 and 512 clients, and latency at a fixed rate
 
-The last three parts also measure the baseline, which is another checkout of this database.
+The last four parts also measure the baseline, which is another checkout of this database.
 
 The result file is saved after each session, in which one system is measured. A session that fails
 is recorded, and the next one starts. A run of all parts replaces the file, and a run of named parts
@@ -82,7 +83,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
     if options.baseline:
         checkouts[BASELINE] = options.baseline.resolve()
     for recipe in (LOADGEN, *OTHER_SYSTEMS):
-        install(recipe)
+        if recipe is not ETCD or {"applications", "basic"} & set(options.parts or PARTS):
+            install(recipe)
     for protocol in ("http1", "http2"):
         driver_requests(protocol)
     for checkout in checkouts.values():

@@ -3,7 +3,9 @@
 import statistics
 from dataclasses import dataclass
 
+from bench.compare.parts import PAGE_CLIENTS
 from bench.compare.results import Results
+from bench.compare.workloads import BLOG_PAGES
 
 TITLES = {
     "create": "Create",
@@ -17,6 +19,9 @@ TITLES = {
     "checkout": "Checkout",
     "orders-low": "Order entry, low contention",
     "orders-high": "Order entry, high contention",
+    "page-authors": "With authors",
+    "page-counts": "With authors and counts",
+    "page-flags": "With authors, counts and flags",
     "count": "count()",
     "filtered-scan": "Filtered scan",
     "top-10": "Top 10 without an index",
@@ -72,6 +77,7 @@ BASIC = creates_and_reads("basic")
 FIXED_RATE = [Case("basic", name, 64, fixed_rate=True) for name in ("create", "read")]
 APPLICATIONS = cases("applications", "ycsb-a", "ycsb-b", "ycsb-c", "ycsb-e", "checkout")
 ORDERS = cases("orders", "orders-low", "orders-high")
+PAGES = [Case("pages", name, clients) for name in BLOG_PAGES for clients in PAGE_CLIENTS]
 LARGE = cases("large", "count", "filtered-scan", "bulk-load", "index-build", "index-page")
 MONGODB = [
     *creates_and_reads("mongodb"),

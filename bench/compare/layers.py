@@ -97,7 +97,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
     add("--large-documents", type=int, default=defaults.large_documents, help="at least 6400")
     add("--catch-up-mib", type=int, default=256, help="data for a new member")
     options = parser.parse_args(arguments)
-    names = (*workloads.workloads(0), *ONCE)
+    names = (*(name for name, each in workloads.workloads(0).items() if each.collections), *ONCE)
     pattern = re.compile(rf"({'|'.join(names)})(?::(\d+))?(:http2)?")
     found = [each for each in map(pattern.fullmatch, options.workloads) if each]
     if len(found) < len(options.workloads):

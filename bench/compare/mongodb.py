@@ -41,29 +41,32 @@ class MongoDB(System):
             {"_id": number, "host": _host(address), "priority": int(number == 0)}
             for number, address in enumerate(pids)
         ]
-        self._run({"replSetInitiate": {"_id": "bench", "members": members}}, "admin")
+        self.run({"replSetInitiate": {"_id": "bench", "members": members}}, "admin")
         wait_until(self._is_formed, "MongoDB has a primary and its secondaries", TIMEOUT_S)
         for collection, key in INDEXES.items():
-            index = {"name": "secondary", "key": key}
-            self._run({"createIndexes": collection, "indexes": [index], "writeConcern": DURABLE})
+            self.create_index(collection, key)
 
-    def _run(self, command: Mapping[str, Any], database: str = "bench") -> Any:
+    def create_index(self, collection: str, key: Mapping[str, int]) -> None:
+        index = {"name": "secondary", "key": key}
+        self.run({"createIndexes": collection, "indexes": [index], "writeConcern": DURABLE})
+
+    def run(self, command: Mapping[str, Any], database: str = "bench") -> Any:
         return json.loads(exchange_line(self._shell, json.dumps({**command, "$db": database})))
 
     def _is_formed(self) -> bool:
         """Return whether the primary accepts writes, and all other members vote as secondaries."""
-        status = self._run({"replSetGetStatus": 1}, "admin")
+        status = self.run({"replSetGetStatus": 1}, "admin")
         states = [member["stateStr"] for member in status["members"]]
         return bool(
             states.count("SECONDARY") + 1 == len(states) == status["votingMembersCount"]
-            and self._run({"hello": 1})["isWritablePrimary"]
+            and self.run({"hello": 1})["isWritablePrimary"]
         )
 
     def load(self, collection: str, documents: Sequence[Document], *, ids: bool = True) -> None:
         everywhere = DURABLE | {"w": len(self.pids)}  # so that no member is still catching up
         for batch in batches(documents, LOAD_BATCH):
             values = [{"_id": each["key"], **each} for each in batch] if ids else batch
-            self._run({"insert": collection, "documents": values, "writeConcern": everywhere})
+            self.run({"insert": collection, "documents": values, "writeConcern": everywhere})
 
     def job(self, workload: Workload, clients: int, *, multiplexed: bool) -> Job:  # noqa: ARG002
         operations = []

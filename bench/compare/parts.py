@@ -12,12 +12,13 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import product
 from pathlib import Path
 
 from bench import calibrate, preload
-from bench.compare import systems, workloads
+from bench.compare import blog, systems, workloads
 from bench.compare.measure import Meter, Observer, Row, cpu_s
-from bench.compare.mongodb import mongodb
+from bench.compare.mongodb import MongoDB, mongodb
 from bench.compare.orders.measure import CONTENTION, order_entry
 from bench.compare.other_load import recording_other_load
 from bench.compare.systems import Fauna, System, add_learner, members_of
@@ -42,6 +43,7 @@ SCANS = (
     "array-filter",
 )
 CREATES = ("create", "create-with-aggregate", "create-with-index")
+PAGE_CLIENTS = (1, 8)
 REPLICA_CLIENTS = (1, 32)
 STALENESS = "x-max-staleness-ms"
 MB = 1_000_000
@@ -152,6 +154,30 @@ def _orders(settings: Settings, name: str) -> Iterator[Row]:
     with settings.start(name, 3) as system, order_entry(settings.meter(system, 0)) as measure:
         rows = [measure(workload) for workload in CONTENTION]
     yield from rows  # only if the invariants hold
+
+
+# ---------------------------------------------------------------- pages with joins
+
+
+def pages(settings: Settings) -> list[Session]:
+    runs = len(workloads.BLOG_PAGES) * len(PAGE_CLIENTS)
+    return [
+        Session(name, partial(_pages, settings, name), 2 * runs if name == "mongodb" else runs, 20)
+        for name in ("mongodb", *settings.checkouts, "postgresql")
+    ]
+
+
+def _pages(settings: Settings, name: str) -> Iterator[Row]:
+    cases = list(product(workloads.BLOG_PAGES, PAGE_CLIENTS))
+    with settings.start(name, 3) as system:
+        meter = settings.meter(system, blog.AUTHORS)
+        blog.load(system)
+        blog.verify(system)
+        meter.settle()
+        yield from (meter.run(*case) for case in cases)
+        if isinstance(system, MongoDB):
+            system.read_concern = "majority"
+            yield from (meter.run(*case) | {"system": "mongodb-majority"} for case in cases)
 
 
 # ---------------------------------------------------------------- large operations
@@ -338,6 +364,7 @@ PARTS: Mapping[str, Callable[[Settings], Sequence[Session]]] = {
     "replicas": replicas,
     "write-costs": write_costs,
     "orders": orders,
+    "pages": pages,
     "applications": applications,
     "basic": basic,
 }

@@ -17,6 +17,7 @@ from bench.compare.figures import (
     LARGE,
     MONGODB,
     ORDERS,
+    PAGES,
     WRITE_COSTS,
     Case,
     Figures,
@@ -29,9 +30,13 @@ COMPARISONS = (
     ("cpu_us", BASELINE, BASIC + APPLICATIONS),
     ("per_second", "etcd", BASIC + APPLICATIONS),
     ("cpu_us", "MongoDB", MONGODB),
-    ("cpu_us", "MongoDB, majority reads", MONGODB),
+    ("cpu_us", "MongoDB, majority reads", MONGODB + PAGES),
     ("cpu_us", "PostgreSQL", LARGE),
-    *((key, other, ORDERS) for other in (BASELINE, "MongoDB", "PostgreSQL") for key in KEYS),
+    *(
+        (key, other, ORDERS + PAGES)
+        for other in (BASELINE, "MongoDB", "PostgreSQL")
+        for key in KEYS
+    ),
 )
 
 

@@ -23,6 +23,7 @@ from bench.compare.figures import (
     LARGE,
     MONGODB,
     ORDERS,
+    PAGES,
     SERIES,
     WRITE_COSTS,
     Case,
@@ -49,6 +50,7 @@ SUMMARY = {  # the workload and the number of clients
     "Linearizable reads by ID, 64 clients": ("read", 64),
     "Shop checkout transactions": ("checkout", None),
     "A page of 20 from an index, 1 client": ("page-20", None),
+    "A page of 20 with authors, counts and flags, 8 clients": ("page-flags", 8),
     "Counting a collection": ("count", None),
     "Filtering without an index": ("filtered-scan", None),
     "Sums by group, from a scan": ("grouped-sum", None),
@@ -93,6 +95,8 @@ class Report:
             "applications": self._compared("applications", speed, APPLICATIONS, "per_second"),
             "applications-cpu": self._table(f"{cpu} per operation", APPLICATIONS, "cpu_us"),
             "orders": self._orders(),
+            "pages": self._table("Pages per second", PAGES, "per_second"),
+            "pages-cpu": self._table(f"{cpu} per page", PAGES, "cpu_us"),
             "large": self._compared("large", f"{cpu} (less is better)", LARGE, "cpu_us"),
             "large-rates": self._table("Queries or documents per second", LARGE, "per_second"),
             "mongodb": self._table("Operations per second", MONGODB, "per_second"),
@@ -143,7 +147,17 @@ class Report:
             f"{summary}\n\nMeasured on commit `{publication.commit(part)}`, with all servers and "
             f"clients on one machine with {part['machine']['processors']} cores.\n"
             f"The scans read {part['large_documents']:,} documents. An empty cell was not measured."
-            f"\n{MORE_CORES}"
+            f"{self._separate_runs(part)}\n{MORE_CORES}"
+        )
+
+    def _separate_runs(self, main: results.Part) -> str:
+        """Return a line for each part that measured another commit than `main`."""
+        return "".join(
+            f"\n{title} were measured separately, on commit `{publication.commit(part)}` with "
+            f"{part['machine']['processors']} cores."
+            for name, title in publication.SEPARATE_PARTS.items()
+            if (part := self._parts.get(name))
+            and publication.commit(part) != publication.commit(main)
         )
 
     def _orders(self) -> str:
@@ -206,7 +220,8 @@ class Report:
             "a large one {large_documents:,}."
         )
         header = ("Part", "Each measurement", "Cores used by other programs", "fsync, µs")
-        return f"{about.format_map(part)}\n\n{table((*header, 'Failed requests'), rows)}"
+        about = about.format_map(part) + self._separate_runs(part)
+        return f"{about}\n\n{table((*header, 'Failed requests'), rows)}"
 
 
 def main(arguments: Sequence[str] | None = None) -> int:

@@ -127,7 +127,11 @@ class Fauna(System):
         for batch in batches(documents, LOAD_BATCH):
             values = [{"id": str(each["key"]), **each} for each in batch] if ids else batch
             text = f".forEach(document => {collection}.create(document))"
-            self._client.query(python_query(("", values, text)))
+            self.query("", values, text)
+
+    def query(self, *template: Any) -> Any:
+        """Return the result of a query that is given as alternating text and values."""
+        return self._client.query(python_query(template)).data
 
     def settle(self) -> None:
         self.members.wait_for_catch_up()

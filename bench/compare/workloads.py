@@ -26,6 +26,7 @@ CATEGORIES = 100
 PRICES = 1000
 PAGE = 64
 CITIES = 200
+BLOG_ROWS = 20
 NAME = f"name-{KEY}"  # each document has one name, by which responses are validated
 Document = dict[str, Any]
 
@@ -159,6 +160,89 @@ INDEX_PAGE = Operation(
     documents=PAGE,
 )
 
+
+def _lookup(collection: str, local: str, foreign: str) -> Document:
+    """Return a join whose result is the field with the name of `collection`."""
+    join = {"from": collection, "localField": local, "foreignField": foreign, "as": collection}
+    return {"$lookup": join}
+
+
+_BLOG_FIELDS = {  # in FQL, in SQL and for MongoDB
+    "title": ("p.title", "p.title", "$title"),
+    "body": ("p.body", "p.body", "$body"),
+    "name": ("author.name", "a.name", {"$first": "$Author.name"}),
+    "bio": ("author.bio", "a.bio", {"$first": "$Author.bio"}),
+    "likes": (
+        "Likes.byPost(p).count()",
+        "(select count(*) from likes where post = p.key)",
+        {"$size": "$Likes"},
+    ),
+    "liked": (
+        "Likes.where(.post == p && .fan == me).nonEmpty()",
+        "exists (select from likes where post = p.key and fan = $2)",
+        {"$in": [KEY, "$Likes.fan"]},
+    ),
+    "following": (
+        "Follows.where(.fan == me && .author == author).nonEmpty()",
+        "exists (select from follows where fan = $2 and author = p.author)",
+        {"$in": ["$author", "$Follows.author"]},
+    ),
+}
+# A `$lookup` with a pipeline for each row takes MongoDB more than twice as long, even if an index
+# covers it. The pipeline for `Follows` does not depend on the row, so it runs once.
+_BLOG_LOOKUPS = {  # by the first field that needs them
+    "name": _lookup("Author", "author", "_id"),
+    "likes": _lookup("Likes", "_id", "post"),
+    "following": {
+        "$lookup": {
+            "from": "Follows",
+            "as": "Follows",
+            "pipeline": [{"$match": {"fan": KEY}}, {"$project": {"_id": 0, "author": 1}}],
+        }
+    },
+}
+
+
+def _blog_page(*joined: str) -> tuple[tuple[str, ...], Operation]:
+    """Return the fields and the query of the newest posts of a topic, for the reader `KEY`."""
+    names = ("title", "body", "name", "bio", *joined)
+    fql = ", ".join(f"{name}: {_BLOG_FIELDS[name][0]}" for name in names)
+    sql = ", ".join(f"{_BLOG_FIELDS[name][1]} as {name}" for name in names)
+    pipeline = [
+        {"$match": {"topic": CATEGORY}},
+        {"$sort": {"created": -1}},
+        {"$limit": BLOG_ROWS},
+        *(stage for name, stage in _BLOG_LOOKUPS.items() if name in names),
+        {"$project": {"_id": 0, **{name: _BLOG_FIELDS[name][2] for name in names}}},
+    ]
+    return names, Operation(
+        (
+            "let me = Author(",
+            str(KEY),
+            ")\nPost.where(.topic == ",
+            CATEGORY,
+            f""").order(desc(.created)).take({BLOG_ROWS}).map(p => {{
+              let author = p.author
+              {{ {fql} }}
+            }}).toArray()""",
+        ),
+        (
+            f"""select {sql} from post p join author a on a.key = p.author
+            where p.topic = $1 order by p.created desc limit {BLOG_ROWS}""",
+            *((CATEGORY, KEY) if "$2" in sql else (CATEGORY,)),
+        ),
+        mongodb={"aggregate": "Post", "pipeline": pipeline, "cursor": {}},
+        expect=(),
+        documents=BLOG_ROWS,
+    )
+
+
+BLOG_PAGES = {  # `blog.py` loads their data.
+    "page-authors": _blog_page(),
+    "page-counts": _blog_page("likes"),
+    "page-flags": _blog_page("likes", "liked", "following"),
+}
+
 FQL_SCHEMA = (
     'Collection.create({name: "Item", indexes: {byCategory: {terms: [{field: ".category"}]}}})',
     'Collection.create({name: "WarmUp", indexes: {byCategory: {terms: [{field: ".category"}]}}})',
@@ -282,6 +366,7 @@ def workloads(documents: int) -> Mapping[str, Workload]:
         "grouped-sum": grouped_sum,
         "declared-sum": grouped_sum,  # within `System.aggregates`
         "index-page": Workload(((1, INDEX_PAGE),)),
+        **{name: Workload(((1, page),), ()) for name, (_, page) in BLOG_PAGES.items()},
         **_user_queries([user(key) for key in keys]),
     }
 

@@ -85,6 +85,23 @@ def test_summary_begins_with_orders_and_keeps_the_losses(report: ModuleType, par
     assert "| Order entry, low contention | 201 | 601 | 101 |" in generated.sections["orders"]
 
 
+def test_pages_can_be_measured_on_a_commit_of_their_own(report: ModuleType, parts: Parts) -> None:
+    parts["pages"]["date"] = "2031-01-01T00:00"
+    parts["pages"]["versions"]["faunadb"] = "def"
+    parts["pages"]["runs"] = [
+        run(system, value, clients=8) | {"workload": "page-flags"}
+        for system, value in {"faunadb": 100, "mongodb": 200}.items()
+    ]
+
+    summary = report.Report(parts).sections["summary"]
+
+    assert {} == report.publication.objections(parts)
+    assert "counts and flags, 8 clients | 2.0 times slower |" in summary
+    assert "measured separately, on commit `def`" in summary
+    parts["pages"]["versions"]["faunadb"] = "def (modified)"
+    assert ["pages"] == list(report.publication.objections(parts))
+
+
 def test_no_performance_figure_is_typed_by_hand(report: ModuleType) -> None:
     overload = importlib.import_module("bench.overload")
     results = json.loads(overload.RESULTS.read_text()) if overload.RESULTS.exists() else {}
