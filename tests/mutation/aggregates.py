@@ -5,6 +5,10 @@ from mutation.model import Mutation
 TOTALS = "tests/unit/faunadb/fql/planner/test_totals.py"
 LEADER = "tests/unit/faunadb/node/leader/test_totals.py"
 BUILD = f"{LEADER}::test_writes_during_a_step_of_a_build_are_counted_once"
+ELEMENTS = (
+    "tests/unit/faunadb/fql/planner/test_totals_equal_scans.py"
+    "::test_groups_of_elements_equal_plain_scans[mva(.tags)]"
+)
 
 MUTATIONS = (
     Mutation(
@@ -49,5 +53,19 @@ MUTATIONS = (
         old="if numbers[place + 2]:",
         new="if False:",
         test=f"{TOTALS}::test_totals_are_used_again_once_an_unsuitable_value_is_gone[double]",
+    ),
+    Mutation(
+        name="totals of elements ignore a null element",
+        file="fql/planner/totals.py",
+        old="in without_element.values():",
+        new="in ():",
+        test=ELEMENTS,
+    ),
+    Mutation(
+        name="totals of elements include a nested array",
+        file="fql/planner/totals.py",
+        old="key in given or not source.fields.is_stored(key)",
+        new="key in given",
+        test=ELEMENTS,
     ),
 )

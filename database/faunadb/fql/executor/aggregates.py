@@ -41,13 +41,15 @@ Aggregate = tuple[str, str, Any]  # A field name, a key of `ACCUMULATORS` and a 
 class Report(NamedTuple):
     """A call of the set method `method`, whose functions are callbacks of a set with the time `at`.
 
-    Without a `key`, its result is that of its only aggregate, or the count if it has none.
+    Without a `key`, its result is that of its only aggregate, or the count if it has none. If
+    `is_flattened`, the key function returns a set, and each element of that set is a key.
     """
 
     method: str
     key: Any = None
     aggregates: Sequence[Aggregate] = ()
     at: int | None = None
+    is_flattened: bool = False
 
     @property
     def functions(self) -> list[Any]:

@@ -7,15 +7,19 @@ there (`store/indexes/marks.py`).
 Invariants: only the marks of readable documents count, so a plan does not reveal the others.
 """
 
+from collections.abc import Sequence
+from functools import partial
 from itertools import islice
 
 from faunadb.fql.executor.scans import authorized_entries, is_unrestricted
 from faunadb.fql.fsl.index_text import path_text
 from faunadb.fql.planner.constraints import TS, UNKNOWN, Formula
 from faunadb.fql.runtime.budget import ROW_STEPS
-from faunadb.fql.runtime.documents import SPECIAL_FIELDS
-from faunadb.fql.runtime.state import Context, Runtime
+from faunadb.fql.runtime.documents import SPECIAL_FIELDS, read_at
+from faunadb.fql.runtime.state import Context, Doc, Runtime
+from faunadb.fql.syntax.simple import ArrayField
 from faunadb.model.schema import CollectionDefinition, IndexDefinition, Path
+from faunadb.model.values import Value
 
 SAMPLE_SIZE = 16
 
@@ -77,6 +81,21 @@ class Fields:
             self._rt.charge(ROW_STEPS)
             self._rt.charge_bytes_read()
             if not path.is_regular_in(document.data, is_term=is_term):
+                return False
+        return True
+
+    def is_empty_in(self, array: ArrayField, index_name: str, terms: Sequence[Value]) -> bool:
+        """Return True if `array` is empty in every document that has these `terms` in an index."""
+        rt = self._rt
+        index = self.coll.index(index_name)
+        ts = rt.view.snapshot_ts if self.at is None else self.at
+        if index is None or not index.is_complete_at(ts):
+            return False
+        missing: Value = [] if array.is_optional else None
+        probe = rt.view.probe(index, self.coll.id, at=self.at, charge=partial(rt.charge, 1))
+        for doc_id in probe.ids(terms):
+            document = rt.run_as(self.reader, read_at, rt, Doc(self.coll.id, doc_id), self.at)
+            if document is None or document.data.get(array.name, missing) != []:
                 return False
         return True
 

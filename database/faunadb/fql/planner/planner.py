@@ -183,7 +183,7 @@ class IndexPlanner(Planner):
         if report.method in ("min", "max"):
             return self._extreme(rt, source, report, scan)
         base: Any = source
-        while type(base) is WhereSet or type(base) is MapSet:
+        while type(base) in (WhereSet, MapSet, FlatMapSet):
             base = base.source
         coll = rt.schema.collections.get(base.coll) if isinstance(base, Base) else None
         if coll is None or not (coll.aggregates or rt.hints):
@@ -261,7 +261,14 @@ class IndexPlanner(Planner):
 
 
 def _with_selector(source: SetValue, report: Report) -> tuple[SetValue, Report]:
-    """Return a report such as `map(.a).sum()` as `sum(.a)`, and any other unchanged."""
+    """Return a report such as `map(.a).sum()` as `sum(.a)`, and any other unchanged.
+
+    A report that groups the results of `flatMap` by themselves gets that function as its key.
+    """
+    if type(source) is FlatMapSet and type(report.key) is Lambda and not report.aggregates:
+        if report.key.code.term != FieldPath():
+            return source, report
+        return source.source, report._replace(key=source.function, at=source.at, is_flattened=True)
     if report.functions != [None] or type(source) is not MapSet:
         return source, report
     aggregates = [(report.method, report.method, source.function)]

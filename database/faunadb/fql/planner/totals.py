@@ -9,7 +9,7 @@ sum, whose result depends on the order of the additions.
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from itertools import islice, product, takewhile
-from math import prod
+from math import isnan, prod
 from operator import add
 from typing import Any, NamedTuple
 
@@ -26,7 +26,7 @@ from faunadb.fql.runtime.authorization import counts_reads
 from faunadb.fql.runtime.comparison import sort_key
 from faunadb.fql.runtime.documents import from_stored
 from faunadb.fql.runtime.state import Runtime
-from faunadb.fql.syntax.simple import FieldPath
+from faunadb.fql.syntax.simple import ArrayField, FieldPath, distinct_elements
 from faunadb.model.codec import encode_value
 from faunadb.model.schema import (
     LEADING_TERMS_MAX,
@@ -44,6 +44,7 @@ KINDS = frozenset({"count", "sum", "average"})  # A total cannot keep a minimum 
 LOOKUPS_MAX = 1000  # With more, the values of the last terms filter the totals that are read.
 ALTERNATIVES_MAX = 8  # The alternatives of the read predicates for which totals are read.
 _NUMBERS_PER_SUM = 3  # See `store/indexes/totals.py`.
+_Total = tuple[list[Value], list[int]]  # The terms and the numbers of one total.
 _Group = tuple[Value, list[int]]  # A key, with its count and the numbers of a question's `sums`.
 
 
@@ -55,7 +56,7 @@ class Question(NamedTuple):
     """A report about the documents of `source`, which have one of the `given` values at each path.
 
     The values are keyed by their encoding. `key` is None unless the documents are grouped. `sums`
-    has the path of each aggregate of `report`.
+    has the path of each aggregate of `report`. `array` is set if the keys are its elements.
     """
 
     source: Source
@@ -63,6 +64,7 @@ class Question(NamedTuple):
     given: dict[Path, dict[bytes, Value]]
     key: Path | None
     sums: tuple[Path, ...]
+    array: ArrayField | None = None
 
     @property
     def terms(self) -> tuple[Path, ...]:
@@ -70,11 +72,12 @@ class Question(NamedTuple):
         return tuple(dict.fromkeys([*self.given, *([self.key] if self.key else [])]))
 
     def suits(self, totals: IndexDefinition) -> bool:
-        """Return whether `totals` count each selected document once, and have its fields."""
+        """Return whether `totals` count a selected document once for a key, and have its fields."""
+        open_arrays = [path for path in totals.terms if path.mva and path not in self.given]
         return (
             set(self.terms).issubset(totals.terms)
             and set(self.sums).issubset([value.path for value in totals.values])
-            and all(path in self.given for path in totals.terms if path.mva)
+            and open_arrays == ([self.key] if self.array else [])
         )
 
 
@@ -84,6 +87,8 @@ def question_of(rt: Runtime, source: Source, report: Report) -> Question | None:
     The functions must be lambdas that see the indexed versions. Unless the reader may read every
     document, the question must then be `authorized`.
     """
+    if report.is_flattened:
+        return _question_of_elements(rt, source, report)
     paths = [_stored_path(rt, source, function) for function in report.functions]
     given, found = _given_terms(rt, source), [path for path in paths if path is not None]
     if given is None or len(found) < len(paths):
@@ -92,6 +97,17 @@ def question_of(rt: Runtime, source: Source, report: Report) -> Question | None:
     if key is not None and not source.fields.is_stored(key):
         return None
     return Question(source, report, given, key, tuple(found))
+
+
+def _question_of_elements(rt: Runtime, source: Source, report: Report) -> Question | None:
+    array = distinct_elements(report.key.code.term)
+    if array is None or not is_stored_field(rt, source.base.coll, array.name):
+        return None
+    key = Path((array.name,), mva=True)
+    given = _given_terms(rt, source)
+    if given is None or key in given or not source.fields.is_stored(key):
+        return None
+    return Question(source, report, given, key, (), array)
 
 
 def authorized(rt: Runtime, question: Question, role: Callable[[], Formula]) -> list[Question]:
@@ -230,7 +246,10 @@ def _groups(rt: Runtime, question: Question) -> list[_Group]:
     places = [1 + _NUMBERS_PER_SUM * summed.index(path) for path in question.sums]
     key_place = None if question.key is None else totals.terms.index(question.key)
     groups: dict[bytes, _Group] = {}
-    for terms, numbers in _selected(rt, question, totals):
+    selected = _selected(rt, question, totals)
+    if question.array is not None:
+        selected = _without_empty_arrays(question, totals, selected)
+    for terms, numbers in selected:
         wanted = numbers[:1]
         for path, place in zip(question.sums, places, strict=True):
             if numbers[place + 2]:
@@ -244,9 +263,7 @@ def _groups(rt: Runtime, question: Question) -> list[_Group]:
     return [*groups.values()]
 
 
-def _selected(
-    rt: Runtime, question: Question, totals: IndexDefinition
-) -> Iterator[tuple[list[Value], list[int]]]:
+def _selected(rt: Runtime, question: Question, totals: IndexDefinition) -> Iterator[_Total]:
     """Yield the terms and the numbers of the totals that have the given values."""
     base, fields, leading = question.source.base, question.source.fields, _leading(question, totals)
     filters = [
@@ -265,6 +282,31 @@ def _selected(
             rt.own_reads += is_counted
             if all(encode_value(terms[place]) in values for place, values in filters):
                 yield terms, numbers
+
+
+def _without_empty_arrays(
+    question: Question, totals: IndexDefinition, selected: Iterator[_Total]
+) -> Iterator[_Total]:
+    """Yield the totals that count elements of `question.array`. Raises `NeedsScan`.
+
+    The term null counts an empty array, a missing array and a null element alike, so the documents
+    of that term must be read.
+    """
+    array = question.array
+    assert array is not None
+    place = totals.terms.index(question.key)
+    without_element = {}
+    for terms, numbers in selected:
+        element = terms[place]
+        if element is None:
+            without_element[encode_value(terms)] = terms
+        elif type(element) is float and isnan(element):  # `distinct` keeps every NaN.
+            raise NeedsScan(f"`.{array.name}` contains NaN")
+        else:
+            yield terms, numbers
+    for terms in without_element.values():
+        if OTHER_TERM in terms or not question.source.fields.is_empty_in(array, totals.name, terms):
+            raise NeedsScan(f"`.{array.name}` may be missing or contain null in a document")
 
 
 def _result(kind: str, total: int, integers: int) -> Any:

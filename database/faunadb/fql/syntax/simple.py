@@ -128,6 +128,27 @@ def conjuncts(term: Term) -> list[Term]:
     return [term]
 
 
+class ArrayField(msgspec.Struct, frozen=True, gc=False):
+    """A top-level field. If it `is_optional`, the query treats a missing array as empty."""
+
+    name: str
+    is_optional: bool
+
+
+def distinct_elements(term: Term) -> ArrayField | None:
+    """Return the field whose distinct elements are the set `term`, or None for any other term."""
+    match term:
+        case MethodCall("toSet", MethodCall("distinct", array, ()), ()) | MethodCall(
+            "distinct", MethodCall("toSet", array, ()), ()
+        ):
+            match array:
+                case FieldPath((name,)):
+                    return ArrayField(name, is_optional=False)
+                case Junction("??", (FieldPath((name,)), ArrayOf(()))):
+                    return ArrayField(name, is_optional=True)
+    return None
+
+
 def _term(node: Expr, variables: dict[str, Term]) -> Term:
     def terms(parts: Iterable[Expr]) -> tuple[Term, ...]:
         return tuple(_term(part, variables) for part in parts)

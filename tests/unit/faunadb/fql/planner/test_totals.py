@@ -32,6 +32,7 @@ INDEXES = f"""{BY_CITY}
   compute upper = (.city.toUpperCase())
   index byUpper {{ terms [.upper]; aggregates [count] }}"""
 REPORT = "T.all().groupBy(.city, { n: Set.sum(.n) }).toArray()"
+TAGS = "flatMap(t => t.tags.distinct().toSet()).groupBy(tag => tag).map(.count).toArray()"
 
 
 def push(store: EngineStore, members: str, *, staged: bool = False) -> dict[str, Any]:
@@ -92,6 +93,8 @@ def store() -> EngineStore:
         ("T.where(.city == 'none').average(.n)", None),
         ("T.where(t => ['c0', 'c1'].includes(t.city)).where(.kind == 1.0).sum(.n)", 20),
         ("T.where(.tags.includes('t1')).count()", 3),
+        (f"T.all().{TAGS}", [12, 3, 3, 3, 3]),
+        (f"T(1)!.update({{ tags: [] }}); T.all().{TAGS}", [11, 2, 3, 3, 3]),
         ("T.byCity('c2').sum(.n)", 26),
         ("T.byCity('c2').where(.kind == 0).count()", 2),
         ("T.byUpper('C2').count()", 4),
@@ -103,8 +106,9 @@ def test_report_reads_only_totals(store: EngineStore, text: str, expected: Any) 
     assert (expected, {"aggregates"}) == explained(store, text)
 
 
-def test_work_of_a_report_does_not_depend_on_the_number_of_documents() -> None:
-    small, large = (measure(store_with(BY_CITY, count), REPORT) for count in (6, 60))
+@pytest.mark.parametrize("text", [REPORT, f"T.all().{TAGS}"])
+def test_work_of_a_report_does_not_depend_on_the_number_of_documents(text: str) -> None:
+    small, large = (measure(store_with(INDEXES, count), text) for count in (6, 60))
 
     assert (small.steps, small.keys) == (large.steps, large.keys)
     assert "" == large.response["summary"]

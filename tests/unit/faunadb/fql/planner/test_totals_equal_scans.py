@@ -7,6 +7,7 @@ must conflict with it.
 import json
 from collections import Counter
 from contextlib import nullcontext
+from itertools import product
 from math import inf
 from random import Random
 from typing import Any
@@ -31,6 +32,7 @@ INTEGERS = ["0", "1", "-1", "7", "2147483647", f"{2**63 - 1}", f"-{2**63 - 1}", 
 ODD_NUMBERS = ["0.1", "1.0", "1e308", "'1'", "false", "[1]", "R.byId(1)"]
 TERMS = [".a", ".b", ".c", ".d", ".o.x", "mva(.tags)", ".either"]
 SUMS = [".n", ".m", ".o.n"]
+ELEMENTS = ["d.tags.distinct().toSet()", "(d.tags ?? []).toSet().distinct()", "d.tags.toSet()"]
 READERS = ["admin", "admin", "server", "@role/Every", "@role/Some"]
 OTHERS = """collection R { history_days 1 }
 role Every { privileges C { read; history_read; create; write; delete }; privileges R { read } }
@@ -131,6 +133,7 @@ class Scenario:
         fields = f"s: Set.sum({path}), c: Set.count({path}), a: Set.average({path})"
         reads = [".count()", f".sum({path})", f".average({path})", f".map({path}).sum()"]
         reads += [f".groupBy({key}).toArray()", f".groupBy({key}, {{ {fields} }}).toArray()"]
+        reads += [f".flatMap(d => {rng.choice(ELEMENTS)}).groupBy(e => e).toArray()"]
         read, past = rng.choice(reads), f"at (Time.epoch({rng.choice(self.times)}, 'microseconds'))"
         forms = [source + read] * 3 + [
             f"{past} {{ {source}{read} }}",
@@ -141,20 +144,22 @@ class Scenario:
         return rng.choice(forms)
 
     def check(self, count: int) -> None:
-        store = self.store
         for _ in range(count):
-            text, who = self.query(), self.rng.choice(READERS)
-            with store.as_worker() if self.rng.random() < 0.5 else nullcontext():
-                planned = store.query(text, who, commit=False, form="tagged", explain=True)
-            store.now_us -= SECOND_US
-            with patch.object(evaluate, "IndexPlanner", Planner):
-                plain = store.query(text, who, commit=False, form="tagged")
-            assert "invalid_query" not in str(plain["data"]), plain
-            assert _outcome(plain) == _outcome(planned), (who, text, self.indexes)
-            operations = {plan["operation"] for plan in planned["stats"].get("plans", ())}
-            if "aggregates" in operations:
-                self.outcomes["totals" if len(operations) == 1 else "totals, then a scan"] += 1
-            self.outcomes["all"] += 1
+            self.compare(self.query(), self.rng.choice(READERS))
+
+    def compare(self, text: str, who: str) -> None:
+        store = self.store
+        with store.as_worker() if self.rng.random() < 0.5 else nullcontext():
+            planned = store.query(text, who, commit=False, form="tagged", explain=True)
+        store.now_us -= SECOND_US
+        with patch.object(evaluate, "IndexPlanner", Planner):
+            plain = store.query(text, who, commit=False, form="tagged")
+        assert "invalid_query" not in str(plain["data"]), plain
+        assert _outcome(plain) == _outcome(planned), (who, text, self.indexes)
+        operations = {plan["operation"] for plan in planned["stats"].get("plans", ())}
+        if "aggregates" in operations:
+            self.outcomes["totals" if len(operations) == 1 else "totals, then a scan"] += 1
+        self.outcomes["all"] += 1
 
     def check_conflicts(self) -> None:
         """Commit a small write after some reports have been evaluated as long writes are."""
@@ -207,3 +212,21 @@ def test_reports_from_totals_equal_plain_scans(seeds: range) -> None:
         run_scenario(seed, outcomes)
     assert outcomes["totals"] > outcomes["all"] / 6, outcomes
     assert {"totals, then a scan", "valid", "conflict"} <= set(+outcomes), outcomes
+
+
+@pytest.mark.parametrize("terms", ["mva(.tags)", ".a, mva(.tags)", "mva(.tags), mva(.b)"])
+def test_groups_of_elements_equal_plain_scans(terms: str) -> None:
+    outcomes = Counter[str]()
+    scenario = Scenario(0, outcomes)
+    scenario.members = f"index i {{ terms [{terms}]; aggregates [count] }}"
+    scenario.push()
+    scenario.store.data("C.create({ a: 1, b: [1, 2], tags: ['a', 1, 0] }); C.create({ id: 1 }).id")
+    arrays = [f"[{one}, {one}, 'a']" for one in PLAIN_TERMS + ODD_TERMS]
+    for tags, a in [*product(["[]", "null", "'a'"], ["1", "[1]"]), *product(arrays, ["1"])]:
+        scenario.store.data(f"C(1)!.replace({{ a: {a}, tags: {tags} }}).id")
+        for source in ("all()", "where(.a == 1)", "where(.tags?.includes('a'))"):
+            for elements, key in [*product(ELEMENTS, ["e"]), (ELEMENTS[0], "e == 1")]:
+                text = f"C.{source}.flatMap(d => {elements}).groupBy(e => {key}).toArray()"
+                scenario.compare(text, "server")
+
+    assert (outcomes["totals"] > 20) == ("mva(.b)" not in terms), outcomes
