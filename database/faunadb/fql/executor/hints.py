@@ -23,7 +23,15 @@ from typing import Any
 import msgspec
 
 from faunadb.fql.executor.search import SearchSet
-from faunadb.fql.executor.sets import AllSet, GroupSet, IndexSet, MapSet, TakeSet, parts_of
+from faunadb.fql.executor.sets import (
+    AllSet,
+    GroupSet,
+    IndexSet,
+    MapSet,
+    OrderSet,
+    TakeSet,
+    parts_of,
+)
 from faunadb.fql.runtime.documents import computed_field_names
 from faunadb.fql.runtime.stack_traces import Site
 from faunadb.fql.runtime.state import Collection, Doc, Lambda, LogLine, Module, Runtime, SetValue
@@ -161,6 +169,13 @@ class Hints:
             if is_avoided:
                 self._hints.pop(self._of_calls[call], None)
         rt.charge(len(self._read) >> 3)
+
+    def on_order_omitted(self, rt: Runtime, ordered: OrderSet) -> None:
+        """Withdraw the hint for a call of `order`, and apply those of its result to its source."""
+        self.on_totals_chosen(rt, ordered.source, "order")
+        for call, part in self._read.items():
+            if part is ordered:
+                self._read[call] = ordered.source
 
     def on_missing_aggregates(self, text: str, site: Site) -> None:
         self._add("missing_aggregates", text, site)

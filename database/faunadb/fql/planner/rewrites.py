@@ -10,6 +10,7 @@ from typing import Any, TypeVar
 
 from faunadb.errors import QueryError
 from faunadb.fql.executor.columns import paths_of
+from faunadb.fql.executor.scans import is_stored_field
 from faunadb.fql.executor.sets import (
     AllSet,
     DropSet,
@@ -19,9 +20,11 @@ from faunadb.fql.executor.sets import (
     TakeSet,
     WhereSet,
     iterate,
+    read_time,
 )
 from faunadb.fql.planner.conditions import AllOf, AnyOf, Condition, condition_of
 from faunadb.fql.runtime.state import WRITE, Lambda, Runtime, SetValue
+from faunadb.fql.syntax.simple import FieldPath
 from faunadb.model.schema import CollectionDefinition
 
 METHODS_MAX = 8  # The last methods of a set that are examined.
@@ -34,6 +37,33 @@ def filtering_first(rt: Runtime, source: SetValue, read: Callable[[SetValue], T]
     if moved is source:
         return read(source)
     return _attempt(rt, lambda: read(moved), lambda: read(source))
+
+
+def without_order(rt: Runtime, source: SetValue) -> SetValue:
+    """Return `source` without a final `order` whose keys cannot fail, for counting its elements."""
+    if type(source) is not OrderSet:
+        return source
+    base = source.source
+    for _ in range(METHODS_MAX):
+        base = base.source if type(base) is WhereSet else base
+    if not isinstance(base, AllSet | IndexSet) or base.coll not in rt.schema.collections:
+        return source
+    if read_time(rt, base.at) != (rt.base_at if source.at is None else source.at):
+        return source  # A document may not exist at the time of the keys.
+    rt.charge(len(source.orderings))
+    if not all(_reads_own_field(rt, base, function) for function, _ in source.orderings):
+        return source
+    if rt.hints is not None:
+        rt.hints.on_order_omitted(rt, source)
+    return source.source
+
+
+def _reads_own_field(rt: Runtime, base: AllSet | IndexSet, function: Any) -> bool:
+    """Return whether `function` returns a top-level field, with the privileges that read `base`."""
+    match function.code.term if type(function) is Lambda else None:
+        case FieldPath((name,)) if name in ("id", "ts") or is_stored_field(rt, base.coll, name):
+            return rt.context_for(function.author) == rt.context_for(base.author)
+    return False
 
 
 def has_match(rt: Runtime, source: SetValue, predicate: Any, scan: Callable[[], bool]) -> bool:

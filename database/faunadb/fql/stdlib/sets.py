@@ -44,7 +44,7 @@ from faunadb.fql.executor.sets import (
     read_all,
     reversed_set,
 )
-from faunadb.fql.planner.rewrites import filtering_first, has_match, last_match
+from faunadb.fql.planner.rewrites import filtering_first, has_match, last_match, without_order
 from faunadb.fql.runtime.authorization import past_of
 from faunadb.fql.runtime.calls import call_value, predicate_result, set_predicate_holds
 from faunadb.fql.runtime.comparison import structurally_equal
@@ -341,6 +341,7 @@ def count(rt: Runtime, this: SetValue) -> int:
 
     Book.where(.genre == "novel").count() // => 2
     """
+    this = without_order(rt, this)
     scan = partial(filtering_first, rt, this, lambda source: source.count(rt))
     found: int = rt.planner.aggregated(rt, this, Report("count"), scan)
     return found

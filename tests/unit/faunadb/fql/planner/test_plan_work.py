@@ -263,7 +263,8 @@ def test_documents_without_a_value_do_not_violate_a_unique_constraint() -> None:
     ],
 )
 def test_large_scan_gets_a_hint_with_its_cause(store: EngineStore, source: str, cause: str) -> None:
-    for read in ("count()", "paginate(1000)"):
+    is_sorted_by_field = re.search(r"order\(\.\w+\)$", source)  # `count` would omit that order.
+    for read in ("toArray()" if is_sorted_by_field else "count()", "paginate(1000)"):
         [hint] = re.findall(r"large_scan - (.*)", store.query(f"{source}.{read}")["summary"])
         assert cause in hint
 

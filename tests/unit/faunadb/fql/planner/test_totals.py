@@ -85,6 +85,7 @@ def store() -> EngineStore:
     ("text", "expected"),
     [
         ("T.all().count()", 12),
+        ("T.where(.city == 'c1').order(desc(.n), .ts, .id).count()", 4),
         ("T.all().sum(.n)", 66),
         ("T.all().map(.n).sum()", 66),
         ("T.all().average(.n)", 5.5),
@@ -106,7 +107,7 @@ def test_report_reads_only_totals(store: EngineStore, text: str, expected: Any) 
     assert (expected, {"aggregates"}) == explained(store, text)
 
 
-@pytest.mark.parametrize("text", [REPORT, f"T.all().{TAGS}"])
+@pytest.mark.parametrize("text", [REPORT, "T.all().order(.n).count()", f"T.all().{TAGS}"])
 def test_work_of_a_report_does_not_depend_on_the_number_of_documents(text: str) -> None:
     small, large = (measure(store_with(INDEXES, count), text) for count in (6, 60))
 
