@@ -39,6 +39,7 @@ from faunadb.fql.planner.constraints import (
     members_of,
 )
 from faunadb.fql.planner.fields import Fields
+from faunadb.fql.planner.rewrites import is_listable
 from faunadb.fql.runtime.authorization import Grant, as_predicate
 from faunadb.fql.runtime.budget import STEP_BYTES
 from faunadb.fql.runtime.calls import call_value
@@ -71,6 +72,7 @@ from faunadb.model.collation import after_prefix, code_unit_key
 from faunadb.model.schema import TOKENS, Path, TermPattern
 from faunadb.model.values import LONG_MAX, Date, Long, Ref, Time, Uuid, Value, replace_surrogates
 
+LISTED_ELEMENTS_MAX = 1000  # Of a set in a filter. Reading a larger one in advance may be wasted.
 _EXACT_DOUBLES_MAX = 2**53  # From here on, several integers equal the same Double.
 _NUMBER_RANGE = (-math.inf, math.nan)  # NaN is the greatest number.
 _RANGES: dict[type, tuple[Value, Value]] = {
@@ -259,12 +261,13 @@ class Resolver:
         A set must be read in the same `run` that created it, or it loses its privileges.
         """
         value = _evaluate(self._rt, self._function, operand, operand.term)
-        if self._is_role and isinstance(value, SetValue):
+        if isinstance(value, SetValue) and (self._is_role or is_listable(self._rt, value)):
+            count_max = ELEMENTS_MAX if self._is_role else LISTED_ELEMENTS_MAX
             try:
-                elements = [*islice(value.elements(self._rt, None), ELEMENTS_MAX + 1)]
+                elements = [*islice(value.elements(self._rt, None), count_max + 1)]
             except QueryError:
                 return None  # The predicate may find its value before the error.
-            return [item for item, _ in elements] if len(elements) <= ELEMENTS_MAX else None
+            return [item for item, _ in elements] if len(elements) <= count_max else None
         if self._is_role and value is None:
             return []
         return value if type(value) is list else None

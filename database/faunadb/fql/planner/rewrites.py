@@ -13,6 +13,7 @@ from faunadb.fql.executor.columns import paths_of
 from faunadb.fql.executor.scans import is_stored_field
 from faunadb.fql.executor.sets import (
     AllSet,
+    ArraySet,
     DropSet,
     IndexSet,
     MapSet,
@@ -64,6 +65,23 @@ def _reads_own_field(rt: Runtime, base: AllSet | IndexSet, function: Any) -> boo
         case FieldPath((name,)) if name in ("id", "ts") or is_stored_field(rt, base.coll, name):
             return rt.context_for(function.author) == rt.context_for(base.author)
     return False
+
+
+def is_listable(rt: Runtime, source: SetValue) -> bool:
+    """Return whether reading `source` once can replace a search in it for each document.
+
+    Its functions must have no effects, and its filters must not scan a collection.
+    """
+    for _ in range(METHODS_MAX):
+        if not isinstance(source, WhereSet | MapSet):
+            break
+        if not _only_compares(rt, source.function):
+            return False
+        filters_all = type(source) is WhereSet and type(source.source) is AllSet
+        if filters_all and rt.planner.filtered(rt, source) is source:
+            return False
+        source = source.source
+    return isinstance(source, AllSet | IndexSet | ArraySet)
 
 
 def has_match(rt: Runtime, source: SetValue, predicate: Any, scan: Callable[[], bool]) -> bool:

@@ -6,6 +6,7 @@ from unittest.mock import patch
 
 import pytest
 
+from faunadb.fql.planner import operands
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.fql.stdlib import sets
 from support.fql.engine_store import EngineStore
@@ -59,3 +60,37 @@ def test_count_without_its_order_equals_the_count_of_the_sorted_set(store: Engin
             expected = outcome(store, text, who)
 
         assert expected == outcome(store, text, who), (who, text)
+
+
+@pytest.mark.parametrize("elements_max", [1, operands.LISTED_ELEMENTS_MAX])
+def test_filter_with_a_listed_set_equals_a_scan(store: EngineStore, elements_max: int) -> None:
+    teams = (
+        *("Member.byUser(0).map(.team)", "Member.where(.user == 1).map(.team)", "Member.all()"),
+        *("Member.byUser(9).map(.team)", "Member.all().map(m => 4 / (4 - m.team))"),
+        *("at (past) { Member.all().map(.team) }", "[1.0, 1, null, '2'].toSet()"),
+        *("Member.byUser(0).map(m => dbg(m.team))", "Member.all().map(.id)"),
+    )
+    found = "Expense.where(e => teams.includes(e.team))"
+    reads = (
+        *(f"{found}.count()", f"{found}.map(.team).toArray()", f"{found}.first()?.team"),
+        *(f"at (past) {{ {found}.count() }}", "countIn(teams)"),
+        f"let s = {found}; [s.count(), Member(0)!.delete().id, s.count()]",
+    )
+    for one, read, who in product(teams, reads, CALLERS):
+        text = f"let teams = {one}\n{read}"
+        with patch.object(operands, "is_listable", lambda *_: False):
+            expected = outcome(store, text, who)
+
+        with patch.object(operands, "LISTED_ELEMENTS_MAX", elements_max):
+            assert expected == outcome(store, text, who), (who, text)
+
+
+@pytest.mark.parametrize("members", ["byUser(0)", "where(.user == 0)"])
+def test_count_with_a_set_reads_as_much_as_with_an_array(store: EngineStore, members: str) -> None:
+    of_set, of_array = (
+        store.query(f"countIn(Member.{members}.map(.team){suffix})", hints=False)
+        for suffix in ("", ".toArray()")
+    )
+
+    assert 12 == of_set["data"]
+    assert of_array["stats"]["read_ops"] == of_set["stats"]["read_ops"]
