@@ -427,7 +427,7 @@ def test_reading_deep_document_near_recursion_limit_is_stack_overflow() -> None:
         deep = [deep]
     harness = StoreHarness()
     harness.run(put_document(collection(), 1, {"a": deep}))
-    view, codes = harness.view(), set[str]()
+    codes = set[str]()
 
     def read_below(levels: int) -> None:
         if levels:
@@ -436,6 +436,7 @@ def test_reading_deep_document_near_recursion_limit_is_stack_overflow() -> None:
             view.get(1024, 1)
 
     for levels in range(0, sys.getrecursionlimit(), 7):
+        view = harness.view()  # A view decodes the version only once.
         try:
             read_below(levels)
         except QueryError as error:
