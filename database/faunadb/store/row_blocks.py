@@ -60,8 +60,13 @@ class FieldDecoder:
     """
 
     def __init__(
-        self, names: Sequence[str], document: Callable[[Pair], Document], migrated_before_us: int
+        self,
+        names: Sequence[str],
+        document: Callable[[Pair], Document],
+        migrated_before_us: int,
+        meter: Meter,
     ) -> None:
+        self.meter = meter
         self._names, self._document, self._migrated_before_us = names, document, migrated_before_us
         self._row_count = 0
         self._decode: Callable[[list[bytes]], list[Column]] | None = None
@@ -71,10 +76,20 @@ class FieldDecoder:
         self._row_count += len(block)
         if self._row_count > DECODER_FROM_ROWS and not self._needs_migration(block):
             self._decode = self._decode or block_decoder(names)
+            payloads = self._payloads(block)
             with suppress(Malformed):  # A whole document resolves a placeholder or reports it.
-                return dict(zip(names, self._decode(block_payloads(block)), strict=True))
+                return dict(zip(names, self._decode(payloads), strict=True))
         documents = [self._document(row).data for row in block]
         return {name: [data.get(name) for data in documents] for name in names}
+
+    def _payloads(self, block: LiveBlock) -> list[bytes]:
+        """Return `block_payloads`, and charge as if all their fields were decoded."""
+        if self.meter is UNMETERED:
+            return block_payloads(block)
+        self.meter.charge_memory(sum(uncompressed_sizes(block)))
+        payloads = block_payloads(block)
+        self.meter.charge_decoding(b"".join(payloads))
+        return payloads
 
     def _needs_migration(self, block: LiveBlock) -> bool:
         before_us = self._migrated_before_us
@@ -231,6 +246,7 @@ class EntryBlock:
         self, block: LiveBlock, record: Record | None, documents: DocumentLookup, key_bytes_max: int
     ) -> None:
         self._block, self._record, self._documents = block, record, documents
+        documents.decoder.meter.charge_decoding(b"".join(block.raws))
         self._keys = block.keys
         self.is_in_order = max(map(len, self._keys)) <= key_bytes_max  # No key is truncated.
         self._values: list[list[Value]] = []

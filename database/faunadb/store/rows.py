@@ -23,7 +23,7 @@ from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.keyspace.blocks import (
     BLOCK_PAIRS_MAX,
     Block,
-    BlockReader,
+    BlockSource,
     LiveBlocks,
     live_block,
     take_block,
@@ -61,8 +61,8 @@ Span = tuple[Buffer, bytes, bytes, int | None] | None
 
 
 def _live_blocks(span: Span) -> LiveBlocks | None:
-    """Return the blocks of a block scan. Its work is not metered, so it needs a worker's reader."""
-    if span is None or not isinstance(span[0].reader, BlockReader):
+    """Return the blocks of a block scan, or None if the span must be read pair by pair."""
+    if span is None or not isinstance(span[0].reader, BlockSource):
         return None
     return Buffer.live_blocks(*span)
 
@@ -102,15 +102,15 @@ class DocumentRows:
     def blocks(self, names: Sequence[str]) -> Iterator[DocumentBlock] | None:
         if (found := _live_blocks(self._span)) is None:
             return None
-        decoder = FieldDecoder(names, self.document, self._migrated_before_us())
+        decoder = FieldDecoder(names, self.document, self._migrated_before_us(), self._meter)
         return (DocumentBlock(block, record, self._counter, decoder) for block, record in found)
 
     def lookup(self, names: Sequence[str]) -> DocumentLookup | None:
         assert self._span is not None, "a lookup needs the rows of a whole collection"
         buffer, start, end, _ = self._span
-        if not isinstance(buffer.reader, BlockReader) or buffer.own_between(start, end):
+        if not isinstance(buffer.reader, BlockSource) or buffer.own_between(start, end):
             return None
-        decoder = FieldDecoder(names, self.document, self._migrated_before_us())
+        decoder = FieldDecoder(names, self.document, self._migrated_before_us(), self._meter)
         return DocumentLookup(buffer, start, self._counter, decoder)
 
     def fetch(self, ids: Sequence[int]) -> Iterator[list[Document]]:

@@ -9,11 +9,16 @@ from faunadb.fql.runtime.budget import Budget
 from faunadb.model.codec import QueryResponse
 from faunadb.model.times import format_time
 from faunadb.model.values import Time
+from faunadb.node.call import Call
+from faunadb.node.overload.loop_guard import EvaluationLimit, LoopGuard
+from faunadb.node.query.metered_reader import MeteredReader
 from faunadb.node.query.sliced_reader import SlicedReader
 from faunadb.node.requests import Caller, Fql, Query
 from faunadb.server.process.system import SystemClock
+from faunadb.store.keyspace.ports import Reader
 from faunadb.store.writes.effects import Effects
 from support.fql.engine_store import SECOND_US, EngineStore
+from support.node.cluster import Clock
 from support.store import LEADER_TERM
 
 SCHEMA = """
@@ -115,16 +120,30 @@ def evaluate(
 
     It reads the store as a worker does.
     """
+    with closing(SlicedReader(store.world.kv, SystemClock())) as reader:
+        return _evaluate_with(store, text, who, reader, budget or Budget(10**8, deep=True))
+
+
+def evaluate_on_loop(
+    store: EngineStore, text: str, who: str = "admin"
+) -> tuple[QueryResponse, Effects]:
+    """Like `evaluate`, with the limits of the event loop, except that on time."""
+    guard = LoopGuard(Clock(float))
+    guard.memory_bytes = lambda: 0
+    with store.world.kv.read() as stored:
+        reader = MeteredReader(stored, float, EvaluationLimit(guard, Call()))
+        return _evaluate_with(store, text, who, reader, reader.budget)
+
+
+def _evaluate_with(
+    store: EngineStore, text: str, who: str, reader: Reader, budget: Budget
+) -> tuple[QueryResponse, Effects]:
     ts, world = store.now_us + SECOND_US, store.world
     query = Query(Fql(json.dumps({"query": text}).encode(), "tagged"), caller=Caller(who))
-    with closing(SlicedReader(world.kv, SystemClock())) as reader:
-        root = store.engine.view(
-            reader, lambda number: world.schemas.at(reader, number, ts), ts, world.ids.generate
-        )
-        budget = budget or Budget(10**8, deep=True)
-        return store.engine.execute_with_effects(
-            query, root, budget, world.overlay.last, LEADER_TERM
-        )
+    root = store.engine.view(
+        reader, lambda number: world.schemas.at(reader, number, ts), ts, world.ids.generate
+    )
+    return store.engine.execute_with_effects(query, root, budget, world.overlay.last, LEADER_TERM)
 
 
 def merged(ranges: Iterable[tuple[bytes, bytes]]) -> list[tuple[bytes, bytes]]:

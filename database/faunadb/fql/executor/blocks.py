@@ -250,14 +250,15 @@ class BlockScan:
             for block in self._blocks:
                 if not block.is_in_order or not self._is_current(rt):
                     return
-                saved = rt.steps_left, rt.checkpoint
+                saved = rt.steps_left, rt.checkpoint, rt.refill
+                rt.refill = None
                 rt.steps_left, rt.checkpoint = min(rt.steps_left, len(block) * ROW_STEPS_MAX), 0
                 try:
                     found = rt.run_as(self._scan.reader, self._evaluate, rt, block)
                 except (QueryError, OverBudget, Malformed):
                     return
                 finally:
-                    rt.steps_left, rt.checkpoint = saved
+                    rt.steps_left, rt.checkpoint, rt.refill = saved
                 yield block, found
             self.is_finished = True
 
@@ -314,7 +315,8 @@ def block_scan(
     rt: Runtime, source: SetValue, after: Any, stages: Sequence[Stage] = ()
 ) -> BlockScan | None:
     """Return a scan that applies `stages` to `source` after the position `after`, or None."""
-    if rt.is_on_loop or rt.hints is not None or len(stages) > STAGES_MAX:
+    is_short = rt.is_on_loop and rt.refill is None  # It has too few steps to gain anything.
+    if is_short or rt.hints is not None or len(stages) > STAGES_MAX:
         return None
     scan: BlockScan | None = source.block_scan(rt, after, stages)
     return scan

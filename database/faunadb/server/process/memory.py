@@ -13,7 +13,7 @@ were half of the event loop's cost of sending it.
 import asyncio
 import gc
 import mmap
-from pathlib import Path
+from io import FileIO
 from typing import NamedTuple
 
 from faunadb.api.limits import Limits
@@ -150,7 +150,8 @@ class GrowthCollector:
 def anonymous_bytes(pid: int | str = "self") -> int:
     """Return the resident memory of a process without mapped files, or 0 if it is unknown."""
     try:
-        _, resident, shared, *_ = Path(f"/proc/{pid}/statm").read_bytes().split()
+        with FileIO(f"/proc/{pid}/statm") as file:  # Queries call this, and a `Path` is slow.
+            _, resident, shared, *_ = file.read(256).split()
     except OSError:  # for example, because no file descriptor is free
         return 0
     return (int(resident) - int(shared)) * mmap.PAGESIZE

@@ -5,7 +5,7 @@ import random
 import re
 import sys
 from collections import Counter
-from contextlib import closing
+from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -36,6 +36,7 @@ from support.fql.scan_data import (
     VALUES,
     empty_store,
     evaluate,
+    evaluate_on_loop,
     merged,
     random_fields,
     random_write,
@@ -192,6 +193,11 @@ def compare_evaluations(store: EngineStore, text: str, who: str) -> tuple[int, i
     assert expected.reads.points == effects.reads.points, note
     stats, expected_stats = json.loads(fast.stats), json.loads(plain.stats)
     assert expected_stats | {"compute_ops": 0} == stats | {"compute_ops": 0}, note
+    with suppress(OverBudget):
+        on_loop, loop_effects = evaluate_on_loop(store, text, who)
+        assert (plain.http_status, plain.data) == (on_loop.http_status, on_loop.data), note
+        assert merged(expected.reads.ranges) == merged(loop_effects.reads.ranges), note
+        assert expected.reads.points == loop_effects.reads.points, note
     return fast.http_status, budget.spent, expected_budget.spent
 
 
@@ -520,3 +526,16 @@ def test_blocks_hold_the_newest_version_of_each_prefix(seed: int) -> None:
     with closing(sliced_reader.SlicedReader(kv, SystemClock())) as reader:
         found = [pair for block in newest_blocks(reader, b"\1", b"\2", ts) for pair in block]
         assert list(mvcc.newest_pairs(reader, b"\1", b"\2", ts)) == found
+
+
+@pytest.mark.parametrize("source", ["T.all()", "T.byKind(1)"])
+def test_block_scan_on_the_event_loop_is_metered(source: str, block_rows: Counter[str]) -> None:
+    store = empty_store()
+    store.data("Set.sequence(0, 300).forEach(n => T.create({id: n, kind: 1, wide: 1}))")
+    text = f"{source}.where(.wide != 0).count()"
+    evaluate_on_loop(store, text)
+    assert 300 == block_rows.total()
+
+    store.data("T(299).update({wide: wide}).id", wide=[[{}] * 1000] * 200)
+    with pytest.raises(OverBudget, match="memory"):
+        evaluate_on_loop(store, text)
