@@ -250,7 +250,9 @@ STRUCT_FORMATS = {
         node_messages.decode_node_message,
     ),
     "peer status message": _plain(_WIRE, _REPORTS),
-    "peer activity message": _plain(_WIRE, activity._Request | activity._Response),
+    "peer activity message": _plain(
+        activity.ACTIVITY_FORMAT, activity._Request | activity._Response
+    ),
     **{
         f"peer snapshot {kind.__name__}": StructFormat(
             blocks.FORMAT, kind, blocks.encode, partial(blocks.decode, kind=kind)

@@ -42,7 +42,8 @@ def test_samples_decode_to_their_fields(corpus: Corpus) -> None:
         if name in encoders.BYTE_FORMATS:
             continue
         form = encoders.STRUCT_FORMATS[name]
-        if name.startswith("peer ") and recorded["versions"] != [form.version]:
+        is_negotiated = name.startswith("peer ") and name not in OPTIONAL_FORMATS
+        if is_negotiated and recorded["versions"] != [form.version]:
             continue  # The handshake rejects that version, and nothing stores its messages.
         for label, sample in recorded["samples"].items():
             decoded = encoders.fields_of(form.decode(bytes.fromhex(sample["bytes"])))

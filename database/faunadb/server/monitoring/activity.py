@@ -31,6 +31,8 @@ from faunadb.ports import Peers
 from faunadb.raft.entries import MemberId
 
 ACTIVITY_MESSAGE_KIND = 3
+# Versions up to 6 are those of the peer protocol. A later one may only add fields with defaults.
+ACTIVITY_FORMAT = 7
 RESPONSE_TIMEOUT_S = 2.0
 # Each top-level database has this many rounds. One that has ended rests, which limits their rate.
 ROUNDS_MAX, REST_S = 8, 0.5
@@ -49,6 +51,7 @@ class _Request(msgspec.Struct, frozen=True, tag=1):
 class _Response(msgspec.Struct, frozen=True, tag=2):
     round: int
     activity: Activity
+    format: int = 6
 
 
 _decoder: msgspec.msgpack.Decoder[_Request | _Response] = msgspec.msgpack.Decoder(
@@ -99,7 +102,8 @@ class ActivityCollector:
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
             return
         if isinstance(message, _Request):
-            self._carry_out(message, lambda own: self._send(sender, _Response(message.round, own)))
+            response = partial(_Response, message.round, format=ACTIVITY_FORMAT)
+            self._carry_out(message, lambda own: self._send(sender, response(own)))
         else:
             self._add(sender, message.round, message.activity)
 
