@@ -193,11 +193,6 @@ def compare_evaluations(store: EngineStore, text: str, who: str) -> tuple[int, i
     assert expected.reads.points == effects.reads.points, note
     stats, expected_stats = json.loads(fast.stats), json.loads(plain.stats)
     assert expected_stats | {"compute_ops": 0} == stats | {"compute_ops": 0}, note
-    with suppress(OverBudget):
-        on_loop, loop_effects = evaluate_on_loop(store, text, who)
-        assert (plain.http_status, plain.data) == (on_loop.http_status, on_loop.data), note
-        assert merged(expected.reads.ranges) == merged(loop_effects.reads.ranges), note
-        assert expected.reads.points == loop_effects.reads.points, note
     return fast.http_status, budget.spent, expected_budget.spent
 
 
@@ -539,3 +534,22 @@ def test_block_scan_on_the_event_loop_is_metered(source: str, block_rows: Counte
     store.data("T(299).update({wide: wide}).id", wide=[[{}] * 1000] * 200)
     with pytest.raises(OverBudget, match="memory"):
         evaluate_on_loop(store, text)
+
+
+@pytest.mark.parametrize("seed", range(2))
+def test_event_loop_reads_what_a_worker_reads(seed: int) -> None:
+    rng = random.Random(seed)
+    store, times = random_store(rng)
+    compared = 0
+    for _ in range(150):
+        text, _ = random_query(rng, times)
+        who = rng.choice(CALLERS)
+        expected, expected_effects = evaluate(store, text, who)
+        with suppress(OverBudget):
+            found, effects = evaluate_on_loop(store, text, who)
+            assert (expected.http_status, expected.data) == (found.http_status, found.data), text
+            assert merged(expected_effects.reads.ranges) == merged(effects.reads.ranges), text
+            assert expected_effects.reads.points == effects.reads.points, text
+            compared += 1
+
+    assert compared > 140
