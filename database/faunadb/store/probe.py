@@ -12,7 +12,6 @@ from msgspec.structs import replace
 from faunadb.model.schema import Bound, Document, IndexDefinition, TermPattern
 from faunadb.model.values import Ref, Time, Value, resolved
 from faunadb.store.indexes.entries import IndexContext, combinations, indexed_row
-from faunadb.store.indexes.totals import decode_total
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.keyspace.key_encoding import in_code_units, order_keys, strings_range
 from faunadb.store.keyspace.mvcc import Pair
@@ -44,11 +43,6 @@ class IndexProbe:
         head = self._head(terms)
         for key, _ in self._scan(head, keys.successor(head)):
             yield keys.entry_doc_id(key[: -keys.SUFFIX_BYTES])
-
-    def totals(self, terms: Sequence[Value]) -> Iterator[tuple[list[Value], list[int]]]:
-        head = self._head(terms)
-        for _, raw in self._scan(head, keys.successor(head)):
-            yield decode_total(raw)
 
     def representatives(self) -> Iterator[int]:
         start, end = keys.terms_range(self._head(()))

@@ -17,12 +17,13 @@ from faunadb.model.schema import (
     are_all_null,
 )
 from faunadb.model.text_query import TextQuery
-from faunadb.model.values import Time, Value, resolved
+from faunadb.model.values import Time, TransactionTime, Value, resolved
 from faunadb.store.documents import DecodedVersions
 from faunadb.store.horizon import check_readable, collection_horizon, system_horizon
 from faunadb.store.indexes.entries import Compute, IndexContext, check_analyzer, check_collation
 from faunadb.store.indexes.history import historical_entries, history_unavailable
 from faunadb.store.indexes.text_search import TextSearch
+from faunadb.store.indexes.totals import decode_total
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.keyspace.mvcc import COMPRESSED, Pair
 from faunadb.store.keyspace.ranges import (
@@ -39,6 +40,7 @@ from faunadb.store.writes.buffer import Buffer
 from faunadb.store.writes.effects import ReadSet
 
 ComputeFactory = Callable[[Schema], Compute]
+_TYPES_WITH_PENDING_TIMES = frozenset({TransactionTime, dict, list})
 
 
 class ReadView:
@@ -152,14 +154,13 @@ class ReadView:
         check_collation(index)
         if None in terms and are_all_null(terms):
             return IndexRows(iter(()))
-        now = Time.from_micros(self._buffer.ts)
-        resolved_terms = [resolved(term, now) for term in terms]
-        head = keys.terms_prefix(self.schema.scope, index.id, resolved_terms)
-        for bound in (lower, upper):
-            if bound is not None:
-                self._meter.charge_sorting(bound.values)
-        bounds = index_range(head, index, resolved_bound(lower, now), resolved_bound(upper, now))
-        past = self._historical_ts(at, coll)
+        if not _TYPES_WITH_PENDING_TIMES.isdisjoint(map(type, terms)):
+            terms = [resolved(term, Time.from_micros(self._buffer.ts)) for term in terms]
+        head = keys.terms_prefix(self.schema.scope, index.id, terms)
+        bounds = index_range(
+            head, index, lower and self._bound(lower), upper and self._bound(upper)
+        )
+        past = None if at is None else self._historical_ts(at, coll)
         if past is None and self.snapshot_ts < index.since_us:
             past = self.snapshot_ts  # The view of an event has a later schema than its snapshot.
         entries = self._live(bounds.start, bounds.end, reverse=reverse, past=past)
@@ -169,21 +170,33 @@ class ReadView:
                 self._buffer.reader, context, index, bounds.start, bounds.end
             )
             entries = reversed(computed) if reverse else iter(computed)
-
-        def ordered(pairs: Iterator[Pair]) -> Iterator[Pair]:
-            counted = map(self._counted, pairs)
-            if not index.values:  # No key is truncated.
-                return counted
+        ordered: Callable[[Iterator[Pair]], Iterator[Pair]] = iter
+        if index.values:  # Otherwise no key is truncated.
             position = partial(full_position, index, self._buffer.ts, self._meter, charge)
-            return in_order(counted, bounds, position, len(head), reverse=reverse)
-
+            ordered = partial(
+                in_order,
+                bounds=bounds,
+                full_position=position,
+                head_bytes=len(head),
+                reverse=reverse,
+            )
+        pairs = ordered(map(self._counted, entries))
         if reverse or past is not None:
-            return IndexRows(ordered(entries))
+            return IndexRows(pairs)
         span = EntrySpan(
             self._buffer, bounds.start, bounds.end, len(head) + UNTRUNCATED_BYTES_MAX, self,
-            lambda start: ordered(self._buffer.live_pairs(start, bounds.end)),
+            lambda start: ordered(map(self._counted, self._buffer.live_pairs(start, bounds.end))),
         )  # fmt: skip
-        return IndexRows(ordered(entries), span)
+        return IndexRows(pairs, span)
+
+    def totals(
+        self, index: IndexDefinition, coll: int, terms: Sequence[Value], *, at: int | None
+    ) -> Iterator[tuple[list[Value], list[int]]]:
+        """Yield the totals with these leading terms. See `View.totals`."""
+        head = keys.terms_prefix(self.schema.scope, index.id, terms)
+        past = None if at is None else self._historical_ts(at, coll)
+        for pair in self._live(head, keys.successor(head), reverse=False, past=past):
+            yield decode_total(self._counted(pair)[1])
 
     def probe(
         self, index: IndexDefinition, coll: int, *, at: int | None, charge: Callable[[], None]
@@ -231,6 +244,11 @@ class ReadView:
             return found.raw
 
         return TextSearch((self.schema.scope, index.id), query, scan, get, charge)
+
+    def _bound(self, bound: Bound) -> Bound | None:
+        """Charge for the sort key of a bound, and resolve its pending times."""
+        self._meter.charge_sorting(bound.values)
+        return resolved_bound(bound, Time.from_micros(self._buffer.ts))
 
     def _counted(self, entry: Pair) -> Pair:
         """Count an index entry as read, and return it."""

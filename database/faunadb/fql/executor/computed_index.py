@@ -63,7 +63,7 @@ class _NoReadView:
         self._reject()
 
     scan_index: Any = scan
-    rows = index_rows = probe = search = _reject
+    rows = index_rows = totals = probe = search = _reject
 
 
 def index_field_evaluator(

@@ -7,7 +7,6 @@ sum, whose result depends on the order of the additions.
 """
 
 from collections.abc import Callable, Iterator, Sequence
-from functools import partial
 from itertools import islice, product, takewhile
 from math import isnan, prod
 from operator import add
@@ -271,11 +270,11 @@ def _selected(rt: Runtime, question: Question, totals: IndexDefinition) -> Itera
         for place, path in islice(enumerate(totals.terms), len(leading), None)
         if path in question.given
     ]
-    probe = rt.view.probe(totals, base.coll, at=fields.at, charge=partial(rt.charge, 1))
     is_counted = rt.run_as(fields.reader, counts_reads, rt)
     for lookup in product(*leading):
         rt.charge(LOOKUP_STEPS)
-        for terms, numbers in rt.report("aggregates", base, totals, probe.totals(lookup)):
+        found = rt.view.totals(totals, base.coll, lookup, at=fields.at)
+        for terms, numbers in rt.report("aggregates", base, totals, found):
             rt.charge(ENTRY_STEPS + len(numbers))
             rt.charge_bytes_read()
             rt.reads += 1

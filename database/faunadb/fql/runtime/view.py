@@ -153,14 +153,6 @@ class IndexProbe(Protocol):
         """Yield the document ID of each entry with these leading terms, in no useful order."""
         ...
 
-    def totals(self, terms: Sequence[Value]) -> Iterator[tuple[list[Value], list[int]]]:
-        """Yield the terms and the numbers of each total with these leading terms, in no order.
-
-        The index must be one of `CollectionDefinition.aggregates`. Several totals can have the same
-        terms. `store/indexes/totals.py` describes the numbers.
-        """
-        ...
-
     def representatives(self) -> Iterator[int]:
         """Yield the ID of one document for each distinct first term."""
         ...
@@ -372,6 +364,16 @@ class View(Protocol):
         each entry that must be sorted in memory, so that the caller can account for the work.
 
         If `terms` is None, return the marks of an index that is complete at `at`, without values.
+        """
+        ...
+
+    def totals(
+        self, index: IndexDefinition, coll: int, terms: Sequence[Value], *, at: int | None
+    ) -> Iterator[tuple[list[Value], list[int]]]:
+        """Yield the terms and the numbers of each total with these leading terms, in no order.
+
+        The index must be one of `CollectionDefinition.aggregates`. Several totals can have the same
+        terms. `store/indexes/totals.py` describes the numbers.
         """
         ...
 

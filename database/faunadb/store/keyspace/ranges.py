@@ -10,7 +10,8 @@ that point are sorted when they are read.
 
 from collections.abc import Callable, Iterable, Iterator
 from operator import itemgetter
-from typing import NamedTuple
+
+import msgspec
 
 from faunadb.model.schema import Bound, IndexDefinition
 from faunadb.model.values import Time, resolved
@@ -39,7 +40,7 @@ def collection_range(
     return start, end
 
 
-class IndexRange(NamedTuple):
+class IndexRange(msgspec.Struct, frozen=True, gc=False):
     """An index range, both as the stored keys [start, end) and as the positions [first, last).
 
     A position is the untruncated sort key of all values, followed by the document ID.
@@ -55,8 +56,10 @@ def index_range(
     head: bytes, index: IndexDefinition, lower: Bound | None, upper: Bound | None
 ) -> IndexRange:
     """Return the range between two bounds within `head`, a `keys.terms_prefix`."""
-    lower, upper = _clamp_ids(lower, upper)
     (start, end), first, last = keys.terms_range(head), b"", _LAST
+    if lower is None and upper is None:
+        return IndexRange(start, end, first, last)
+    lower, upper = _clamp_ids(lower, upper)
     if lower is not None and (lower.values or lower.id is not None):
         key, first = _position(index, lower, upper=False, beyond=lower.exclusive)
         start = head + (key[: keys.VALUES_PREFIX_BYTES] if _is_truncated(key) else first)
