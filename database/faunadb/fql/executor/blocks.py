@@ -245,7 +245,7 @@ class BlockScan:
             rt.charge_bytes_read()
 
     def _evaluated(self, rt: Runtime) -> Iterator[tuple[RowBlock, _Evaluated]]:
-        self._counted = rt.run_as(self._scan.reader, counts_reads, rt)
+        self._counted = counts_reads(rt, self._scan.reader)
         with suppress(Unusual):
             for block in self._blocks:
                 if not block.is_in_order or not self._is_current(rt):

@@ -22,7 +22,7 @@ from itertools import repeat
 from operator import attrgetter, itemgetter
 from typing import Any
 
-from faunadb.fql.runtime.authorization import counts_reads, may_read_all
+from faunadb.fql.runtime.authorization import counts_reads, current_read_grant, may_read_all
 from faunadb.fql.runtime.budget import READ_STEPS, ROW_STEPS
 from faunadb.fql.runtime.documents import SPECIAL_FIELDS, computed_field_names, from_stored, read_at
 from faunadb.fql.runtime.registry import METHODS
@@ -55,6 +55,8 @@ _IN_DOCUMENT, _NOT_STORED = -1, -2  # The slots of names that are not in `Doc.va
 
 def is_unrestricted(rt: Runtime, reader: Context, coll: int, at: int | None) -> bool:
     """Return whether the scans of this module apply."""
+    if (grant := current_read_grant(rt, reader, coll, at)) is not None:
+        return grant.always
     return coll >= USER_COLLECTION_MIN and rt.run_as(reader, may_read_all, rt, coll, at)
 
 
@@ -96,7 +98,7 @@ def uncovered_scan(rt: Runtime, reader: Context, coll: int, at: int | None) -> "
 
 def count_rows(rt: Runtime, reader: Context, blocks: Iterator[int], row_steps: int) -> int:
     """Return the total size of `blocks`, and charge `row_steps` for each of their rows."""
-    total, counted = 0, rt.run_as(reader, counts_reads, rt)
+    total, counted = 0, counts_reads(rt, reader)
     for count in blocks:
         total += count
         rt.reads += count
@@ -174,7 +176,7 @@ class CollectionScan(_Scan):
 
     def elements(self, rt: Runtime, doc_at: int | None) -> Iterator[tuple[Doc, int]]:
         """Yield each document, which retains the read time `doc_at`, and its ID."""
-        coll, view, counted = self.coll, rt.view, rt.run_as(self.reader, counts_reads, rt)
+        coll, view, counted = self.coll, rt.view, counts_reads(rt, self.reader)
         for doc_id, row in self._rows:
             rt.steps_left -= ROW_STEPS
             if rt.steps_left < rt.checkpoint:
@@ -229,7 +231,7 @@ class IndexScan(_Scan):
     ) -> Iterator[tuple[Doc, list[Any]]]:
         """Yield each document, which retains the read time `doc_at`, and its position."""
         coll, view, reader = self.coll, rt.view, self.reader
-        counted = rt.run_as(reader, counts_reads, rt)
+        counted = counts_reads(rt, reader)
         for doc_id, values in rows:
             rt.steps_left -= INDEX_ROW_STEPS
             if rt.steps_left < rt.checkpoint:
@@ -245,7 +247,7 @@ class IndexScan(_Scan):
     ) -> list[tuple[Doc, list[Any]]]:
         """Return the first `count` results of `elements`, which are read in blocks."""
         coll, reader, found = self.coll, self.reader, list[tuple[Doc, list[Any]]]()
-        counted = rt.run_as(reader, counts_reads, rt)
+        counted = counts_reads(rt, reader)
         for ids, covered in rows.first(count):
             rt.charge(len(ids) * INDEX_ROW_STEPS)
             rt.charge_bytes_read()

@@ -92,6 +92,11 @@ def read_time(rt: Runtime, pinned: int | None) -> int | None:
     return rt.base_at if rt.base_at is not None else rt.at
 
 
+def _charge_row(rt: Runtime) -> None:
+    rt.charge(ROW_STEPS)
+    rt.charge_bytes_read()
+
+
 def _scan_in_blocks(
     rt: Runtime, source: "AllSet | IndexSet", after: Any, stages: Sequence[Stage]
 ) -> BlockScan | None:
@@ -323,14 +328,9 @@ class IndexSet(SetValue):
             rt.charge(LOOKUP_STEPS + sum(map(length_hint, self.terms)) // STEP_BYTES)
         at = read_time(rt, self.at)
         lower, upper = (self.lower, self.upper) if after is None else self.bounds_after(after)
-
-        def charge_row() -> None:
-            rt.charge(ROW_STEPS)
-            rt.charge_bytes_read()
-
         rows = rt.view.index_rows(
             definition, self.coll, self.terms,
-            lower=lower, upper=upper, reverse=self.backward, at=at, charge=charge_row,
+            lower=lower, upper=upper, reverse=self.backward, at=at, charge=partial(_charge_row, rt),
         )  # fmt: skip
         return definition, rows, rt.context_for(self.author), at
 

@@ -308,7 +308,7 @@ def term_values(
         if len(ids) > DISTINCT_SEEKS_MAX:
             return None
     rt.reads += len(ids)
-    rt.own_reads += len(ids) * rt.run_as(fields.reader, counts_reads, rt)
+    rt.own_reads += len(ids) * counts_reads(rt, fields.reader)
     found = []
     for documents in rt.view.rows(coll).fetch(sorted(ids)):  # A nearby key is faster to find.
         rt.charge_bytes_read()

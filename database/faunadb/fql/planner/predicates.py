@@ -12,7 +12,7 @@ The read set of that view has everything that the cache holds. See safety rule 3
 `docs/internals/safety.md`.
 """
 
-from collections.abc import Callable, Hashable, Iterable, Mapping
+from collections.abc import Callable, Hashable, Iterable
 from dataclasses import dataclass, field
 from typing import Any, NoReturn, TypeVar
 
@@ -20,7 +20,7 @@ from faunadb.cache import code_bytes, memoized
 from faunadb.fql.executor.member_access import global_value
 from faunadb.fql.executor.scans import IndexScan, is_stored_field
 from faunadb.fql.executor.sets import AllSet, Elements, IndexSet, read_time
-from faunadb.fql.runtime.authorization import predicate_holds, read_grant
+from faunadb.fql.runtime.authorization import current_read_grant, predicate_holds
 from faunadb.fql.runtime.documents import from_stored
 from faunadb.fql.runtime.program import walk_nodes
 from faunadb.fql.runtime.state import READ, SERVER_ROLES, Doc, LambdaCode, Runtime, UserFunction
@@ -35,7 +35,7 @@ ENTRIES_MAX = 20_000
 READ_BYTES_MAX = 4 * 1024 * 1024
 KEY_CHARS_MAX = 256
 # A time is not among them, because an index also holds a pending `TransactionTime` as one.
-_KEY_TYPES = frozenset({type(None), bool, int, float, str, Date, Ref, Uuid})
+_KEY_TYPES = frozenset({type(None), bool, int, float, str, Date, Uuid})
 _UNKNOWN, _UNEQUAL = object(), object()  # A field with any value, and one that equals nothing.
 T = TypeVar("T")
 
@@ -58,6 +58,13 @@ class _Prefix:
 
     elements: list[tuple[Doc, Any]] = field(default_factory=list)
     is_whole: bool = False
+
+
+class _KnownFields(dict[str | int, Any]):
+    """The fields that all documents of a lookup share. Any other field is `_UNKNOWN`."""
+
+    def __missing__(self, name: str) -> Any:
+        return _UNKNOWN
 
 
 class _StandIn:
@@ -218,28 +225,27 @@ class PredicateCache:
         self, rt: Runtime, source: AllSet | IndexSet, terms: Iterable[tuple[Path, Value]]
     ) -> bool:
         """Return whether the reader of `source` may read any document that has the `terms`."""
-        if read_time(rt, source.at) is not None or rt.past or rt.past_snapshot is not None:
-            return False
-        if rt.redefined:
+        reader = rt.context_for(source.author)
+        grant = current_read_grant(rt, reader, source.coll, read_time(rt, source.at))
+        if grant is None or rt.redefined:
             return False
         given = {
             path.parts[0]: term for path, term in terms if len(path.parts) == 1 and not path.mva
         }
-        grant = rt.run_as(rt.context_for(source.author), read_grant, rt, source.coll, None)
-        return any(self._accepts_all(rt, code, source.coll, given) for code in grant.predicates)
-
-    def _accepts_all(
-        self, rt: Runtime, code: LambdaCode, coll: int, given: Mapping[Any, Value]
-    ) -> bool:
-        if (uses := self._once(rt, code, _document_uses, rt, code)) is None:
-            return False
-        values = {**dict.fromkeys(uses.optional_fields, _UNEQUAL), **given}
-        return self.decide(rt, code, coll, None, lambda name: values.get(name, _UNKNOWN)) is True
+        for code in grant.predicates:
+            if (uses := self._once(rt, code, _document_uses, rt, code)) is not None:
+                values = _KnownFields.fromkeys(uses.optional_fields, _UNEQUAL)
+                values.update(given)
+                if self.decide(rt, code, source.coll, None, values.__getitem__):
+                    return True
+        return False
 
 
 def _key_of(value: Any) -> Hashable:
     """Return a key that only identical stored values share, or `_UNKNOWN`."""
     kind = type(value)
+    if kind is Ref:
+        return kind, value.coll, value.id  # It is hashed and compared without a Python call.
     if kind not in _KEY_TYPES or (kind is str and len(value) > KEY_CHARS_MAX):
         return _UNEQUAL if value is _UNEQUAL else _UNKNOWN
     return kind, repr(value) if kind is float else value

@@ -102,7 +102,7 @@ class Reading:
 
     def __init__(self, rt: Runtime, source: Source) -> None:
         self._rt, self._source, self._fields = rt, source, source.fields
-        self._is_counted = rt.run_as(source.fields.reader, counts_reads, rt)
+        self._is_counted = counts_reads(rt, source.fields.reader)
         self._is_hidden = not (source.fields.is_free or rt.exact_stats)
         self._yielded: set[int] = set()
         self._has_rivals = False

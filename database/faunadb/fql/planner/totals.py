@@ -270,7 +270,7 @@ def _selected(rt: Runtime, question: Question, totals: IndexDefinition) -> Itera
         for place, path in islice(enumerate(totals.terms), len(leading), None)
         if path in question.given
     ]
-    is_counted = rt.run_as(fields.reader, counts_reads, rt)
+    is_counted = counts_reads(rt, fields.reader)
     for lookup in product(*leading):
         rt.charge(LOOKUP_STEPS)
         found = rt.view.totals(totals, base.coll, lookup, at=fields.at)

@@ -104,7 +104,10 @@ def may_read(rt: Runtime, doc: Doc, document: Document, at: int | None) -> bool:
     without `history_read` could read history by calling a function with a role inside `at()`.
     """
     context = rt.context
-    is_granted = context.role in SERVER_ROLES and document.coll >= USER_COLLECTION_MIN
+    if context.role:
+        is_granted = context.role in SERVER_ROLES and document.coll >= USER_COLLECTION_MIN
+    else:
+        is_granted = current_read_grant(rt, context, document.coll, at) is ALLOW_ALL
     if not is_granted and not _may_read_version(rt, doc, document, at):
         return False
     past = at if type(at) is ReadTime else rt.past_snapshot
@@ -112,10 +115,23 @@ def may_read(rt: Runtime, doc: Doc, document: Document, at: int | None) -> bool:
         chooser = rt.context_for(past.author)
         if not rt.run_as(chooser, _may_read_version, rt, doc, document, at):
             return False
-    if not doc.counted and counts_reads(rt):
+    if not doc.counted and counts_reads(rt, context):
         doc.counted = True
         rt.own_reads += 1
     return True
+
+
+def current_read_grant(rt: Runtime, reader: Context, coll: int, at: int | None) -> Grant | None:
+    """Return the only privilege that `reader` needs for a current version in a user collection.
+
+    Returns None for any other read, which can need the privileges of other times and contexts.
+    """
+    if at is not None or rt.past or rt.past_snapshot is not None or coll < USER_COLLECTION_MIN:
+        return None
+    if reader.role:
+        return ALLOW_ALL if reader.role in SERVER_ROLES else DENY_ALL
+    known = rt.grants.get((reader.roles, "read", coll))
+    return known or rt.run_as(reader, _collection_grant, rt, "read", coll)
 
 
 def may_read_all(rt: Runtime, coll: int, at: int | None) -> bool:
@@ -131,9 +147,9 @@ def may_read_all(rt: Runtime, coll: int, at: int | None) -> bool:
     return rt.run_as(chooser, _collection_grant, rt, _read_action(rt, at), coll).always
 
 
-def counts_reads(rt: Runtime) -> bool:
-    """Return whether the reads of the current context count as `Runtime.own_reads`."""
-    return not (rt.context.function_role or rt.in_predicate)
+def counts_reads(rt: Runtime, reader: Context) -> bool:
+    """Return whether the reads of `reader` count as `Runtime.own_reads`."""
+    return not (reader.function_role or rt.in_predicate)
 
 
 def _may_read_version(rt: Runtime, doc: Doc, document: Document, at: int | None) -> bool:

@@ -293,16 +293,14 @@ def resolve_txn_time(document: Document, value: Any) -> Any:
 def _field_value(rt: Runtime, doc: Doc, document: Document, stored: Any) -> Any:
     """Return the run-time value of the part `stored` of `document`."""
     value = from_stored(stored, rt, doc.at)
-    if value is stored and type(value) is not TransactionTime:
+    if type(stored) is Ref or (value is stored and type(value) is not TransactionTime):
         return value
     return resolve_txn_time(document, value)
 
 
-def computed_field_names(rt: Runtime, coll: int) -> tuple[str, ...]:
+def computed_field_names(rt: Runtime, coll: int) -> frozenset[str]:
     definition = rt.schema.collections.get(coll)
-    if definition is None:
-        return ()
-    return tuple(field.name for field in definition.computed_fields)
+    return frozenset() if definition is None else definition.computed_field_names
 
 
 def compute_field(rt: Runtime, doc: Doc, definition: CollectionDefinition, name: str) -> Any:

@@ -367,7 +367,7 @@ class Method:
     def _convert(self, rt: Runtime, overload: Overload, args: Sequence[Any]) -> list[Any]:
         converted, last = [], len(overload.parameters) - 1
         for position, value in enumerate(args):
-            index = min(last, position)
+            index = position if position < last else last  # noqa: FURB136 - `min` is slower
             coerce = overload.coercers[index]
             if coerce is None:
                 converted.append(value)
@@ -410,6 +410,8 @@ def user_function_code(rt: Runtime, function: UserFunction) -> Any:
 
 def check_callback_arity(rt: Runtime, function: Any, name: str, arity: int) -> None:
     """Raise `invalid_argument` unless `function` accepts `arity` arguments."""
+    if type(function) is Lambda and function.code.parameters == arity:
+        return
     counts, variadic = function_arity(rt, function)
     if arity in counts or (variadic and arity >= min(counts)):
         return

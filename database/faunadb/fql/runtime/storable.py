@@ -53,6 +53,9 @@ def to_stored(rt: Runtime, value: Any, path: Path = (), *, keep_nulls: bool = Fa
     An object or array is a new one, but the containers inside it may be those of `value`.
     """
     kind = type(value)
+    if kind is Doc and value.name is None:
+        rt.charge(1)
+        return Ref(value.coll, value.id)
     is_free = kind is int or (kind is str and len(value) <= STEP_BYTES)
     if not is_free and charge_value(rt, value) <= _UNCHANGED_TYPES:
         return value.copy() if kind is dict or kind is list else value
