@@ -5,7 +5,7 @@ A predicate reads each document and each lookup once, until the query writes to 
 A read predicate runs on a stand-in for the document, which records the fields that are used. Its
 result then holds for every document with the same values in those fields, until the query writes.
 If the terms of a lookup supply all these fields, the result holds for the whole lookup. A predicate
-that needs more than such fields, for example the ID, runs on each document.
+that needs more than such fields, for example the ID, runs once for each stored version.
 
 Invariants: the cache belongs to one `Runtime` and one view, and so to one caller and one read time.
 The read set of that view has everything that the cache holds. See safety rule 31 in
@@ -27,7 +27,7 @@ from faunadb.fql.runtime.state import READ, SERVER_ROLES, Doc, LambdaCode, Runti
 from faunadb.fql.syntax import nodes
 from faunadb.fql.syntax.parameter_uses import ParameterUses, parameter_uses
 from faunadb.fql.syntax.parser import parse_lambda
-from faunadb.model.schema import USER_COLLECTION_MIN, Path
+from faunadb.model.schema import USER_COLLECTION_MIN, Document, Path
 from faunadb.model.values import Date, Ref, Uuid, Value
 
 # The cache is emptied when it has this many entries, or the query has read this much more data.
@@ -178,7 +178,24 @@ class PredicateCache:
 
     # ------------------------------------------------------------ decisions
 
-    def decide(
+    def allows(self, rt: Runtime, code: LambdaCode, doc: Doc, version: Document) -> bool:
+        """Return whether a read predicate accepts `doc`, the `predicate_document` of `version`."""
+        if doc.coll < USER_COLLECTION_MIN or rt.effect_limit < READ or rt.computing:
+            return predicate_holds(rt, code, (doc,))
+        result = self._decide(rt, code, doc.coll, doc.at, version.data.get)
+        if result is not None:
+            return result
+        entries = self._current(rt)
+        key = _circumstances(rt, code, doc.coll, doc.at), doc.id, version.ts
+        if (result := entries.get(key)) is None:
+            before = rt.unique_values
+            result = predicate_holds(rt, code, (doc,))
+            if version.ts is not None and rt.unique_values == before:
+                entries[key] = result
+                self._size += 1
+        return result
+
+    def _decide(
         self,
         rt: Runtime,
         code: LambdaCode,
@@ -190,12 +207,9 @@ class PredicateCache:
 
         `value_of` returns a stored field. None means that the fields do not determine the result.
         """
-        if coll < USER_COLLECTION_MIN or rt.effect_limit < READ or rt.computing:
-            return None
         rt.charge(1)
         outcomes, tested = self._current(rt), []
-        past = rt.past and rt.past.runtime
-        key: Hashable = code, coll, at, past, rt.epoch, rt.depth
+        key = _circumstances(rt, code, coll, at)
         while type(found := outcomes.get(key, _UNKNOWN)) is _Branch:
             tested.append(found.name)
             outcomes, key = found.outcomes, _key_of(value_of(found.name))
@@ -227,7 +241,7 @@ class PredicateCache:
         """Return whether the reader of `source` may read any document that has the `terms`."""
         reader = rt.context_for(source.author)
         grant = current_read_grant(rt, reader, source.coll, read_time(rt, source.at))
-        if grant is None or rt.redefined:
+        if grant is None or rt.redefined or rt.effect_limit < READ or rt.computing:
             return False
         given = {
             path.parts[0]: term for path, term in terms if len(path.parts) == 1 and not path.mva
@@ -236,9 +250,15 @@ class PredicateCache:
             if (uses := self._once(rt, code, _document_uses, rt, code)) is not None:
                 values = _KnownFields.fromkeys(uses.optional_fields, _UNEQUAL)
                 values.update(given)
-                if self.decide(rt, code, source.coll, None, values.__getitem__):
+                if self._decide(rt, code, source.coll, None, values.__getitem__):
                     return True
         return False
+
+
+def _circumstances(rt: Runtime, code: LambdaCode, coll: int, at: int | None) -> Hashable:
+    """Return everything besides the document on which the result of a read predicate depends."""
+    past = rt.past and rt.past.runtime
+    return code, coll, at, past, rt.epoch, rt.depth
 
 
 def _key_of(value: Any) -> Hashable:

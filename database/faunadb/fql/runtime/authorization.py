@@ -468,8 +468,7 @@ def _allows_version(rt: Runtime, grant: Grant, doc: Doc) -> bool:
     """Apply a read privilege to a `predicate_document`, reusing the decisions on similar ones."""
     cache, version = rt.predicates, doc.version
     for code in grant.predicates:
-        decision = cache and version and cache.decide(rt, code, doc.coll, doc.at, version.data.get)
-        if predicate_holds(rt, code, (doc,)) if decision is None else decision:
+        if cache.allows(rt, code, doc, version) if cache else predicate_holds(rt, code, (doc,)):
             return True
     return grant.always
 
