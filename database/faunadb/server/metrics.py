@@ -22,6 +22,7 @@ from faunadb.api.transport.server_state import ServerState
 from faunadb.cache import CACHES, MEMO
 from faunadb.disk.stream.brake import COMPACTION
 from faunadb.failures import FAILURES
+from faunadb.fql.planner.prepared.plans import PLAN_LOOKUPS
 from faunadb.histogram import BUCKET_BOUNDS_S, Histogram
 from faunadb.net.tls import Credentials
 from faunadb.node.admin.fencing import fencing_report
@@ -486,12 +487,14 @@ def _cache_metrics(running: RunningMember) -> Iterator[Metric]:
     )
     lookups = CounterMetricFamily(
         "faunadb_cache_lookups",
-        "Hits and misses in the `program`, `type_check` and `caller` caches. Workers are excluded.",
+        "Hits and misses in the `program`, `type_check`, `plan` and `caller` caches. "
+        "Workers are excluded.",
         labels=["cache", "result"],
     )
     for cache, counts in (
         ("program", programs.program_lookups),
         ("type_check", programs.verdict_lookups),
+        ("plan", PLAN_LOOKUPS),
         ("caller", callers.lookups),
     ):
         lookups.add_metric([cache, "hit"], float(counts.hits))

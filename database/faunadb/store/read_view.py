@@ -6,6 +6,7 @@ stored versions. Every read passes through a `Buffer`, which records it in the r
 
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
+from types import NoneType
 
 from faunadb.model.schema import (
     Bound,
@@ -152,9 +153,10 @@ class ReadView:
             return IndexRows(self._live(head, keys.successor(head), reverse=False, past=past))
         assert len(terms) == len(index.terms)
         check_collation(index)
-        if None in terms and are_all_null(terms):
+        kinds = set(map(type, terms))
+        if NoneType in kinds and are_all_null(terms):
             return IndexRows(iter(()))
-        if not _TYPES_WITH_PENDING_TIMES.isdisjoint(map(type, terms)):
+        if not _TYPES_WITH_PENDING_TIMES.isdisjoint(kinds):
             terms = [resolved(term, Time.from_micros(self._buffer.ts)) for term in terms]
         head = keys.terms_prefix(self.schema.scope, index.id, terms)
         bounds = index_range(

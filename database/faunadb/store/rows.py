@@ -198,6 +198,21 @@ class IndexRows:
             values = [] if raw == NO_VALUES else mvcc.decode_values(raw, mvcc.version_ts(key))
             yield unpack_id(key, ID_OFFSET)[0], values
 
+    def first_entry(self) -> tuple[int, list[Value]] | None:
+        if (span := self._span) is None:
+            return next(iter(self), None)
+        if (pair := span.buffer.first_live(span.start, span.end)) is None:
+            return None
+        key, raw = pair
+        if len(key) > span.key_bytes_max:
+            return next(iter(self), None)
+        span.counter.bytes_read += len(key) - keys.SUFFIX_BYTES + len(raw)
+        values = []
+        if raw != NO_VALUES:
+            meter_of(span.buffer.reader).charge_decoding(raw)
+            values = mvcc.decode_values(raw, mvcc.version_ts(key))
+        return unpack_id(key, ID_OFFSET)[0], values
+
     def entries(self, coll: int) -> Iterator[IndexEntry]:
         """Consume the scan as entries of the collection `coll`."""
         for key, raw in self._pairs:

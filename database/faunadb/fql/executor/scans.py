@@ -242,6 +242,13 @@ class IndexScan(_Scan):
             rt.own_reads += counted
             yield Doc(coll, doc_id, doc_at, reader, self, counted, None, values), [values, doc_id]
 
+    def document(self, rt: Runtime, doc_id: int, values: list[Any], doc_at: int | None) -> Doc:
+        """Return the document of one entry, and count its read. The caller has charged for it."""
+        counted = counts_reads(rt, self.reader)
+        rt.reads += 1
+        rt.own_reads += counted
+        return Doc(self.coll, doc_id, doc_at, self.reader, self, counted, None, values)
+
     def leading(
         self, rt: Runtime, rows: IndexRows, doc_at: int | None, count: int
     ) -> list[tuple[Doc, list[Any]]]:

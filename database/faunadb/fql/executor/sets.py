@@ -92,6 +92,11 @@ def read_time(rt: Runtime, pinned: int | None) -> int | None:
     return rt.base_at if rt.base_at is not None else rt.at
 
 
+def charge_lookup(rt: Runtime, values: Iterable[Any]) -> None:
+    """Charge for opening a lookup of `values` that the planner has chosen."""
+    rt.charge(LOOKUP_STEPS + sum(map(length_hint, values)) // STEP_BYTES)
+
+
 def _charge_row(rt: Runtime) -> None:
     rt.charge(ROW_STEPS)
     rt.charge_bytes_read()
@@ -257,6 +262,17 @@ class IndexSet(SetValue):
             found = report_authorized(rt, "index", self, definition, rows, read)
         return found if rt.hints is None else self._with_hints(rt, found, reader)
 
+    def first_element(self, rt: Runtime) -> tuple[Any, Any] | None:
+        if rt.in_predicate or not self._is_plain(rt):
+            return SetValue.first_element(self, rt)
+        definition, rows, reader, at = self._open(rt, None)
+        rt.report("index", self, definition)
+        if (entry := rows.first_entry()) is None:
+            return None
+        scan = IndexScan(rt, reader, self.coll, at, definition, self.terms)
+        (element,) = scan.elements(rt, [entry], self.at)
+        return element
+
     def leading(self, rt: Runtime, after: Any, count: int) -> list[tuple[Any, Any]]:
         if count < scans.BATCH_MIN or rt.in_predicate or not self._is_plain(rt):
             return SetValue.leading(self, rt, after, count)
@@ -313,7 +329,7 @@ class IndexSet(SetValue):
             return False  # The plan would reveal whether the predicate accepts guessed terms.
         if rt.predicates is None or (index := self.definition(rt)) is None:
             return False
-        return bool(rt.predicates.proves(rt, self, zip(index.terms, self.terms, strict=False)))
+        return bool(rt.predicates.proves(rt, self, index, self.terms))
 
     def _open(
         self, rt: Runtime, after: Any
@@ -325,7 +341,7 @@ class IndexSet(SetValue):
         if definition is None:
             raise invalid_cursor()
         if self.backing is not None:  # No call has paid for this lookup, which may find nothing.
-            rt.charge(LOOKUP_STEPS + sum(map(length_hint, self.terms)) // STEP_BYTES)
+            charge_lookup(rt, self.terms)
         at = read_time(rt, self.at)
         lower, upper = (self.lower, self.upper) if after is None else self.bounds_after(after)
         rows = rt.view.index_rows(
@@ -419,10 +435,12 @@ class WhereSet(SetValue):
     size: int
 
     def elements(self, rt: Runtime, after: Any) -> Elements:
-        if (found := rt.planner.lookup(rt, self, after)) is not None:
-            return found
         planned = rt.planner.filtered(rt, self)
         return self._matches(rt, after) if planned is self else planned.elements(rt, after)
+
+    def first_element(self, rt: Runtime) -> tuple[Any, Any] | None:
+        planned = rt.planner.filtered(rt, self)
+        return next(self._matches(rt, None), None) if planned is self else planned.first_element(rt)
 
     def _matches(self, rt: Runtime, after: Any) -> Elements:
         if (scan := block_scan(rt, self, after)) is not None:
@@ -714,7 +732,8 @@ def head(source: SetValue, count: int, after: Any = None) -> SetValue:
     A sorted set then keeps only those in memory. The result may end early, so do not store it.
     """
     if isinstance(source, OrderSet):
-        return replace(source, needed=min(count, source.needed or count))
+        needed = min(count, source.needed or count)
+        return OrderSet(source.source, source.orderings, source.at, source.size, needed)
     if isinstance(source, MapSet):
         inner = head(source.source, count, after)
     elif isinstance(source, DropSet):

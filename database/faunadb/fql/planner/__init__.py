@@ -15,9 +15,10 @@
     totals       counts, sums and groups from the aggregates that an index declares
     advice       the index that a hint suggests, and the warnings about a role's indexes (pure)
     rewrites     equivalent forms of a read that an index can serve
+    prepared     plans with parameters, which serve every row and later requests
     planner      the entry point, which the sets call each time they are read
 
-Invariants: a plan is never stored. A planned set yields the elements and the positions of the plain
-one, so a cursor or an event source does not depend on the indexes that existed when it was created.
+Invariants: a planned set yields the elements and the positions of the plain one, so a cursor or an
+event source stores no plan, and does not depend on the indexes that existed when it was created.
 A plan only selects documents. Each of them is still authorized.
 """

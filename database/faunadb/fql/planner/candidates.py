@@ -1,38 +1,42 @@
 """The sets that replace a scan, a call of an index or a search when they have a plan.
 
-`Candidates` also has faster ways to read a single index for a reader who may read everything: as
-ordinary index sets, and in blocks.
+`Lookups` reads a single index as ordinary index sets, which is faster than a race.
 """
 
 import heapq
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
-from itertools import chain, groupby, product
+from itertools import chain, groupby
 from operator import itemgetter
 from typing import Any
 
 from faunadb.fql.executor.blocks import BlockScan, Stage, fields_of
 from faunadb.fql.executor.columns import Unusual
-from faunadb.fql.executor.scans import is_unrestricted
-from faunadb.fql.executor.sets import LOOKUP_STEPS, AllSet, Elements, IndexSet, WhereSet
+from faunadb.fql.executor.scans import INDEX_ROW_STEPS, CollectionScan, IndexScan
+from faunadb.fql.executor.sets import (
+    LOOKUP_STEPS,
+    AllSet,
+    Elements,
+    IndexSet,
+    WhereSet,
+    charge_lookup,
+    read_time,
+)
 from faunadb.fql.planner import reading
-from faunadb.fql.planner.choice import BY_ID, Plan, Race, begins_with_string
-from faunadb.fql.planner.conditions import AllOf, Comparison, condition_of
+from faunadb.fql.planner.choice import BY_ID, Plan, Race, begins_with_string, is_in_id_order
 from faunadb.fql.planner.constraints import Between, OneOf
 from faunadb.fql.planner.fields import Fields
-from faunadb.fql.planner.operands import plain_matches
 from faunadb.fql.planner.reading import ById, Reading, Source
 from faunadb.fql.runtime.authorization import counts_reads
 from faunadb.fql.runtime.budget import READ_STEPS, ROW_STEPS
-from faunadb.fql.runtime.documents import SPECIAL_FIELDS, from_stored
-from faunadb.fql.runtime.state import READ, Lambda, Runtime, SetValue
+from faunadb.fql.runtime.documents import from_stored
+from faunadb.fql.runtime.state import Runtime, SetValue
 from faunadb.fql.runtime.view import DocumentLookup, EntryBlock, RowBlock
 from faunadb.model.collation import after_prefix, code_unit_key
-from faunadb.model.schema import Bound, IndexDefinition, Path
+from faunadb.model.schema import Bound, IndexDefinition
 from faunadb.model.values import Date, Ref, Time
 
-SPELLED_OUT_TERMS_MAX = 4  # Each number among the terms doubles the lookups.
 DISTINCT_SEEKS_MAX = 4_000  # A seek costs as much as scanning tens of documents.
 # Two values of these types have the same index key only if they are the same. 1 and 1.0 are not.
 _EXACT_KEYS = frozenset({str, bool, Time, Date, type(None)})
@@ -40,82 +44,38 @@ _EXACT_TERMS = _EXACT_KEYS | {int, Ref}  # Unlike a sort key, the hash of a term
 _second = itemgetter(1)
 
 
-def index_sets(scan: AllSet, plan: Plan | None) -> list[IndexSet] | None:
-    """Return the lookups of `plan` as sets like `scan`, or None if a call could not make them."""
+def with_filters(source: SetValue, filters: Sequence[WhereSet]) -> SetValue:
+    """Return `source` with the functions of `filters`, which are listed from the inside out."""
+    for one in filters:
+        source = WhereSet(source, one.function, one.at, one.size)
+    return source
+
+
+def lookups_of(scan: AllSet, plan: Plan | None) -> "Lookups | None":
+    """Return the lookups of `plan` in place of `scan`, or None if a call could not make them."""
     if plan is None or plan.index is BY_ID or scan.lower is not None or scan.upper is not None:
         return None
     if plan.has_patterns or plan.has_string_range or not plan.is_mergeable:
         return None
     if any(None in one.members.values() for one in plan.terms):
         return None
-    return [
-        IndexSet(
-            scan.coll, plan.index.name, lookup.terms, lookup.lower, lookup.upper, scan.backward,
-            scan.at, scan.size, scan.author, backing=plan.index,
-        )
-        for lookup in plan.lookups()
-    ]  # fmt: skip
+    ranges = [(one.terms, one.lower, one.upper) for one in plan.lookups()]
+    may_repeat = plan.lookup_count > 1 and any(path.mva for path in plan.index.terms)
+    return Lookups(scan, plan.index, ranges, is_in_id_order(plan), may_repeat)
 
 
-def spelled_out_call(rt: Runtime, source: WhereSet) -> list[IndexSet] | None:
-    """Return the lookups for a filter such as `.a == x && .b == y` with the terms of an index.
-
-    No plan could be better, so none is chosen. Returns None for any other filter, and if roles,
-    another time or hints are involved.
-    """
-    scan, function = source.source, source.function
-    if type(scan) is not AllSet or type(function) is not Lambda:
-        return None
-    unusual = rt.hints, rt.at, rt.base_at, source.at, scan.at, scan.lower, scan.upper
-    if unusual.count(None) < len(unusual) or rt.redefined or rt.effect_limit < READ:
-        return None
-    if not rt.context_for(scan.author) is rt.context_for(function.author) is rt.context:
-        return None
-    condition = condition_of(function.code, is_role=False)
-    parts = condition.parts if type(condition) is AllOf else (condition,)
-    terms = {
-        one.path: one.operand.term
-        for one in parts
-        if type(one) is Comparison and one.relation == "equals"
-    }
-    index = _by_terms(rt, scan.coll).get(frozenset(terms)) if len(terms) == len(parts) else None
-    if index is None or not index.is_complete_at(rt.view.snapshot_ts):
-        return None
-    if not is_unrestricted(rt, rt.context, scan.coll, None):
-        return None
-    return [
-        IndexSet(
-            scan.coll, index.name, values, None, None, scan.backward, None, scan.size, scan.author,
-            backing=index,
-        )
-        for values in product(*[plain_matches(rt, function, terms[path]) for path in index.terms])
-    ] or None  # fmt: skip
-
-
-def _by_terms(rt: Runtime, coll_id: int) -> dict[frozenset[Path], IndexDefinition]:
-    """Return the indexes in ID order on a few stored top-level fields, by those fields.
-
-    Among equal indexes, it selects the same one as `Chooser`: a unique one, or else the first.
-    """
-    found: dict[frozenset[Path], IndexDefinition] | None = rt.schema.bindings.get((coll_id, Path))
-    if found is None and (coll := rt.schema.collections.get(coll_id)) is not None:
-        derived = {*SPECIAL_FIELDS, *coll.computed_field_names}
-        found = rt.schema.bindings[coll_id, Path] = {
-            frozenset(index.terms): index
-            for index in sorted(coll.indexes, key=lambda index: not index.unique)[::-1]
-            if (index.queryable or index.unique) and not (index.text or index.values)
-            if 0 < len(index.terms) <= SPELLED_OUT_TERMS_MAX
-            if not any(path.can_be_irregular or path.parts[0] in derived for path in index.terms)
-        }
-    return found or {}
-
-
-def merged_by_id(rt: Runtime, sets: Sequence[IndexSet], after: int | None) -> Elements:
-    """Return the documents of lookups that are in ID order, with the positions of a scan."""
-    streams = [_with_ids(part.elements(rt, _resume(part, after))) for part in sets]
-    if len(streams) == 1:
-        return streams[0]
-    return iter(heapq.merge(*streams, key=_second, reverse=sets[0].backward))
+def _index_set(
+    scan: AllSet,
+    index: IndexDefinition,
+    terms: tuple[Any, ...],
+    lower: Bound | None = None,
+    upper: Bound | None = None,
+) -> IndexSet:
+    """Return one lookup as a set with the direction, the time and the privileges of `scan`."""
+    return IndexSet(
+        scan.coll, index.name, terms, lower, upper, scan.backward, scan.at, scan.size, scan.author,
+        None, index,
+    )  # fmt: skip
 
 
 def _plan_key(plan: Plan | None) -> tuple[Any, ...] | None:
@@ -159,66 +119,66 @@ class Planned(SetValue):
 
 
 @dataclass(slots=True)
-class Candidates(SetValue):
-    """The documents of `scan` that `choice` finds, with the order and the positions of `scan`.
+class Lookups(SetValue):
+    """The documents of `scan` that lookups in `index` find. Its reader may read all of them.
 
-    If `with_scan`, the scan takes part in the race, and other documents may be included. `sets`
-    are the `index_sets` of the only plan, or None. `is_unordered` is set for a count.
+    `ranges` has the terms of each lookup, and optionally its lower and its upper bound. Unless
+    `is_in_id_order`, `elements` has no useful order and cannot resume. `may_repeat` means that
+    several lookups can find the same document.
     """
 
-    source: Source
     scan: AllSet
-    choice: Race
-    with_scan: bool
-    sets: list[IndexSet] | None
+    index: IndexDefinition
+    ranges: Sequence[tuple[Any, ...]]
     is_in_id_order: bool
-    is_unordered: bool
+    may_repeat: bool = False
 
     @property
-    def may_repeat(self) -> bool:
-        """Whether several of `sets` can find the same document."""
-        plan = self.choice.only_plan
-        assert plan is not None
-        return plan.lookup_count > 1 and any(path.mva for path in plan.index.terms)
+    def sets(self) -> list[IndexSet]:
+        return [_index_set(self.scan, self.index, *one) for one in self.ranges]
+
+    def first_element(self, rt: Runtime) -> tuple[Any, Any] | None:
+        scan, index = self.scan, self.index
+        has_bounds = index.values and len(self.ranges[0]) > 1
+        if has_bounds or scan.backward or rt.in_predicate or rt.hints is not None:
+            return SetValue.first_element(self, rt)
+        rt.report("index", scan, index)
+        at = read_time(rt, scan.at)
+        charge = partial(rt.charge, ROW_STEPS) if index.values else None
+        first = None
+        for one in self.ranges:
+            terms = one[0]
+            charge_lookup(rt, terms)
+            entry = rt.view.index_rows(index, scan.coll, terms, at=at, charge=charge).first_entry()
+            if entry is not None and (first is None or entry[0] < first[0][0]):
+                first = entry, terms
+        if first is None:
+            return None
+        entry, terms = first
+        found = IndexScan(rt, rt.context_for(scan.author), scan.coll, at, index, terms)
+        rt.charge(INDEX_ROW_STEPS)
+        rt.charge_bytes_read()
+        return found.document(rt, *entry, scan.at), entry[0]
 
     def elements(self, rt: Runtime, after: Any) -> Elements:
-        if self.sets is not None and self.is_in_id_order:
-            merged = merged_by_id(rt, self.sets, after)
-            return _without_repeats(merged) if self.may_repeat else merged
-        if self.sets is not None and self.is_unordered and after is None:
-            return _with_ids(chain.from_iterable(part.elements(rt, None) for part in self.sets))
-        if rt.in_predicate and rt.predicates and (key := _plan_key(self.choice.only_plan)):
-            return iter(rt.predicates.elements(rt, self.scan, self._race, after, key))
-        return self._race(rt, after)
-
-    def _race(self, rt: Runtime, after: Any) -> Elements:
-        return ById(rt, self.source, after).elements(self.choice, with_base=self.with_scan)
+        streams = [map(_with_id, part.elements(rt, _resume(part, after))) for part in self.sets]
+        if len(streams) == 1:
+            return streams[0]
+        if not self.is_in_id_order:
+            return chain(*streams)
+        merged = heapq.merge(*streams, key=_second, reverse=self.scan.backward)
+        return _without_repeats(merged) if self.may_repeat else iter(merged)
 
     def leading(self, rt: Runtime, after: Any, count: int) -> list[tuple[Any, Any]]:
-        if self.sets is None or len(self.sets) != 1 or not self.is_in_id_order:
+        if len(self.ranges) != 1:
             return SetValue.leading(self, rt, after, count)
         (part,) = self.sets
         return [(doc, doc.id) for doc, _ in part.leading(rt, _resume(part, after), count)]
 
     def block_scan(self, rt: Runtime, after: Any, stages: Sequence[Stage]) -> BlockScan | None:
-        coll = self.scan.coll
-        fields = fields_of(rt, coll, stages)
-        if (
-            not fields
-            or rt.in_predicate
-            or any(plan.index is BY_ID for plan in self.choice.plans())
-        ):
+        if (opened := _open_blocks(rt, self.scan, after, stages)) is None:
             return None
-        if self.source.fields.at is not None:
-            return None  # A lookup by ID reads the snapshot of the query.
-        if (opened := self.scan.open_blocks(rt, after, fields)) is None:
-            return None
-        if (documents := rt.view.rows(coll).lookup(fields)) is None:
-            return None
-        if self.sets is None:
-            entries = ById(rt, self.source, after).entries(self.choice, with_base=self.with_scan)
-            blocks = documents.blocks(doc_id for _, _, doc_id in entries)
-            return BlockScan(opened[0], blocks, stages, doc_at=self.scan.at, after=after)
+        scan, scanned, documents = opened
         streams = []
         for part in self.sets:
             found = part.open_blocks(rt, _resume(part, after) if self.is_in_id_order else None, ())
@@ -229,13 +189,66 @@ class Candidates(SetValue):
             ids = heapq.merge(*map(chain.from_iterable, streams))
             blocks = documents.blocks(doc_id for doc_id, _ in groupby(ids))
         else:
-            blocks = _blocks_in_id_order(chain.from_iterable(streams), documents, opened[1], after)
-        return BlockScan(opened[0], blocks, stages, doc_at=self.scan.at, after=after)
+            blocks = _blocks_in_id_order(chain.from_iterable(streams), documents, scanned, after)
+        return BlockScan(scan, blocks, stages, doc_at=self.scan.at, after=after)
 
     def count(self, rt: Runtime) -> int:
-        if self.sets is None or self.may_repeat:
+        if self.may_repeat:
             return SetValue.count(self, rt)
-        return sum(replace(part, backward=False).count(rt) for part in self.sets)
+        sets = [replace(one, backward=False) if one.backward else one for one in self.sets]
+        return sum([one.count(rt) for one in sets])
+
+
+@dataclass(slots=True)
+class Candidates(SetValue):
+    """The documents of `scan` that `choice` finds, with the order and the positions of `scan`.
+
+    If `with_scan`, the scan takes part in the race, and other documents may be included. `lookups`
+    are those of the only plan, or None. `is_unordered` means that they may be read in their own
+    order, as for a count.
+    """
+
+    source: Source
+    scan: AllSet
+    choice: Race
+    with_scan: bool
+    lookups: Lookups | None = None
+    is_unordered: bool = False
+
+    def elements(self, rt: Runtime, after: Any) -> Elements:
+        if self.lookups is not None and self.is_unordered and after is None:
+            return self.lookups.elements(rt, None)
+        if rt.in_predicate and rt.predicates and (key := _plan_key(self.choice.only_plan)):
+            return iter(rt.predicates.elements(rt, self.scan, self._race, after, key))
+        return self._race(rt, after)
+
+    def _race(self, rt: Runtime, after: Any) -> Elements:
+        return ById(rt, self.source, after).elements(self.choice, with_base=self.with_scan)
+
+    def block_scan(self, rt: Runtime, after: Any, stages: Sequence[Stage]) -> BlockScan | None:
+        if self.lookups is not None:
+            return self.lookups.block_scan(rt, after, stages)
+        if not self.source.fields.is_free or any(one.index is BY_ID for one in self.choice.plans()):
+            return None
+        if (opened := _open_blocks(rt, self.scan, after, stages)) is None:
+            return None
+        scan, _, documents = opened
+        entries = ById(rt, self.source, after).entries(self.choice, with_base=self.with_scan)
+        blocks = documents.blocks(doc_id for _, _, doc_id in entries)
+        return BlockScan(scan, blocks, stages, doc_at=self.scan.at, after=after)
+
+
+def _open_blocks(
+    rt: Runtime, scan: AllSet, after: Any, stages: Sequence[Stage]
+) -> tuple[CollectionScan, Iterator[RowBlock], DocumentLookup] | None:
+    """Return `scan.open_blocks` and a reader of documents by ID, or None if either is missing."""
+    if rt.in_predicate or read_time(rt, scan.at) is not None:
+        return None  # A lookup by ID reads the snapshot of the query.
+    fields = fields_of(rt, scan.coll, stages)
+    if not fields or (opened := scan.open_blocks(rt, after, fields)) is None:
+        return None
+    documents = rt.view.rows(scan.coll).lookup(fields)
+    return None if documents is None else (*opened, documents)
 
 
 def _resume(part: IndexSet, after: int | None) -> Any:
@@ -318,8 +331,8 @@ def term_values(
     return [from_stored(one, rt, scan.at) if type(one) is Ref else one for one in found]
 
 
-def _with_ids(elements: Elements) -> Elements:
-    return ((doc, doc.id) for doc, _ in elements)
+def _with_id(element: tuple[Any, Any]) -> tuple[Any, int]:
+    return element[0], element[0].id
 
 
 def _without_repeats(elements: Iterable[tuple[Any, Any]]) -> Elements:

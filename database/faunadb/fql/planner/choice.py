@@ -256,6 +256,24 @@ class Chooser(NamedTuple):
         return [plan for _, _, plan in kept]
 
 
+def usable_indexes(coll: CollectionDefinition, ts: int) -> list[IndexDefinition]:
+    """Return the indexes without text that are complete at the time `ts`."""
+    return [
+        index
+        for index in coll.indexes
+        if (index.queryable or index.unique) and not index.text and index.is_complete_at(ts)
+    ]
+
+
+def choose_for_count(indexes: Sequence[IndexDefinition], formula: Formula) -> Race | None:
+    """Return the choice for a read that needs no order. It prefers one plan to a race."""
+    choice = Chooser(indexes, is_in_id_order).choose(formula)
+    if choice is None or choice.only_plan:
+        return choice
+    other = Chooser(indexes, lambda plan: plan.is_mergeable).choose(formula)
+    return other if other is not None and other.only_plan else choice
+
+
 def plans_for(index: IndexDefinition, constraints: Sequence[Constraint]) -> Iterator[Plan]:
     """Yield the plans for `index`. There are several if a term has several constraints."""
     columns = []

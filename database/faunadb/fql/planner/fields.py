@@ -27,7 +27,8 @@ SAMPLE_SIZE = 16
 class Fields:
     """The fields of the documents of `coll` that `reader` may read at the time `at`.
 
-    `is_free` means that it may read all of them, and `is_written` that the query has changed some.
+    `is_free` means that it may read all of them, or all that its only lookup can find.
+    `is_written` means that the query has changed some.
     `cause` describes, for a hint, the first condition that no index could serve.
     """
 
@@ -54,11 +55,10 @@ class Fields:
 
     def is_stored(self, path: Path) -> bool:
         """Return whether the indexes on `path` agree with a query. It is true if there are none."""
-        rt, coll, parts = self._rt, self.coll, path.parts
-        if not parts or parts[0] in SPECIAL_FIELDS or parts[0] in coll.computed_field_names:
-            if path != TS:
-                self.unusable("the planner uses no index for a computed or built-in field", path)
-            return path == TS
+        rt, coll = self._rt, self.coll
+        if is_derived(coll, path):
+            self.unusable("the planner uses no index for a computed or built-in field", path)
+            return False
         if not path.can_be_irregular:
             return True
         rt.charge(sum([len(index.paths) for index in coll.indexes]))
@@ -105,6 +105,12 @@ class Fields:
         rt, coll, at = self._rt, self.coll.id, self.at
         rows = rt.view.index_rows(index, coll, None, at=at)
         return next(authorized_entries(rt, rows, coll, None, self.reader, at), None) is None
+
+
+def is_derived(coll: CollectionDefinition, path: Path) -> bool:
+    """Return whether `path` is the document, or in a computed or built-in field other than `ts`."""
+    name = path.parts[0] if path.parts else "id"
+    return (name in SPECIAL_FIELDS or name in coll.computed_field_names) and path != TS
 
 
 def follows_reference(coll: CollectionDefinition, path: Path) -> bool:

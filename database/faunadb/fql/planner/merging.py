@@ -39,9 +39,10 @@ class SortKeys:
 
     def of(self, values: Sequence[Value], *, is_copy: bool) -> tuple[tuple[Any, ...], Any]:
         """Return the keys of an entry, and the name of its run or None if it is in place."""
-        rt, keys, run = self._rt, list[Any](), None
+        rt, run = self._rt, None
+        keys: list[Any] = []
         rt.charge(KEY_STEPS * len(values))
-        for value, ordering in zip(values, self._order, strict=True):
+        for value, ordering in zip(values, self._order):  # noqa: B905 - a keyword makes `zip` slow
             kind: Any = type(value)
             if ordering.is_collated:
                 key, is_alike = self._collated(value), kind is str and not is_copy
@@ -64,6 +65,8 @@ class SortKeys:
         return type(value) is TransactionTime or (type(value) is Time and value >= self._now)
 
     def directed(self, keys: Sequence[Any]) -> list[Any]:
+        if len(keys) == 1:
+            return [Descending(keys[0]) if self._order[0].descending else keys[0]]
         pairs = zip(keys, self._order, strict=True)
         return [Descending(key) if one.descending else key for key, one in pairs]
 

@@ -13,10 +13,10 @@ from typing import Any, cast
 
 from faunadb.errors import QueryError
 from faunadb.fql.executor.member_access import get_member, global_value, is_null, resolve_callee
-from faunadb.fql.executor.scans import is_unrestricted
 from faunadb.fql.planner.conditions import (
     AllOf,
     AnyOf,
+    Call,
     Comparison,
     Condition,
     Guard,
@@ -50,6 +50,7 @@ from faunadb.fql.runtime.state import (
     ELEMENTS_MAX,
     READ,
     Collection,
+    Context,
     Doc,
     Id,
     Lambda,
@@ -90,37 +91,27 @@ def filter_formula(rt: Runtime, function: Lambda, at: int | None, fields: Fields
 
     The function must see the versions and have the privileges that `fields` describes.
     """
-
-    def run(action: Callable[..., Any], *args: Any) -> Any:
-        saved, logged = (rt.at, rt.effect_limit, rt.hints), len(rt.log)
-        rt.at, rt.effect_limit, rt.hints = rt.base_at if at is None else at, READ, None
-        try:
-            return rt.run_as(fields.reader, action, *args)
-        finally:
-            rt.at, rt.effect_limit, rt.hints = saved
-            del rt.log[logged:]
-
-    resolver = Resolver(rt, function, fields, run, is_role=False)
+    resolver = Resolver(
+        rt, function, fields, partial(as_filter, rt, fields.reader, at), is_role=False
+    )
     return resolver.formula(condition_of(function.code, is_role=False), has_guards=False)
 
 
-def plain_matches(rt: Runtime, function: Lambda, term: Term) -> tuple[Value, ...]:
-    """Return exactly the stored values that are `==` to a constant or to a part of a variable.
-
-    Returns () if the operand needs a `Resolver`.
-    """
-    value: Any = term.value if type(term) is Constant else None
-    if type(term) is Captured:
-        value = function.captured[term.slot]
-        for name in term.names:
-            value = value.get(name) if type(value) is dict else None
-    if type(value) is Doc:
-        is_free = value.at is None and is_unrestricted(rt, rt.context, value.coll, None)
-        if not (is_free and exists(rt, value)):
-            return ()
-    elif type(value) is str:
-        rt.charge(len(value) // STEP_BYTES)
-    return () if type(value) is Time else _stored_matches(value, is_structural=False)
+def as_filter(
+    rt: Runtime, reader: Context, at: int | None, action: Callable[..., Any], *args: Any
+) -> Any:
+    """Call `action` as a `where` function of a set with the time `at` runs, without a log."""
+    saved = rt.context, rt.at, rt.effect_limit, rt.hints
+    logged = len(rt.log)
+    rt.context = reader
+    rt.at = rt.base_at if at is None else at
+    rt.effect_limit = READ
+    rt.hints = None
+    try:
+        return action(*args)
+    finally:
+        rt.context, rt.at, rt.effect_limit, rt.hints = saved
+        del rt.log[logged:]
 
 
 def role_formula(rt: Runtime, grant: Grant, fields: Fields) -> Formula:
@@ -194,7 +185,9 @@ class Resolver:
             return all_of([self.formula(part, has_guards=has_guards) for part in condition.parts])
         if isinstance(condition, AnyOf):
             return any_of(self.formula(part, has_guards=True) for part in condition.parts)
-        if condition is None or not all(map(self._is_lookup, condition.operand.calls)):
+        if condition is None or not all(
+            is_lookup(self._rt, self._function, call) for call in condition.operand.calls
+        ):
             return self._fields.unusable(_UNSUPPORTED)
         try:
             if isinstance(condition, Guard):
@@ -204,16 +197,8 @@ class Resolver:
             # The function raises the error again when it is called. For a role, that is a denial.
             return NOTHING if self._is_role and error.code != "stack_overflow" else UNKNOWN
 
-    def _is_lookup(self, call: tuple[str, str]) -> bool:
-        """Return whether `call` names a collection, and one of its indexes if it has a method."""
-        rt, (name, index) = self._rt, call
-        found = None if name in self._function.code.captures else global_value(rt, name)
-        if type(found) is not Collection:
-            return False
-        return not index or rt.schema.collections[found.id].index(index) is not None
-
     def _value(self, operand: Operand) -> Any:
-        return self._run(_evaluate, self._rt, self._function, operand, operand.term)
+        return self._run(evaluate_operand, self._rt, self._function, operand, operand.term)
 
     def _compared(self, evaluate: Callable[[Operand], Any], operand: Operand) -> Any:
         """Evaluate the operand of a comparison, whose value a plan can reveal."""
@@ -260,7 +245,7 @@ class Resolver:
 
         A set must be read in the same `run` that created it, or it loses its privileges.
         """
-        value = _evaluate(self._rt, self._function, operand, operand.term)
+        value = evaluate_operand(self._rt, self._function, operand, operand.term)
         if isinstance(value, SetValue) and (self._is_role or is_listable(self._rt, value)):
             count_max = ELEMENTS_MAX if self._is_role else LISTED_ELEMENTS_MAX
             try:
@@ -273,22 +258,13 @@ class Resolver:
         return value if type(value) is list else None
 
     def _range(self, path: Path, relation: Relation, value: Any) -> Formula:
-        bound = int(value) if type(value) is Long else value
-        ends = _RANGES.get(type(bound))
-        if type(bound) is str:
-            self._rt.charge(len(bound) // STEP_BYTES)
-            ends = ends if _is_storable(bound) else None
-            bound = code_unit_key(bound)
-        elif relation == "starts with":
-            ends = None
-        if ends is None:
+        if type(value) is str:
+            self._rt.charge(len(value) // STEP_BYTES)
+        if (between := range_of(path, relation, value)) is None:
             return self._fields.unusable(
                 "a range must have a number, a string, a time or a date", path
             )
-        if relation == "starts with":
-            return Formula((Between(path, bound, after_prefix(value)),))
-        low, high = (bound, ends[1]) if relation == "above" else (ends[0], bound)
-        return Formula((Between(path, low, high),))
+        return Formula((between,))
 
     def _ids(self, values: Sequence[Any], *, is_document: bool) -> Formula:
         if is_document:
@@ -331,7 +307,7 @@ class Resolver:
             elif kind is Id:
                 members += [str(value.value), *_equal_numbers(value.value, is_structural=False)]
                 patterns.append(TermPattern("numeral", value.value))
-            elif matches := _stored_matches(value, is_structural=not is_loose):
+            elif matches := stored_matches(value, is_structural=not is_loose):
                 members += matches
                 if kind is Doc and is_loose and not self._exists(value):
                     members.append(None)
@@ -363,29 +339,53 @@ class Resolver:
             rt.own_reads = counted
 
 
+def is_lookup(rt: Runtime, function: Lambda, call: Call) -> bool:
+    """Return whether `call` names a collection, and one of its indexes if it has a method."""
+    name, index = call
+    found = None if name in function.code.captures else global_value(rt, name)
+    if type(found) is not Collection:
+        return False
+    return not index or rt.schema.collections[found.id].index(index) is not None
+
+
+def range_of(path: Path, relation: Relation, value: Any) -> Between | None:
+    """Return the range of a comparison other than equality, or None if no index can serve it."""
+    bound = int(value) if type(value) is Long else value
+    ends = _RANGES.get(type(bound))
+    if type(bound) is str:
+        ends = ends if _is_storable(bound) else None
+        bound = code_unit_key(bound)
+    elif relation == "starts with":
+        ends = None
+    if ends is None:
+        return None
+    if relation == "starts with":
+        return Between(path, bound, after_prefix(value))
+    return Between(path, bound, ends[1]) if relation == "above" else Between(path, ends[0], bound)
+
+
 def _formula(constraint: OneOf, *, is_exact: bool) -> Formula:
     is_possible = constraint.members or constraint.patterns
     return Formula((constraint,), (), is_exact) if is_possible else NOTHING
 
 
-def _evaluate(rt: Runtime, function: Lambda, operand: Operand, term: Term) -> Any:
+def evaluate_operand(rt: Runtime, function: Lambda, operand: Operand, term: Term) -> Any:
     """Return the value of `term`, a part of `operand`."""
     rt.charge(1)
-    match term:
-        case Constant(value):
-            return value
-        case Captured(slot, names):
-            found = function.captured[slot]
-            for name in names:
-                found = get_member(rt, found, name)
-            return found
-        case Opaque(node):
-            source = operand.text if term is operand.term else unparse(node, placeholder_name)
-            text = f"() => {{ {operand.lets}({source}) }}"
-            rt.charge(len(text) >> 2)
-            code = rt.compiler.closure(text, function.code.captures, "*operand*")
-            return rt.call(Lambda(code, function.captured), ())
-    part = partial(_evaluate, rt, function, operand)
+    if type(term) is Captured:  # This runs for each row, and `match` is several times slower.
+        found = function.captured[term.slot]
+        for name in term.names:
+            found = get_member(rt, found, name)
+        return found
+    if type(term) is Constant:
+        return term.value
+    if type(term) is Opaque:
+        source = operand.text if term is operand.term else unparse(term.node, placeholder_name)
+        text = f"() => {{ {operand.lets}({source}) }}"
+        rt.charge(len(text) >> 2)
+        code = rt.compiler.closure(text, function.code.captures, "*operand*")
+        return rt.call(Lambda(code, function.captured), ())
+    part = partial(evaluate_operand, rt, function, operand)
     match term:
         case ArrayOf(elements):
             return [*map(part, elements)]
@@ -413,18 +413,18 @@ def _is_storable(text: str) -> bool:
     return text.isascii() or replace_surrogates(text) == text
 
 
-def _stored_matches(value: Any, *, is_structural: bool) -> tuple[Value, ...]:
+def stored_matches(value: Any, *, is_structural: bool) -> tuple[Value, ...]:
     """Return the stored values other than null that equal `value`, or () if they are not known.
 
     `is_structural` selects the equality of `includes` instead of that of `==`.
     """
     kind = type(value)
+    if kind is Doc:
+        return (Ref(value.coll, value.id),) if value.name is None else ()
     if kind is str:
         return (value,) if _is_storable(value) else ()
     if kind in (int, Long, float):
         return _equal_numbers(value, is_structural=is_structural)
-    if kind is Doc:
-        return (Ref(value.coll, value.id),) if value.name is None else ()
     return (value,) if kind in (bool, bytes, Time, Date, Uuid) else ()
 
 

@@ -35,11 +35,10 @@ from faunadb.fql.planner.candidates import (
     Candidates,
     Planned,
     has_strings,
-    index_sets,
     leading_values,
-    merged_by_id,
-    spelled_out_call,
+    lookups_of,
     term_values,
+    with_filters,
 )
 from faunadb.fql.planner.choice import (
     BY_ID,
@@ -52,10 +51,12 @@ from faunadb.fql.planner.choice import (
     Race,
     beyond,
     choose_for_call,
+    choose_for_count,
     direction,
     is_in_id_order,
     names_a_term,
     terms_of,
+    usable_indexes,
     with_values,
 )
 from faunadb.fql.planner.constraints import (
@@ -72,6 +73,17 @@ from faunadb.fql.planner.fields import Fields
 from faunadb.fql.planner.memberships import membership_formula
 from faunadb.fql.planner.merging import BELOW_NULL, IndexRead, Merge, Part, SortKeys, seek_value
 from faunadb.fql.planner.operands import filter_formula, role_formula
+from faunadb.fql.planner.prepared.binding import FILTERS_MAX, Binding, Statements
+from faunadb.fql.planner.prepared.ordered import ordered_lookup
+from faunadb.fql.planner.prepared.plans import (
+    ANY_ELEMENT,
+    ANY_ORDER,
+    COUNT,
+    ID_ORDER,
+    Goal,
+    Total,
+    total_of,
+)
 from faunadb.fql.planner.reading import ByIndex, ByScore, BySortKey, Source
 from faunadb.fql.runtime.authorization import read_grant
 from faunadb.fql.runtime.state import (
@@ -87,8 +99,7 @@ from faunadb.fql.syntax.simple import FieldPath, MethodCall
 from faunadb.model.schema import Bound, IndexDefinition, Path, are_all_null
 from faunadb.text import MESSAGE
 
-FILTERS_MAX = 8  # The consecutive calls of `where` that are planned together.
-PLANS_KEPT_MAX = 16
+BOUND_MAX = 16  # The sets and the formulas of roles whose values a query keeps.
 VALUES_ON_LOOP_MAX = 50_000  # A choice may visit each value for every index and alternative.
 Base = AllSet | IndexSet | SearchSet
 
@@ -97,30 +108,40 @@ class IndexPlanner(Planner):
     """The planner of one query, which uses the indexes of user collections."""
 
     def __init__(self) -> None:
-        # One read asks about the same set several times. Each entry keeps its keys' objects alive.
-        self._recent: dict[tuple[Any, ...], tuple[SetValue, SetValue, Context]] = {}
+        self._statements = Statements()
         self._roles: dict[tuple[Any, ...], Formula] = {}
+        # The replacement of each recent set, so that its operands are evaluated only once. An entry
+        # keeps the objects of its key alive.
+        self._bound: dict[tuple[Any, ...], tuple[SetValue, SetValue, Context]] = {}
 
     def filtered(self, rt: Runtime, source: SetValue, *, is_unordered: bool = False) -> SetValue:
+        return self._replacement(rt, source, ANY_ORDER if is_unordered else ID_ORDER)
+
+    def has_element(self, rt: Runtime, source: SetValue) -> bool:
+        if type(source) is WhereSet:
+            source = self._replacement(rt, source, ANY_ELEMENT)
+        return source.first_element(rt) is not None
+
+    def _replacement(self, rt: Runtime, source: SetValue, goal: Goal) -> SetValue:
         key = id(source), id(rt.context), rt.epoch, rt.at, rt.base_at, rt.effect_limit
-        known = self._recent.get(key)
-        if known is not None and (known[0] is source or not is_unordered):
+        known = self._bound.get(key)
+        if known is not None and (known[0] is source or goal != ANY_ORDER):
             return known[0]
-        selection = self._selection(rt, source)
-        if selection is None:
+        binding = self._statements.bind(rt, source, goal) if type(source) is WhereSet else None
+        if binding is not None and (planned := binding.as_set(rt)) is not None:
+            is_in_order = goal == ID_ORDER
+        elif (selection := self._selection(rt, source, binding)) is not None:
+            planned = selection.planned(is_unordered=goal == ANY_ORDER) or source
+            is_in_order = planned is source or goal != ANY_ORDER
+        else:
             if rt.hints is not None:
                 _report_late_filter(rt, source)
             return source
-        planned = selection.planned(is_unordered=is_unordered) or source
-        if planned is source or not is_unordered:
-            if len(self._recent) == PLANS_KEPT_MAX:
-                self._recent.clear()
-            self._recent[key] = planned, source, rt.context
+        if is_in_order:
+            if len(self._bound) == BOUND_MAX:
+                self._bound.clear()
+            self._bound[key] = planned, source, rt.context
         return planned
-
-    def lookup(self, rt: Runtime, source: WhereSet, after: Any) -> Iterator[Any] | None:
-        sets = spelled_out_call(rt, source)
-        return None if sets is None else merged_by_id(rt, sets, after)
 
     def sorted(self, rt: Runtime, source: SetValue, after: Any) -> SortedPrefix:
         assert isinstance(source, OrderSet)
@@ -138,7 +159,7 @@ class IndexPlanner(Planner):
         self, rt: Runtime, source: OrderSet, method: str, start: tuple[Any, ...], start_id: Any
     ) -> Merge | None:
         """Return the read of `source` from indexes for `method`, or None. See `in_order`."""
-        order, logged = _order_of(source), len(rt.log)
+        order, logged = tuple(_order_of(source)), len(rt.log)
         parts = self._ordered_parts(rt, source, order, start, start_id) if order else None
         if parts is None:
             del rt.log[logged:]  # The sort calls the functions of `flatMap` again.
@@ -188,8 +209,20 @@ class IndexPlanner(Planner):
         coll = rt.schema.collections.get(base.coll) if isinstance(base, Base) else None
         if coll is None or not (coll.aggregates or rt.hints):
             return scan()
+        goal: Total | None = COUNT
+        selectors = []
+        if report.aggregates or report.key:
+            goal = total_of(rt, base.coll, report)
+            selectors = [(function, report.at) for function in report.functions]
+        try:
+            binding = self._statements.bind(rt, source, goal, selectors)
+            total = goal and binding and binding.total(rt, goal)
+        except totals.NeedsScan:
+            return scan()
+        if total is not None:
+            return totals.result_of(report.method, *total)
         cause = ""
-        if coll.aggregates and (asking := self._question(rt, source, report)):
+        if coll.aggregates and (asking := self._question(rt, source, report, binding)):
             selection, questions = asking
             if (index := totals.choose_totals(rt, questions[0])) is not None:
                 try:
@@ -206,10 +239,10 @@ class IndexPlanner(Planner):
         return found
 
     def _question(
-        self, rt: Runtime, source: SetValue, report: Report
+        self, rt: Runtime, source: SetValue, report: Report, binding: Binding | None = None
     ) -> "tuple[_Selection, list[totals.Question]] | None":
         source, report = _with_selector(source, report)
-        selection = self._selection(rt, source)
+        selection = self._selection(rt, source, binding)
         if selection is None or not (questions := selection.questions(report)):
             return None
         return selection, questions
@@ -218,23 +251,30 @@ class IndexPlanner(Planner):
         self,
         rt: Runtime,
         source: OrderSet,
-        order: Sequence[Ordering],
+        order: tuple[Ordering, ...],
         start: tuple[Any, ...],
         start_id: Any,
     ) -> list[Part] | None:
         """Return the reads to merge, or None if there are many or one has no index in `order`."""
         parts, count = [], 0
+        keys = [(function, source.at) for function, _ in source.orderings]
         for inner, outer in _concatenated(rt, source.source, ()):
-            selection = self._selection(rt, inner)
-            found = selection and selection.in_order(
-                source, order, start, None if outer else start_id
-            )
+            binding = self._statements.bind(rt, inner, order, keys)
+            if binding and not start and (lookup := ordered_lookup(rt, binding, order)):
+                found: tuple[Part, int] | None = Part(lookup), 1
+            else:
+                selection = self._selection(rt, inner, binding)
+                found = selection and selection.in_order(
+                    source, order, start, None if outer else start_id
+                )
             if not found or (count := count + found[1]) > MERGED_LOOKUPS_MAX:
                 return None
-            parts.append(found[0]._replace(outer=outer))
+            parts.append(found[0]._replace(outer=outer) if outer else found[0])
         return parts
 
-    def _selection(self, rt: Runtime, source: SetValue) -> "_Selection | None":
+    def _selection(
+        self, rt: Runtime, source: SetValue, binding: Binding | None = None
+    ) -> "_Selection | None":
         """Return `source` as filters on a user collection or an index, or None if it is not."""
         filters: list[WhereSet] = []
         while type(source) is WhereSet and len(filters) < FILTERS_MAX:
@@ -245,7 +285,7 @@ class IndexPlanner(Planner):
         if (coll := rt.schema.collections.get(source.coll)) is None:
             return None
         fields = Fields(rt, coll, rt.context_for(source.author), read_time(rt, source.at))
-        return _Selection(rt, source, filters[::-1], fields, self._role_formula)
+        return _Selection(rt, source, filters[::-1], fields, self._role_formula, binding)
 
     def _role_formula(self, rt: Runtime, fields: Fields, derive: Any = role_formula) -> Formula:
         """Return the formula of the reader's privilege, which is evaluated once between writes."""
@@ -254,7 +294,7 @@ class IndexPlanner(Planner):
         grant = rt.run_as(fields.reader, read_grant, rt, fields.coll.id, fields.at)
         key = id(grant), derive, fields.coll.id, fields.at, rt.base_at, rt.epoch, rt.hints is None
         if (found := self._roles.get(key)) is None:
-            if len(self._roles) == PLANS_KEPT_MAX:
+            if len(self._roles) == BOUND_MAX:
                 self._roles.clear()
             found = self._roles[key] = derive(rt, grant, fields)
         return found
@@ -336,9 +376,12 @@ def _report_scan(rt: Runtime, scan: Base, cause: str, functions: Sequence[Any]) 
 
 
 class _Selection:
-    """The documents of `base` that pass `filters`, which are listed from the inside out."""
+    """The documents of `base` that pass `filters`, which are listed from the inside out.
 
-    __slots__ = ("_base", "_fields", "_filters", "_role", "_rt")
+    If the read has a prepared plan, `binding` supplies its formula and its choice.
+    """
+
+    __slots__ = ("_base", "_binding", "_fields", "_filters", "_role", "_rt")
 
     def __init__(
         self,
@@ -347,9 +390,11 @@ class _Selection:
         filters: Sequence[WhereSet],
         fields: Fields,
         role: Callable[..., Formula],
+        binding: Binding | None,
     ) -> None:
         self._rt, self._base, self._filters, self._fields = rt, base, filters, fields
         self._role = role
+        self._binding = binding
 
     def planned(self, *, is_unordered: bool) -> SetValue | None:
         """Return an equivalent set that reads less, or None."""
@@ -372,10 +417,11 @@ class _Selection:
         if scan.lower is not None and scan.lower == scan.upper:
             return None
         source, is_free = self._source(), self._fields.is_free
-        choice, is_confined = self._choose(source, is_in_id_order)
-        if is_unordered and is_free and choice is not None and choice.only_plan is None:
-            other, _ = self._choose(source, lambda plan: plan.is_mergeable)
-            choice = other if other is not None and other.only_plan else choice
+        if is_unordered and is_free and self._binding is None:
+            indexes = self._indexes_for(EVERYTHING, source.formula)
+            choice, is_confined = choose_for_count(indexes, source.formula), False
+        else:
+            choice, is_confined = self._choose(source, is_in_id_order)
         if self._rt.hints is not None:
             self._advise(source, choice, is_confined=is_confined)
         if choice is None:
@@ -385,15 +431,15 @@ class _Selection:
             (doc_id,) = next(plan.lookups()).terms
             if scan.lower is None and scan.upper is None:
                 return self._filtered(replace(scan, lower=doc_id, upper=doc_id))
-        sets = index_sets(scan, plan) if is_free else None
-        is_ordered = sets is not None and plan is not None and is_in_id_order(plan)
+        found = lookups_of(scan, plan) if is_free else None
         source = self._confined(source) if is_confined else source
-        found = Candidates(source, scan, choice, not is_confined, sets, is_ordered, is_unordered)
-        if sets is None or plan is None:
-            return self._filtered(found)
-        found.is_unordered = is_unordered and not found.may_repeat
-        is_exact = (is_ordered or found.is_unordered) and _is_exact(plan, source.formula)
-        return found if is_exact else self._filtered(found)
+        raced = Candidates(source, scan, choice, not is_confined, found)
+        if found is None:
+            return raced if source.is_tested_exactly else self._filtered(raced)
+        raced.is_unordered = is_unordered and not found.may_repeat
+        if (found.is_in_id_order or raced.is_unordered) and _is_exact(plan, source.formula):
+            return found
+        return self._filtered(found if found.is_in_id_order else raced)
 
     def _narrowed(
         self, call: IndexSet, index: IndexDefinition, formula: Formula
@@ -489,6 +535,8 @@ class _Selection:
             return self._index_part(call, order, start, None), 1
         if base.lower is not None or base.upper is not None:
             return None
+        if self._binding is not None and not fields.is_free:
+            fields.is_free = self._binding.granted_lookups(rt) is not None
         source, columns = self._source(), OrderColumns(order)
         choice, is_confined = self._choose(source, columns.is_ordered, allows_whole=True)
         source = self._confined(source) if is_confined else source
@@ -509,7 +557,7 @@ class _Selection:
             lambda _: BySortKey(rt, source, columns, start, start_id), choice, with_base=False
         )
         count = min(sum(plan.lookup_count for plan in plans), MERGED_LOOKUPS_MAX)
-        return Part(found if is_exact else self._filtered(found)), count
+        return Part(found if is_exact or source.is_tested_exactly else self._filtered(found)), count
 
     def _block_lookup(
         self, scan: AllSet, plan: Plan | None, order: Sequence[Ordering]
@@ -518,7 +566,8 @@ class _Selection:
         rt, fields = self._rt, self._fields
         if plan is None or rt.is_on_loop or rt.hints is not None or not fields.is_free:
             return None
-        values, sets = plan.index.values[len(plan.prefix) :], index_sets(scan, plan) or ()
+        values = plan.index.values[len(plan.prefix) :]
+        sets = found.sets if (found := lookups_of(scan, plan)) else []
         if len(sets) != 1 or len(values) != len(order) or direction(values, order) != scan.backward:
             return None
         return None if has_strings(rt, fields, plan) else sets[0]
@@ -567,7 +616,7 @@ class _Selection:
         if plan is None or columns[plan] != 0 or not _is_exact(plan, source.formula):
             return None
         self._on_index_chosen()
-        return index_sets(base, plan)
+        return found.sets if (found := lookups_of(base, plan)) else None
 
     def questions(self, report: Report) -> list[totals.Question]:
         """Return a report on these documents in the terms of totals, or [] if that fails."""
@@ -604,6 +653,8 @@ class _Selection:
     def _source(self) -> Source:
         """Return the base with a formula that admits every document which passes the filters."""
         rt, fields = self._rt, self._fields
+        if self._binding is not None:
+            return Source(self._base, fields, self._binding.formula())
         formulas = [
             filter_formula(rt, one.function, one.at, fields)
             if self._sees_index(one.function, one.at)
@@ -616,6 +667,8 @@ class _Selection:
         self, source: Source, is_ordered: Callable[[Plan], bool], *, allows_whole: bool = False
     ) -> tuple[Race | None, bool]:
         """Return the ways to read `source`, and whether the caller is confined to them."""
+        if self._binding is not None and self._fields.is_free:
+            return self._binding.choice(source.formula), False
         role, formula = self._role_for(source), source.formula
         if role.is_open and formula.is_open and not allows_whole:
             return None, False
@@ -667,13 +720,9 @@ class _Selection:
 
     def _indexes(self) -> list[IndexDefinition]:
         """Return the indexes without text that are complete at the time of the read."""
-        indexes, ts = self._fields.coll.indexes, self._ts()
-        self._rt.charge(len(indexes) * (1 + len(self._filters)))
-        return [
-            index
-            for index in indexes
-            if (index.queryable or index.unique) and not index.text and index.is_complete_at(ts)
-        ]
+        coll = self._fields.coll
+        self._rt.charge(len(coll.indexes) * (1 + len(self._filters)))
+        return usable_indexes(coll, self._ts())
 
     def _ts(self) -> int:
         return self._rt.view.snapshot_ts if self._fields.at is None else self._fields.at
@@ -689,9 +738,7 @@ class _Selection:
         return context is fields.reader or context == fields.reader
 
     def _filtered(self, source: SetValue) -> SetValue:
-        for one in self._filters:
-            source = WhereSet(source, one.function, one.at, one.size)
-        return source
+        return with_filters(source, self._filters)
 
     # ------------------------------------------------------------ hints
 

@@ -12,8 +12,9 @@ The read set of that view has everything that the cache holds. See safety rule 3
 `docs/internals/safety.md`.
 """
 
-from collections.abc import Callable, Hashable, Iterable
+from collections.abc import Callable, Hashable, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, NoReturn, TypeVar
 
 from faunadb.cache import code_bytes, memoized
@@ -27,7 +28,7 @@ from faunadb.fql.runtime.state import READ, SERVER_ROLES, Doc, LambdaCode, Runti
 from faunadb.fql.syntax import nodes
 from faunadb.fql.syntax.parameter_uses import ParameterUses, parameter_uses
 from faunadb.fql.syntax.parser import parse_lambda
-from faunadb.model.schema import USER_COLLECTION_MIN, Document, Path
+from faunadb.model.schema import USER_COLLECTION_MIN, Document, IndexDefinition
 from faunadb.model.values import Date, Ref, Uuid, Value
 
 # The cache is emptied when it has this many entries, or the query has read this much more data.
@@ -58,13 +59,6 @@ class _Prefix:
 
     elements: list[tuple[Doc, Any]] = field(default_factory=list)
     is_whole: bool = False
-
-
-class _KnownFields(dict[str | int, Any]):
-    """The fields that all documents of a lookup share. Any other field is `_UNKNOWN`."""
-
-    def __missing__(self, name: str) -> Any:
-        return _UNKNOWN
 
 
 class _StandIn:
@@ -236,23 +230,42 @@ class PredicateCache:
         return result if rt.unique_values == before else None
 
     def proves(
-        self, rt: Runtime, source: AllSet | IndexSet, terms: Iterable[tuple[Path, Value]]
+        self, rt: Runtime, source: AllSet | IndexSet, index: IndexDefinition, terms: Sequence[Value]
     ) -> bool:
-        """Return whether the reader of `source` may read any document that has the `terms`."""
+        """Return whether the reader of `source` may read any document with these first `terms`."""
         reader = rt.context_for(source.author)
         grant = current_read_grant(rt, reader, source.coll, read_time(rt, source.at))
         if grant is None or rt.redefined or rt.effect_limit < READ or rt.computing:
             return False
-        given = {
-            path.parts[0]: term for path, term in terms if len(path.parts) == 1 and not path.mva
-        }
         for code in grant.predicates:
-            if (uses := self._once(rt, code, _document_uses, rt, code)) is not None:
-                values = _KnownFields.fromkeys(uses.optional_fields, _UNEQUAL)
-                values.update(given)
-                if self._decide(rt, code, source.coll, None, values.__getitem__):
+            places = self._once(
+                rt, (code, index.id, len(terms)), self._places, rt, code, index, terms
+            )
+            if places is not None:
+                value_of = partial(_shared_value, places, (*terms, _UNEQUAL))
+                if self._decide(rt, code, source.coll, None, value_of):
                     return True
         return False
+
+    def _places(
+        self, rt: Runtime, code: LambdaCode, index: IndexDefinition, terms: Sequence[Value]
+    ) -> dict[Any, int] | None:
+        """Return the position of each field among `terms`, or -1 if the predicate can do without.
+
+        Returns None if the predicate uses more of its document than fields.
+        """
+        if (uses := self._once(rt, code, _document_uses, rt, code)) is None:
+            return None
+        places: dict[Any, int] = dict.fromkeys(uses.optional_fields, -1)
+        for number, path in enumerate(index.terms[: len(terms)]):
+            if len(path.parts) == 1 and not path.mva:
+                places[path.parts[0]] = number
+        return places
+
+
+def _shared_value(places: dict[Any, int], values: Sequence[Any], name: str) -> Any:
+    """Return a field of all documents of a lookup, or `_UNKNOWN`."""
+    return values[places[name]] if name in places else _UNKNOWN
 
 
 def _circumstances(rt: Runtime, code: LambdaCode, coll: int, at: int | None) -> Hashable:

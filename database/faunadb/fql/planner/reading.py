@@ -12,12 +12,12 @@ from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 from itertools import chain, groupby, repeat, takewhile
-from operator import is_, length_hint
+from operator import is_
 from typing import Any, NamedTuple
 
 from faunadb.fql.executor.scans import INDEX_ROW_STEPS, CollectionScan, IndexScan, uncovered_scan
 from faunadb.fql.executor.search import SearchSet
-from faunadb.fql.executor.sets import LOOKUP_STEPS, AllSet, Elements, IndexSet
+from faunadb.fql.executor.sets import AllSet, Elements, IndexSet, charge_lookup
 from faunadb.fql.executor.sorting import KEY_STEPS
 from faunadb.fql.planner.choice import (
     BY_ID,
@@ -36,7 +36,7 @@ from faunadb.fql.planner.fields import Fields
 from faunadb.fql.planner.merging import BELOW_NULL, SortKeys, seek_value
 from faunadb.fql.planner.racing import WON, Descending, Entry, Steps, in_order, race, union
 from faunadb.fql.runtime.authorization import counts_reads, may_read
-from faunadb.fql.runtime.budget import ROW_STEPS, STEP_BYTES
+from faunadb.fql.runtime.budget import ROW_STEPS
 from faunadb.fql.runtime.documents import document_value, lookup_at
 from faunadb.fql.runtime.state import Doc, Runtime
 from faunadb.fql.runtime.view import Document, IndexProbe
@@ -62,6 +62,14 @@ class Source(NamedTuple):
     fields: Fields
     formula: Formula
     confinement: Formula | None = None
+
+    @property
+    def is_tested_exactly(self) -> bool:
+        """Whether a `Reading` yields only documents that the filters accept."""
+        formula = self.formula
+        if self.fields.is_free or not formula.is_exact:
+            return False
+        return not any(one.path.can_be_irregular for one in formula.walk())
 
 
 class Pace(NamedTuple):
@@ -221,7 +229,7 @@ class Reading:
     def _probe(self, index: IndexDefinition, values: Sequence[Any]) -> IndexProbe:
         """Charge for a lookup of `values`, and return the reader of `index`."""
         rt, fields = self._rt, self._fields
-        rt.charge(LOOKUP_STEPS + sum(map(length_hint, values)) // STEP_BYTES)
+        charge_lookup(rt, values)
         return rt.view.probe(
             index, fields.coll.id, at=fields.at, charge=partial(rt.charge, ROW_STEPS)
         )
@@ -457,7 +465,7 @@ class ByIndex(Reading):
         is_call = plan.index is self._index and all(map(is_, lookup.terms, base.terms))
         is_call = is_call and bounds == self._bounds
         scan = self._scan_of(plan, lookup) if is_call else None
-        rt.charge(LOOKUP_STEPS + sum(map(length_hint, lookup.terms)) // STEP_BYTES)
+        charge_lookup(rt, lookup.terms)
         rows = rt.view.index_rows(
             plan.index, fields.coll.id, lookup.terms, lower=lower, upper=upper,
             reverse=base.backward, at=fields.at, charge=partial(rt.charge, ROW_STEPS),
@@ -502,7 +510,7 @@ class ByScore(Reading):
         return self._matches(lookup.terms)
 
     def _matches(self, terms: Sequence[Value] | None) -> Steps:
-        self._rt.charge(LOOKUP_STEPS + sum(map(length_hint, terms or ())) // STEP_BYTES)
+        charge_lookup(self._rt, terms or ())
         for match in self._counted(self._index, self._search.matches(terms, self.floor)):
             yield match, self._doc(match[1]), [[match[0]], match[1]]
 

@@ -20,6 +20,7 @@ from faunadb.fql.executor.sets import (
     OrderSet,
     TakeSet,
     WhereSet,
+    head,
     iterate,
     read_time,
 )
@@ -82,6 +83,20 @@ def is_listable(rt: Runtime, source: SetValue) -> bool:
             return False
         source = source.source
     return isinstance(source, AllSet | IndexSet | ArraySet)
+
+
+def first_of(rt: Runtime, source: SetValue) -> Any:
+    """Return the result of `first`."""
+    element = filtering_first(rt, source, lambda moved: head(moved, 1).first_element(rt))
+    return None if element is None else element[0]
+
+
+def has_element(rt: Runtime, source: SetValue) -> bool:
+    """Return the result of `nonEmpty`."""
+    base = source.source if type(source) is WhereSet else source
+    if type(base) is AllSet or type(base) is IndexSet:  # It has no `order` to move or to limit.
+        return rt.planner.has_element(rt, source)
+    return filtering_first(rt, source, lambda moved: rt.planner.has_element(rt, head(moved, 1)))
 
 
 def has_match(rt: Runtime, source: SetValue, predicate: Any, scan: Callable[[], bool]) -> bool:

@@ -6,7 +6,7 @@ then shows whether its documents have a value that only a scan can handle, such 
 sum, whose result depends on the order of the additions.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import islice, product, takewhile
 from math import isnan, prod
 from operator import add
@@ -24,12 +24,13 @@ from faunadb.fql.runtime.arithmetic import narrow, to_double
 from faunadb.fql.runtime.authorization import counts_reads
 from faunadb.fql.runtime.comparison import sort_key
 from faunadb.fql.runtime.documents import from_stored
-from faunadb.fql.runtime.state import Runtime
+from faunadb.fql.runtime.state import Context, Runtime
 from faunadb.fql.syntax.simple import ArrayField, FieldPath, distinct_elements
 from faunadb.model.codec import encode_value
 from faunadb.model.schema import (
     LEADING_TERMS_MAX,
     OTHER_TERM,
+    CollectionDefinition,
     IndexDefinition,
     IndexStatus,
     IndexValue,
@@ -88,7 +89,7 @@ def question_of(rt: Runtime, source: Source, report: Report) -> Question | None:
     """
     if report.is_flattened:
         return _question_of_elements(rt, source, report)
-    paths = [_stored_path(rt, source, function) for function in report.functions]
+    paths = [stored_path(rt, source.base.coll, function) for function in report.functions]
     given, found = _given_terms(rt, source), [path for path in paths if path is not None]
     if given is None or len(found) < len(paths):
         return None
@@ -144,15 +145,16 @@ def _is_granted(rt: Runtime, question: Question) -> bool:
     if rt.predicates is None or (totals := choose_totals(rt, question)) is None:
         return False
     proofs = (
-        rt.predicates.proves(rt, question.source.base, zip(totals.terms, lookup, strict=False))
+        rt.predicates.proves(rt, question.source.base, totals, lookup)
         for lookup in product(*_leading(question, totals))
     )
     return bool(concealing(rt, all, proofs))
 
 
-def _stored_path(rt: Runtime, source: Source, function: Any) -> Path | None:
+def stored_path(rt: Runtime, coll: int, function: Any) -> Path | None:
+    """Return the stored field that a lambda returns, or None if it returns anything else."""
     match function.code.term:
-        case FieldPath(names) if names and is_stored_field(rt, source.base.coll, names[0]):
+        case FieldPath(names) if names and is_stored_field(rt, coll, names[0]):
             return Path(names)
     return None
 
@@ -169,10 +171,10 @@ def _given_terms(rt: Runtime, source: Source) -> dict[Path, dict[bytes, Value]] 
         return None
     if isinstance(base, IndexSet):
         index = base.definition(rt)
-        if index is None or are_all_null(base.terms) or not index.is_complete_at(_ts(rt, source)):
+        if index is None or are_all_null(base.terms):
             return None
-        if any(value.path.mva for value in index.values):
-            return None  # The call returns a document once for each element.
+        if not has_each_document_once(index, _ts(rt, source)):
+            return None
         wanted += [(path, [term]) for path, term in zip(index.terms, base.terms, strict=True)]
     given: dict[Path, dict[bytes, Value]] = {}
     for path, values in wanted:
@@ -185,6 +187,11 @@ def _given_terms(rt: Runtime, source: Source) -> dict[Path, dict[bytes, Value]] 
     return given
 
 
+def has_each_document_once(index: IndexDefinition, ts: int) -> bool:
+    """Return whether a call of `index` at `ts` has one entry for each document with its terms."""
+    return index.is_complete_at(ts) and not any(value.path.mva for value in index.values)
+
+
 def _ts(rt: Runtime, source: Source) -> int:
     return rt.view.snapshot_ts if source.fields.at is None else source.fields.at
 
@@ -193,6 +200,20 @@ def choose_totals(rt: Runtime, question: Question) -> IndexDefinition | None:
     """Return the complete totals that answer `question` with the fewest reads, or None."""
     coll, ts = question.source.fields.coll, _ts(rt, question.source)
     rt.charge(sum([len(totals.paths) + 1 for totals in coll.aggregates]))
+    return _cheapest(coll, question, ts)
+
+
+def prepare(
+    coll: CollectionDefinition, given: Sequence[Path], sums: tuple[Path, ...], ts: int
+) -> tuple[IndexDefinition, Sequence[Path]] | None:
+    """Return the totals for any one value at each `given` path, and the terms of their lookup."""
+    unbound: Any = None  # The choice depends on neither the source nor the report.
+    question = Question(unbound, unbound, {path: {b"": None} for path in given}, None, sums)
+    totals = _cheapest(coll, question, ts)
+    return None if totals is None else (totals, totals.terms[: len(_leading(question, totals))])
+
+
+def _cheapest(coll: CollectionDefinition, question: Question, ts: int) -> IndexDefinition | None:
     usable = [
         totals
         for totals in coll.aggregates
@@ -225,7 +246,7 @@ def answer(rt: Runtime, questions: Sequence[Question]) -> Any:
 
     def results(numbers: list[int]) -> dict[str, Any]:
         columns = zip(aggregates, numbers[1::2], numbers[2::2], strict=True)
-        return {name: _result(kind, total, count) for (name, kind, _), total, count in columns}
+        return {name: result_of(kind, total, count) for (name, kind, _), total, count in columns}
 
     if question.key is None:
         numbers = groups[0][1] if groups else [0] * (1 + 2 * len(aggregates))
@@ -241,8 +262,6 @@ def _groups(rt: Runtime, question: Question) -> list[_Group]:
     """Add up the totals for each key. Each sum has two numbers: its value and its count."""
     totals = choose_totals(rt, question)
     assert totals is not None
-    summed = [value.path for value in totals.values]
-    places = [1 + _NUMBERS_PER_SUM * summed.index(path) for path in question.sums]
     key_place = None if question.key is None else totals.terms.index(question.key)
     groups: dict[bytes, _Group] = {}
     selected = _selected(rt, question, totals)
@@ -250,10 +269,8 @@ def _groups(rt: Runtime, question: Question) -> list[_Group]:
         selected = _without_empty_arrays(question, totals, selected)
     for terms, numbers in selected:
         wanted = numbers[:1]
-        for path, place in zip(question.sums, places, strict=True):
-            if numbers[place + 2]:
-                raise NeedsScan(f"`{path_text(path)}` has a value that is not an integer")
-            wanted += numbers[place : place + 2]
+        for path in question.sums:
+            wanted += _sum_of(totals, numbers, path)
         key = None if key_place is None else terms[key_place]
         known = groups.get(identity := encode_value(key))
         groups[identity] = key, [*map(add, known[1], wanted)] if known else wanted
@@ -270,17 +287,30 @@ def _selected(rt: Runtime, question: Question, totals: IndexDefinition) -> Itera
         for place, path in islice(enumerate(totals.terms), len(leading), None)
         if path in question.given
     ]
-    is_counted = counts_reads(rt, fields.reader)
-    for lookup in product(*leading):
+    for terms, numbers in read(rt, base, fields.reader, fields.at, totals, product(*leading)):
+        if all(encode_value(terms[place]) in values for place, values in filters):
+            yield terms, numbers
+
+
+def read(
+    rt: Runtime,
+    base: Any,
+    reader: Context,
+    at: int | None,
+    totals: IndexDefinition,
+    lookups: Iterable[Sequence[Value]],
+) -> Iterator[_Total]:
+    """Yield the terms and the numbers of the totals that begin with the terms of a lookup."""
+    is_counted = counts_reads(rt, reader)
+    for lookup in lookups:
         rt.charge(LOOKUP_STEPS)
-        found = rt.view.totals(totals, base.coll, lookup, at=fields.at)
+        found = rt.view.totals(totals, base.coll, lookup, at=at)
         for terms, numbers in rt.report("aggregates", base, totals, found):
             rt.charge(ENTRY_STEPS + len(numbers))
             rt.charge_bytes_read()
             rt.reads += 1
             rt.own_reads += is_counted
-            if all(encode_value(terms[place]) in values for place, values in filters):
-                yield terms, numbers
+            yield terms, numbers
 
 
 def _without_empty_arrays(
@@ -308,7 +338,29 @@ def _without_empty_arrays(
             raise NeedsScan(f"`.{array.name}` may be missing or contain null in a document")
 
 
-def _result(kind: str, total: int, integers: int) -> Any:
+def added_up(
+    totals: IndexDefinition, found: Iterable[_Total], field: Path | None
+) -> tuple[int, int]:
+    """Return the `_sum_of` a field in all totals `found`, or 0 and their count without a field."""
+    total = count = 0
+    for _, numbers in found:
+        part, integers = (0, numbers[0]) if field is None else _sum_of(totals, numbers, field)
+        total += part
+        count += integers
+    return total, count
+
+
+def _sum_of(totals: IndexDefinition, numbers: list[int], path: Path) -> list[int]:
+    """Return the sum of a field in one total, and the count of its values. Raises `NeedsScan`."""
+    summed = totals.paths[len(totals.terms) :]
+    place = 1 + _NUMBERS_PER_SUM * summed.index(path)
+    if numbers[place + 2]:
+        raise NeedsScan(f"`{path_text(path)}` has a value that is not an integer")
+    return numbers[place : place + 2]
+
+
+def result_of(kind: str, total: int, integers: int) -> Any:
+    """Return a sum, a count or an average from the `total` of some `integers`."""
     if kind == "sum":
         return narrow(total)
     if kind == "count":

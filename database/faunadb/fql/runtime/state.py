@@ -230,8 +230,8 @@ class LambdaCode:
     """
 
     __slots__ = (
-        "body", "captures", "conditions", "lets", "parameter", "parameters", "site", "source",
-        "steps", "term", "text", "variadic",
+        "body", "captures", "conditions", "conjunction", "lets", "parameter", "parameters", "site",
+        "source", "steps", "term", "text", "variadic",
     )  # fmt: skip
 
     def __init__(
@@ -261,6 +261,7 @@ class LambdaCode:
         self.term = term
         self.parameter = parameter  # The name of the argument that `term` describes.
         self.conditions: Any = None  # The planner's analysis of `term`, once it is needed.
+        self.conjunction: Any = None  # Its shape and operands, for prepared plans.
 
 
 class Lambda:
@@ -332,6 +333,10 @@ class SetValue:
     def elements(self, rt: "Runtime", after: Any) -> Iterator[tuple[Any, Any]]:
         """Yield the (element, position) pairs that follow `after`, or all if it is None."""
         raise NotImplementedError
+
+    def first_element(self, rt: "Runtime") -> tuple[Any, Any] | None:
+        """Return the first result of `elements`, or None. An index finds it without a scan."""
+        return next(self.elements(rt, None), None)
 
     def leading(self, rt: "Runtime", after: Any, count: int) -> list[tuple[Any, Any]]:
         """Return the first `count` results of `elements`, which some sets read in blocks."""
@@ -484,9 +489,9 @@ class Planner:
         """
         return source
 
-    def lookup(self, rt: "Runtime", source: Any, after: Any) -> Iterator[Any] | None:  # noqa: ARG002
-        """Return the elements of a result of `where` that only gives an index's terms, or None."""
-        return None
+    def has_element(self, rt: "Runtime", source: SetValue) -> bool:
+        """Return whether `source` has an element, which need not be its first one."""
+        return source.first_element(rt) is not None
 
     def sorted(self, rt: "Runtime", source: SetValue, after: Any) -> SortedPrefix:  # noqa: ARG002
         """Yield the elements of a result of `order` for as long as they need not be sorted."""

@@ -137,6 +137,10 @@ class IndexRows(Protocol):
         """Consume the scan in short blocks instead, and yield the number of entries in each."""
         ...
 
+    def first_entry(self) -> tuple[int, list[Value]] | None:
+        """Return the first result of the iteration, or None. It usually needs no scan."""
+        ...
+
     def first(self, count: int, /) -> Iterator[tuple[list[int], list[list[Value]]]]:
         """Consume only the first `count` entries, and yield their IDs and values in blocks."""
         ...

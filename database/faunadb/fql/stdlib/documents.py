@@ -10,7 +10,7 @@ from faunadb.fql.catalog import system_collections
 from faunadb.fql.documents import writes
 from faunadb.fql.documents.upsert import upsert
 from faunadb.fql.executor.index_lookup import all_documents, authorize_list
-from faunadb.fql.executor.sets import WhereSet, iterate
+from faunadb.fql.executor.sets import WhereSet
 from faunadb.fql.runtime.calls import call_value
 from faunadb.fql.runtime.display import type_name
 from faunadb.fql.runtime.documents import definition_value
@@ -222,7 +222,7 @@ def where(rt: Runtime, this: Collection, predicate: Any) -> Any:
     Book.where(.genre == "novel" && .price < 10).map(.title) // => { data: ["Emma"] }
     """
     source = all_documents(rt, this.id)
-    return WhereSet(source, predicate, rt.explicit_at, source.size)
+    return WhereSet(source, predicate, source.at, source.size)
 
 
 @method("Collection#", "firstWhere", "(pred: ($doc => Boolean | Null)) => $doc | Null", effect=READ)
@@ -231,8 +231,8 @@ def first_where(rt: Runtime, this: Collection, predicate: Any) -> Any:
 
     Book.firstWhere(.price > 10)?.title // => "Ulysses"
     """
-    source = all_documents(rt, this.id)
-    return next(iterate(rt, WhereSet(source, predicate, rt.explicit_at, source.size)), None)
+    element = where(rt, this, predicate).first_element(rt)
+    return None if element is None else element[0]
 
 
 @getter("Collection#", "definition", "CollectionDef")

@@ -38,13 +38,19 @@ from faunadb.fql.executor.sets import (
     SingleSet,
     TakeSet,
     WhereSet,
-    head,
     iterate,
     parts_of,
     read_all,
     reversed_set,
 )
-from faunadb.fql.planner.rewrites import filtering_first, has_match, last_match, without_order
+from faunadb.fql.planner.rewrites import (
+    filtering_first,
+    first_of,
+    has_element,
+    has_match,
+    last_match,
+    without_order,
+)
 from faunadb.fql.runtime.authorization import past_of
 from faunadb.fql.runtime.calls import call_value, predicate_result, set_predicate_holds
 from faunadb.fql.runtime.comparison import structurally_equal
@@ -62,6 +68,7 @@ from faunadb.fql.runtime.state import (
 from faunadb.fql.stdlib.arrays import combine_pairwise, parse_orderings
 
 register_instance("Set#", *SETS.values(), SearchSet)
+_COUNT = Report("count")
 
 
 @method("Set", "single", "(element: A) => Set<A>")
@@ -305,7 +312,7 @@ def first(rt: Runtime, this: SetValue) -> Any:
 
     Book.all().order(.price).first()?.title // => "Hamlet"
     """
-    return filtering_first(rt, this, lambda source: next(iterate(rt, head(source, 1)), None))
+    return first_of(rt, this)
 
 
 @method("Set#", "last", "() => A | Null", effect=READ)
@@ -323,7 +330,7 @@ def is_empty(rt: Runtime, this: SetValue) -> bool:
 
     Book.where(.genre == "poetry").isEmpty() // => true
     """
-    return filtering_first(rt, this, lambda source: not any(head(source, 1).elements(rt, None)))
+    return not has_element(rt, this)
 
 
 @method("Set#", "nonEmpty", "() => Boolean", effect=READ)
@@ -332,7 +339,7 @@ def non_empty(rt: Runtime, this: SetValue) -> bool:
 
     Book.where(.genre == "play").nonEmpty() // => true
     """
-    return not is_empty(rt, this)
+    return has_element(rt, this)
 
 
 @method("Set#", "count", "() => Number", effect=READ)
@@ -343,7 +350,7 @@ def count(rt: Runtime, this: SetValue) -> int:
     """
     this = without_order(rt, this)
     scan = partial(filtering_first, rt, this, lambda source: source.count(rt))
-    found: int = rt.planner.aggregated(rt, this, Report("count"), scan)
+    found: int = rt.planner.aggregated(rt, this, _COUNT, scan)
     return found
 
 

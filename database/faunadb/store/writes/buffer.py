@@ -214,8 +214,12 @@ class Buffer:
 
     def first_live(self, start: bytes, end: bytes) -> Pair | None:
         """Return the first result of `live_pairs`, usually with a lookup in place of a scan."""
-        pair = None if self.own else self.reader.first(start, end)
-        if pair is None or not pair[1][0] & NO_TTL or keys.key_ts(pair[0]) > self.ts:
+        if start >= end or (self.own and self.own_between(start, end)):
+            return next(self.live_pairs(start, end), None)
+        if (pair := self.reader.first(start, end)) is None:
+            self.record_range_read(start, end)
+            return None
+        if not pair[1][0] & NO_TTL or keys.key_ts(pair[0]) > self.ts:
             return next(self.live_pairs(start, end), None)
         self._spans.append(_Span(start, keys.after(prefix_of(pair[0]))))
         return pair

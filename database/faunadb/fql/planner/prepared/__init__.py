@@ -1,0 +1,13 @@
+"""Plans with parameters, which are prepared once and then serve every row and every request.
+
+    shapes    a filter without its values, once for each compiled function (pure)
+    plans     the planner's choice for a shape, once for each version of a collection
+    binding   the values of one read, and the lookups that the plan makes with them
+    ordered   the read of one such lookup in the order of a sort
+
+A read is planned with its values instead if they can change the choice, as null can, and
+if the caller has asked for hints or plans.
+
+Invariants: a prepared plan depends only on a shape and on the definition of its collection. It has
+no value, identity or decision of a role. See safety rule 31 in `docs/internals/safety.md`.
+"""
