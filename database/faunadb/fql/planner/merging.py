@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator, Sequence
 from itertools import groupby, islice
 from typing import Any, NamedTuple
 
+from faunadb.fql.executor.sets import ConcatSet, FlatMapSet, OrderSet
 from faunadb.fql.executor.sorting import KEY_STEPS, Orderings, as_tuples
 from faunadb.fql.planner.choice import Ordering
 from faunadb.fql.planner.racing import Descending
@@ -18,8 +19,10 @@ from faunadb.fql.runtime.budget import COLLATED_CHAR_STEPS
 from faunadb.fql.runtime.calls import call_set_callback
 from faunadb.fql.runtime.comparison import sort_key
 from faunadb.fql.runtime.documents import from_stored
-from faunadb.fql.runtime.state import Doc, Runtime, SetValue, SortedPrefix
+from faunadb.fql.runtime.state import Doc, Lambda, Runtime, SetValue, SortedPrefix
+from faunadb.fql.syntax.simple import FieldPath, MethodCall
 from faunadb.model.collation import COLLATED_CHARS_MAX, StringKey, string_key
+from faunadb.model.schema import Path
 from faunadb.model.values import Date, Time, TransactionTime, Value
 
 RUN_MAX = 4_000  # After a longer run in a call of an index, the ordinary sort takes over.
@@ -28,6 +31,37 @@ BELOW_NULL = (17,)
 _ORDERED_ALIKE = frozenset({int, float, Time, Date, bool, type(None)})
 _BEFORE_STRINGS = frozenset({int, float, bytes})
 _Row = tuple[tuple[Any, ...], Doc, Any]  # The sort keys, the document and its source position.
+
+
+def order_of(source: OrderSet) -> list[Ordering]:
+    """Return the fields by which a set is sorted, or [] if it is sorted by anything else."""
+    order = []
+    for function, descending in source.orderings:
+        match function.code.term if type(function) is Lambda else None:
+            case FieldPath(names):
+                order.append(Ordering(Path(names), descending))
+            case MethodCall("collationKey", FieldPath(names), ()):
+                order.append(Ordering(Path(names), descending, is_collated=True))
+            case _:
+                return []
+    return order
+
+
+def concatenated(
+    rt: Runtime, source: SetValue, outer: tuple[Any, ...]
+) -> Iterator[tuple[SetValue, tuple[Any, ...]]]:
+    """Yield the sets that `concat` and `flatMap` have joined, each with its `Part.outer`."""
+    rt.charge(1 + len(outer))
+    if isinstance(source, ConcatSet):
+        yield from concatenated(rt, source.first, (0, *outer))
+        yield from concatenated(rt, source.second, (1, *outer))
+    elif isinstance(source, FlatMapSet):
+        previous = None
+        for value, position in source.source.elements(rt, None):
+            yield from concatenated(rt, source.part(rt, value), (previous, *outer))
+            previous = position
+    else:
+        yield source, outer
 
 
 class SortKeys:

@@ -20,7 +20,6 @@ from faunadb.fql.executor.scans import is_stored_field
 from faunadb.fql.executor.search import SearchSet
 from faunadb.fql.executor.sets import (
     AllSet,
-    ConcatSet,
     FlatMapSet,
     IndexSet,
     MapSet,
@@ -71,7 +70,16 @@ from faunadb.fql.planner.constraints import (
 )
 from faunadb.fql.planner.fields import Fields
 from faunadb.fql.planner.memberships import membership_formula
-from faunadb.fql.planner.merging import BELOW_NULL, IndexRead, Merge, Part, SortKeys, seek_value
+from faunadb.fql.planner.merging import (
+    BELOW_NULL,
+    IndexRead,
+    Merge,
+    Part,
+    SortKeys,
+    concatenated,
+    order_of,
+    seek_value,
+)
 from faunadb.fql.planner.operands import filter_formula, role_formula
 from faunadb.fql.planner.prepared.binding import FILTERS_MAX, Binding, Statements
 from faunadb.fql.planner.prepared.ordered import ordered_lookup
@@ -85,6 +93,7 @@ from faunadb.fql.planner.prepared.plans import (
     total_of,
 )
 from faunadb.fql.planner.reading import ByIndex, ByScore, BySortKey, Source
+from faunadb.fql.planner.rewrites import with_selector
 from faunadb.fql.runtime.authorization import read_grant
 from faunadb.fql.runtime.state import (
     READ,
@@ -95,7 +104,7 @@ from faunadb.fql.runtime.state import (
     SetValue,
     SortedPrefix,
 )
-from faunadb.fql.syntax.simple import FieldPath, MethodCall
+from faunadb.fql.syntax.simple import FieldPath
 from faunadb.model.schema import Bound, IndexDefinition, Path, are_all_null
 from faunadb.text import MESSAGE
 
@@ -159,7 +168,7 @@ class IndexPlanner(Planner):
         self, rt: Runtime, source: OrderSet, method: str, start: tuple[Any, ...], start_id: Any
     ) -> Merge | None:
         """Return the read of `source` from indexes for `method`, or None. See `in_order`."""
-        order, logged = tuple(_order_of(source)), len(rt.log)
+        order, logged = tuple(order_of(source)), len(rt.log)
         parts = self._ordered_parts(rt, source, order, start, start_id) if order else None
         if parts is None:
             del rt.log[logged:]  # The sort calls the functions of `flatMap` again.
@@ -181,7 +190,7 @@ class IndexPlanner(Planner):
         self, rt: Runtime, source: SetValue, report: Report, scan: Callable[[], Any]
     ) -> Any:
         """Return the result of `min` or `max`, which is the first value in an order except null."""
-        inner, report = _with_selector(source, report)
+        inner, report = with_selector(source, report)
         (function,), is_max = report.functions, report.method == "max"
         ordered = OrderSet(inner, ((function, is_max),), report.at, inner.size)
         merge = self._merge(rt, ordered, report.method, (BELOW_NULL,) * is_max, None)
@@ -241,7 +250,7 @@ class IndexPlanner(Planner):
     def _question(
         self, rt: Runtime, source: SetValue, report: Report, binding: Binding | None = None
     ) -> "tuple[_Selection, list[totals.Question]] | None":
-        source, report = _with_selector(source, report)
+        source, report = with_selector(source, report)
         selection = self._selection(rt, source, binding)
         if selection is None or not (questions := selection.questions(report)):
             return None
@@ -258,7 +267,7 @@ class IndexPlanner(Planner):
         """Return the reads to merge, or None if there are many or one has no index in `order`."""
         parts, count = [], 0
         keys = [(function, source.at) for function, _ in source.orderings]
-        for inner, outer in _concatenated(rt, source.source, ()):
+        for inner, outer in concatenated(rt, source.source, ()):
             binding = self._statements.bind(rt, inner, order, keys)
             if binding and not start and (lookup := ordered_lookup(rt, binding, order)):
                 found: tuple[Part, int] | None = Part(lookup), 1
@@ -298,52 +307,6 @@ class IndexPlanner(Planner):
                 self._roles.clear()
             found = self._roles[key] = derive(rt, grant, fields)
         return found
-
-
-def _with_selector(source: SetValue, report: Report) -> tuple[SetValue, Report]:
-    """Return a report such as `map(.a).sum()` as `sum(.a)`, and any other unchanged.
-
-    A report that groups the results of `flatMap` by themselves gets that function as its key.
-    """
-    if type(source) is FlatMapSet and type(report.key) is Lambda and not report.aggregates:
-        if report.key.code.term != FieldPath():
-            return source, report
-        return source.source, report._replace(key=source.function, at=source.at, is_flattened=True)
-    if report.functions != [None] or type(source) is not MapSet:
-        return source, report
-    aggregates = [(report.method, report.method, source.function)]
-    return source.source, report._replace(aggregates=aggregates, at=source.at)
-
-
-def _order_of(source: OrderSet) -> list[Ordering]:
-    """Return the fields by which a set is sorted, or [] if it is sorted by anything else."""
-    order = []
-    for function, descending in source.orderings:
-        match function.code.term if type(function) is Lambda else None:
-            case FieldPath(names):
-                order.append(Ordering(Path(names), descending))
-            case MethodCall("collationKey", FieldPath(names), ()):
-                order.append(Ordering(Path(names), descending, is_collated=True))
-            case _:
-                return []
-    return order
-
-
-def _concatenated(
-    rt: Runtime, source: SetValue, outer: tuple[Any, ...]
-) -> Iterator[tuple[SetValue, tuple[Any, ...]]]:
-    """Yield the sets that `concat` and `flatMap` have joined, each with its `Part.outer`."""
-    rt.charge(1 + len(outer))
-    if isinstance(source, ConcatSet):
-        yield from _concatenated(rt, source.first, (0, *outer))
-        yield from _concatenated(rt, source.second, (1, *outer))
-    elif isinstance(source, FlatMapSet):
-        previous = None
-        for value, position in source.source.elements(rt, None):
-            yield from _concatenated(rt, source.part(rt, value), (previous, *outer))
-            previous = position
-    else:
-        yield source, outer
 
 
 def _report_late_filter(rt: Runtime, source: SetValue) -> None:

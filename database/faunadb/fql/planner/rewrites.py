@@ -9,12 +9,14 @@ from dataclasses import replace
 from typing import Any, TypeVar
 
 from faunadb.errors import QueryError
+from faunadb.fql.executor.aggregates import Report
 from faunadb.fql.executor.columns import paths_of
 from faunadb.fql.executor.scans import is_stored_field
 from faunadb.fql.executor.sets import (
     AllSet,
     ArraySet,
     DropSet,
+    FlatMapSet,
     IndexSet,
     MapSet,
     OrderSet,
@@ -66,6 +68,21 @@ def _reads_own_field(rt: Runtime, base: AllSet | IndexSet, function: Any) -> boo
         case FieldPath((name,)) if name in ("id", "ts") or is_stored_field(rt, base.coll, name):
             return rt.context_for(function.author) == rt.context_for(base.author)
     return False
+
+
+def with_selector(source: SetValue, report: Report) -> tuple[SetValue, Report]:
+    """Return a report such as `map(.a).sum()` as `sum(.a)`, and any other unchanged.
+
+    A report that groups the results of `flatMap` by themselves gets that function as its key.
+    """
+    if type(source) is FlatMapSet and type(report.key) is Lambda and not report.aggregates:
+        if report.key.code.term != FieldPath():
+            return source, report
+        return source.source, report._replace(key=source.function, at=source.at, is_flattened=True)
+    if report.functions != [None] or type(source) is not MapSet:
+        return source, report
+    aggregates = [(report.method, report.method, source.function)]
+    return source.source, report._replace(aggregates=aggregates, at=source.at)
 
 
 def is_listable(rt: Runtime, source: SetValue) -> bool:
