@@ -89,7 +89,6 @@ from faunadb.fql.planner.prepared.plans import (
     COUNT,
     ID_ORDER,
     Goal,
-    Total,
     total_of,
 )
 from faunadb.fql.planner.reading import ByIndex, ByScore, BySortKey, Source
@@ -218,14 +217,11 @@ class IndexPlanner(Planner):
         coll = rt.schema.collections.get(base.coll) if isinstance(base, Base) else None
         if coll is None or not (coll.aggregates or rt.hints):
             return scan()
-        goal: Total | None = COUNT
-        selectors = []
-        if report.aggregates or report.key:
-            goal = total_of(rt, base.coll, report)
-            selectors = [(function, report.at) for function in report.functions]
+        goal = total_of(rt, base.coll, report)
+        selectors = [] if goal is COUNT else [(one, report.at) for one in report.functions]
         try:
             binding = self._statements.bind(rt, source, goal, selectors)
-            total = goal and binding and binding.total(rt, goal)
+            total = binding.total(rt, goal) if goal and binding else None
         except totals.NeedsScan:
             return scan()
         if total is not None:
@@ -269,13 +265,11 @@ class IndexPlanner(Planner):
         keys = [(function, source.at) for function, _ in source.orderings]
         for inner, outer in concatenated(rt, source.source, ()):
             binding = self._statements.bind(rt, inner, order, keys)
+            found = None
             if binding and not start and (lookup := ordered_lookup(rt, binding, order)):
-                found: tuple[Part, int] | None = Part(lookup), 1
-            else:
-                selection = self._selection(rt, inner, binding)
-                found = selection and selection.in_order(
-                    source, order, start, None if outer else start_id
-                )
+                found = Part(lookup), 1
+            elif selection := self._selection(rt, inner, binding):
+                found = selection.in_order(source, order, start, None if outer else start_id)
             if not found or (count := count + found[1]) > MERGED_LOOKUPS_MAX:
                 return None
             parts.append(found[0]._replace(outer=outer) if outer else found[0])

@@ -79,7 +79,9 @@ class PreparedPlan(msgspec.Struct, frozen=True):
 
 
 def total_of(rt: Runtime, coll: int, report: Report) -> Total | None:
-    """Return the goal of a sum or an average of a stored field, or None for any other report."""
+    """Return the goal of a count, or of the sum or average of a stored field, or else None."""
+    if report.key is None and not report.aggregates:
+        return COUNT
     function = report.functions[0]
     if report.key is not None or type(function) is not Lambda:
         return None
