@@ -5,7 +5,7 @@ index: `choice.py` finds the lookups for one, and `admits` tests a single docume
 """
 
 import math
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 import msgspec
@@ -43,7 +43,7 @@ class OneOf(msgspec.Struct, frozen=True, eq=False):
     is_own: bool = False
 
     def admits(self, value: Value) -> bool:
-        if type(value) not in (list, dict) and _member_key(value) in self.members:
+        if type(value) not in (list, dict) and member_key(value) in self.members:
             return True
         return any(_matches(pattern, value) for pattern in self.patterns)
 
@@ -92,7 +92,10 @@ class Formula(msgspec.Struct, frozen=True, eq=False):
 
     def admits(self, document: Document) -> bool:
         """Return whether a version satisfies the formula, or could if it is irregular."""
-        return all(_admits(one, document) for one in self.constraints) and all(
+        for constraint in self.constraints:
+            if not _admits(constraint, document):
+                return False
+        return not self.choices or all(
             any(one.admits(document) for one in alternatives) for alternatives in self.choices
         )
 
@@ -101,8 +104,8 @@ UNKNOWN, EVERYTHING, NOTHING = Formula(), Formula(is_exact=True), Formula((), ((
 
 
 def members_of(values: Iterable[Value]) -> dict[Any, Value]:
-    """Return scalar values by keys that are equal only if their encodings are."""
-    return {_member_key(value): value for value in values}
+    """Return scalar values by their `member_key`."""
+    return {member_key(value): value for value in values}
 
 
 def all_of(formulas: Sequence[Formula]) -> Formula:
@@ -207,7 +210,10 @@ def _matches(pattern: Pattern, value: Value) -> bool:
     return type(value) is dict
 
 
-def _member_key(value: Value) -> Any:
+def member_key(value: Value) -> Hashable:
+    """Return a key that scalar values share only if their encodings are equal."""
+    if type(value) is Ref:
+        return Ref, value.coll, value.id  # It is hashed and compared without a Python call.
     return type(value), repr(value) if type(value) is float else value
 
 

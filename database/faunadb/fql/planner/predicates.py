@@ -21,6 +21,7 @@ from faunadb.cache import code_bytes, memoized
 from faunadb.fql.executor.member_access import global_value
 from faunadb.fql.executor.scans import IndexScan, is_stored_field
 from faunadb.fql.executor.sets import AllSet, Elements, IndexSet, read_time
+from faunadb.fql.planner.constraints import member_key
 from faunadb.fql.runtime.authorization import current_read_grant, predicate_holds
 from faunadb.fql.runtime.documents import from_stored
 from faunadb.fql.runtime.program import walk_nodes
@@ -36,7 +37,7 @@ ENTRIES_MAX = 20_000
 READ_BYTES_MAX = 4 * 1024 * 1024
 KEY_CHARS_MAX = 256
 # A time is not among them, because an index also holds a pending `TransactionTime` as one.
-_KEY_TYPES = frozenset({type(None), bool, int, float, str, Date, Uuid})
+_KEY_TYPES = frozenset({type(None), bool, int, float, str, Date, Ref, Uuid})
 _UNKNOWN, _UNEQUAL = object(), object()  # A field with any value, and one that equals nothing.
 T = TypeVar("T")
 
@@ -277,11 +278,9 @@ def _circumstances(rt: Runtime, code: LambdaCode, coll: int, at: int | None) -> 
 def _key_of(value: Any) -> Hashable:
     """Return a key that only identical stored values share, or `_UNKNOWN`."""
     kind = type(value)
-    if kind is Ref:
-        return kind, value.coll, value.id  # It is hashed and compared without a Python call.
     if kind not in _KEY_TYPES or (kind is str and len(value) > KEY_CHARS_MAX):
         return _UNEQUAL if value is _UNEQUAL else _UNKNOWN
-    return kind, repr(value) if kind is float else value
+    return member_key(value)
 
 
 def _set_key(rt: Runtime, source: AllSet | IndexSet) -> Hashable | None:

@@ -210,7 +210,9 @@ def read_at(rt: Runtime, doc: Doc, at: int | None) -> Document | None:
 
 def exists(rt: Runtime, doc: Doc) -> bool:
     """Return whether `read` would find `doc`, without decoding a document that a scan has found."""
-    return (doc.scan is not None and doc.scan.is_current(rt)) or read(rt, doc) is not None
+    if doc.scan is not None and doc.scan.is_current(rt):
+        return True
+    return read_at(rt, doc, doc.at if doc.at is not None else rt.at) is not None
 
 
 def read_whole(rt: Runtime, doc: Doc) -> Document | None:
