@@ -47,6 +47,7 @@ SELECTED_FIELDS_MAX = 8  # The fields that a scan decodes separately.
 # A term of one of these types is identical to the field that it matches. An object need not have
 # the same field order, and a Long is read back as an Int.
 _EXACT_TERMS = frozenset({str, int, bool, Time, Date, Ref})
+_EXACT_TERMS_AFTER_WRITE = _EXACT_TERMS - {Time}  # A time also matches a pending `TransactionTime`.
 CONVERTED = frozenset({dict, list, Ref})  # The stored types that differ from run-time values.
 _NO_FIELDS = IndexDefinition(0, "", (), (), IndexStatus.COMPLETE, queryable=False, collation=0)
 _data_of, _values_of, _time_of, _scan_of = map(attrgetter, ("data", "values", "at", "scan"))
@@ -211,7 +212,7 @@ class CollectionScan(_Scan):
 class IndexScan(_Scan):
     """A scan of an index. It reads a document only for a field that the index does not cover."""
 
-    __slots__ = ("_index", "_rows", "_terms")
+    __slots__ = ("_exact_terms", "_index", "_rows", "_terms")
 
     def __init__(
         self,
@@ -224,6 +225,7 @@ class IndexScan(_Scan):
     ) -> None:
         super().__init__(rt, reader, coll, at)
         self._index, self._terms = index, terms
+        self._exact_terms = _EXACT_TERMS_AFTER_WRITE if rt.writes else _EXACT_TERMS
         self._rows: DocumentRows | None = None  # It decodes the rows that a block has read.
 
     def elements(
@@ -331,7 +333,7 @@ class IndexScan(_Scan):
             if value.path == path:
                 return slot
         for number, term in enumerate(self._index.terms):
-            if term == path and type(self._terms[number]) in _EXACT_TERMS:
+            if term == path and type(self._terms[number]) in self._exact_terms:
                 return len(values) + number
         return _IN_DOCUMENT
 
