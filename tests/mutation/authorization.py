@@ -39,11 +39,18 @@ MUTATIONS = (
         test=SHARED,
     ),
     Mutation(
-        name="scan skips the read predicate",
+        name="scan of the present skips the read predicate",
+        file="fql/executor/scans.py",
+        old="        return grant.always\n",
+        new="        return not grant.never\n",
+        test=SCANS,
+    ),
+    Mutation(
+        name="scan of the past skips the read predicate",
         file="fql/runtime/authorization.py",
         old="    if not _collection_grant(rt, _read_action(rt, at), coll).always:\n",
         new="    if _collection_grant(rt, _read_action(rt, at), coll).never:\n",
-        test=SCANS,
+        test=f"{CASES}::test_index_entry_is_judged_by_the_version_that_it_belongs_to",
     ),
     Mutation(
         name="scan in a function reads history for a caller without history_read",

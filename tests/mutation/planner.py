@@ -8,6 +8,7 @@ CONFLICTS = (
     "tests/unit/faunadb/fql/planner/test_plan_conflicts.py"
     "::test_write_that_changes_the_result_conflicts"
 )
+PREPARED = "tests/unit/faunadb/fql/planner/test_prepared_plans.py"
 ROUTES = "tests/unit/faunadb/node/query/test_routes.py"
 OMITTED = f"{ROUTES}::test_change_that_a_route_omits_has_no_event"
 
@@ -63,5 +64,54 @@ MUTATIONS = (
         old="for at in (ts - 1, ts):",
         new="for at in (ts,):",
         test=f"{OMITTED}[0]",
+    ),
+    Mutation(
+        name="prepared lookup needs no proof",
+        file="fql/planner/prepared/binding.py",
+        old="if not rt.predicates.proves(rt, base, index, terms):",
+        new="if False:",
+        test=f"{PREPARED}::test_lookup_is_granted_only_for_the_values_of_each_caller",
+    ),
+    Mutation(
+        name="prepared plan outlives its schema",
+        file="fql/planner/prepared/plans.py",
+        old="key = coll.cache_key,",
+        new="key = coll.id, rt.schema.version,",
+        test=f"{PREPARED}::test_schemas_with_the_same_database_and_version_share_no_plan",
+    ),
+    Mutation(
+        name="prepared plan reads an index before it was complete",
+        file="fql/planner/prepared/binding.py",
+        old="if plan.since_us and ",
+        new="if False and ",
+        test=f"{PREPARED}::test_warm_plan_serves_other_callers_values_and_times[0]",
+    ),
+    Mutation(
+        name="prepared plan looks up a missing document",
+        file="fql/planner/prepared/binding.py",
+        old=" and not exists(rt, value):",
+        new=" and False:",
+        test=f"{PREPARED}::test_one_place_follows_its_values_and_the_writes_of_its_query",
+    ),
+    Mutation(
+        name="prepared plan finds a pending time",
+        file="fql/planner/prepared/binding.py",
+        old="elif kind is Time and ",
+        new="elif False and ",
+        test=f"{PREPARED}::test_one_place_follows_its_values_and_the_writes_of_its_query",
+    ),
+    Mutation(
+        name="result of a read predicate holds for another document",
+        file="fql/planner/predicates.py",
+        old=", doc.id, version.ts",
+        new=", version.ts",
+        test=f"{PREPARED}::test_result_for_a_version_ends_with_a_write",
+    ),
+    Mutation(
+        name="empty lookup is missing from the read set",
+        file="store/writes/buffer.py",
+        old="            self.record_range_read(start, end)\n            return None\n",
+        new="            return None\n",
+        test=f"{PREPARED}::test_lookup_that_finds_nothing_conflicts_with_a_new_entry",
     ),
 )

@@ -5,6 +5,7 @@ from typing import Any, NamedTuple
 from unittest.mock import patch
 
 from faunadb.fql import evaluate
+from faunadb.store.rows import IndexRows
 from faunadb.store.writes.buffer import Buffer
 from support.fql.engine_store import EngineStore
 
@@ -21,6 +22,7 @@ class Work(NamedTuple):
 def measure(store: EngineStore, text: str, who: str = "admin", **options: Any) -> Work:
     """Run a query without committing it. `options` are those of `EngineStore.query`."""
     live_pairs, visible, stats = Buffer.live_pairs, Buffer.visible, evaluate.reported_stats
+    first_entry = IndexRows.first_entry
     keys, totals = [0], []
 
     def scan(*args: Any, **kwargs: Any) -> Iterator[Any]:
@@ -32,12 +34,19 @@ def measure(store: EngineStore, text: str, who: str = "admin", **options: Any) -
         keys[0] += 1
         return visible(*args)
 
+    def first(rows: IndexRows) -> Any:
+        before = keys[0]
+        entry = first_entry(rows)
+        keys[0] += entry is not None and keys[0] == before  # Otherwise `scan` has counted it.
+        return entry
+
     def record(rt: Any, steps: int) -> Any:
         totals.append((steps, rt.reads))
         return stats(rt, steps)
 
     with (
         patch.multiple(Buffer, live_pairs=scan, visible=get),
+        patch.object(IndexRows, "first_entry", first),
         patch.object(evaluate, "reported_stats", record),
     ):
         response = store.query(text, who, commit=False, **options)

@@ -229,6 +229,7 @@ def test_block_scans_match_the_general_evaluator(
     monkeypatch.setattr(scans, "BATCH_MIN", 2)
     # A planned lookup reads its index ahead in blocks. `planner/` compares it with a plain scan.
     monkeypatch.setattr(candidates.Candidates, "block_scan", lambda *_: None)
+    monkeypatch.setattr(candidates.Lookups, "block_scan", lambda *_: None)
     monkeypatch.setattr(candidates.Planned, "block_scan", lambda *_: None)
     store, times = random_store(rng)
     statuses = Counter[int]()

@@ -11,6 +11,7 @@ import pytest
 
 from faunadb.fql import evaluate
 from faunadb.fql.planner import constraints, planner, reading
+from faunadb.fql.planner.prepared.binding import Statements
 from faunadb.fql.runtime.budget import Budget, OverBudget
 from faunadb.fql.runtime.state import Planner
 from faunadb.fql.schema_api.endpoints import SchemaRequest
@@ -398,7 +399,10 @@ class Skewed:
             def only(selection: Any, name: str = name) -> Any:
                 return [index for index in every(selection) if index.name == name]
 
-            with patch.object(planner._Selection, "_indexes", only):
+            with (
+                patch.object(planner._Selection, "_indexes", only),
+                patch.object(Statements, "bind", lambda *_: None),
+            ):
                 yield measure(self.store, text, who, hints=False)
 
 
