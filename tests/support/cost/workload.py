@@ -49,6 +49,28 @@ ROLE = """
 Role.create({ name: "reader", privileges: [
   { resource: "User", actions: { read: "user => user.age >= 18" } }] })
 """
+BLOG = """
+Collection.create({ name: "Post", indexes: {
+  byCity: { terms: [{ field: ".city" }], values: [{ field: ".created", order: "desc" }] } } })
+Collection.create({ name: "Like", indexes: {
+  pair: { terms: [{ field: ".user" }, { field: ".post" }] },
+  byPost: { terms: [{ field: ".post" }], aggregates: [{ kind: "count" }] } } })
+Collection.create({ name: "Follow", indexes: {
+  pair: { terms: [{ field: ".fan" }, { field: ".star" }] } } })
+"""
+BLOG_DATA = """
+Set.sequence(1, 26).forEach(n => {
+  let post = Post.create({ city: "city0", title: "Post #{n}", author: User(ID(n)), created: n })
+  Like.create({ user: User(ID(1 + n % 2)), post: post })
+  Follow.create({ fan: User(ID(1 + n % 3)), star: User(ID(n)) })
+})
+Role.create({ name: "member", membership: [{ resource: "User" }], privileges: [
+  { resource: "User", actions: { read: true } },
+  { resource: "Post", actions: { read: true } },
+  { resource: "Like", actions: { read: true } },
+  { resource: "Follow", actions: { read: "follow => follow.fan == Query.identity()" } }] })
+Token.create({ document: User("1") }).secret
+"""
 
 
 def user(number: int) -> dict[str, Any]:
@@ -81,6 +103,17 @@ CREATE = Operation("User.create(user).id", ("user",))
 FEW_CREATES = Operation(CREATE.query, CREATE.variables, repeats=20)  # Builds remain immediate.
 REPORT = Operation("User.all().groupBy(.city, { sum: Set.sum(.balance) }).toArray()", repeats=10)
 FILTERED_SCAN = Operation("User.where(.age > 60 && .balance < 50000).count()", repeats=2)
+PAGE_WITH_JOINS = Operation(
+    """let me = Query.identity()
+       Post.where(.city == "city0").order(desc(.created)).take(20).map(post => {
+         title: post.title,
+         author: post.author { email, bio },
+         likes: Like.byPost(post).count(),
+         liked: Like.where(.user == me && .post == post).nonEmpty(),
+         following: Follow.where(.fan == me && .star == post.author).nonEmpty()
+       }).toArray()""",
+    repeats=5,
+)
 OPERATIONS = {
     "read by ID": READ,
     "read by index": Operation("User.byEmail(email).first()!", ("email",)),
@@ -208,7 +241,7 @@ def three_members() -> Iterator[Result]:
 
 
 def aggregates() -> Iterator[Result]:
-    """Compare declared aggregates with an index on the same fields."""
+    """Compare declared aggregates with an index on the same fields, and use them in a page."""
     time.sleep(-time.monotonic() % IDLE_WINDOW_S)
     with cluster(1) as members:
         member = members.leader()
@@ -218,6 +251,9 @@ def aggregates() -> Iterator[Result]:
         assert member.query(AGGREGATES).data
         yield "create with aggregates", measure_query(member, FEW_CREATES, secret)
         yield "report from aggregates", measure_query(member, REPORT, secret)
+        assert member.query(BLOG).data
+        token = member.query(BLOG_DATA).data
+        yield "page with joins", measure_query(member, PAGE_WITH_JOINS, token)
 
 
 def operator() -> Iterator[Result]:
