@@ -104,11 +104,13 @@ def may_read(rt: Runtime, doc: Doc, document: Document, at: int | None) -> bool:
     without `history_read` could read history by calling a function with a role inside `at()`.
     """
     context = rt.context
-    if context.role:
-        is_granted = context.role in SERVER_ROLES and document.coll >= USER_COLLECTION_MIN
+    if context.role in SERVER_ROLES and document.coll >= USER_COLLECTION_MIN:
+        allowed = True
+    elif (grant := current_read_grant(rt, context, document.coll, at)) is not None:
+        allowed = grant.always or _passes(rt, grant, doc, document, at, is_past=False)
     else:
-        is_granted = current_read_grant(rt, context, document.coll, at) is ALLOW_ALL
-    if not is_granted and not _may_read_version(rt, doc, document, at):
+        allowed = _may_read_version(rt, doc, document, at)
+    if not allowed:
         return False
     past = at if type(at) is ReadTime else rt.past_snapshot
     if past is not None and past.author is not context:
@@ -153,7 +155,7 @@ def counts_reads(rt: Runtime, reader: Context) -> bool:
 
 
 def _may_read_version(rt: Runtime, doc: Doc, document: Document, at: int | None) -> bool:
-    """Apply the roles of the current context. The decision is cached on `doc`."""
+    """Apply the roles of the current context."""
     context = rt.context
     if doc.extra is not None and document.ts is None:
         return True  # This query generated the secret.
@@ -164,8 +166,16 @@ def _may_read_version(rt: Runtime, doc: Doc, document: Document, at: int | None)
     is_past = rt.past is not None and _needs_past_privilege(rt, at)
     if (grant.always and not is_past) or _owner_may(context, action, document):
         return True
+    return _passes(rt, grant, doc, document, at, is_past=is_past)
+
+
+def _passes(
+    rt: Runtime, grant: Grant, doc: Doc, document: Document, at: int | None, *, is_past: bool
+) -> bool:
+    """Apply `grant`, and the earlier privileges if `is_past`. The decision is cached on `doc`."""
     if grant.never:
         return False
+    context = rt.context
     cached = doc.read_decision
     if cached is not None and cached[0] is context.roles and cached[1] is document:
         return cached[2]
