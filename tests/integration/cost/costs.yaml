@@ -23,10 +23,10 @@ operations:
     bytecodes_by_package: {api: 1741, cache: 154, disk: 924, errors: 5, failures: 4, fql: 8790, histogram: 150, model: 168, net: 63, node: 5870, other: 444, ports: 8, raft: 1237, server: 137, state_machine: 16,
       store: 2410, syscalls: 75}
   count within an index:
-    reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
-    counts: {allocated_bytes: 269599, bytecodes: 24971, syncs: 0.2, system_calls: 8.1}
-    bytecodes_by_package: {api: 1741, cache: 154, disk: 1242, errors: 5, failures: 4, fql: 4661, histogram: 148, model: 104, net: 63, node: 6074, other: 1068, ports: 8, raft: 1237, server: 137, state_machine: 16,
-      store: 8235, syscalls: 75}
+    reason: Reads use prepared plans.
+    counts: {allocated_bytes: 261052, bytecodes: 23387, syncs: 0.2, system_calls: 8.1}
+    bytecodes_by_package: {api: 1867, cache: 172, disk: 1242, errors: 5, failures: 4, fql: 3224, histogram: 148, model: 29, net: 167, node: 6376, other: 514, ports: 8, raft: 1237, server: 136, state_machine: 16,
+      store: 8167, syscalls: 75}
   distinct terms:
     reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
     counts: {allocated_bytes: 180172, bytecodes: 26599, syncs: 0.2, system_calls: 8.1}
@@ -120,6 +120,11 @@ operations:
     counts: {allocated_bytes: 164027, bytecodes: 28290, syncs: 0.2, system_calls: 8.0}
     bytecodes_by_package: {api: 1741, cache: 154, disk: 2067, errors: 5, failures: 4, fql: 11724, histogram: 149, model: 272, net: 63, node: 7346, other: 474, ports: 8, raft: 1237, server: 137, state_machine: 16,
       store: 2819, syscalls: 75}
+  page with joins:
+    reason: Reads use prepared plans.
+    counts: {allocated_bytes: 1132903, bytecodes: 273143, syncs: 0.4, system_calls: 15.6}
+    bytecodes_by_package: {api: 1873, cache: 345, disk: 21062, errors: 10, failures: 7, fql: 168959, histogram: 216, model: 5065, net: 167, node: 16593, other: 6871, ports: 15, raft: 1860, server: 303,
+      state_machine: 19, store: 49669, syscalls: 109}
   idle reconcile:
     reason: The planner checks each rule against the refused writes, and has more rules.
     counts: {allocated_bytes: 1127071, bytecodes: 104870, requests: 18.0, system_calls: 8.0}
