@@ -96,6 +96,8 @@ class MeteredReader(Meter, BlockSource):
         self._limit.check()
 
     def charge_memory(self, size_bytes: int) -> None:
+        if size_bytes > MEMORY_ON_LOOP_BYTES:  # The work for one charge cannot be interrupted.
+            raise OverBudget("memory")
         self._memory_left -= size_bytes
         if self._memory_left < 0:
             self._check_memory()
