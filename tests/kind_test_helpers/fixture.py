@@ -1,6 +1,6 @@
 """The pytest fixtures that provide a Kubernetes cluster.
 
-`kubernetes` is a six-node cluster that all workers of a session share. The first worker that needs
+`kubernetes` is a cluster that all workers of a session share. The first worker that needs
 it starts it, and the last one removes it. `namespace` is a new namespace with the restricted Pod
 Security Standard. When a test fails, objects, events and logs are saved in `.run/failures/TEST/`.
 `FAUNA_KEEP_CLUSTER=1` keeps the cluster for the next session, and `make down` removes it.
@@ -18,7 +18,7 @@ from typing import IO
 
 import pytest
 
-from devcluster import deploy
+from devcluster import deploy, sizes
 from devcluster.cluster import READY_SECONDS_MAX, Cluster
 from devcluster.commands import wait_for
 from devcluster.failures import Unavailable
@@ -26,15 +26,16 @@ from devcluster.locks import held
 from devcluster.paths import run_folder
 from devcluster.progress import say
 from devcluster.providers import lifecycle
+from support.e2e.tier import IS_GATE
 
-NODES = 6  # five members and a spare under required anti-affinity
+SIZE = sizes.GATE if IS_GATE else sizes.FULL
 KEEP = "FAUNA_KEEP_CLUSTER"
 STARTING = "test-cluster"  # the lock under which a process starts, joins or removes the cluster
 
 
 @pytest.fixture(scope="session")
 def kubernetes() -> Iterator[Cluster]:
-    """A real six-node cluster with the CRDs. If none is available, the test fails."""
+    """A real cluster with the CRDs. If none is available, the test fails."""
     with shared_cluster() as cluster:
         yield cluster
 
@@ -54,7 +55,7 @@ def shared_cluster() -> Iterator[Cluster]:
                 is_complete = partial(lifecycle.is_complete, folder)
                 wait_for("the shared cluster", is_complete, seconds_max=READY_SECONDS_MAX)
             try:
-                cluster = lifecycle.up(folder, NODES)
+                cluster = lifecycle.up(folder, SIZE)
             except Unavailable as reason:
                 pytest.fail(str(reason), pytrace=False)
             if is_first:

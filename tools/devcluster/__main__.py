@@ -14,7 +14,7 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
-from devcluster import deploy, requirements
+from devcluster import deploy, requirements, sizes
 from devcluster.api import Json
 from devcluster.cluster import RESTRICTED, Cluster
 from devcluster.failures import CommandFailed, Unavailable, WaitTimeout
@@ -25,7 +25,6 @@ from devcluster.providers.kind.cluster import CONFIG_FILE
 from devcluster.select_provider import NAMED
 from devcluster.tools import remove_go_build_cache
 
-NODES = 3
 CONVENIENCE_FILES = ("kubeconfig", "kubectl", "environment")
 # The kubeconfig is passed in the environment, because kubectl rejects flags before a plugin's name.
 PROGRAM = """#!/bin/sh
@@ -59,7 +58,7 @@ def up() -> None:
         )
     requirements.check()
     with stage("preparing Kubernetes"):
-        cluster = lifecycle.up(cluster_folder(), NODES)
+        cluster = lifecycle.up(cluster_folder(), sizes.RUN)
     present(cluster)
     remove_go_build_cache()
 

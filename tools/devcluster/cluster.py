@@ -55,6 +55,7 @@ class Cluster:
     logs: Path | None = None
     # Maps a node's NodePort to a host address, where the two differ (kind).
     port_mappings: Mapping[Address, Address] = field(default_factory=dict)
+    only_node_port: int | None = None  # set if this machine can reach no other NodePort
 
     def reachable_address(self, address: str, port: int) -> Address:
         """Return the address at which this machine can reach a NodePort of a node."""

@@ -31,6 +31,10 @@ READY_SECONDS_MAX = 400.0  # twenty times the goal
 ROLLOUT_SECONDS_MAX = 1200.0  # Kubernetes fails a rollout after 600 s without progress
 REACHED_SECONDS_MAX = 300.0  # kube-proxy normally programs a Service within a second
 POLL_SECONDS = 0.25
+POLICY_HINT = (
+    "kind enforces NetworkPolicies. If the pods run but cannot reach each other, set"
+    " spec.networkPolicy.enabled to false in the FaunaCluster to rule out its policy."
+)
 SERVER_SIDE = ("apply", "--server-side", "--force-conflicts", "-f", "-")
 
 
@@ -151,6 +155,8 @@ class Database:
                 )
             except WaitTimeout as timeout:
                 details = describe(resource.get("status", {}))
+                if self.cluster.provider == "kind":
+                    details += f"\n{POLICY_HINT}"
                 raise WaitTimeout(f"{timeout}\n{details}") from None
         return time.monotonic() - began
 
@@ -226,6 +232,9 @@ class Database:
         return self._expose(f"{self.name}-outside", selector, address)
 
     def _expose(self, service: str, selector: dict[str, str], address: str) -> str:
+        port = {"name": "client", "port": CLIENT_PORT}
+        if self.cluster.only_node_port:
+            port["nodePort"] = self.cluster.only_node_port
         wanted = {
             "apiVersion": "v1",
             "kind": "Service",
@@ -233,7 +242,7 @@ class Database:
             "spec": {
                 "type": "NodePort",
                 "selector": selector,
-                "ports": [{"name": "client", "port": CLIENT_PORT}],
+                "ports": [port],
             },
         }
         path = f"/api/v1/namespaces/{self.namespace}/services/{service}"

@@ -202,8 +202,12 @@ KUBECONFORM = Recipe(
     needs=(GO,),
     result="kubeconform",
 )
-# The release of kind determines the default node image: 0.30 has Kubernetes 1.34, as above.
 KIND = Recipe("kind", "0.30.0", ("sigs.k8s.io/kind@v0.30.0",), needs=(GO,), result="kind")
+# The default image of that release. It is pinned because a newer kind from the PATH would start a
+# version of Kubernetes that neither the tests nor the settings of the kind provider have run on.
+KIND_NODE_IMAGE = (
+    "kindest/node:v1.34.0@sha256:7416a61b42b1662ca6ca89f02028ac133a309a2a30ba309614e8ec94d976dc5a"
+)
 VERSITYGW = Recipe(  # an S3 server over a folder
     "versitygw",
     "1.8.0",

@@ -1,6 +1,7 @@
 """Tests of the kind provider, with a fake `docker` command."""
 
 import json
+import socket
 from pathlib import Path
 
 import pytest
@@ -9,9 +10,12 @@ from devcluster.__main__ import clusters, status
 from devcluster.failures import Unavailable
 from devcluster.paths import REPOSITORY
 from devcluster.providers.kind import cluster as kind
+from devcluster.providers.kind import config
+from devcluster.providers.kind.config import HOST_PORTS, configuration
 from devcluster.providers.kind.images import workshop_of
 from devcluster.requirements import missing_requirements
 from devcluster.select_provider import Provider
+from devcluster.sizes import RUN
 from devcluster.tool_versions import HELM, KIND, KUBECTL, Recipe
 from devcluster.tools import installed
 
@@ -25,7 +29,7 @@ case "$1" in
   rm) shift 3; rm "$@" ;;
 esac
 """
-NODES = 3
+NODES = RUN.nodes
 
 
 @pytest.fixture
@@ -46,7 +50,7 @@ def create_partial_cluster(folder: Path, docker: Path, containers: int) -> None:
     """
     name = kind.name_of(folder)
     folder.mkdir(parents=True)
-    (folder / kind.CONFIG_FILE).write_text(json.dumps(kind.configuration(name, NODES)))
+    (folder / kind.CONFIG_FILE).write_text(json.dumps(configuration(name, RUN, HOST_PORTS)))
     for number in range(containers):
         (docker / f"{name}-worker{number}").touch()
 
@@ -132,7 +136,7 @@ def test_recent_program_on_the_path_is_used(
 
 def test_nodes_are_in_zones() -> None:
     """A control plane, and a zone for each node, as in the local cluster."""
-    control, *workers = kind.configuration("name", NODES)["nodes"]
+    control, *workers = configuration("name", RUN, HOST_PORTS)["nodes"]
 
     assert "control-plane" == control["role"]
     zones = [worker["labels"]["topology.kubernetes.io/zone"] for worker in workers]
@@ -140,38 +144,24 @@ def test_nodes_are_in_zones() -> None:
 
 
 def test_node_image_applies_to_every_node() -> None:
-    named = kind.configuration("name", NODES, image="mirror/node:v1.34.0")
-    unnamed = kind.configuration("name", NODES)
+    named = configuration("name", RUN, HOST_PORTS, "mirror/node:v1.34.0")
 
     assert ["mirror/node:v1.34.0"] * (NODES + 1) == [each["image"] for each in named["nodes"]]
-    assert not any("image" in each for each in unnamed["nodes"])
 
 
-def test_node_port_range_equals_the_published_ports() -> None:
-    configuration = kind.configuration("name", NODES)
-    published = [each["containerPort"] for each in configuration["nodes"][1]["extraPortMappings"]]
-    ports = "".join(configuration["kubeadmConfigPatches"])
+def test_make_run_publishes_one_port_and_patches_nothing() -> None:
+    found = configuration("name", RUN, [12345, 12346])
 
-    assert f'"service-node-port-range": "{published[0]}-{published[-1]}"' in ports
-    assert list(range(published[0], published[-1] + 1)) == published
+    assert {("name-worker", 30000): 12345} == config.published_ports(found)
+    assert [] == found["kubeadmConfigPatches"]
 
 
-def test_low_inotify_limit_produces_a_hint(tmp_path: Path) -> None:
-    setting = tmp_path / "max_user_instances"
+def test_host_port_in_use_is_not_chosen(monkeypatch: pytest.MonkeyPatch) -> None:
+    free = next(config.free_host_ports())
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        monkeypatch.setattr(config, "HOST_PORTS", [server.getsockname()[1], free])
 
-    assert kind.watchers_hint(setting, NODES + 1) is None
-    setting.write_text("128\n")
-    assert "max_user_instances=256" in (kind.watchers_hint(setting, NODES + 1) or "")
-    setting.write_text("256\n")
-    assert kind.watchers_hint(setting, NODES + 1) is None
-
-
-def test_published_ports_are_read_from_docker() -> None:
-    """Each line of `docker port` is a pair; a node without any has no lines."""
-    listed = "30000/tcp -> 127.0.0.1:49153\n30001/tcp -> 127.0.0.1:49160\n"
-
-    assert {30000: 49153, 30001: 49160} == kind.published_ports(listed)
-    assert {} == kind.published_ports("")
+        assert [free] == list(config.free_host_ports())
 
 
 def test_build_image_is_read_from_the_dockerfile() -> None:

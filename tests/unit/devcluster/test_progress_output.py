@@ -8,12 +8,11 @@ import termios
 import threading
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
-from typing import cast
+from types import SimpleNamespace
 
 import pytest
 
 from devcluster.api import Json
-from devcluster.cluster import Cluster
 from devcluster.deploy import Database, summary
 from devcluster.failures import WaitTimeout
 from devcluster.progress import Reporter
@@ -204,8 +203,8 @@ def test_conditions_appear_only_in_the_timeout_error(
     resource: Json = {"spec": {"replicas": 3}, "status": status}
     monkeypatch.setattr(Database, "resource", lambda _: resource)
 
-    with pytest.raises(WaitTimeout, match=f"Ready=False Pending: {message}"):
-        Database(cast("Cluster", None), "default").await_ready(seconds_max=0)
+    with pytest.raises(WaitTimeout, match=f"Ready=False Pending: {message}\nkind enforces Network"):
+        Database(SimpleNamespace(provider="kind"), "default").await_ready(seconds_max=0)
 
     printed = capsys.readouterr().err
     assert "orders: Bootstrapping, 2 of 3 members ready" in printed

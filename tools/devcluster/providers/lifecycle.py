@@ -17,6 +17,7 @@ from devcluster.providers.local import cluster as local
 from devcluster.providers.local.ledger import Ledger
 from devcluster.providers.local.provisioner import CAPPED_CLASS, CLASS
 from devcluster.select_provider import NAMED, Provider, provider
+from devcluster.sizes import Size
 from devcluster.tool_versions import KUBECTL, KUBERNETES
 from devcluster.tools import PROGRAMS, ensure_all, installed, program
 
@@ -24,15 +25,15 @@ IMAGES = "FAUNA_TEST_IMAGES"  # "faunadb=REFERENCE,fauna-operator=REFERENCE"
 PRIORITY = 8  # about the number of processes that compete with the pods in `make test-full`
 
 
-def up(folder: Path, nodes: int) -> Cluster:
-    """Return a cluster with `nodes` nodes and the product's images, starting it if necessary."""
+def up(folder: Path, size: Size) -> Cluster:
+    """Return a cluster of that size with the product's images, starting it if necessary."""
     match provider():
         case Provider.NAMED:
             return named(folder)
         case Provider.KIND:
-            return kind.up(folder, nodes)
+            return kind.up(folder, size)
         case Provider.LOCAL:
-            return started_here(folder, nodes)
+            return started_here(folder, size.nodes)
 
 
 def prioritize(folder: Path) -> None:

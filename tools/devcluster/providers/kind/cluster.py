@@ -10,6 +10,7 @@ Note: kind writes the kubeconfig last, so its presence shows that the cluster is
 import hashlib
 import json
 import os
+from itertools import chain
 from pathlib import Path
 
 from devcluster.api import Api, Json
@@ -19,8 +20,17 @@ from devcluster.failures import Unavailable
 from devcluster.paths import write_private
 from devcluster.progress import say, stage
 from devcluster.providers.kind import images as docker_images
+from devcluster.providers.kind.config import (
+    CONTROL,
+    FIRST_NODE_PORT,
+    LOOPBACK,
+    configuration,
+    free_host_ports,
+    published_ports,
+)
 from devcluster.providers.kind.nodes import KindControl, KindNode
 from devcluster.select_provider import docker_answers
+from devcluster.sizes import RUN, Size
 from devcluster.tool_versions import KIND, KUBECTL
 from devcluster.tools import program
 
@@ -29,41 +39,14 @@ ANSWERS_SECONDS_MAX = 300.0
 NODE_IMAGE = "FAUNA_TEST_NODE_IMAGE"  # selects another Kubernetes version or a mirror
 CONFIG_FILE = "kind.json"
 LABEL = "io.x-k8s.kind.cluster"  # kind's own
-CONTROL = "control-plane"
-WATCHERS = Path("/proc/sys/fs/inotify/max_user_instances")
-WATCHERS_EACH = 64  # a node uses about 30, plus its containers; a common limit is 128
-# Short restart and node-failure delays, as in the local cluster, because tests inject many faults.
-KUBELET = {
-    "kind": "KubeletConfiguration",
-    "failCgroupV1": False,
-    "nodeStatusUpdateFrequency": "4s",
-    "featureGates": {"KubeletCrashLoopBackOffMax": True},
-    "crashLoopBackOff": {"maxContainerRestartPeriod": "1s"},
-}
-CONTROLLERS = {
-    "kind": "ClusterConfiguration",
-    "controllerManager": {"extraArgs": {"node-monitor-grace-period": "20s"}},
-}
-
-NODE_PORTS = range(30_000, 30_064)  # for all parallel tests; each port costs a Docker process
-FEW_PORTS = {
-    "kind": "ClusterConfiguration",
-    "apiServer": {"extraArgs": {"service-node-port-range": f"{NODE_PORTS[0]}-{NODE_PORTS[-1]}"}},
-}
 
 
-def up(folder: Path, nodes: int) -> Cluster:
+def up(folder: Path, size: Size) -> Cluster:
     """Start or reuse the cluster of `folder`, and load the product's images into it."""
     images = docker_images.ensure_images()
-    kind, kubectl, name = program(KIND), program(KUBECTL), name_of(folder)
-    image = os.environ.get(NODE_IMAGE, "")
-    wanted = configuration(name, nodes, image=image)
-    if saved_configuration(folder) == wanted and is_complete(folder):
-        say(f"the cluster {name} is there already")
-        run("docker", "start", *containers(name))
-    else:
-        down(folder)
-        create(kind, folder, wanted)
+    kubectl = program(KUBECTL)
+    config = start(folder, size)
+    name = config["name"]
     kubeconfig = folder / "kubeconfig"
     view = ("config", "view", "--raw", "-o", "json")
     write_private(kubeconfig, run(kubectl, f"--kubeconfig={kubeconfig}", *view))
@@ -72,9 +55,10 @@ def up(folder: Path, nodes: int) -> Cluster:
     with stage("loading the images into the nodes"):
         references = [image.reference for image in images]
         load = ("load", "docker-image", "--name", name, *references)
-        run(kind, *load, seconds_max=CREATE_SECONDS_MAX)
+        environment = {**os.environ, "TMPDIR": str(folder)}  # Docker's snap has its own /tmp.
+        run(program(KIND), *load, environment=environment, seconds_max=CREATE_SECONDS_MAX)
     api = Api.from_file(kubeconfig)
-    wait_for(  # kind waits for the control plane only
+    wait_for(
         "all nodes to be ready",
         lambda: all(map(is_ready, api.items("/api/v1/nodes"))),
         seconds_max=ANSWERS_SECONDS_MAX,
@@ -86,9 +70,8 @@ def up(folder: Path, nodes: int) -> Cluster:
     }
     workers = tuple(sorted(addresses))
     port_mappings = {
-        (address, port): ("127.0.0.1", published)
-        for node, address in addresses.items()
-        for port, published in published_ports(run("docker", "port", node)).items()
+        (addresses[node], port): (LOOPBACK, host_port)
+        for (node, port), host_port in published_ports(config).items()
     }
     return Cluster(
         provider="kind",
@@ -101,66 +84,38 @@ def up(folder: Path, nodes: int) -> Cluster:
         node_address=addresses[workers[0]],
         machines=Machines({each: KindNode(each, images[0].reference) for each in workers}, control),
         port_mappings=port_mappings,
+        only_node_port=FIRST_NODE_PORT if size == RUN else None,
     )
 
 
-def create(kind: Path, folder: Path, wanted: Json) -> None:
+def start(folder: Path, size: Size) -> Json:
+    """Start the nodes and return their configuration. A cluster with other settings is replaced."""
+    name = name_of(folder)
+    image = os.environ.get(NODE_IMAGE, "")
+    if saved := saved_configuration(folder):
+        host_ports = chain(published_ports(saved).values(), free_host_ports())
+        if saved == configuration(name, size, host_ports, image) and is_complete(folder):
+            say(f"reusing the cluster {name}")
+            run("docker", "start", *containers(name))
+            return saved
+        down(folder)
+    config = configuration(name, size, free_host_ports(), image)
+    create(folder, config)
+    return config
+
+
+def create(folder: Path, config: Json) -> None:
     """Create the cluster of `folder`. kind cleans up after a failure."""
+    kind = program(KIND)
     folder.mkdir(parents=True, exist_ok=True)
-    (folder / CONFIG_FILE).write_text(json.dumps(wanted, indent=1))
+    (folder / CONFIG_FILE).write_text(json.dumps(config, indent=1))
     (folder / "kubeconfig").unlink(missing_ok=True)  # kind would add to it
-    if (hint := watchers_hint(WATCHERS, len(wanted["nodes"]))) is not None:
-        say(hint)
-    with stage(f"kind create cluster {wanted['name']}"):
+    with stage(f"kind create cluster {config['name']}"):
         run(
-            *(kind, "create", "cluster", "--config", folder / CONFIG_FILE, "--wait", "5m"),
-            *("--kubeconfig", folder / "kubeconfig"),
+            *(kind, "create", "cluster", "--name", config["name"]),  # overrides KIND_CLUSTER_NAME
+            *("--config", folder / CONFIG_FILE, "--kubeconfig", folder / "kubeconfig"),
             seconds_max=CREATE_SECONDS_MAX,
         )
-
-
-def watchers_hint(setting: Path, machines: int) -> str | None:
-    """Return advice if the inotify instance limit is too low for that many nodes, or else None."""
-    needed = machines * WATCHERS_EACH
-    if not setting.exists() or int(setting.read_text()) >= needed:
-        return None
-    return (
-        f"the nodes may fail with `too many open files`: `sudo sysctl"
-        f" fs.inotify.max_user_instances={needed}` prevents it"
-    )
-
-
-def configuration(name: str, nodes: int, *, image: str = "") -> Json:
-    """Return the kind configuration for a control plane and `nodes` workers, each in its own zone.
-
-    A small range of NodePorts is mapped to ports of this machine, which cannot reach the nodes if
-    Docker is rootless or in a VM. An empty `image` selects kind's default node image.
-    """
-    ports = [
-        {"containerPort": port, "hostPort": 0, "listenAddress": "127.0.0.1"} for port in NODE_PORTS
-    ]
-    workers: list[Json] = [
-        {
-            "role": "worker",
-            "labels": {"topology.kubernetes.io/zone": f"zone-{number}"},
-            "extraPortMappings": ports,
-        }
-        for number in range(1, nodes + 1)
-    ]
-    machines = [{"role": CONTROL}, *workers]
-    return {
-        "kind": "Cluster",
-        "apiVersion": "kind.x-k8s.io/v1alpha4",
-        "name": name,
-        "nodes": [{**each, "image": image} for each in machines] if image else machines,
-        "kubeadmConfigPatches": [json.dumps(each) for each in (KUBELET, CONTROLLERS, FEW_PORTS)],
-    }
-
-
-def published_ports(listed: str) -> dict[int, int]:
-    """Parse the output of `docker port` into a map from container port to host port."""
-    pairs = [line.split("/tcp -> 127.0.0.1:") for line in listed.splitlines()]
-    return {int(inside): int(outside) for inside, outside in pairs}
 
 
 def saved_configuration(folder: Path) -> Json | None:
