@@ -6,11 +6,13 @@ generates new examples, as the tests of `make test-extended` do.
 """
 
 import gc
+import platform
 import ssl
 import sys
 import tracemalloc
 from typing import Any
 
+import pytest
 from hypothesis import settings
 
 from support.failures import contained_failures  # noqa: F401 - applies to every test
@@ -19,6 +21,11 @@ settings.register_profile("random", deadline=None, derandomize=False)
 settings.register_profile("reproducible", deadline=None, derandomize=True)
 if settings.get_current_profile_name() == "default":
     settings.load_profile("reproducible")
+
+
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    if item.get_closest_marker("needs_linux") and platform.system() != "Linux":
+        pytest.skip("needs Linux")
 
 
 def pytest_collection_finish() -> None:

@@ -17,7 +17,7 @@ from faunadb.server.process.exit_codes import USAGE
 def calls(monkeypatch: pytest.MonkeyPatch) -> Mock:
     """The two ways to sync a file on macOS."""
     calls = Mock()
-    monkeypatch.delattr(os, "fdatasync")
+    monkeypatch.delattr(os, "fdatasync", raising=False)
     monkeypatch.setattr(os, "fsync", calls.fsync)
     monkeypatch.setattr(syscalls, "fcntl", Mock(fcntl, F_FULLFSYNC=51, fcntl=calls.fcntl))
     return calls
@@ -48,6 +48,7 @@ def test_open_files_rise_although_the_hard_limit_is_refused(
     assert 10_240 == syscalls.raise_open_files_limit()
 
 
+@pytest.mark.needs_linux
 def test_cpu_time_of_an_absent_process_is_an_error() -> None:
     with pytest.raises(OSError, match="Invalid argument"):
         syscalls.cpu_time_s(2**22 + 1)

@@ -199,6 +199,7 @@ async def test_read_failures_raise_log_gone_or_member_failed(start: Start, tls: 
             await source.read(closed_address, 30, 1 << 20)
 
 
+@pytest.mark.needs_linux
 async def test_leader_is_discovered_through_a_follower(start: Start, tls: Path) -> None:
     """The configured addresses may all be followers that are later replaced."""
     follower, leader = FakeMember(), FakeMember()
@@ -214,6 +215,7 @@ async def test_leader_is_discovered_through_a_follower(start: Start, tls: Path) 
     assert both == [status.address for status in second.members]
 
 
+@pytest.mark.needs_linux
 async def test_members_are_learned_from_the_leader(start: Start, tls: Path) -> None:
     """The configuration has no admin ports, so all members are assumed to use the same one."""
     leader, other = FakeMember(), FakeMember()

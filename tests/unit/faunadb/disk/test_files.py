@@ -35,6 +35,7 @@ def bytes_left_by_removal(path: Path) -> int:
         os.close(fd)
 
 
+@pytest.mark.needs_linux
 def test_large_file_is_truncated_on_removal(large: Path) -> None:
     assert 0 == bytes_left_by_removal(large)
 

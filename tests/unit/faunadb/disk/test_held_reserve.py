@@ -109,6 +109,7 @@ def test_checkpoint_is_replaced_on_any_file_system(
             assert state == read_checkpoint(files).state
 
 
+@pytest.mark.needs_linux
 def test_state_holds_its_reserve_as_it_grows(tmp_path: Path) -> None:
     with closing(LmdbEngines(tmp_path).open("state")) as engine:
         for number in range(4):

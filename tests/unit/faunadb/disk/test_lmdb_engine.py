@@ -161,6 +161,7 @@ def test_blocks_hold_the_pairs_of_a_scan(engine: LmdbEngine, count: int) -> None
 
 
 @pytest.mark.parametrize(("waits_for_disk", "value_bytes"), [(False, 0), (True, 0), (True, 2500)])
+@pytest.mark.needs_linux
 def test_long_scan_requests_its_pages_ahead_once_it_has_waited_for_the_disk(
     engine: LmdbEngine, monkeypatch: pytest.MonkeyPatch, value_bytes: int, *, waits_for_disk: bool
 ) -> None:
@@ -328,6 +329,7 @@ def test_copy_passes_the_integrity_check(engine: LmdbEngine, tmp_path: Path) -> 
 
 
 @pytest.mark.parametrize(("count", "value_bytes"), [(20_000, 400), (1000, 9000)])
+@pytest.mark.needs_linux
 def test_integrity_check_reads_each_page_of_a_scattered_file_once(
     engine: LmdbEngine,
     monkeypatch: pytest.MonkeyPatch,
@@ -503,6 +505,7 @@ def test_released_pin_keeps_no_reader_slot(engine: LmdbEngine) -> None:
         pin.release()
 
 
+@pytest.mark.needs_linux
 def test_failed_open_keeps_no_descriptor(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(lmdb_engine, "open_direct", Mock(side_effect=OSError(errno.EMFILE, "full")))
 

@@ -77,6 +77,7 @@ def test_damaged_page_yields_no_wrong_pair(engine: LmdbEngine, tmp_path: Path) -
 
 
 @pytest.mark.parametrize("is_cached", [False, True])
+@pytest.mark.needs_linux
 def test_scan_drops_only_the_pages_that_were_not_in_memory(
     engine: LmdbEngine, monkeypatch: pytest.MonkeyPatch, is_cached: bool
 ) -> None:

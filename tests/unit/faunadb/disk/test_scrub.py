@@ -422,6 +422,7 @@ def on_disk(tmp_path: Path) -> Iterator[OnDisk]:
         yield member
 
 
+@pytest.mark.needs_linux
 def test_damage_below_an_intact_page_cache_is_found(on_disk: OnDisk) -> None:
     verify_state(on_disk.directory.engine)
     on_disk.lose_write(on_disk.disk)
@@ -433,6 +434,7 @@ def test_damage_below_an_intact_page_cache_is_found(on_disk: OnDisk) -> None:
 
 
 @pytest.mark.parametrize("is_named", [True, False])
+@pytest.mark.needs_linux
 def test_intact_disk_does_not_acquit_a_stale_cached_page(on_disk: OnDisk, is_named: bool) -> None:
     on_disk.lose_write(on_disk.cache)
     if is_named:
@@ -443,6 +445,7 @@ def test_intact_disk_does_not_acquit_a_stale_cached_page(on_disk: OnDisk, is_nam
         on_disk.finish()
 
 
+@pytest.mark.needs_linux
 def test_unreadable_page_counts_as_damage(on_disk: OnDisk, monkeypatch: pytest.MonkeyPatch) -> None:
     def fail(*_: object) -> int:
         raise OSError(errno.EIO, "Input/output error")

@@ -72,6 +72,7 @@ def test_connection_over_the_limit_is_refused_until_another_closes() -> None:
     uvloop.run(run())
 
 
+@pytest.mark.needs_linux
 def test_oldest_anonymous_connection_of_the_busiest_host_is_evicted() -> None:
     async def run() -> None:
         async with listening(3, anonymous=True) as clients:

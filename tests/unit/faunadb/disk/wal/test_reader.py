@@ -253,6 +253,7 @@ def test_compaction_during_read_returns_no_truncated_entries() -> None:
     assert [known[entry.index] for entry in found] == [entry.id for entry in found]
 
 
+@pytest.mark.needs_linux
 def test_idle_cursor_keeps_no_file_open(tmp_path: Path) -> None:
     """An open descriptor would keep a deleted segment's disk space in use until the next read."""
     files = DirectoryFiles(tmp_path)

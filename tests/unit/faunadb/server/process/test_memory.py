@@ -93,7 +93,7 @@ def test_worker_count_follows_the_cpu_limit_and_fits_the_memory_limit(
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text(f"{content}\n")
 
-    monkeypatch.setattr("os.sched_getaffinity", lambda _: set(range(cpus)))
+    monkeypatch.setattr("os.sched_getaffinity", lambda _: set(range(cpus)), raising=False)
 
     plan = current_plan(cgroups=Cgroups(tmp_path, tmp_path / "membership"))
 
