@@ -11,28 +11,43 @@ import os
 import platform
 import shutil
 
-from devcluster import requirements
-from devcluster.debian import EVERYTHING, unobtainable_packages
+from devcluster import access, requirements, sizes
+from devcluster.debian import install_advice, packages_to_request
 from devcluster.failures import Unavailable
-from devcluster.select_provider import CHOSEN, Provider, provider
-from devcluster.tool_versions import BROWSER_PACKAGES, DEBIAN, TEST_PACKAGES
+from devcluster.select_provider import provider
+from devcluster.tool_versions import BROWSER_PACKAGES, COMPILER_PACKAGES, TEST_PACKAGES
 
 
 def missing_root() -> str:
     """Check that tests can create namespaces, mounts and cgroups."""
     if os.geteuid() != 0:
         return "root"
-    return "" if requirements.can_create_containers() else "a privileged container"
+    return "" if access.can_create_containers() else "a privileged container"
+
+
+def missing_linux() -> str:
+    """Check for /proc, and for the loopback addresses that give each member process its own."""
+    return "" if platform.system() == "Linux" else "Linux"
+
+
+def missing_git() -> str:
+    """Check for the program with which the lint tests list the files."""
+    return "" if shutil.which("git") else f"git ({install_advice(['git'])})"
+
+
+def missing_compiler() -> str:
+    """Check that tests can compile a C library and preload it into a process."""
+    return missing_linux() or packages_to_request(COMPILER_PACKAGES)
 
 
 def missing_programs() -> str:
     """Check that the system programs of the process tests exist or can be installed."""
-    return _to_install(unobtainable_packages(TEST_PACKAGES))
+    return missing_linux() or packages_to_request(TEST_PACKAGES)
 
 
 def missing_browser() -> str:
     """Check that a browser exists or can be installed."""
-    return "" if installed_browser() else _to_install(unobtainable_packages(BROWSER_PACKAGES))
+    return "" if installed_browser() else packages_to_request(BROWSER_PACKAGES)
 
 
 def missing_nginx() -> str:
@@ -46,30 +61,10 @@ def installed_browser() -> str | None:
 
 
 @functools.cache  # The answer must not change because an earlier stage has used disk space.
-def missing_cluster() -> str:
-    """Check that a Kubernetes cluster can be started or has been named.
-
-    The local provider is tried on a system other than Debian 12 only if the user has chosen it.
-    """
+def missing_cluster(size: sizes.Size = sizes.GATE) -> str:
+    """Check that a Kubernetes cluster can be started or has been named."""
     try:
         chosen = provider()
     except Unavailable:
         return ""  # The stage runs and fails, because an invalid setting is an error.
-    if missing := " and ".join(requirements.missing_requirements(chosen)):
-        return missing
-    if chosen is not Provider.LOCAL:
-        return missing_programs()
-    if not _is_supported_debian() and not os.environ.get(CHOSEN):
-        return f"Debian 12 or Docker ({requirements.ALTERNATIVES})"
-    return _to_install(unobtainable_packages(EVERYTHING))
-
-
-def _is_supported_debian() -> bool:
-    try:
-        return platform.freedesktop_os_release().get("VERSION_CODENAME") == DEBIAN
-    except OSError:
-        return False
-
-
-def _to_install(packages: list[str]) -> str:
-    return f"the Debian packages {', '.join(packages)} or their equivalents" if packages else ""
+    return " and ".join(requirements.missing_requirements(chosen, size))

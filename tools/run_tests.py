@@ -30,8 +30,9 @@ from typing import Any
 import extended_suite
 from devcluster.paths import cache
 from devcluster.select_provider import CHOSEN, NAMED
+from devcluster.sizes import FULL, GATE, Size
 from extended_suite import PART_S_MAX, Record
-from prerequisites import missing_cluster, missing_programs
+from prerequisites import missing_cluster, missing_git, missing_linux, missing_programs
 from stage_runner import REPORT, ROOT, Command, Stage, run_stages
 
 MAKE = ("make", "--no-print-directory")
@@ -160,10 +161,12 @@ def _pytest(selection: Selection, *options: str, python: Command = (PYTHON,)) ->
     return [(*python, *PYTEST, *options, *selection.arguments)] if selection.paths else []
 
 
-def _e2e(commands: Sequence[Command], **options: Any) -> Stage:
+def _e2e(commands: Sequence[Command], size: Size = FULL, **options: Any) -> Stage:
     # Some tests need the local provider. A user who chooses another one accepts their absence.
     may_skip = bool(os.environ.get(NAMED) or os.environ.get(CHOSEN) == "kind")
-    return Stage(commands, missing_cluster, may_skip=may_skip, **options)
+    is_chosen = bool(os.environ.get(NAMED) or os.environ.get(CHOSEN))
+    missing = partial(missing_cluster, size)
+    return Stage(commands, missing, may_skip=may_skip, is_required=is_chosen, **options)
 
 
 def all_stages(areas: Sequence[str] = ()) -> dict[str, Stage]:
@@ -195,17 +198,23 @@ def all_stages(areas: Sequence[str] = ()) -> dict[str, Stage]:
     return {
         "venv": Stage([(*MAKE, "venv")], budget_s=10),
         "dev": Stage([(*MAKE, "dev")], after=["venv"], budget_s=60),
-        "tools": Stage([(*MAKE, "tools")], missing_cluster, after=["venv"], budget_s=60),
+        "tools": Stage([(PYTHON, "-m", "devcluster.tools")], after=["venv"], budget_s=60),
         "browser": Stage([(PYTHON, "tools/install_browser.py")], after=["venv", "tools"]),
         "images": Stage(build, missing_cluster, after=["venv"], budget_s=60),
         "check": Stage(checks, after=["dev"], budget_s=120),
-        "unit-quick": Stage(quick, after=["dev", "tools", "images"], budget_s=200),
+        "unit-quick": Stage(
+            quick, missing_git, is_required=True, after=["dev", "tools", "images"], budget_s=200
+        ),
         "chart": Stage(tests("chart"), budget_s=30),
         "seeds": Stage([(*SIMULATOR, "--seeds", "8")], after=["dev", "unit-quick"], budget_s=30),
-        "process-gate": Stage(process_gate, missing_programs, budget_s=180),
-        "e2e-gate": _e2e(tests("e2e-gate", *BY_MODULE, "2", python=GATE_PYTHON), budget_s=420),
+        "process-gate": Stage(process_gate, missing_linux, budget_s=180),
+        "e2e-gate": _e2e(
+            tests("e2e-gate", *BY_MODULE, "2", python=GATE_PYTHON), GATE, budget_s=420
+        ),
         # `unit` does not run beside servers, because some of its tests have sockets and timeouts.
-        "unit": Stage(tests("unit", *UNIT_OPTIONS), after=["dev", "tools"]),
+        "unit": Stage(
+            tests("unit", *UNIT_OPTIONS), missing_git, is_required=True, after=["dev", "tools"]
+        ),
         "docs": Stage([(*NICE_PYTHON, "-m", "mkdocs", "build", "--strict")]),
         "sim": Stage(tests("sim", "-n", "2", python=NICE_PYTHON)),
         "new-seeds": Stage(new_seeds if "core" in areas or not areas else []),

@@ -3,8 +3,9 @@
 A stage starts as soon as the stages that it waits for have ended, so several can run at once. Their
 output is still shown in the order of the stages, and the first unfinished stage is shown live.
 
-Every stage that can run does run, even after an earlier one has failed. The summary names each
-stage that did not run and each reason for a skipped test. A strict run counts both as failures.
+Every stage that can run does run, even after an earlier one has failed. The stages that cannot run
+are named before the first one starts. The summary names them again, with each reason for a skipped
+test. A strict run counts both as failures.
 
 This module uses only the standard library, because it runs before the virtual environment exists.
 """
@@ -44,6 +45,8 @@ class Stage:
     after: Sequence[str] | None = None
     # Whether a strict run accepts skipped tests, because the user has asked for fewer tests.
     may_skip: bool = False
+    # Whether every run fails if the stage cannot run, and not only a strict one.
+    is_required: bool = False
     # The summary shows this expected time on two cores. Exceeding it is not a failure.
     budget_s: float | None = None
     # A command that runs for longer is interrupted, as if by Ctrl-C, and fails.
@@ -72,6 +75,7 @@ def run_stages(
 
     One thread advances all stages in turn, so no command can start after Ctrl-C.
     """
+    _print_left_out(stages)
     logs.mkdir(parents=True, exist_ok=True)
     began, names = time.monotonic(), list(stages)
     outcomes: dict[str, Outcome] = {}
@@ -101,6 +105,15 @@ def run_stages(
     return all(outcome.passed for outcome in outcomes.values())
 
 
+def _print_left_out(stages: Mapping[str, Stage]) -> None:
+    names_by_reason: dict[str, list[str]] = {}
+    for name, stage in stages.items():
+        if missing := stage.missing():
+            names_by_reason.setdefault(missing, []).append(name)
+    for missing, names in names_by_reason.items():
+        print(f"== leaving out {', '.join(names)}: needs {missing}", flush=True)
+
+
 def _show_output(unshown: dict[str, BufferedReader], ended: Container[str]) -> None:
     """Print the new output of the logs up to the first running stage, and drop those that ended."""
     for name, reader in list(unshown.items()):
@@ -117,7 +130,7 @@ def _run_stage(stage: Stage, log: Path, strict: bool) -> Generator[Outcome | Non
     report.unlink(missing_ok=True)
     if missing := stage.missing():
         log.write_text(f"== {log.stem}: not run, because it needs {missing}\n")
-        yield Outcome(passed=not strict, missing=missing)
+        yield Outcome(passed=not (strict or stage.is_required), missing=missing)
         return
     stage.on_start()
     is_success = False

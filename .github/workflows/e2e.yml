@@ -36,7 +36,7 @@ jobs:
       - uses: ./.github/actions/tools
         with:
           cache-name: kind
-      # `make tools` checks for these packages, but can install them only when it runs as root.
+      # `make tools` installs these packages only when it runs as root.
       - name: Install system packages
         run: |
           sudo apt-get update -qq

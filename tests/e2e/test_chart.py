@@ -19,7 +19,7 @@ from devcluster.deploy import Database, exists
 from devcluster.failures import CommandFailed
 from devcluster.paths import REPOSITORY
 from devcluster.tool_versions import HELM, KUBECONFORM, KUBERNETES_VERSION
-from devcluster.tools import ensure
+from devcluster.tools import ensure, program
 from fauna_operator.manager.leader_election import LeaseTimings
 from kind_test_helpers.faults import Faults
 from support.e2e.markers import local_provider_only
@@ -60,7 +60,7 @@ def columns(cluster: Cluster) -> list[str]:
 
 def rendered(*settings: str) -> str:
     return run(
-        *(ensure(HELM), "template", NAME, str(CHART), "--namespace", "default"),
+        *(program(HELM), "template", NAME, str(CHART), "--namespace", "default"),
         *("--kube-version", KUBERNETES_VERSION),
         *(argument for each in settings for argument in ("--set", each)),
     )
@@ -114,7 +114,7 @@ def test_install_guide_commands_succeed(
     (tmp_path / "my-values.yaml").write_text(json.dumps({"image": image}))
     kubernetes.kubectl("delete", "namespace", namespace)  # the guide creates it
     (tmp_path / "kubectl").symlink_to(kubernetes.kubectl_program)
-    (tmp_path / "helm").symlink_to(ensure(HELM))
+    (tmp_path / "helm").symlink_to(program(HELM))
     page = (REPOSITORY / "docs/how-to/install.md").read_text()
     lines = [
         line for b in re.findall(r"```sh\n(.*?)```", page, re.DOTALL) for line in b.splitlines()

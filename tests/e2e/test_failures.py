@@ -31,6 +31,7 @@ from support.e2e.members import Members, assert_only_pods_recreated
 from support.e2e.services import Service
 from support.e2e.workload import Workload
 from support.process.driver_load import driver_load
+from support.process.markers import needs_compiler
 
 pytestmark = pytest.mark.e2e
 
@@ -238,6 +239,7 @@ def test_api_server_outage_does_not_affect_members(members: Members, outage_s: i
 
 
 @pytest.mark.extended
+@needs_compiler
 def test_writes_continue_when_leader_disk_is_slow_or_failing(
     members: Members, tmp_path: Path
 ) -> None:

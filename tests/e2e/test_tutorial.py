@@ -17,7 +17,7 @@ from devcluster.commands import run
 from devcluster.deploy import Database, exists
 from devcluster.paths import REPOSITORY
 from devcluster.tool_versions import HELM
-from devcluster.tools import ensure
+from devcluster.tools import program
 from support.e2e.releases import Release
 from support.manual import commands
 
@@ -38,7 +38,7 @@ def tutorial_script(namespace: str) -> str:
 def install_programs(cluster: Cluster, directory: Path) -> None:
     """Put kubectl, helm and the plugin into `directory`."""
     (directory / "kubectl").symlink_to(cluster.kubectl_program)
-    (directory / "helm").symlink_to(ensure(HELM))
+    (directory / "helm").symlink_to(program(HELM))
     plugin = directory / "kubectl-fauna"
     plugin.write_text(f'#!/bin/sh\nexec {sys.executable} -m fauna_plugin "$@"\n')
     plugin.chmod(0o755)

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from devcluster.debian import install_missing
+from devcluster.debian import install_if_permitted
 from devcluster.tool_versions import TEST_PACKAGES
 from support.process.cluster import Cluster, cluster
 
@@ -12,7 +12,7 @@ from support.process.cluster import Cluster, cluster
 @pytest.fixture(scope="session", autouse=True)
 def debian_packages() -> None:
     """Install missing system packages, such as gcc for the shims and curl for the docs."""
-    install_missing(TEST_PACKAGES)
+    install_if_permitted(TEST_PACKAGES)
 
 
 @pytest.fixture(scope="module")

@@ -1,11 +1,11 @@
-"""Helpers that render the Helm chart with the `helm` from the tool cache."""
+"""Helpers that render the Helm chart."""
 
 import subprocess
 from pathlib import Path
 from typing import Any
 
 from devcluster.tool_versions import HELM, KUBERNETES_VERSION
-from devcluster.tools import ensure
+from devcluster.tools import program
 from support.yaml_text import load_yaml_documents
 
 ROOT = Path(__file__).parents[2]
@@ -17,7 +17,7 @@ Object = dict[str, Any]
 
 
 def helm(*arguments: str) -> subprocess.CompletedProcess[str]:
-    words = [str(ensure(HELM)), *arguments]
+    words = [str(program(HELM)), *arguments]
     return subprocess.run(words, capture_output=True, text=True, check=False, timeout=120)
 
 

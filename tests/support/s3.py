@@ -10,6 +10,7 @@ on a free port, and is killed when the block ends or its parent process exits.
 
 import http.client
 import secrets
+import shutil
 import socket
 import subprocess
 import time
@@ -22,7 +23,8 @@ from devcluster.failures import WaitTimeout
 from devcluster.tool_versions import VERSITYGW
 from devcluster.tools import ensure
 
-DIE_WITH_PARENT = ("setpriv", "--pdeathsig", "KILL", "--")
+# macOS has no equivalent, so a server is left running there if the tests are killed.
+DIE_WITH_PARENT = ("setpriv", "--pdeathsig", "KILL", "--") if shutil.which("setpriv") else ()
 START_S_MAX = 60.0
 POLL_S = 0.05
 

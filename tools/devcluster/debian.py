@@ -7,11 +7,12 @@ would uninstall the user's Docker.
 """
 
 import os
+import shutil
 from collections.abc import Mapping
 from contextlib import chdir
 from pathlib import Path
 
-from devcluster.builders import BUILD_SECONDS_MAX, environment
+from devcluster.builders import BUILD_SECONDS_MAX, SYSTEM_PATH, environment
 from devcluster.commands import run
 from devcluster.failures import CommandFailed, Unavailable
 from devcluster.locks import held
@@ -26,8 +27,8 @@ OPTIONAL = frozenset({"ca-certificates", "python3-dev", "python3-pip", "python3-
 
 
 def missing_packages(packages: Mapping[str, str]) -> list[str]:
-    """Return the packages whose marker file does not exist."""
-    return sorted({name for path, name in packages.items() if not Path(path).exists()})
+    """Return the packages whose program or marker file cannot be found."""
+    return sorted({name for marker, name in packages.items() if not _is_present(marker)})
 
 
 def unobtainable_packages(packages: Mapping[str, str]) -> list[str]:
@@ -37,15 +38,28 @@ def unobtainable_packages(packages: Mapping[str, str]) -> list[str]:
     return [name for name in missing_packages(packages) if name not in OPTIONAL]
 
 
+def packages_to_request(packages: Mapping[str, str]) -> str:
+    """Return a phrase for the packages that the user must install, or "" if there are none."""
+    missing = unobtainable_packages(packages)
+    return f"{', '.join(missing)} ({install_advice(missing)})" if missing else ""
+
+
+def install_advice(names: list[str]) -> str:
+    """Return a phrase with the way to install Debian packages on this system."""
+    if APT_GET.exists():
+        return f"run `sudo apt-get install {' '.join(names)}`"
+    return f"install this system's equivalent of Debian's {', '.join(names)}"
+
+
 def install_missing(packages: Mapping[str, str] = EVERYTHING) -> None:
     """Install the missing packages. Raises `Unavailable`, naming the command, if that fails."""
-    if missing := unobtainable_packages(packages):
-        if not APT_GET.exists():
-            raise Unavailable(
-                f"These programs are missing and there is no apt-get: install {', '.join(missing)}."
-            )
-        command = " ".join(("apt-get", *INSTALL, *missing))
-        raise Unavailable(f"Debian packages are missing: run `{command}` as root, then again.")
+    if missing := packages_to_request(packages):
+        raise Unavailable(f"This command needs {missing}.")
+    install_if_permitted(packages)
+
+
+def install_if_permitted(packages: Mapping[str, str]) -> None:
+    """Install the missing packages as root with apt-get. Do nothing on another machine."""
     if _can_install():
         # The marker files of a package appear before another process has finished installing it.
         with held("apt"):
@@ -62,6 +76,12 @@ def unpack(name: str, folder: Path) -> None:
             _apt("update")
             _apt("download", name)
         run("dpkg-deb", "--extract", str(max(folder.glob(f"{name}_*.deb"))), str(folder))
+
+
+def _is_present(marker: str) -> bool:
+    if marker.startswith("/"):
+        return Path(marker).exists()
+    return bool(shutil.which(marker) or shutil.which(marker, path=SYSTEM_PATH))
 
 
 def _can_install() -> bool:

@@ -21,7 +21,7 @@ from devcluster.commands import run
 from devcluster.debian import install_missing
 from devcluster.failures import CommandFailed, Unavailable
 from devcluster.locks import held
-from devcluster.paths import REPOSITORY, cache
+from devcluster.paths import REPOSITORY, cache, is_on_overlay
 from devcluster.progress import stage
 from devcluster.run_uv import pip_settings
 from devcluster.tool_versions import BASE, WORKSHOP
@@ -177,7 +177,7 @@ def _buildah(*arguments: str) -> None:
     run(
         *("unshare", "--mount", "--propagation", "slave", "buildah"),
         *("--root", storage / "layers", "--runroot", storage / "run"),
-        *("--storage-driver", "overlay"),
+        *("--storage-driver", "vfs" if is_on_overlay(storage) else "overlay"),
         *arguments,
         environment=environment(),
         seconds_max=BUILD_SECONDS_MAX,

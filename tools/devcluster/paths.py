@@ -25,6 +25,21 @@ def run_folder() -> Path:
     return Path(os.environ.get("FAUNA_RUN") or REPOSITORY / ".run")
 
 
+def is_on_overlay(folder: Path, mounts: Path = Path("/proc/mounts")) -> bool:
+    """Return whether a folder is on an overlay file system, which cannot hold another one."""
+    kinds = {line.split()[1]: line.split()[2] for line in mounts.read_text().splitlines()}
+    nearest = max(filter(folder.resolve().is_relative_to, kinds), key=len, default="")
+    return kinds.get(nearest) == "overlay"
+
+
+def read_or_empty(path: Path) -> str:
+    """Return the text of a file, or "" if this system lacks it or denies access."""
+    try:
+        return path.read_text(errors="replace")
+    except OSError:
+        return ""
+
+
 def write_private(path: Path, text: str) -> None:
     """Replace a file atomically with one that only its owner can read.
 

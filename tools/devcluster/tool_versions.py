@@ -40,14 +40,16 @@ KUBERNETES_LINKER_FLAGS = " ".join(
 )
 GO_SOURCES = ("main.go", "go.mod", "go.sum")
 
-# Debian packages, keyed by a file whose presence shows that the package is installed.
-TEST_PACKAGES = {
-    "/usr/bin/ps": "procps",
-    "/usr/bin/openssl": "openssl",
-    "/usr/bin/gcc": "gcc",
-    "/usr/bin/curl": "curl",
+# Debian packages, each keyed by a program on the PATH or a file that shows that it is installed.
+COMPILER_PACKAGES = {
+    "gcc": "gcc",
     "/usr/include/stdio.h": "libc6-dev",
     "/usr/share/doc/python3-dev": "python3-dev",
+}
+TEST_PACKAGES = {
+    **COMPILER_PACKAGES,
+    "openssl": "openssl",
+    "curl": "curl",
     "/usr/share/doc/python3-venv": "python3-venv",
     "/usr/share/doc/python3-pip": "python3-pip",
     "/etc/ssl/certs/ca-certificates.crt": "ca-certificates",
@@ -56,6 +58,7 @@ TEST_PACKAGES = {
 BROWSER_PACKAGES = {"/usr/bin/chromium": "chromium"}
 # Packages that only the local provider needs. Docker includes its own containerd and runc.
 LOCAL_PACKAGES = {
+    "ps": "procps",
     "/usr/sbin/iptables": "iptables",
     "/usr/sbin/conntrack": "conntrack",
     "/usr/sbin/ip": "iproute2",

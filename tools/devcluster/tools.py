@@ -18,42 +18,34 @@ from collections.abc import Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from devcluster.access import missing_access
 from devcluster.builders import BUILDERS
 from devcluster.commands import run
-from devcluster.debian import EVERYTHING, install_missing
+from devcluster.debian import EVERYTHING, install_if_permitted
 from devcluster.failures import CommandFailed, Unavailable, WaitTimeout
 from devcluster.locks import held
 from devcluster.paths import cache, run_folder
 from devcluster.progress import say, stage
 from devcluster.select_provider import Provider, provider
 from devcluster.tool_versions import (
-    ACTIONLINT,
     BASE,
     COREDNS,
     GO,
     HELM,
     KIND,
-    KUBECONFORM,
     KUBECTL,
     KUBERNETES,
-    METRICS_SERVER,
+    NODE,
     PAUSE,
-    PREBUILT,
-    PROMETHEUS,
-    PROMTOOL,
-    SYFT,
     TEST_PACKAGES,
+    VERSITYGW,
     WORKSHOP,
     Builder,
     Recipe,
-    preferred,
 )
 
-LOCAL_PROVIDER_ONLY = frozenset({COREDNS, PAUSE, BASE, WORKSHOP})
-# `make test` does not need these, except promtool, which not every machine can install.
-INSTALLED_ON_FIRST_USE = frozenset(
-    {ACTIONLINT, KUBECONFORM, METRICS_SERVER, PROMETHEUS, PROMTOOL, SYFT}
-)
+FOR_TESTS = (NODE, HELM, VERSITYGW)  # what `make test` uses even without a cluster
+LOCAL_IMAGES = (PAUSE, BASE, WORKSHOP)
 PROGRAMS = {  # what each provider needs to start a cluster and deploy the operator
     Provider.LOCAL: (KUBERNETES, COREDNS, HELM),
     Provider.KIND: (KIND, KUBECTL, HELM),
@@ -128,16 +120,14 @@ def ensure_all(recipes: Iterable[Recipe]) -> list[Path]:
             pool.shutdown(wait=False, cancel_futures=True)
 
 
-def needed(chosen: Provider) -> list[Recipe]:
-    """Return the recipes that `make run` and `make test` use with a provider."""
-    unneeded = {
-        Provider.LOCAL: {KIND, KUBECTL},
-        Provider.KIND: LOCAL_PROVIDER_ONLY,
-        Provider.NAMED: {KIND, *LOCAL_PROVIDER_ONLY},
-    }[chosen]
-    alternatives = {*PREBUILT, *PREBUILT.values()} - set(map(preferred, PREBUILT))
-    skipped = unneeded | alternatives | INSTALLED_ON_FIRST_USE
-    return [recipe for recipe in BUILDERS if recipe not in skipped]
+def needed(chosen: Provider | None) -> list[Recipe]:
+    """Return the recipes that `make run` and `make test` use with a provider, or without a cluster.
+
+    Every other tool is installed on its first use.
+    """
+    images = LOCAL_IMAGES if chosen is Provider.LOCAL else ()
+    programs = PROGRAMS[chosen] if chosen else ()
+    return list(dict.fromkeys((*images, *programs, *FOR_TESTS)))
 
 
 def remove_go_build_cache() -> None:
@@ -163,8 +153,10 @@ def main(arguments: list[str]) -> int:
         return 64
     try:
         chosen = provider()
-        install_missing(EVERYTHING if chosen is Provider.LOCAL else TEST_PACKAGES)
-        ensure_all([by_name[name] for name in arguments] or needed(chosen))
+        usable = None if any(missing_access(chosen)) else chosen
+        install_if_permitted(EVERYTHING if usable is Provider.LOCAL else TEST_PACKAGES)
+        pending = (recipe for recipe in needed(usable) if not installed(recipe))
+        ensure_all([by_name[name] for name in arguments] or pending)
         say(f"the tools are in {cache()}")
         remove_go_build_cache()
     except Unavailable as reason:

@@ -22,6 +22,7 @@ from support.cost.baseline import (
 )
 from support.cost.measurement import Profile, measure
 from support.process.interpreters import development_environment, installation_path
+from support.process.markers import needs_compiler
 
 pytestmark = pytest.mark.process
 
@@ -55,6 +56,7 @@ def profiles(python: Path, folder: Path) -> dict[str, Profile]:
     return measure(python, folder)
 
 
+@needs_compiler
 @pytest.mark.gate
 def test_each_operation_costs_what_is_recorded(profiles: dict[str, Profile]) -> None:
     if REWRITE:

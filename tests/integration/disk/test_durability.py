@@ -22,6 +22,7 @@ import pytest
 
 import faunadb
 from support.process.cluster import Cluster, MemberProcess, cluster, wait_until
+from support.process.markers import needs_compiler
 
 pytestmark = pytest.mark.process
 LEADER, FOLLOWER, STOPPED = 1, 2, 3
@@ -80,6 +81,7 @@ def shim(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return library
 
 
+@needs_compiler
 @pytest.mark.gate
 def test_response_waits_for_fsync_on_leader_and_follower(shim: Path, tmp_path: Path) -> None:
     early = find_early_responses(shim, tmp_path, {})

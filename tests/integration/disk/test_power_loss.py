@@ -26,6 +26,7 @@ from faunadb.disk.files import DirectoryFiles
 from faunadb.disk.lmdb_engine import LmdbEngines
 from faunadb.errors import Corrupt
 from support.disk.member import StoredMember
+from support.process.markers import needs_compiler
 from support.process.recorded_run import Expectation, InitialState
 from support.process.recording import (
     DiskModel,
@@ -73,6 +74,7 @@ def library(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return compile_recorder(tmp_path_factory.mktemp("recorder"))
 
 
+@needs_compiler
 @pytest.mark.gate
 def test_storage_recovers_from_power_loss_at_any_point(
     tmp_path: Path, tmpfs_dir: Path, library: Path

@@ -22,7 +22,7 @@ from devcluster.deploy import Database
 from devcluster.failures import Unavailable
 from devcluster.paths import REPOSITORY
 from devcluster.tool_versions import HELM
-from devcluster.tools import ensure
+from devcluster.tools import program
 from support.e2e.services import member_metrics
 
 CHART = REPOSITORY / "charts/fauna-operator"
@@ -56,7 +56,7 @@ class Release:
     def helm(self, *arguments: str) -> str:
         command = (*arguments, "--namespace", self.namespace)
         environment = self.environment
-        return run(ensure(HELM), *command, environment=environment, seconds_max=TIMEOUT_S)
+        return run(program(HELM), *command, environment=environment, seconds_max=TIMEOUT_S)
 
     def upgrade(self, *settings: str, chart: Path = CHART) -> str:
         """Install or upgrade with the image built from this checkout, and return Helm's output."""

@@ -1,11 +1,11 @@
-"""Markers for process tests that cannot run on every Linux machine.
+"""Markers for tests that cannot run on every machine.
 
 The summary of `make test` lists the skipped tests by reason. With `CI=true`, they fail their stage.
 """
 
 import pytest
 
-from prerequisites import missing_browser, missing_nginx, missing_root
+from prerequisites import missing_browser, missing_compiler, missing_nginx, missing_root
 
 
 def _needs(missing: str) -> pytest.MarkDecorator:
@@ -13,5 +13,6 @@ def _needs(missing: str) -> pytest.MarkDecorator:
 
 
 needs_root = _needs(missing_root())  # for namespaces, mounts and cgroups
+needs_compiler = _needs(missing_compiler())
 needs_browser = _needs(missing_browser())
 needs_nginx = _needs(missing_nginx())

@@ -9,6 +9,9 @@ from pathlib import Path
 import pytest
 
 from kind_test_helpers.bad_disk import BadDisk, Call, compile_shim, failing, slow
+from support.process.markers import needs_compiler
+
+pytestmark = needs_compiler
 
 pytestmark = pytest.mark.alone  # It compares the durations of system calls.
 

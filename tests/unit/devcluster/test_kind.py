@@ -13,8 +13,6 @@ from devcluster.providers.kind import cluster as kind
 from devcluster.providers.kind import config
 from devcluster.providers.kind.config import HOST_PORTS, configuration
 from devcluster.providers.kind.images import workshop_of
-from devcluster.requirements import missing_requirements
-from devcluster.select_provider import Provider
 from devcluster.sizes import RUN
 from devcluster.tool_versions import HELM, KIND, KUBECTL, Recipe
 from devcluster.tools import installed
@@ -24,7 +22,7 @@ DOCKER = """#!/bin/sh
 cd "$(dirname "$0")/containers" || exit 1
 echo "$*" >> ../calls
 case "$1" in
-  info) case "$3" in *MemTotal*) echo 2147483648 ;; *) echo 29.1.3 ;; esac ;;
+  info) echo 29.1.3 ;;
   ps) ls ;;
   rm) shift 3; rm "$@" ;;
 esac
@@ -100,11 +98,6 @@ def test_down_does_not_call_docker_without_a_kind_cluster(tmp_path: Path, docker
     kind.down(tmp_path)
 
     assert not (docker.parent / "calls").exists()
-
-
-@pytest.mark.usefixtures("docker")
-def test_memory_check_measures_the_machine_of_the_daemon() -> None:
-    assert "3 GiB of memory (Docker has 2 GiB)" in missing_requirements(Provider.KIND)
 
 
 @pytest.mark.parametrize(

@@ -5,10 +5,11 @@ from pathlib import Path
 
 import pytest
 
+from devcluster import tools
 from devcluster.debian import INSTALL
 from devcluster.failures import Unavailable
 from devcluster.select_provider import CHOSEN, NAMED, Provider, choose, docker_answers
-from devcluster.tool_versions import GO, KIND, KUBECTL, KUBERNETES, WORKSHOP
+from devcluster.tool_versions import KIND, KUBECTL, KUBERNETES, NODE, VERSITYGW, WORKSHOP, Recipe
 from devcluster.tools import needed
 
 Docker = Callable[[str], None]
@@ -81,7 +82,26 @@ def test_each_provider_needs_its_own_tools() -> None:
     assert [True, False, False] == [each in local for each in (WORKSHOP, KIND, KUBECTL)]
     assert [False, True, True] == [each in kind for each in (WORKSHOP, KIND, KUBECTL)]
     assert [False, False, True] == [each in named for each in (WORKSHOP, KIND, KUBECTL)]
-    assert all({GO, KUBERNETES} <= set(each) for each in (local, kind, named))
+    assert [True, False, False] == [KUBERNETES in each for each in (local, kind, named)]
+
+
+@pytest.mark.parametrize("script", ["echo 29.1.3", "exit 1"], ids=["Docker", "no cluster"])
+def test_installed_and_unused_tools_are_not_built(
+    docker: Docker, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, script: str
+) -> None:
+    for name in ("kind", "kubectl", "helm"):
+        docker("echo v9.0.0")
+        (tmp_path / "docker").rename(tmp_path / name)
+    docker(script)
+    built: set[Recipe] = set()
+    monkeypatch.delenv(NAMED, raising=False)
+    monkeypatch.delenv(CHOSEN, raising=False)
+    monkeypatch.setenv("FAUNA_TOOLS", str(tmp_path / "cache"))
+    monkeypatch.setattr("os.geteuid", lambda: 1000)
+    monkeypatch.setattr(tools, "ensure", built.add)
+
+    assert 0 == tools.main([])
+    assert {NODE, VERSITYGW} == built
 
 
 def test_apt_never_removes_packages() -> None:

@@ -73,6 +73,16 @@ def test_stage_that_cannot_run_is_named_with_its_reason(
     assert ["NOT RUN: needs root", "passed", "passed, but incomplete: first"] == summary(capfd)
 
 
+def test_stages_that_cannot_run_are_named_first(
+    tmp_path: Path, capfd: pytest.CaptureFixture[str]
+) -> None:
+    impossible = Stage([("true",)], lambda: "root")
+
+    run_stages({"first": Stage([("true",)]), "second": impossible, "third": impossible}, tmp_path)
+
+    assert capfd.readouterr().out.startswith("== leaving out second, third: needs root\n")
+
+
 def test_stage_that_cannot_run_fails_a_strict_run(
     tmp_path: Path, capfd: pytest.CaptureFixture[str]
 ) -> None:

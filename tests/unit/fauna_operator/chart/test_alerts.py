@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from devcluster.failures import Unavailable
 from devcluster.tool_versions import PROMTOOL
 from devcluster.tools import ensure
 from support.chart import CHART, ROOT
@@ -83,9 +84,17 @@ def test_cases_use_documented_metrics_and_labels(alert: str) -> None:
         assert labels <= set(documented[series.partition("{")[0]].split(", ")), series
 
 
+@pytest.fixture
+def promtool() -> Path:
+    try:
+        return ensure(PROMTOOL)
+    except Unavailable as reason:  # The system has no package index or no such package.
+        pytest.skip(f"needs promtool, but {reason}")
+
+
 @pytest.mark.tools
 @pytest.mark.skipif(not shutil.which("apt-get"), reason="promtool is downloaded with apt-get")
-def test_alerts_fire_exactly_in_the_cases_that_expect_it(tmp_path: Path) -> None:
+def test_alerts_fire_exactly_in_the_cases_that_expect_it(promtool: Path, tmp_path: Path) -> None:
     """Each rule has its own file, because promtool evaluates every loaded rule in every case."""
     for alert, cases in CASES.items():
         rules = tmp_path / f"{alert}.rules"
@@ -93,7 +102,7 @@ def test_alerts_fire_exactly_in_the_cases_that_expect_it(tmp_path: Path) -> None
         tests = {"rule_files": [str(rules)], "tests": [promtool_test(alert, c) for c in cases]}
         (tmp_path / f"{alert}.test").write_text(json.dumps(tests))
 
-    command = [ensure(PROMTOOL), "test", "rules", *tmp_path.glob("*.test")]
+    command = [promtool, "test", "rules", *tmp_path.glob("*.test")]
     result = subprocess.run(command, capture_output=True, text=True, check=False, timeout=300)
 
     assert 0 == result.returncode, result.stdout + result.stderr

@@ -17,6 +17,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from devcluster import requirements
+from devcluster.access import missing_access
 from devcluster.api import Api
 from devcluster.commands import wait_for
 from devcluster.debian import install_missing
@@ -107,7 +108,7 @@ def up(folder: Path, nodes: int, archives: Iterable[Path] = ()) -> LocalCluster:
             running.load(archives)
             return running
         down(folder)
-    requirements.require(requirements.missing_access(Provider.LOCAL))
+    requirements.require(missing_access(Provider.LOCAL))
     install_missing()
     ensure_all([PAUSE, COREDNS, KUBERNETES])
     with stage(f"starting a cluster of {nodes} nodes"):

@@ -10,7 +10,7 @@ from ipaddress import IPv4Network
 from pathlib import Path
 
 from devcluster.commands import run, succeeds, wait_for
-from devcluster.paths import REPOSITORY
+from devcluster.paths import REPOSITORY, is_on_overlay
 from devcluster.providers.local import cgroups
 from devcluster.providers.local.capped import mount_capped
 from devcluster.providers.local.layout import CONTROL, number_of
@@ -274,7 +274,4 @@ def reference_in(archive: Path) -> str:
 
 def snapshotter(folder: Path) -> str:
     """Return "overlayfs", or "native" if the folder is itself on an overlay file system."""
-    mounts = [line.split()[1:3] for line in Path("/proc/mounts").read_text().splitlines()]
-    beneath = [(at, kind) for at, kind in mounts if folder.is_relative_to(at)]
-    _, kind = max(beneath, key=lambda each: len(each[0]))
-    return "native" if kind == "overlay" else "overlayfs"
+    return "native" if is_on_overlay(folder) else "overlayfs"
