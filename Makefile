@@ -10,6 +10,7 @@ endif
 VENV := .venv
 BIN := $(VENV)/bin
 USABLE_VENV := $(and $(wildcard $(BIN)/pip),$(call suitable,$(BIN)/python))
+HAS_ENSUREPIP := $(PYTHON) -m ensurepip --version >/dev/null 2>&1
 UV_INSTALL := $(BIN)/python -m devcluster.run_uv install --quiet
 CONSOLE := database/faunadb/api/console_files/index.html
 SEEDS ?= 40
@@ -19,11 +20,14 @@ NAME ?= compare
 export PYTHONDONTWRITEBYTECODE = 1
 export PYTHONPATH = $(CURDIR)/database:$(CURDIR)/clients/python:$(CURDIR)/operator:$(CURDIR)/tools:$(CURDIR)/tests
 
-.PHONY: help run images down venv dev lock requirements tools test-fast test test-full slow-tests test-extended \
+.PHONY: help demo run images down venv venv-support dev lock requirements tools test-fast test test-full slow-tests test-extended \
 	test-extended-status check unit process e2e soak endurance release typescript-client docs references sim mutation costs corpus fuzz fuzz-guided bench
 
 help: ## list the commands
 	@grep -E '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 22
+
+demo: dev ## start three members with a sample bookshop; needs neither Docker nor root
+	@$(BIN)/faunadb dev --demo --members 3
 
 run: requirements venv ## start a local Kubernetes cluster with the operator, a FaunaCluster and sample data
 	@$(MAKE) --no-print-directory --jobs=2 dev images
@@ -41,10 +45,16 @@ dev: $(VENV)/.installed $(CONSOLE) ## create the virtual environment and build t
 $(CONSOLE): $(shell find console/src clients/typescript/src) console/bundle.js console/package-lock.json | $(VENV)/.installed
 	@$(BIN)/python console/hatch_build.py build
 
-venv:
+# Debian and Ubuntu package a part of Python separately. Only root can install it here.
+venv-support:
 ifeq ($(USABLE_VENV),)
-	@$(PYTHON) -m ensurepip --version >/dev/null 2>&1 || (apt-get update -qq && apt-get install -y -qq --no-install-recommends python3-venv python3-pip) \
-		|| { echo "dev: $(PYTHON) cannot create a virtual environment. Install python3-venv, or set PYTHON to another Python." >&2; exit 1; }
+	@$(HAS_ENSUREPIP) || { [ $$EUID = 0 ] && command -v apt-get >/dev/null; } \
+		|| { echo '$(PYTHON) cannot create a virtual environment. Run `sudo apt-get install python3-venv`, or set PYTHON to another Python.' >&2; exit 1; }
+endif
+
+venv: venv-support
+ifeq ($(USABLE_VENV),)
+	@$(HAS_ENSUREPIP) || { apt-get update -qq && apt-get install -y -qq --no-install-recommends python3-venv python3-pip; }
 	@echo "dev: creating $(VENV) with $(PYTHON)"
 	@$(PYTHON) -m venv --clear $(VENV)
 endif
@@ -65,7 +75,7 @@ lock: $(BIN)/uv ## regenerate requirements/*.txt after a change to pyproject.tom
 requirements:
 	@$(PYTHON) -m devcluster check
 
-tools: requirements ## fill the tool cache (Kubernetes, Helm, Go, Node.js, base images)
+tools: requirements venv ## fill the tool cache (Kubernetes, Helm, Go, Node.js, base images)
 	@$(PYTHON) -m devcluster.tools
 
 release: ## build every file of a release into dist/release; REGISTRY and ARCHITECTURES are optional
@@ -74,13 +84,13 @@ release: ## build every file of a release into dist/release; REGISTRY and ARCHIT
 typescript-client: dev ## package only the TypeScript client into dist/; needs neither root nor Docker
 	@$(BIN)/python console/hatch_build.py pack dist
 
-test-fast: ## lint, types and the quick unit tests; needs only Python
+test-fast: venv-support ## lint, types and the quick unit tests; needs only Python and Git
 	@$(PYTHON) tools/run_tests.py test-fast
 
-test: ## what CI runs: test-fast, real members, and the main scenarios on Kubernetes
+test: venv-support ## what CI runs: test-fast, real members, and the main scenarios on Kubernetes
 	@$(PYTHON) tools/run_tests.py test
 
-test-full: ## every test that is not extended; AREAS="operator query" selects
+test-full: venv-support ## every test that is not extended; AREAS="operator query" selects
 	@$(PYTHON) tools/run_tests.py test-full $(AREAS)
 
 slow-tests: unit ## measure the unit tests, and list those that are too slow for make test

@@ -38,7 +38,7 @@ STEP = re.compile(  # the action, the terminal number and the commands
     re.DOTALL,
 )
 SETUP_BLOCK = re.compile(r"<!-- first -->\n```sh\n(.*?)```", re.DOTALL)
-SERVER = re.compile(r"^faunadb (serve|dev|backup archive|standby replay)\b")
+SERVER = re.compile(r"^faunadb (serve|dev|backup archive|standby replay)\b|^make demo")
 FAILING_LINE = re.compile(r"^(.+)  # fails: ([\w ]+)$", re.MULTILINE)
 NAMESPACES = ("unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc")
 LOOPBACK_UP = """
@@ -77,7 +77,7 @@ def build_script(page: str, folder: Path) -> str:
             watch_log(log)
             servers[number] = f"bash {file} > {log} 2>&1 & pid{number}=$!"
             lines.append(servers[number])
-            if server[1] == "dev":
+            if server[0] in ("faunadb dev", "make demo"):
                 lines.append(f"await ready {log}")
         else:
             lines.append(FAILING_LINE.sub(r"fails '\2' \1", block))
@@ -308,13 +308,13 @@ def test_migration_guide(tmp_path: Path) -> None:
 
 @pytest.mark.extended
 def test_readme_transaction_prints_the_result_that_it_shows(tmp_path: Path) -> None:
-    """`test_single_node_tutorial` runs the same installation."""
-    page = (ROOT / "README.md").read_text()
-    tutorial = (ROOT / "docs/tutorials/single-node.md").read_text()
+    """`make demo` uses this checkout's installation as it is, because a page has no network."""
+    for name in ("Makefile", ".venv"):
+        (tmp_path / name).symlink_to(ROOT / name)
+    page = (ROOT / "README.md").read_text().replace("make demo", "make demo --assume-old=dev")
     [shown] = re.findall(r"```json\n(.*?)```", page, re.DOTALL)
 
-    assert SETUP_BLOCK.findall(tutorial) == SETUP_BLOCK.findall(page)
-    assert [json.loads(shown)] == printed_values(run_steps(SETUP_BLOCK.sub("", page), tmp_path))
+    assert [json.loads(shown)] == printed_values(run_steps(page, tmp_path))
 
 
 def test_demo_tutorial(tmp_path: Path) -> None:
