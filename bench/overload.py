@@ -109,6 +109,15 @@ async def error_of(client: Client, text: str) -> str:
     return ""
 
 
+async def with_three_tries(send: Send) -> str:
+    """Retry as an impatient application does, without `Retry-After` and without a budget."""
+    for pause_s in (0.02, 0.04):
+        if not await send():
+            return ""
+        await asyncio.sleep(pause_s)
+    return await send()
+
+
 async def offer(
     send: Send, rate: float | None, seconds: float, clients: int = IN_FLIGHT_MAX
 ) -> list[Call]:
@@ -194,8 +203,8 @@ async def measure(members: Cluster, query: str, seconds: float) -> Series:
             send = report if query == "Report" else await pipelined_reads(client.endpoints, stack)
             series = await curve(send, read, query, seconds)
         if query == "Report":
-            client.policy = RetryPolicy(3, TIMEOUT_S)
-            series["recovery_s"] = await recovery_s(report, series["capacity"], seconds)
+            impatient = partial(with_three_tries, report)
+            series["recovery_s"] = await recovery_s(impatient, series["capacity"], seconds)
     return series | {"elections": members.leader().status()["term"] - term}
 
 

@@ -142,6 +142,7 @@ class Member:
         self.submit, totals.in_use = self.router.submit, self.router.shapes_in_use
         self.running = RunningQueries(totals, self.router.admitted, clock.monotonic_s)
         self._effects = EffectRunner(core, log, peers, self.leadership, self)
+        state.run_queue.costs.suits_worker = workers.suits
         state.run_queue.guard.repeat_heartbeats = self._effects.repeat_heartbeats
         self.coordinator = self._make_coordinator()
         self._ticks = self._flush_at_tick = self._stall_ticks = self._change_tokens = 0

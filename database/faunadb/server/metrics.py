@@ -384,7 +384,7 @@ def _queue_metrics(running: RunningMember) -> Iterator[Metric]:
     yield _counter("worker_busy_seconds", "Time that workers spent on jobs.", workers.busy_s_total)
     yield _counter(
         "queries_predicted_long",
-        "Queries that were not tried on the event loop, because they were known to need a worker.",
+        "Queries that were not tried on the event loop, because they were known to take long.",
         run_queue.costs.skips_total,
     )
     yield _counter(

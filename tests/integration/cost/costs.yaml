@@ -33,38 +33,38 @@ operations:
     bytecodes_by_package: {api: 1741, cache: 154, disk: 4169, errors: 5, failures: 4, fql: 7171, histogram: 150, model: 122, net: 63, node: 7000, other: 484, ports: 8, raft: 1237, server: 137, state_machine: 16,
       store: 4065, syscalls: 75}
   16 concurrent reads:
-    reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
-    counts: {allocated_bytes: 38182, bytecodes: 7500, syncs: 0.025, system_calls: 2.612}
-    bytecodes_by_package: {api: 1736, cache: 125, disk: 190, fql: 2046, histogram: 68, model: 20, net: 63, node: 2301, other: 218, raft: 116, server: 28, state_machine: 7, store: 575, syscalls: 7}
+    reason: Queries of up to 50 ms run on the event loop, with prepared plans. Each evaluation is counted, and measures its time more exactly.
+    counts: {allocated_bytes: 39425, bytecodes: 7922, syncs: 0.025, system_calls: 2.612}
+    bytecodes_by_package: {api: 1820, cache: 125, disk: 190, fql: 2081, histogram: 68, model: 20, net: 116, node: 2431, other: 224, raft: 116, server: 28, state_machine: 7, store: 688, syscalls: 7}
   scan with a filter:
-    reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
-    counts: {allocated_bytes: 3836790, bytecodes: 257300, syncs: 1.0, system_calls: 64.5}
-    bytecodes_by_package: {api: 1764, cache: 512, disk: 13128, errors: 36, failures: 36, fql: 118316, histogram: 430, model: 3280, net: 63, node: 33276, other: 7026, ports: 38, raft: 3687, server: 1211,
-      state_machine: 230, store: 73891, syscalls: 277, text: 97}
+    reason: Queries of up to 50 ms run on the event loop, with prepared plans. Each evaluation is counted, and measures its time more exactly.
+    counts: {allocated_bytes: 4028410, bytecodes: 202181, syncs: 1.0, system_calls: 46.0}
+    bytecodes_by_package: {api: 1890, cache: 278, disk: 8544, errors: 24, failures: 18, fql: 84472, histogram: 400, model: 2702, net: 167, node: 26956, other: 3380, ports: 38, raft: 3622, server: 894, state_machine: 30,
+      store: 68460, syscalls: 209, text: 97}
   scan with a sort:
-    reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
-    counts: {allocated_bytes: 3509430, bytecodes: 180430, syncs: 1.0, system_calls: 64.0}
-    bytecodes_by_package: {api: 1764, cache: 512, disk: 13812, errors: 36, failures: 36, fql: 56523, histogram: 419, model: 1340, net: 63, node: 28257, other: 6274, ports: 38, raft: 3687, server: 1211,
-      state_machine: 230, store: 65907, syscalls: 277, text: 42}
+    reason: Queries of up to 50 ms run on the event loop, with prepared plans. Each evaluation is counted, and measures its time more exactly.
+    counts: {allocated_bytes: 3804556, bytecodes: 168776, syncs: 1.0, system_calls: 70.0}
+    bytecodes_by_package: {api: 1890, cache: 278, disk: 8886, errors: 24, failures: 18, fql: 57852, histogram: 390, model: 1693, net: 167, node: 24978, other: 2348, ports: 38, raft: 3622, server: 1164,
+      state_machine: 30, store: 65148, syscalls: 209, text: 42}
   scan of arrays and strings:
-    reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
-    counts: {allocated_bytes: 4399268, bytecodes: 295817, syncs: 1.0, system_calls: 64.0}
-    bytecodes_by_package: {api: 1764, cache: 512, disk: 12348, errors: 36, failures: 36, fql: 161260, histogram: 430, model: 3276, net: 63, node: 31405, other: 7055, ports: 38, raft: 3687, server: 1211,
-      state_machine: 230, store: 72092, syscalls: 277, text: 97}
+    reason: Queries of up to 50 ms run on the event loop, with prepared plans. Each evaluation is counted, and measures its time more exactly.
+    counts: {allocated_bytes: 4580184, bytecodes: 226316, syncs: 1.0, system_calls: 66.0}
+    bytecodes_by_package: {api: 1890, cache: 260, disk: 8276, errors: 24, failures: 18, fql: 109457, histogram: 400, model: 2939, net: 167, node: 26044, other: 3445, ports: 38, raft: 3622, server: 1118,
+      state_machine: 30, store: 68280, syscalls: 209, text: 97}
   update:
-    reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
-    counts: {allocated_bytes: 90367, bytecodes: 18014, syncs: 1.025, system_calls: 13.125}
-    bytecodes_by_package: {api: 1736, cache: 259, disk: 1626, errors: 7, fql: 3166, histogram: 126, model: 75, net: 63, node: 6582, other: 234, ports: 59, raft: 1677, server: 139, state_machine: 4, store: 2195,
+    reason: Queries of up to 50 ms run on the event loop, with prepared plans. Each evaluation is counted, and measures its time more exactly.
+    counts: {allocated_bytes: 93752, bytecodes: 18852, syncs: 1.025, system_calls: 13.125}
+    bytecodes_by_package: {api: 1862, cache: 259, disk: 1626, errors: 7, fql: 3230, histogram: 126, model: 75, net: 167, node: 6901, other: 240, ports: 59, raft: 1677, server: 145, state_machine: 4, store: 2409,
       syscalls: 63}
   transfer:
-    reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
-    counts: {allocated_bytes: 113750, bytecodes: 22310, syncs: 1.025, system_calls: 13.125}
-    bytecodes_by_package: {api: 1736, cache: 259, disk: 1809, errors: 7, fql: 5562, histogram: 128, model: 135, net: 63, node: 6766, other: 234, ports: 59, raft: 1677, server: 139, state_machine: 4, store: 3667,
+    reason: Queries of up to 50 ms run on the event loop, with prepared plans. Each evaluation is counted, and measures its time more exactly.
+    counts: {allocated_bytes: 115307, bytecodes: 23079, syncs: 1.025, system_calls: 13.125}
+    bytecodes_by_package: {api: 1862, cache: 264, disk: 1809, errors: 7, fql: 5655, histogram: 128, model: 91, net: 167, node: 7020, other: 253, ports: 59, raft: 1677, server: 145, state_machine: 4, store: 3874,
       syscalls: 63}
   create:
-    reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
-    counts: {allocated_bytes: 102018, bytecodes: 18378, syncs: 1.025, system_calls: 13.1}
-    bytecodes_by_package: {api: 1736, cache: 259, disk: 1685, errors: 7, fql: 2904, histogram: 126, model: 110, net: 63, node: 6619, other: 234, ports: 59, raft: 1677, server: 139, state_machine: 4, store: 2691,
+    reason: Queries of up to 50 ms run on the event loop, with prepared plans. Each evaluation is counted, and measures its time more exactly.
+    counts: {allocated_bytes: 104302, bytecodes: 19011, syncs: 1.025, system_calls: 13.1}
+    bytecodes_by_package: {api: 1862, cache: 259, disk: 1685, errors: 7, fql: 2953, histogram: 126, model: 110, net: 167, node: 6941, other: 240, ports: 59, raft: 1677, server: 145, state_machine: 4, store: 2711,
       syscalls: 63}
   16 concurrent creates:
     reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
@@ -76,10 +76,10 @@ operations:
     bytecodes_by_package: {api: 1876, cache: 227, disk: 350, errors: 1, fql: 3283, histogram: 92, model: 107, net: 167, node: 4670, other: 249, ports: 2, raft: 785, server: 44, state_machine: 13, store: 633,
       syscalls: 50}
   scan under a role predicate:
-    reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
-    counts: {allocated_bytes: 4929280, bytecodes: 287988, syncs: 1.0, system_calls: 63.5}
-    bytecodes_by_package: {api: 1780, cache: 606, disk: 12010, errors: 36, failures: 36, fql: 154419, histogram: 424, model: 1876, net: 63, node: 28677, other: 6522, ports: 38, raft: 3687, server: 1211,
-      state_machine: 229, store: 76096, syscalls: 277}
+    reason: Queries of up to 50 ms run on the event loop, with prepared plans. Each evaluation is counted, and measures its time more exactly.
+    counts: {allocated_bytes: 4912740, bytecodes: 155788, syncs: 1.0, system_calls: 49.5}
+    bytecodes_by_package: {api: 1906, cache: 320, disk: 5568, errors: 24, failures: 18, fql: 58491, histogram: 394, model: 1662, net: 167, node: 18076, other: 3778, ports: 38, raft: 3622, server: 938, state_machine: 28,
+      store: 60546, syscalls: 209}
   idle second:
     reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
     counts: {allocated_bytes: 592139, bytecodes: 74686, system_calls: 88.3}
@@ -91,35 +91,35 @@ operations:
     bytecodes_by_package: {api: 1860, cache: 143, disk: 431, errors: 1, failures: 3, fql: 2045, histogram: 151, model: 23, net: 2843, node: 8193, other: 368, ports: 4, raft: 2724, server: 253, state_machine: 15,
       store: 639, syscalls: 54}
   'three members: create on the leader':
-    reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
-    counts: {allocated_bytes: 267812, bytecodes: 35480, syncs: 3.075, system_calls: 41.85}
-    bytecodes_by_package: {api: 1736, cache: 259, disk: 3640, errors: 7, failures: 3, fql: 2904, histogram: 259, model: 136, net: 3299, node: 11862, other: 371, ports: 135, raft: 7485, server: 591, state_machine: 6,
-      store: 2695, syscalls: 92}
+    reason: Queries of up to 50 ms run on the event loop, with prepared plans. Each evaluation is counted, and measures its time more exactly.
+    counts: {allocated_bytes: 271705, bytecodes: 36579, syncs: 3.075, system_calls: 41.85}
+    bytecodes_by_package: {api: 1862, cache: 259, disk: 3640, errors: 7, failures: 3, fql: 2953, histogram: 259, model: 136, net: 3403, node: 12637, other: 377, ports: 135, raft: 7485, server: 609, state_machine: 6,
+      store: 2714, syscalls: 92}
   'three members: create on a follower':
-    reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
-    counts: {allocated_bytes: 342774, bytecodes: 39679, syncs: 3.075, system_calls: 49.425}
-    bytecodes_by_package: {api: 1736, cache: 191, disk: 3644, errors: 7, failures: 3, fql: 3425, histogram: 263, model: 136, net: 4716, node: 13704, other: 407, ports: 135, raft: 7836, server: 692, state_machine: 6,
-      store: 2697, syscalls: 78}
+    reason: Queries of up to 50 ms run on the event loop, with prepared plans. Each evaluation is counted, and measures its time more exactly.
+    counts: {allocated_bytes: 347098, bytecodes: 40962, syncs: 3.075, system_calls: 49.425}
+    bytecodes_by_package: {api: 1862, cache: 191, disk: 3644, errors: 7, failures: 3, fql: 3474, histogram: 263, model: 136, net: 4820, node: 14664, other: 413, ports: 135, raft: 7836, server: 711, state_machine: 6,
+      store: 2717, syscalls: 78}
   'three members: idle second':
     reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
     counts: {allocated_bytes: 3795921, bytecodes: 231866, system_calls: 349.6}
     bytecodes_by_package: {api: 1044, cache: 36, disk: 13382, errors: 158, failures: 270, histogram: 3836, net: 32104, node: 95524, other: 17338, ports: 190, raft: 50915, server: 11470, state_machine: 177,
       store: 4171, syscalls: 1250}
   create with one more index:
-    reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
-    counts: {allocated_bytes: 110833, bytecodes: 19786, syncs: 1.05, system_calls: 13.8}
-    bytecodes_by_package: {api: 1738, cache: 263, disk: 1788, errors: 8, failures: 2, fql: 2904, histogram: 141, model: 149, net: 63, node: 7076, other: 259, ports: 61, raft: 1801, server: 169, state_machine: 5,
-      store: 3289, syscalls: 71}
+    reason: Queries of up to 50 ms run on the event loop, with prepared plans. Each evaluation is counted, and measures its time more exactly.
+    counts: {allocated_bytes: 113199, bytecodes: 20438, syncs: 1.05, system_calls: 13.8}
+    bytecodes_by_package: {api: 1864, cache: 263, disk: 1788, errors: 8, failures: 2, fql: 2953, histogram: 141, model: 149, net: 167, node: 7418, other: 265, ports: 61, raft: 1801, server: 175, state_machine: 5,
+      store: 3308, syscalls: 71}
   create with aggregates:
-    reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
-    counts: {allocated_bytes: 115806, bytecodes: 20407, syncs: 1.05, system_calls: 13.8}
-    bytecodes_by_package: {api: 1738, cache: 263, disk: 1941, errors: 8, failures: 2, fql: 2904, histogram: 143, model: 162, net: 63, node: 7145, other: 259, ports: 61, raft: 1801, server: 169, state_machine: 5,
-      store: 3673, syscalls: 71}
+    reason: Queries of up to 50 ms run on the event loop, with prepared plans. Each evaluation is counted, and measures its time more exactly.
+    counts: {allocated_bytes: 118179, bytecodes: 21064, syncs: 1.05, system_calls: 13.8}
+    bytecodes_by_package: {api: 1864, cache: 263, disk: 1941, errors: 8, failures: 2, fql: 2953, histogram: 143, model: 162, net: 167, node: 7487, other: 265, ports: 61, raft: 1801, server: 175, state_machine: 5,
+      store: 3697, syscalls: 71}
   report from aggregates:
-    reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
-    counts: {allocated_bytes: 164027, bytecodes: 28290, syncs: 0.2, system_calls: 8.0}
-    bytecodes_by_package: {api: 1741, cache: 154, disk: 2067, errors: 5, failures: 4, fql: 11724, histogram: 149, model: 272, net: 63, node: 7346, other: 474, ports: 8, raft: 1237, server: 137, state_machine: 16,
-      store: 2819, syscalls: 75}
+    reason: Queries of up to 50 ms run on the event loop, with prepared plans. Each evaluation is counted, and measures its time more exactly.
+    counts: {allocated_bytes: 163047, bytecodes: 29435, syncs: 0.2, system_calls: 8.0}
+    bytecodes_by_package: {api: 1867, cache: 172, disk: 2067, errors: 5, failures: 4, fql: 12356, histogram: 149, model: 272, net: 167, node: 7679, other: 482, ports: 8, raft: 1237, server: 136, state_machine: 16,
+      store: 2743, syscalls: 75}
   page with joins:
     reason: Reads use prepared plans.
     counts: {allocated_bytes: 1132903, bytecodes: 273143, syncs: 0.4, system_calls: 15.6}

@@ -47,6 +47,7 @@ class ForwardedWrites:
             query, deadline_s = forward.query, now_s + forward.query.timeout_ms / 1000
             write = Call(query, deadline_s=deadline_s, on_done=self._respond, id=forward.call)
             write.peer, write.shape = sender, self._totals.find(query)
+            write.is_read_only = False
             if refusal := self._overload(write):
                 write.done(refusal)
             elif memory.fits(query.tenant.path, size_bytes, is_small=query_bytes <= SMALL_BYTES):

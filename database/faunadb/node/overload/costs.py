@@ -21,6 +21,7 @@ from faunadb.store.schema import SchemaCache
 
 MODERATE_ON_LOOP_S = 0.0004
 COSTLY_IN_WORKER_S = 0.005
+OFFLOADED_S_MIN = 0.01  # A shorter read is not worth the transfer to a worker.
 COSTLY_CALLS = 3  # the calls of a tenant that are expected to be costly after one that was
 SAME_OVERRUNS = 3  # An earlier one may have been caused by cold caches.
 VARIED_OVERRUNS = 8  # requests with different values, from which all values are assumed to overrun
@@ -103,6 +104,7 @@ class LoopCosts:
     def __init__(self, now_s: Callable[[], float]) -> None:
         self._now_s = now_s
         self._shapes: dict[ShapeEntry | None, _Shape] = {}
+        self.suits_worker: Callable[[Query], bool] = lambda _: False  # see `Workers.suits`
         self.skips_total = 0
 
     def place(self, call: Call) -> tuple[Lane, TenantPath]:
@@ -124,7 +126,7 @@ class LoopCosts:
         if call.is_costly:
             return True
         shape = self._shapes.get(call.shape)
-        if shape is None:
+        if shape is None or self._is_offloaded(call, shape):
             return False
         is_uniform = len(shape.costly_calls) > 1 and self._now_s() >= shape.short_until_s
         return is_uniform or call.query.tenant.path in shape.costly_calls
@@ -135,7 +137,7 @@ class LoopCosts:
         if shape is None:
             return False
         is_uniform = shape.streak >= VARIED_OVERRUNS and now_s >= shape.mixed_until_s
-        return is_uniform or shape.has_overrun(call.query, now_s)
+        return is_uniform or shape.has_overrun(call.query, now_s) or self._is_offloaded(call, shape)
 
     def attempt(
         self,
@@ -152,6 +154,10 @@ class LoopCosts:
         shape = self._shapes.get(call.shape)
         if shape is not None and shape.skips < SKIPS_MAX and shape.has_overrun(call.query, began_s):
             shape.skips += 1
+            self.skips_total += 1
+            raise OverBudget
+        if shape is not None and self._is_offloaded(call, shape):
+            shape.expires_s = began_s + REMEMBER_S
             self.skips_total += 1
             raise OverBudget
         try:
@@ -176,6 +182,21 @@ class LoopCosts:
             is_cheap = max(shape.times_s) < MODERATE_ON_LOOP_S and not shape.overruns
             if (is_cheap and not shape.costly_calls) or now_s >= shape.expires_s:
                 del self._shapes[key]
+
+    def _is_offloaded(self, call: Call, shape: _Shape) -> bool:
+        """Return whether a costly read goes straight to a worker, where it cannot conflict.
+
+        A small read passes the event loops of two or three members. It would wait several times if
+        each of them were evaluating costly reads. A limited caller may have to wait for a worker.
+        """
+        tenant = call.query.tenant.path
+        return (
+            tenant in shape.costly_calls
+            and call.is_read_only
+            and min(shape.times_s) >= OFFLOADED_S_MIN
+            and group_of(tenant) not in LIMITED
+            and self.suits_worker(call.query)
+        )
 
 
 class JobCosts:

@@ -29,17 +29,17 @@ class Allowance(NamedTuple):
     unmeasured_s: float
     work_s: float
     elapsed_s: float
+    cooldown_share: float = 0.0  # of the time by which the evaluation exceeds `SHORT`
 
 
-FULL = Allowance(0.01, 0.05, 0.5)
+FULL = Allowance(0.01, 0.05, 0.5, cooldown_share=0.25)
 SHORT = Allowance(0.01, 0.01, 0.1)  # during a cooldown; the kernel throttles for up to 0.1 s
 # A caller with a restricted role may be a visitor with many accounts.
-LIMITED_FULL = Allowance(0.002, 0.058, 0.22)
+LIMITED_FULL = Allowance(0.002, 0.058, 0.22, cooldown_share=0.5)
 LIMITED_SHORT = Allowance(0.001, 0.002, 0.1)
 COSTLY_WORK_S = 0.004  # A query that has needed this much might exceed `SHORT` next time.
 MEASURE_INTERVAL_S = 0.002
 HEARTBEAT_INTERVAL_S = 0.05
-COOLDOWN_SHARE = 0.25  # of the time by which an evaluation exceeds `SHORT`
 COOLDOWN_STEP_S = 0.01  # one tick, for which the member sleeps during a cooldown
 
 assert LIMITED_FULL.elapsed_s >= FULL.work_s / 0.25, "a member with 250m must complete the work"
@@ -93,9 +93,9 @@ class LoopGuard:
         self._cooldown_s = 0.0  # The member cannot sleep for less than a step, so it accumulates.
         self._counted_s = 0.0
 
-    def add_cooldown(self, held_s: float) -> None:
+    def add_cooldown(self, held_s: float, share: float) -> None:
         """Record that a costly evaluation has held the event loop for `held_s`."""
-        added_s = COOLDOWN_SHARE * max(0.0, held_s - SHORT.unmeasured_s - SHORT.work_s)
+        added_s = share * max(0.0, held_s - SHORT.unmeasured_s - SHORT.work_s)
         self.cooldown_s_total += added_s
         self._cooldown_s += added_s
         self._counted_s = self.clock.monotonic_s()
@@ -161,7 +161,7 @@ class EvaluationLimit(TimeLimit):
         if work_s >= COSTLY_WORK_S or elapsed_s >= self._allowance.elapsed_s:
             self._call.is_costly = True
             if not self._guard.is_cooling_down:
-                self._guard.add_cooldown(held_s)
+                self._guard.add_cooldown(held_s, self._allowance.cooldown_share)
 
     def _measure(self, now_s: float) -> tuple[float, float]:
         """Send the heartbeats that are due, and return the work and the elapsed time that count."""

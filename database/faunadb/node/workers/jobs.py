@@ -74,6 +74,10 @@ class Workers(ABC):
         """Return the error for a new job that would wait too long, or None."""
         return None
 
+    def suits(self, query: Query) -> bool:  # noqa: ARG002 - no process is waiting
+        """Return whether a worker should take a read that could also run on the event loop."""
+        return False
+
     def write(
         self,
         query: Query,

@@ -49,7 +49,7 @@ import msgspec
 from faunadb.errors import Corrupt, DeadlineExceeded, FaunaError, Malformed, TooManyPending
 from faunadb.failures import FAILURES, Boundary
 from faunadb.node.activity.totals import ShapeTotals
-from faunadb.node.overload.costs import JobCosts, JobKey
+from faunadb.node.overload.costs import OFFLOADED_S_MIN, JobCosts, JobKey
 from faunadb.node.requests import CANCELLED, Query
 from faunadb.node.routing.error_codec import decode_refusal
 from faunadb.node.tenants.budget import SMALL_BYTES, WRITE_BYTES_MAX, MemoryBudget, Refusal
@@ -73,7 +73,7 @@ from faunadb.node.workers.protocol import (
     encode_frame,
     join_result,
 )
-from faunadb.node.workers.scheduler import WAIT_S, Scheduled, WorkerScheduler
+from faunadb.node.workers.scheduler import LONG_S, WAIT_S, Scheduled, WorkerScheduler
 from faunadb.ports import Clock
 from faunadb.store.writes.dead_ranges import DeadRanges
 from faunadb.syscalls import allowed_cpus, restrict_cpus
@@ -155,6 +155,7 @@ class WorkerPool(Workers):
         self._totals = totals  # counts each job, even if its worker is killed
         self.cpu_time_s: Callable[[int], float] = lambda _pid: 0.0
         self._workers_count = 0
+        self._ready_pids: set[int] = set()
         self.busy_count = 0  # workers that run a job
         self._wants_spare = False
         self._changed = asyncio.Event()  # set when a condition of `_until` may have become true
@@ -166,6 +167,14 @@ class WorkerPool(Workers):
 
     def refusal(self, query: Query) -> TooManyPending | None:
         return self._scheduler.refusal(self._costs.lane(query), query, self._clock.monotonic_s())
+
+    def suits(self, query: Query) -> bool:
+        """Return whether a started worker has no long job, unless the read has become short."""
+        self.warm_up()
+        now_s = self._clock.monotonic_s()
+        long_count = sum(now_s - each.since_s >= LONG_S for each in self._scheduler.running)
+        is_short = 0 < self._costs.expected_s(self._costs.key(query)) < OFFLOADED_S_MIN
+        return len(self._ready_pids) > long_count and not is_short
 
     def submit(
         self,
@@ -312,6 +321,7 @@ class WorkerPool(Workers):
         worker = await self._spawn()
         try:
             await _wait_until_ready(worker)
+            self._ready_pids.add(worker.process.pid)
             self._scheduler.worker_ready()
             grace_s = self._clock.monotonic_s() - started_s
             while not worker.is_exhausted:
@@ -336,6 +346,7 @@ class WorkerPool(Workers):
                     worker.is_lending_memory = self._memory.may_hold_oversized_write
                 self.busy_count -= 1
         finally:
+            self._ready_pids.discard(worker.process.pid)
             await self._stop_worker(worker)
 
     def _refuse_if_late(self, task: _Task) -> bool:

@@ -126,6 +126,24 @@ def test_work_after_the_last_check_is_followed_by_heartbeats_and_a_cooldown() ->
     guard.repeat_heartbeats.assert_called_once()
 
 
+@pytest.mark.parametrize("through_follower", [False, True])
+@pytest.mark.parametrize(("text", "jobs"), [(SUM, 1), (INVOICE % 225, 0)], ids=["read", "write"])
+def test_only_a_read_goes_straight_to_a_free_worker(
+    world: World, text: str, jobs: int, through_follower: bool
+) -> None:
+    for each in world.cluster.hosts:
+        each.state.run_queue.costs.suits_worker = lambda _: True
+    host = world.cluster.others(world.leader)[0] if through_follower else world.leader
+    for _ in range(3):
+        world.finish([host.submit(query(text))])
+    before_s = world.cpu_s
+    host.submit(query(text))
+    world.cluster.tick(5)
+
+    assert jobs == sum(len(each.workers.jobs) for each in world.cluster.hosts)
+    assert bool(jobs) == (world.cpu_s == before_s)
+
+
 def test_longer_write_moves_to_a_worker(world: World) -> None:
     world.leader.submit(query(INVOICE % 1000))
     world.cluster.pump()
