@@ -211,7 +211,7 @@ class WorkerScheduler(Generic[J]):
             job, waiting = found
             if _is_login(waiting) and _is_visitor(job, waiting.tenant):
                 self._confined_until_s[waiting.tenant] = now_s + CONFINEMENT_S
-            self._restrained_until_s[_rivals(job, waiting)[0], _is_login(job)] = now_s + RESTRAINT_S
+            self._restrain(job, _rivals(job, waiting)[0], now_s)
         elif (report := self._blocking_report(now_s)) is not None:
             job = report
             self._spares[job.tenant] = _Spare(now_s - job.since_s, now_s + RESTRAINT_S)
@@ -220,6 +220,13 @@ class WorkerScheduler(Generic[J]):
         self.finish(job, now_s)
         job.was_preempted, job.since_s = True, now_s
         return job
+
+    def _restrain(self, job: J, branch: TenantPath, now_s: float) -> None:
+        """Keep `branch` from the last worker. A server key may still use it for shorter jobs."""
+        if branch == job.tenant and not group_of(branch):
+            self._spares[branch] = _Spare(now_s - job.since_s, now_s + RESTRAINT_S)
+        else:
+            self._restrained_until_s[branch, _is_login(job)] = now_s + RESTRAINT_S
 
     def _heads(self, now_s: float) -> list[J]:
         """Return the job that each tenant would start next."""

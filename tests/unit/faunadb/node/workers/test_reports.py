@@ -4,7 +4,7 @@ from itertools import product
 
 import pytest
 
-from faunadb.node.tenants.tenant import ROLE_KEYS, USERS, TenantPath
+from faunadb.node.tenants.tenant import LOGINS, ROLE_KEYS, USERS, TenantPath
 from faunadb.node.workers.scheduler import Scheduled, WorkerScheduler
 
 TENANTS = [(), (1, -1), (1, -2), (1, ROLE_KEYS, -3), (1, USERS, -4), (2, -5)]
@@ -49,3 +49,19 @@ def test_short_job_runs_and_reports_finish_whoever_sent_them(
             problems[owners] = longest_s, finished
 
     assert {} == problems
+
+
+@pytest.mark.parametrize("backend", [(), (1, -1)], ids=str)
+def test_short_job_gets_the_worker_that_a_login_has_freed(backend: TenantPath) -> None:
+    scheduler = WorkerScheduler[Job](2, lambda job: job.cost_s)
+    for _ in range(2):
+        scheduler.add(report := Job(REPORT_S, tenant=backend, since_s=0.0))
+        scheduler.start(report, 0.0)
+    scheduler.add(login := Job(SHORT_S, tenant=(1, LOGINS, -2), since_s=1.0))
+    assert report is scheduler.preempt(1.5)
+    scheduler.add(report)
+    scheduler.start(login, 1.5)
+    scheduler.finish(login, 2.0)
+    scheduler.add(short := Job(SHORT_S, tenant=backend, since_s=2.0))
+
+    assert short is scheduler.next(2.0)
