@@ -86,15 +86,21 @@ _RANGES: dict[type, tuple[Value, Value]] = {
 _UNSUPPORTED = "an index cannot answer that form of condition"
 
 
-def filter_formula(rt: Runtime, function: Lambda, at: int | None, fields: Fields) -> Formula:
+def filter_formula(
+    rt: Runtime, function: Lambda, at: int | None, fields: Fields, *, is_alone: bool
+) -> Formula:
     """Return the formula of a `where` function, whose set has the time `at`.
 
     The function must see the versions and have the privileges that `fields` describes.
+    `is_alone` means that nothing else narrows the read. Only then, and only for a single
+    comparison, is a set read in advance, because the alternative is a scan.
     """
     resolver = Resolver(
         rt, function, fields, partial(as_filter, rt, fields.reader, at), is_role=False
     )
-    return resolver.formula(condition_of(function.code, is_role=False), has_guards=False)
+    condition = condition_of(function.code, is_role=False)
+    resolver.lists_sets = is_alone and isinstance(condition, Comparison)
+    return resolver.formula(condition, has_guards=False)
 
 
 def as_filter(
@@ -165,7 +171,7 @@ def concealing(rt: Runtime, evaluate: Callable[..., Any], *args: Any) -> Any:
 class Resolver:
     """The translation of the conditions of `function`. `run` calls code as that function runs."""
 
-    __slots__ = ("_fields", "_function", "_is_role", "_rt", "_run")
+    __slots__ = ("_fields", "_function", "_is_role", "_rt", "_run", "lists_sets")
 
     def __init__(
         self,
@@ -178,6 +184,7 @@ class Resolver:
     ) -> None:
         self._rt, self._function, self._fields = rt, function, fields
         self._run, self._is_role = run, is_role
+        self.lists_sets = False  # of a filter; those of a role are always listed
 
     def formula(self, condition: Condition, *, has_guards: bool) -> Formula:
         """Translate `condition`. Guards are evaluated only where they can select an alternative."""
@@ -246,7 +253,9 @@ class Resolver:
         A set must be read in the same `run` that created it, or it loses its privileges.
         """
         value = evaluate_operand(self._rt, self._function, operand, operand.term)
-        if isinstance(value, SetValue) and (self._is_role or is_listable(self._rt, value)):
+        if isinstance(value, SetValue) and (
+            self._is_role or (self.lists_sets and is_listable(self._rt, value))
+        ):
             count_max = ELEMENTS_MAX if self._is_role else LISTED_ELEMENTS_MAX
             try:
                 elements = [*islice(value.elements(self._rt, None), count_max + 1)]

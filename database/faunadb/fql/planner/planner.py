@@ -612,8 +612,9 @@ class _Selection:
         rt, fields = self._rt, self._fields
         if self._binding is not None:
             return Source(self._base, fields, self._binding.formula())
+        is_alone = type(self._base) is AllSet and len(self._filters) == 1
         formulas = [
-            filter_formula(rt, one.function, one.at, fields)
+            filter_formula(rt, one.function, one.at, fields, is_alone=is_alone)
             if self._sees_index(one.function, one.at)
             else fields.unusable("its function is not a lambda, or has another time or role")
             for one in self._filters

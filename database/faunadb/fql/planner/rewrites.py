@@ -95,8 +95,8 @@ def is_listable(rt: Runtime, source: SetValue) -> bool:
             break
         if not _only_compares(rt, source.function):
             return False
-        filters_all = type(source) is WhereSet and type(source.source) is AllSet
-        if filters_all and rt.planner.filtered(rt, source) is source:
+        may_scan = type(source) is WhereSet and type(source.source) is not IndexSet
+        if may_scan and rt.planner.filtered(rt, source) is source:
             return False
         source = source.source
     return isinstance(source, AllSet | IndexSet | ArraySet)

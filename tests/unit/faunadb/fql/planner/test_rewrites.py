@@ -94,3 +94,19 @@ def test_count_with_a_set_reads_as_much_as_with_an_array(store: EngineStore, mem
 
     assert 12 == of_set["data"]
     assert of_array["stats"]["read_ops"] == of_set["stats"]["read_ops"]
+
+
+@pytest.mark.parametrize(
+    "read",
+    [
+        "Expense.where(e => e.team == 99 && teams.includes(e.team)).count()",
+        "Expense.where(.team == 99).where(e => teams.includes(e.team)).count()",
+        "let some = teams.where(t => t >= 0); Expense.where(e => some.includes(e.team)).first()",
+    ],
+)
+def test_set_is_not_listed_where_that_could_read_more(store: EngineStore, read: str) -> None:
+    text = f"let teams = Member.all().map(.team)\n{read}"
+    with patch.object(operands, "is_listable", lambda *_: False):
+        expected = store.query(text, hints=False)["stats"]["read_ops"]
+
+    assert expected == store.query(text, hints=False)["stats"]["read_ops"]
