@@ -42,7 +42,8 @@ def test_forwarded_query_is_logged_once_and_without_values():
             "outcome": "ok",
             "tags": "a=b",
             "traceparent": TRACE,
-            "query": "Collection.create({name: ?}); Set.sequence(?, ?).fold(?, (a, b) => a + b)",
+            "query": "Collection.create({name: ?}); "
+            "Set.sequence(?, ?).fold(?.indexOfRegex(?)!, (a, b) => a + b)",
         }.items() <= entry.items()
         assert entry["compute_ops"] > 0
         assert not re.search(f"PRIVATE|{key}|{SECRET}", str(entries(follower)))
