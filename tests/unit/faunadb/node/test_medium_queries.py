@@ -173,7 +173,12 @@ def test_heartbeats_leave_during_an_evaluation(world: World, is_leader: bool) ->
     world.cluster.tick(SECONDS)
     world.share = 0.1
     sent: list[type] = []
-    host.state.run_queue.guard.send_queued = lambda: sent.append(type(peer.inbox.pop()[1]))
+
+    def send_queued() -> None:
+        assert peer.inbox
+        sent.append(type(peer.inbox.pop()[1]))
+
+    host.state.run_queue.guard.send_queued = send_queued
 
     assert 225 == host.data(SUM)
     assert {Heartbeat if is_leader else HeartbeatResponse} == set(sent)
