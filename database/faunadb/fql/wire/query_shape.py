@@ -60,14 +60,8 @@ def template_of(body: bytes) -> Hashable:
         return None
 
 
-def query_shape(body: bytes) -> str:
-    """Return the shape of the query in a `/query/1` body. It ends in `...` if it is incomplete."""
-    text, is_complete = query_text(body)
-    return text_shape(text, is_complete=is_complete)
-
-
 def query_text(body: bytes) -> tuple[str, bool]:
-    """Return the start of a query's text, with its literals, and whether that is all of it."""
+    """Return the start of the text in a `/query/1` body, and whether that is all of it."""
     text, is_complete = "", False
     try:
         if len(body) <= BODY_BYTES_MAX:
@@ -94,7 +88,7 @@ def query_name(text: str) -> str:
 
 
 def text_shape(text: str, *, is_complete: bool) -> str:
-    """Return the shape for a result of `query_text`."""
+    """Return the shape for a result of `query_text`. It ends in `...` if it is incomplete."""
     tokens = Tokens(text, partial=True)
     shape = "".join(_pieces(tokens)).strip()
     if is_complete and tokens.kinds[-1:] == ["end"] and len(shape) <= SHAPE_CHARACTERS_MAX:

@@ -12,7 +12,7 @@ import msgspec
 
 from faunadb.api.query_statistics import SlowQuery
 from faunadb.api.transport.tracing import is_valid_traceparent
-from faunadb.fql.wire.query_shape import query_shape
+from faunadb.fql.wire.query_shape import query_name, query_text, text_shape
 from faunadb.model.codec import QueryResponse
 from faunadb.node.requests import Caller, Outcome
 
@@ -70,6 +70,7 @@ class SlowQueryLog:
     def _log(self, query: SlowQuery, suppressed: int) -> None:
         outcome = query.outcome
         stats = msgspec.json.decode(outcome.stats) if isinstance(outcome, QueryResponse) else {}
+        text, is_complete = query_text(query.body)
         fields = {
             "duration_ms": round(query.duration_s * 1000),
             "database": self._database_of(query.caller),
@@ -81,7 +82,8 @@ class SlowQueryLog:
             "plan": (outcome.plan or None) if isinstance(outcome, QueryResponse) else None,
             "request_bytes": len(query.body),
             "suppressed": suppressed or None,
-            "query": query_shape(query.body),
+            "query_name": query_name(text) or None,
+            "query": text_shape(text, is_complete=is_complete),
         }
         self._write({name: value for name, value in fields.items() if value is not None})
 

@@ -11,10 +11,15 @@ from hypothesis import strategies as st
 from faunadb.api.query_statistics import SlowQuery
 from faunadb.errors import DeadlineExceeded
 from faunadb.fql.syntax.unparse import quote
-from faunadb.fql.wire.query_shape import FRAGMENTS_MAX, SHAPE_CHARACTERS_MAX, query_shape
+from faunadb.fql.wire.query_shape import FRAGMENTS_MAX, SHAPE_CHARACTERS_MAX, query_text, text_shape
 from faunadb.model.codec import QueryResponse
 from faunadb.node.requests import Caller
 from faunadb.server.monitoring.slow_queries import BURST_ENTRIES_MAX, SlowQueryLog
+
+
+def query_shape(body):
+    text, is_complete = query_text(body)
+    return text_shape(text, is_complete=is_complete)
 
 
 def shape(query):
@@ -76,14 +81,14 @@ def test_shape_never_skips_the_fragment_that_opens_a_string(count):
     assert "PRIVATE" not in shape({"fql": [{"fql": [""] * count + ['"']}, 'PRIVATE"']})
 
 
-def log_all(*timed_outcomes):
+def log_all(*timed_outcomes, body=b'{"query":"f(1)"}'):
     """Return the entries for slow queries, each given as (time, outcome)."""
     entries, clock = [], [0.0]
 
     async def run():
         log = SlowQueryLog(entries.append, lambda _: "/shop", lambda: clock[0])
         for clock[0], outcome in timed_outcomes:
-            log.add(SlowQuery(1.5, Caller(), b'{"query":"f(1)"}', outcome, "a=b", "PRIVATE"))
+            log.add(SlowQuery(1.5, Caller(), body, outcome, "a=b", "PRIVATE"))
         for iterations in range(len(timed_outcomes) + 1):
             assert len(entries) <= iterations
             await asyncio.sleep(0)
@@ -99,6 +104,15 @@ def test_error_is_logged_by_its_code_only():
     )
     assert [(400, "abort"), (440, "time_out")] == [(e["status"], e["outcome"]) for e in entries]
     assert "PRIVATE" not in str(entries)
+
+
+def test_entry_has_the_name_of_a_named_query():
+    outcome = (0, QueryResponse(200, b"1", "", 1, 1))
+    (named,) = log_all(outcome, body=b'{"query":"/* query listArticles */ f(1)"}')
+    (unnamed,) = log_all(outcome)
+    assert "listArticles" == named["query_name"]
+    assert "f(?)" == named["query"]
+    assert "query_name" not in unnamed
 
 
 def test_entries_beyond_the_rate_are_counted_in_the_next_one():
