@@ -27,7 +27,10 @@ _FIELD_LIST = BoundedText(4096)
 def upsert(
     rt: Runtime, coll: int, key: Fields, data: Fields, changes: Callable[[Doc], Fields]
 ) -> Doc:
-    """Update the document that has `key` with `changes`, or create it from `key` and `data`."""
+    """Update the document that has `key` with `changes`, or create it from `key` and `data`.
+
+    Empty changes write nothing, and therefore need no `write` privilege.
+    """
     writes.check_may_write(rt, "upsert")
     definition = writes.writable_collection(rt, coll)
     index, terms = _constraint(definition, to_stored(rt, key, keep_nulls=True))
@@ -44,7 +47,7 @@ def upsert(
             written = writes.create(rt, coll, _merged(stored_key, data))
         case [existing]:
             data = changes(existing)
-            written = writes.update(rt, existing, data)
+            written = writes.update(rt, existing, data) if data else existing
         case _:
             raise invalid_argument(
                 "key",

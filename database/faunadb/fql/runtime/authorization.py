@@ -244,6 +244,8 @@ def authorize(rt: Runtime, action: str, coll: int, args: Callable[[], Sequence[A
 
 def _write_denied(action: str, coll: int) -> QueryError:
     error = permission_denied()
+    needed = "create_with_id" if action == "history_write" else action
+    error.hints = (f"This needs the `{needed}` privilege, which no role grants for the document.",)
     error.denied = action, coll
     return error
 

@@ -180,6 +180,7 @@ def upsert_(
     """Update the document that has the fields `key` of a unique constraint, or create it.
 
     An existing document is updated with `data`, or with the result of `update` if that is given.
+    If that object is empty, nothing is written.
 
     Book.upsert({ title: "Emma" }, { genre: "novel", price: 11 }) { id, price }
     // => { id: "1", price: 11 }

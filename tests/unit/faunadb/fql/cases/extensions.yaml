@@ -48,6 +48,12 @@ cases:
   - {query: 'User.upsert({ email: "a" }, { n: 2 })', as: "@role/blind", fails: constraint_failure}
   - {query: 'User.upsert({ email: "a" }, { n: 2 })', as: "@role/reader", fails: permission_denied}
   - {query: 'User.upsert({ email: "b" }, { n: 2 })', as: "@role/reader", fails: permission_denied}
+  - {query: 'User.upsert({ email: "a" }, {}).n', as: "@role/reader", is: 1}
+  - {query: 'User.upsert({ email: "a" }, { n: 2 }, _ => {}).n', as: "@role/reader", is: 1}
+  - {query: 'User.upsert({ email: "a" }, {}, _ => { n: 2 })', as: "@role/reader", fails: permission_denied}
+  - {query: 'User.upsert({ email: "a" }, {})', as: "@role/blind", fails: constraint_failure}
+  - {query: 'User.byId(1)!.update({})', as: "@role/reader", fails: permission_denied}
+  - {query: 'let before = User.byId(1)!.ts; User.upsert({ email: "a" }, {}).ts == before', is: true}
   - queries:
       - 'Collection.create({ name: "Tag", computed_fields: { slug: { body: "t => t.name.trim().toLowerCase()" } }, constraints: [{ unique: [".slug"] }] })'
       - 'Tag.upsert({ slug: "a" }, { name: " A" })'
