@@ -9,35 +9,35 @@ SKIPPING = (
     "::test_skipping_unchanged_indexes_changes_no_error_read_or_write"
 )
 DECODED = "tests/unit/faunadb/store/test_decoded_versions.py"
-VERDICT_KEY = "(text, shapes, sees_schema, schema.scope, schema.version)"
+VERDICT_KEY = "(text, shapes, roles, schema.scope, schema.version)"
 
 MUTATIONS = (
     Mutation(
         name="type check verdict outlives its schema version",
         file="node/query/program_cache.py",
         old=VERDICT_KEY,
-        new="(text, shapes, sees_schema, schema.scope, 0)",
+        new="(text, shapes, roles, schema.scope, 0)",
         test=f"{TESTS}::test_verdict_ends_with_its_schema_version",
     ),
     Mutation(
         name="type check verdict is shared between databases",
         file="node/query/program_cache.py",
         old=VERDICT_KEY,
-        new="(text, shapes, sees_schema, 0, schema.version)",
+        new="(text, shapes, roles, 0, schema.version)",
         test=f"{TESTS}::test_verdicts_and_programs_are_not_shared_between_databases",
     ),
     Mutation(
         name="type check verdict reveals the schema to another caller",
         file="node/query/program_cache.py",
         old=VERDICT_KEY,
-        new="(text, shapes, True, schema.scope, schema.version)",
+        new="(text, shapes, None, schema.scope, schema.version)",
         test=f"{TESTS}::test_verdict_is_not_shared_with_caller_who_may_not_see_schema",
     ),
     Mutation(
         name="type check verdict ignores the types of the values",
         file="node/query/program_cache.py",
         old=VERDICT_KEY,
-        new="(text, (), sees_schema, schema.scope, schema.version)",
+        new="(text, (), roles, schema.scope, schema.version)",
         test=f"{TESTS}::test_verdict_depends_on_types_of_values",
     ),
     Mutation(

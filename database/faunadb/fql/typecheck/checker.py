@@ -38,18 +38,18 @@ def type_query(
     schema: Schema,
     budget: Budget | None = None,
     *,
-    sees_schema: bool = True,
+    roles: tuple[str, ...] | None = None,
 ) -> TypeCheckResult:
     """Infer the type of a query, or raise `InvalidQuery` with all type errors found.
 
-    The outcome depends only on `text`, `arguments`, `sees_schema` and the schema's database and
-    version, so a cache must have exactly these in its key. `sees_schema` is false for a caller that
-    may not read definitions. Raises `OverBudget`, which must not be cached.
+    The outcome depends only on `text`, `arguments`, `roles` and the schema's database and version,
+    so a cache must have exactly these in its key. `roles` is as in `SchemaTypes`. Raises
+    `OverBudget`, which must not be cached.
     """
     if budget is not None and budget.check_time is not None:
         budget.check_time()  # Compiling the query may have used up the time on the event loop.
     tree = _parsed_query(schema.scope, text, len(arguments.placeholders))
-    types = SchemaTypes(schema, _work(budget or Budget()), is_opaque=not sees_schema)
+    types = SchemaTypes(schema, _work(budget or Budget()), roles)
     found, reporter = _infer(tree, arguments, types)
     errors = reporter.errors
     if arguments != ArgumentTypes() and any(error.is_conditional for error in errors):

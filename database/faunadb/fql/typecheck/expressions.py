@@ -191,11 +191,11 @@ class Inference:
 
     def global_names(self) -> list[str]:
         """Return the global names that the caller may know."""
-        return [*MODULES] if self.types.is_opaque else [*self.types.schema.names, *MODULES]
+        return [*self.types.visible_names(), *MODULES]
 
     def function_type(self, definition: FunctionDefinition) -> Type:
         """Return the type of a user-defined function."""
-        if self.types.is_opaque:
+        if not self.types.is_visible(definition):
             return ANY
         if definition.signature is None:
             return self._inferred((definition.id, ""), definition.body, None)
@@ -213,8 +213,11 @@ class Inference:
     def _inferred(self, key: tuple[int, str], body: str, signature: Function | None) -> Type:
         """Infer the type of stored code without reporting its errors. A recursive use is `Any`.
 
-        Constants are widened, so that the type does not reveal values from the code.
+        Constants are widened, so that the type does not reveal values from the code. A restricted
+        caller learns nothing about the code, and gets `Any`.
         """
+        if self.types.is_restricted:
+            return ANY
         inferred = self.types.inferred
         if key not in inferred:
             if self.nesting >= NESTING_MAX // 2:
@@ -549,7 +552,7 @@ class _Calls:
             self._check_aggregates(arguments[-1], callee.element, names)
         if callee.system_coll and name in WRITES:
             self._collections.check_system_write(callee.system_coll, name, typed[0])
-        elif callee.coll is not None and not self._inference.types.is_opaque:
+        elif callee.coll is not None and self._inference.types.is_visible(callee.coll):
             if callee.index is not None:
                 self._collections.check_lookup(callee.coll, callee.index, typed)
             elif name == "upsert":

@@ -105,7 +105,8 @@ class Members:
             return member_names(_owner(receiver))
         if isinstance(receiver, Document):
             return [*self._types.field_names(coll), *member_names("Document#")]
-        return [*[index.name for index in coll.indexes], *member_names("Collection#")]
+        indexes = () if self._types.is_restricted else coll.indexes
+        return [*[index.name for index in indexes], *member_names("Collection#")]
 
     def _find(self, receiver: Type, name: str, *, called: bool) -> Member | None:
         match receiver:
@@ -134,7 +135,8 @@ class Members:
         coll = self._types.collection(module.name)
         if coll is None:
             return _UNKNOWN
-        self._types.work.charge(len(coll.indexes) // 16)
+        if self._types.is_visible(coll):
+            self._types.work.charge(len(coll.indexes) // 16)
         index = coll.index(name)
         found = built_in_member("Collection#", name, module.name, called=called and index is None)
         if found is not None:
@@ -157,7 +159,7 @@ class Members:
         found = built_in_member("Document#", name, document.name)
         if found is not None:
             return Member(found, coll=coll)
-        found = ANY if self._types.is_opaque else self.field_type(coll, name)
+        found = self.field_type(coll, name) if self._types.is_visible(coll) else ANY
         return None if found is None else Member(found)
 
     def field_type(self, coll: CollectionDefinition, name: str) -> Type | None:

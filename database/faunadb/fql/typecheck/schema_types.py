@@ -1,11 +1,14 @@
 """The types that a database's schema declares: its global names, documents and index paths.
 
-For a caller that may not read definitions, the schema is opaque. Only the names of collections,
-functions and indexes and the number of index terms are then known, because running a query reveals
-those to every caller.
+A restricted caller, which may not read definitions, sees only the declared types of the collections
+and functions on which one of its roles has a privilege. Of the others, only the names, the names of
+the indexes and the number of their terms are known, because running a query reveals those to every
+caller. See "What type checking reveals" in `docs/explanation/threat-model.md`.
+
+Invariant: nothing that is hidden from a caller affects its check, not even the count of the work.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
 from faunadb.cache import code_bytes, memoized
@@ -32,15 +35,19 @@ _CHARS_PER_UNIT = 8
 
 
 class SchemaTypes:
-    """Looks up the types that one schema declares, and parses each stored text at most once."""
+    """Looks up the types that one schema declares, and parses each stored text at most once.
+
+    `roles` are the user-defined roles of a restricted caller, or None if everything is visible.
+    """
 
     keeps_variants = False
     """Whether similar members of a written union, such as objects with equal keys, stay apart."""
 
-    def __init__(self, schema: Schema, work: Work, *, is_opaque: bool = False) -> None:
+    def __init__(self, schema: Schema, work: Work, roles: tuple[str, ...] | None = None) -> None:
         self.schema = schema
         self.work = work
-        self.is_opaque = is_opaque
+        self.is_restricted = roles is not None
+        self._roles = roles or ()
         self._types: dict[str, Type] = {}
         self._fields: dict[int, dict[str, str]] = {}
         # The types of functions and computed fields that have no signature, by (ID, field name).
@@ -53,7 +60,34 @@ class SchemaTypes:
 
     def visible_collection(self, name: str) -> CollectionDefinition | None:
         """Return the collection if the caller may learn about its fields, or None."""
-        return None if self.is_opaque else self.collection(name)
+        coll = self.collection(name)
+        return coll if coll is not None and self.is_visible(coll) else None
+
+    def is_visible(self, definition: CollectionDefinition | FunctionDefinition) -> bool:
+        """Return whether the caller may learn the types that a definition declares.
+
+        A privilege with a predicate counts, even if the predicate never passes.
+        """
+        if not self.is_restricted:
+            return True
+        self.work.charge(len(self._roles) // 4)
+        is_function = isinstance(definition, FunctionDefinition)
+        return any(
+            allowed and (action == "call") == is_function
+            for role in self._roles
+            for name in (definition.name, definition.alias or "")
+            for actions in self.schema.privileges(role).get(name, ())
+            for action, allowed in actions.items()
+        )
+
+    def visible_names(self) -> Iterator[str]:
+        """Yield the names of collections and functions that may be suggested to the caller."""
+        if not self.is_restricted:
+            yield from self.schema.names
+        for role in self._roles:
+            for name in self.schema.privileges(role):
+                if name in self.schema.names and self.is_visible(self.schema.names[name]):
+                    yield name
 
     def function(self, name: str) -> FunctionDefinition | None:
         """Return the user-defined function with this name or alias, or None."""

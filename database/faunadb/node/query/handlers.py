@@ -91,8 +91,8 @@ def _run_prepared(fql: Fql, prepared: PreparedQuery, evaluation: Evaluation) -> 
     text, schema = prepared.text, view.schema
     verdict: TypeCheckResult | QueryResponse = _UNCHECKED
     if context.typechecked if fql.typecheck is None else fql.typecheck:
-        sees_schema = context.sees_schema
-        verdict = evaluation.programs.check_types(prepared, schema, budget, sees_schema=sees_schema)
+        roles = None if context.sees_schema else context.roles
+        verdict = evaluation.programs.check_types(prepared, schema, budget, roles)
     if isinstance(verdict, QueryResponse):
         return verdict
     sees_functions = context.role in SERVER_ROLES

@@ -1,10 +1,10 @@
 """Prepared queries: each query shape is compiled and type checked once for each schema version.
 
 A request only decodes its values. Its program is cached by the query text and the argument names.
-The verdict of the type checker is cached by the text, the types of the values and whether the
-caller may see the schema. Texts that differ only in their literals usually share one check. In
-addition, the decoded request is kept from its first use to its second: a member prepares each query
-once to route it, and again if it evaluates the query itself.
+The verdict of the type checker is cached by the text, the types of the values and the roles that
+limit what the caller sees of the schema. Texts that differ only in their literals usually share one
+check. In addition, the decoded request is kept from its first use to its second: a member prepares
+each query once to route it, and again if it evaluates the query itself.
 
 Note: every key includes the database and its schema version. Both the verdict and whether a program
 is read-only depend on the schema, for example on the bodies of the functions that it calls.
@@ -118,26 +118,26 @@ class ProgramCache:
             self._prepared.put(id(query), entry, size_bytes)
 
     def check_types(
-        self, prepared: PreparedQuery, schema: Schema, budget: Budget, *, sees_schema: bool
+        self, prepared: PreparedQuery, schema: Schema, budget: Budget, roles: tuple[str, ...] | None
     ) -> TypeCheckResult | QueryResponse:
         """Type check a query, and return its verdict or the response with its type errors.
 
-        `sees_schema` is false if type errors must not reveal the definitions to the caller. Raises
-        `OverBudget`.
+        `roles` are the caller's user-defined roles, or None if it may read all definitions. Their
+        privileges are part of the schema version. Raises `OverBudget`.
         """
         text, shapes = prepared.text, argument_shapes(prepared.values, prepared.arguments)
-        key = (text, shapes, sees_schema, schema.scope, schema.version)
+        key = (text, shapes, roles, schema.scope, schema.version)
         found: TypeCheckResult | QueryResponse | None = self._programs.get(key)
         if found is not None:
             self.verdict_lookups.hits += 1
             return found
         if (masked := mask_literals(text)) != text:
             general = msgspec.structs.replace(prepared, text=masked)
-            found = self.check_types(general, schema, budget, sees_schema=sees_schema)
+            found = self.check_types(general, schema, budget, roles)
         if not isinstance(found, TypeCheckResult) or found.warnings or MASK in found.static_type:
             self.verdict_lookups.misses += 1
-            found = _check_types(prepared, shapes, schema, budget, sees_schema=sees_schema)
-        size_bytes = text_bytes(text) + _BYTES_PER_SHAPE_CHAR * len(repr(shapes))
+            found = _check_types(prepared, shapes, schema, budget, roles)
+        size_bytes = text_bytes(text, *roles or ()) + _BYTES_PER_SHAPE_CHAR * len(repr(shapes))
         if isinstance(found, TypeCheckResult):
             size_bytes += text_bytes(found.static_type, *found.warnings)
         else:
@@ -195,13 +195,12 @@ def _check_types(
     shapes: ArgumentShapes,
     schema: Schema,
     budget: Budget,
-    *,
-    sees_schema: bool,
+    roles: tuple[str, ...] | None,
 ) -> TypeCheckResult | QueryResponse:
     text, source = prepared.text, SourceText(prepared.text, check_time=budget.check_time)
     arguments = argument_types(shapes, budget.check_time)
     try:
-        checked = type_query(text, arguments, schema, budget, sees_schema=sees_schema)
+        checked = type_query(text, arguments, schema, budget, roles=roles)
     except QueryError as error:  # It has no `abort` value, so it is the same in every format.
         return error_response(error, summary(error, source), prepared.format, schema.version)
     rendered = (render_diagnostic(warning, source, "warning") for warning in checked.warnings)
