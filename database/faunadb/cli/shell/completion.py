@@ -17,8 +17,8 @@ from prompt_toolkit.document import Document
 from faunadb.cli.shell.display import escape
 from faunadb.cli.shell.script import is_command
 from faunadb.cli.shell.session import COMMANDS
+from faunadb.fql.schema_api.environment import environment
 from faunadb.fql.syntax.lexer import KEYWORDS, Tokens
-from faunadb.fql.typecheck.environment import environment
 from faunadb.model.schema import ROOT, Schema
 
 Environment = dict[str, Any]

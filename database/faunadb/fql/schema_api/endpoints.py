@@ -35,6 +35,7 @@ from faunadb.fql.schema_api.apply import apply_files, store_files
 from faunadb.fql.schema_api.data_loss import describe_destructive, find_data_loss
 from faunadb.fql.schema_api.diff import semantic_diff
 from faunadb.fql.schema_api.diff_text import textual_diff
+from faunadb.fql.schema_api.environment import environment
 from faunadb.fql.schema_api.indexes import list_indexes
 from faunadb.fql.schema_api.items import KINDS, get_item, with_item, without_item
 from faunadb.fql.schema_api.staging import (
@@ -51,7 +52,6 @@ from faunadb.fql.schema_api.staging import (
     staging_status,
 )
 from faunadb.fql.syntax.error_summary import full_message
-from faunadb.fql.typecheck.environment import environment
 from faunadb.model.schema import SystemCollection
 from faunadb.text import MESSAGE
 

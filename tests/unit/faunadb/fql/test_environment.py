@@ -3,8 +3,8 @@
 import re
 
 from faunadb.fql.runtime.registry import FIELDS, INSTANCES, METHODS, STATIC_FIELDS, STATICS
+from faunadb.fql.schema_api.environment import environment
 from faunadb.fql.syntax.parser import parse_type
-from faunadb.fql.typecheck.environment import environment
 from faunadb.fql.typecheck.signatures import instance_members, module_members
 from support.fql.real_store import RealStore
 from support.fql.specification import evaluate
