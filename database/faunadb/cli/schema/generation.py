@@ -23,6 +23,8 @@ def generate(
     if typescript and python and typescript.resolve() == python.resolve():
         raise click.UsageError("--typescript and --python must name different files.")
     interface = _read_interface(directory, typecheck=typecheck)
+    for warning in interface.warnings:
+        click.echo(warning, err=True)
     targets = ((typescript, render_typescript), (python, render_python))
     texts = {path: render(interface) for path, render in targets if path is not None}
     stale = [path for path, text in texts.items() if _generated_text(path) != text]

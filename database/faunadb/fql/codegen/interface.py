@@ -14,6 +14,7 @@ from faunadb.fql.syntax.nodes import Type as TypeNode
 from faunadb.fql.syntax.unparse import unparse
 from faunadb.fql.typecheck.expressions import Inference
 from faunadb.fql.typecheck.locations import render_findings
+from faunadb.fql.typecheck.reporter import Reporter
 from faunadb.fql.typecheck.schema_changes import declared_schema, definition_errors
 from faunadb.fql.typecheck.schema_types import SchemaTypes
 from faunadb.fql.typecheck.static_types import ANY, Record, Type, container
@@ -59,10 +60,14 @@ class Call(NamedTuple):
 
 
 class Interface(NamedTuple):
-    """The collections and calls, each in the order of their names."""
+    """The collections and calls, each in the order of their names.
+
+    `warnings` are the rendered warnings about the named queries.
+    """
 
     collections: list[Collection]
     calls: list[Call]
+    warnings: list[str]
 
 
 def describe(schema_files: Files, query_files: Files, *, typecheck: bool = True) -> Interface:
@@ -90,16 +95,20 @@ def describe(schema_files: Files, query_files: Files, *, typecheck: bool = True)
     collections = describer.collections()
     functions = [item for item in parsed.items.values() if isinstance(item, nodes.Function)]
     calls = [describer.function(item) for item in sorted(functions, key=lambda f: f.name.text)]
-    calls += [describer.query(*query) for query in _checked_queries(checker, query_files)]
-    return Interface(collections, sorted(calls, key=lambda call: call.name))
+    queries, warnings = _checked_queries(checker, query_files)
+    calls += [describer.query(*query) for query in queries]
+    return Interface(collections, sorted(calls, key=lambda call: call.name), warnings)
 
 
 # ---------------------------------------------------------------- checks of named queries
 
 
-def _checked_queries(types: SchemaTypes, files: Files) -> list[tuple[nodes.Function, str]]:
-    """Return each query with the text of its file. Raises `InvalidSchemaFiles`."""
+def _checked_queries(
+    types: SchemaTypes, files: Files
+) -> tuple[list[tuple[nodes.Function, str]], list[str]]:
+    """Return each query with the text of its file, and warnings. Raises `InvalidSchemaFiles`."""
     queries, problems = [], []
+    warnings = []
     owners = dict.fromkeys(types.schema.names, "the schema")
     for name, text in sorted(files.items()):
         try:
@@ -116,15 +125,20 @@ def _checked_queries(types: SchemaTypes, files: Files) -> list[tuple[nodes.Funct
                 for one, _ in _arguments(item)
                 if one.name.text == "_"
             ]
-            errors += _type_errors(types, item)
+            reporter = _type_check(types, item)
+            errors += dict.fromkeys(error.diagnostic for error in reporter.errors)
+            warnings += [
+                render_diagnostic(one, SourceText(text, name), "warning")
+                for one in dict.fromkeys(reporter.warnings)
+            ]
             queries.append((item, text))
         problems += [render_diagnostic(one, SourceText(text, name)) for one in errors]
     if problems:
         raise InvalidSchemaFiles(MESSAGE.join("\n", problems))
-    return queries
+    return queries, warnings
 
 
-def _type_errors(types: SchemaTypes, query: nodes.Function) -> list[Diagnostic]:
+def _type_check(types: SchemaTypes, query: nodes.Function) -> Reporter:
     inference = Inference(types)
     types.work.used = 0
     try:
@@ -132,8 +146,8 @@ def _type_errors(types: SchemaTypes, query: nodes.Function) -> list[Diagnostic]:
         if query.result is not None:
             inference.reporter.expect(query.body, found, inference.annotation(query.result))
     except WorkExceeded:
-        return []
-    return [error.diagnostic for error in inference.reporter.errors]
+        return Reporter(types)
+    return inference.reporter
 
 
 def _arguments(item: nodes.Function) -> Iterator[tuple[nodes.Argument, bool]]:

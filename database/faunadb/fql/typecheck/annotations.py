@@ -69,7 +69,7 @@ def static_type(
         case nodes.TypeName(name=name):
             return _BUILT_IN.get(name) or resolve(node)
         case nodes.TypeLiteral(value=value):
-            return constant(value)
+            return constant(value, is_declared=True)
         case nodes.TypeNullable(base=base):
             return union([convert(base), NULL], keeps_variants=keeps_variants)
         case nodes.TypeUnion(members=parts):

@@ -13,12 +13,12 @@ import msgspec
 from faunadb.cache import code_bytes, memoized
 from faunadb.fql.runtime.budget import Budget
 from faunadb.fql.runtime.compile_budget import check_compilable
-from faunadb.fql.syntax.diagnostics import Diagnostic, Hint, InvalidQuery
+from faunadb.fql.syntax.diagnostics import Diagnostic, InvalidQuery
 from faunadb.fql.syntax.nodes import Block
 from faunadb.fql.syntax.parser import parse_query
 from faunadb.fql.typecheck.arguments import ArgumentTypes
 from faunadb.fql.typecheck.expressions import Inference
-from faunadb.fql.typecheck.reporter import Reporter
+from faunadb.fql.typecheck.reporter import Reporter, not_called
 from faunadb.fql.typecheck.schema_types import SchemaTypes
 from faunadb.fql.typecheck.static_types import ANY, Function, Type, type_text
 from faunadb.fql.typecheck.work import Work, WorkExceeded
@@ -62,16 +62,15 @@ def type_query(
         errors = [one for one in errors if not one.is_conditional or one.diagnostic.span in spans]
         found = general_type
     if errors:
-        raise InvalidQuery(*[error.diagnostic for error in errors])
+        raise InvalidQuery(*dict.fromkeys(error.diagnostic for error in errors))
     if isinstance(found, Function):
-        span = tree.statements[-1].span
-        call = Hint("Call the function.", (span[1], span[1]), "()")
-        reporter.warnings.append(Diagnostic("Function is not called.", span, hints=(call,)))
-    return TypeCheckResult(type_text(found), tuple(reporter.warnings))
+        reporter.warnings.append(not_called(tree.statements[-1].span))
+    return TypeCheckResult(type_text(found), tuple(dict.fromkeys(reporter.warnings)))
 
 
 def _infer(tree: Block, arguments: ArgumentTypes, types: SchemaTypes) -> tuple[Type, Reporter]:
     inference = Inference(types, arguments.placeholders)
+    inference.argument_names = frozenset(name for name, _ in arguments.variables)
     try:
         return inference.infer(tree, dict(arguments.variables)), inference.reporter
     except (WorkExceeded, RecursionError):

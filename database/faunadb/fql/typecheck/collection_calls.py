@@ -12,7 +12,8 @@ from faunadb.fql.typecheck.compatibility import (
     find_mismatch,
 )
 from faunadb.fql.typecheck.library import definition_type
-from faunadb.fql.typecheck.members import Members
+from faunadb.fql.typecheck.likely_mistakes import LikelyMistakes
+from faunadb.fql.typecheck.members import Member, Members
 from faunadb.fql.typecheck.reporter import Reporter, part_node
 from faunadb.fql.typecheck.schema_types import SchemaTypes, is_open
 from faunadb.fql.typecheck.static_types import (
@@ -29,6 +30,8 @@ from faunadb.fql.typecheck.static_types import (
     members,
     record,
     union,
+    widen_deeply,
+    without_null,
 )
 from faunadb.model.schema import CollectionDefinition, IndexDefinition, Path
 
@@ -51,6 +54,23 @@ class CollectionCalls:
         self._types = types
         self._members = finder
         self._reporter = reporter
+        self._mistakes = LikelyMistakes(types, finder, reporter)
+
+    def check_call(self, callee: Member, name: str, arguments: Sequence[Argument]) -> None:
+        """Check the arguments of the method `name`, if a visible definition constrains them."""
+        coll = callee.coll
+        if callee.system_coll and name in WRITES:
+            self.check_system_write(callee.system_coll, name, arguments[0])
+        elif coll is None or not self._types.is_visible(coll):
+            return
+        elif callee.index is not None:
+            self.check_lookup(coll, callee.index, arguments)
+        elif name == "all" and arguments:
+            self.check_range(arguments[0], ANY)
+        elif name == "upsert":
+            self.check_upsert(coll, *arguments)
+        elif name in WRITES:
+            self.check_write(coll, name, arguments[0])
 
     def check_write(self, coll: CollectionDefinition, method: str, argument: Argument) -> None:
         """Check the fields that one of `WRITES` receives."""
@@ -63,6 +83,9 @@ class CollectionCalls:
             self._check_metadata(coll, method, node, fields)
         for found in self._write_mismatches(coll, data, fields, WRITES[method]):
             self._reporter.mismatch(node, found)
+        for name, value in () if is_open(coll) else fields.items():
+            if value == NULL and name not in self._types.field_signatures(coll):
+                self._mistakes.warn_unknown_key(node, name, self._types.field_signatures(coll))
 
     def check_upsert(
         self, coll: CollectionDefinition, key: Argument, data: Argument, *update: Argument
@@ -133,7 +156,8 @@ class CollectionCalls:
     ) -> None:
         """Check the terms and the optional range of an index lookup, or the arguments of a search.
 
-        A term can always be null. A bound can have any type, because all values have one order.
+        A term can always be null. A bound of another type is only a warning, because all values
+        have one order.
         """
         paths, others = index.terms, list[Type]([_RANGE])
         if index.text is not None:
@@ -144,6 +168,19 @@ class CollectionCalls:
             self._reporter.expect(node, given, self._indexed_type(coll, path), Use.LOOKED_UP)
         for (node, given), expected in zip(arguments[len(paths) :], others, strict=False):
             self._reporter.expect(node, given, expected, Use.STORED if index.text else Use.PASSED)
+            if expected is _RANGE:
+                first = self._indexed_type(coll, index.values[0].path) if index.values else ANY
+                self.check_range((node, given), first)
+
+    def check_range(self, argument: Argument, first: Type) -> None:
+        """Warn about the keys and bounds of a range. `first` is the type of the first value."""
+        node, given = argument
+        self._mistakes.check_keys(node, _RANGE)
+        bounds = _only_record(given)
+        for name, bound in () if bounds is None else bounds.fields:
+            if name in ("from", "to") and element_of(without_null(bound)) is None:
+                span = (part_node(node, name) or node).span
+                self._mistakes.check_comparison(widen_deeply(first), bound, span)
 
     def _indexed_type(self, coll: CollectionDefinition, path: Path) -> Type:
         """Return the type of the values that an index holds for `path`."""

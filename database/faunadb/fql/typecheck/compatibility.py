@@ -60,6 +60,9 @@ class Use(Enum):
     # distinguishes the numeric types. As in Fauna, a write checks them when it runs.
     PASSED = auto()
     LOOKED_UP = auto()  # As `PASSED`, and null is always valid.
+    # As `LOOKED_UP`, but a document is not an object. Two constants from the code count as equal,
+    # so that `mask_literals` does not change the answer.
+    COMPARED = auto()
     STORED = auto()
     MERGED = auto()  # As `STORED`, but an object may omit fields or set them to null.
 
@@ -104,7 +107,7 @@ def find_mismatch(types: SchemaTypes, given: Type, expected: Type, use: Use) -> 
     """Return why no value of the type `given` can be used as `expected`, or None if one can."""
     if isinstance(given, Unknown) or isinstance(expected, Unknown) or given == NEVER:
         return None
-    if given == NULL and use in (Use.LOOKED_UP, Use.MERGED):
+    if given == NULL and use in (Use.LOOKED_UP, Use.COMPARED, Use.MERGED):
         return None
     if expected == NULL and any(map(_may_be_null, members(given))):
         return None
@@ -150,7 +153,7 @@ def _may_fit(types: SchemaTypes, given: Type, expected: Type, use: Use) -> bool:
             one, other = types.identity(given), types.identity(expected)
             return one is None or other is None or one == other
         case Document() | Module(), Record(rest=rest):
-            return rest is not None or not is_stored
+            return rest is not None or use in (Use.PASSED, Use.LOOKED_UP)
         case Record(rest=rest), Document() | Module():
             return rest is not None  # `Query.identity()` has such a type.
         case Function() | Overloads() | Module(), Function() | Overloads() | Module():
@@ -169,7 +172,8 @@ def _scalar_may_fit(given: Type, expected: Type, use: Use) -> bool:
     if one != other:
         return frozenset((one, other)) in _CONVERTIBLE
     if isinstance(given, Constant) and isinstance(expected, Constant):
-        return given.value == expected.value
+        is_declared = given.is_declared or expected.is_declared
+        return given.value == expected.value or (use is Use.COMPARED and not is_declared)
     if expected not in (INT, LONG) or use is not Use.PASSED:
         return True
     if not isinstance(given, Constant):

@@ -113,7 +113,10 @@ def role_errors(types: SchemaTypes, role: Fields) -> list[DefinitionError]:
         for action, allowed in (item.get("actions") or {}).items()
         if isinstance(allowed, str)
     ]
-    return _predicate_errors(types, SystemCollection.ROLE, role["name"], sites)
+    names = [item["resource"] for item in as_object_list(role.get("membership"))]
+    documents = [Document(name) for name in names if types.collection(name) is not None]
+    identity = union([*documents, NULL]) if documents else None
+    return _predicate_errors(types, SystemCollection.ROLE, role["name"], sites, identity)
 
 
 def provider_errors(types: SchemaTypes, provider: Fields) -> list[DefinitionError]:
@@ -127,17 +130,23 @@ def provider_errors(types: SchemaTypes, provider: Fields) -> list[DefinitionErro
 
 
 def _predicate_errors(
-    types: SchemaTypes, coll: int, name: str, sites: list[Site]
+    types: SchemaTypes, coll: int, name: str, sites: list[Site], identity: Type | None = None
 ) -> list[DefinitionError]:
-    """Check predicates. An error that depends on a parameter or on the result is only a warning."""
-    found = _run(types, coll, name, [(site, partial(_check_predicate, site)) for site in sites])
+    """Check predicates, in which `Query.identity()` has the type `identity` if that is known.
+
+    An error that depends on the identity, on a parameter or on the result is only a warning.
+    """
+    typed: list[Check] = [(site, partial(_check_predicate, site, identity)) for site in sites]
+    found = _run(types, coll, name, typed)
     untyped: list[Check] = [
         (site, partial(_check_lambda, text=site.text, signature=_UNDECLARED))
         for site in dict.fromkeys(error.site for error in found)
     ]
-    certain = {(one.site, one.diagnostic.span) for one in _run(types, coll, name, untyped)}
+    errors = [one for one in _run(types, coll, name, untyped) if not one.is_warning]
+    certain = {(one.site, one.diagnostic.span) for one in errors}
     return [
-        one._replace(is_warning=(one.site, one.diagnostic.span) not in certain) for one in found
+        one if (one.site, one.diagnostic.span) in certain else one._replace(is_warning=True)
+        for one in found
     ]
 
 
@@ -153,10 +162,10 @@ def _run(types: SchemaTypes, coll: int, name: str, checks: list[Check]) -> list[
             continue
         finally:
             inference.close()
-        errors += [
-            DefinitionError(coll, name, site, error.diagnostic)
-            for error in inference.reporter.errors
-        ]
+        reporter = inference.reporter
+        found = [(one.diagnostic, one.is_allowed_in_schema) for one in reporter.errors]
+        found += [(warning, True) for warning in reporter.warnings]
+        errors += [DefinitionError(coll, name, site, *one) for one in dict.fromkeys(found)]
     return errors
 
 
@@ -188,7 +197,8 @@ def _check_signature(function: FunctionDefinition, inference: Inference) -> None
         inference.reporter.error(text, node.span)
 
 
-def _check_predicate(site: Site, inference: Inference) -> None:
+def _check_predicate(site: Site, identity: Type | None, inference: Inference) -> None:
+    inference.members.identity = identity
     types = inference.types
     node = types.parsed_lambda(site.text)
     count = len(node.parameters) if isinstance(node, nodes.Lambda) else 1

@@ -16,9 +16,9 @@ from typing import Any
 
 from faunadb.fql.runtime.errors import FILTER_HINT
 from faunadb.fql.syntax import nodes
-from faunadb.fql.syntax.diagnostics import Diagnostic, Hint, HintKind, Span
+from faunadb.fql.syntax.diagnostics import Hint, HintKind, Span
 from faunadb.fql.typecheck.annotations import GENERIC_TYPES
-from faunadb.fql.typecheck.collection_calls import WRITES, CollectionCalls
+from faunadb.fql.typecheck.collection_calls import WRITES, Argument, CollectionCalls
 from faunadb.fql.typecheck.compatibility import Mismatch, Use, error_text, find_mismatch
 from faunadb.fql.typecheck.library import (
     Bindings,
@@ -27,8 +27,9 @@ from faunadb.fql.typecheck.library import (
     substitute,
     variables_in,
 )
+from faunadb.fql.typecheck.likely_mistakes import THIS, LikelyMistakes
 from faunadb.fql.typecheck.members import Member, Members
-from faunadb.fql.typecheck.reporter import Reporter
+from faunadb.fql.typecheck.reporter import CALLED, READ, Reporter, not_called
 from faunadb.fql.typecheck.schema_types import SchemaTypes
 from faunadb.fql.typecheck.signatures import COMPARISONS, MODULES
 from faunadb.fql.typecheck.static_types import (
@@ -69,17 +70,20 @@ from faunadb.text import MESSAGE
 NESTING_MAX = 64
 Names = dict[str, Type]
 AnyLambda = nodes.Lambda | nodes.ShortLambda
-_THIS = "this'"
 # A function's name inside its own `let`, without and with a declared type.
 _SELF_REFERENCE, _TYPED_SELF_REFERENCE = Unknown("itself"), Unknown("itself")
 _NO_RECURSION = "A function in a `let` cannot call itself. Define it in the schema instead."
 _IF_WITHOUT_ELSE = Unknown("Null")  # Fauna reports the type Null, but it can have a value.
+_NOT_AGGREGATED = Unknown("Any")  # The other fields of a group whose aggregates are all known.
 _LOWERCASE_TYPE_NAMES = {
     name.lower(): name for name in ("Any", "Null", "Number", "String", "Boolean")
 }
 _ADDABLE = union((NUMBER, STRING))
 _NAMED_PARTS = (Record, Document, Module)  # The types whose `[]` takes a name.
 _INSTANT = union((TIME, DATE))
+_USES: dict[type, Type] = {nodes.Field: READ, nodes.Method: READ, nodes.Call: CALLED}
+_SEARCHES = ("includes", "indexOf", "lastIndexOf")  # They compare an argument with each element.
+_CHECKED_CALLS_DEPTH_MAX = 8  # Lambdas that call each other could be checked exponentially often.
 
 
 class Inference:
@@ -90,17 +94,19 @@ class Inference:
     ) -> None:
         self.types = types
         self.placeholders = placeholders
+        self.argument_names = frozenset[str]()  # The variables whose values a request supplies.
         self.nesting = nesting
         self.reporter = Reporter(types)
         self.members = Members(types, self.computed_type)
+        self.mistakes = LikelyMistakes(types, self.members, self.reporter)
         self.calls = _Calls(self)
         # The lambdas whose parameters were unknown and that had no error, with their variables, by
-        # the `id()` of their type. Each is checked again where it is passed as a callback.
+        # the `id()` of their type. Each is checked again where it is called or passed on.
         self.closures: dict[int, tuple[Type, AnyLambda, Names]] = {}
 
     def close(self) -> None:
         """Drop the parts that refer back to this object and would keep it alive."""
-        del self.members, self.calls
+        del self.members, self.mistakes, self.calls
 
     def infer(self, node: Any, names: Names) -> Type:
         """Return the type of the expression `node`, given the types of the variables in scope."""
@@ -135,7 +141,7 @@ class Inference:
         `signature` supplies the types of the parameters. Without it, a parameter gets the type that
         the body requires of it outside any condition or inner lambda, and before any test of it.
         """
-        own, variadic = [_THIS], None
+        own, variadic = [THIS], None
         if isinstance(node, nodes.Lambda):
             own, variadic = [parameter.name for parameter in node.parameters], node.variadic
         is_declared = signature is not None
@@ -144,6 +150,7 @@ class Inference:
             signature = Function(tuple([self.reporter.parameter() for _ in own]), None, ANY)
         parameters = [signature.parameter(position) for position in range(len(own))]
         inner = self.inner_scope(names)
+        inner.pop(THIS, None)
         inner.update(zip(own, parameters, strict=True))
         if variadic is not None:
             is_known = signature.variadic is not None and len(signature.parameters) == len(own)
@@ -163,7 +170,7 @@ class Inference:
             name, span = named.name, named.span
             if name in _LOWERCASE_TYPE_NAMES:
                 text = f"Unknown type `{name}`. Did you mean `{_LOWERCASE_TYPE_NAMES[name]}`?"
-                self.reporter.warnings.append(Diagnostic(text, span))
+                self.reporter.warn(text, span)
             elif isinstance(named, nodes.TypeApplication) and name in GENERIC_TYPES:
                 expected = "document type" if name.endswith("Ref") else "type"
                 self.reporter.error(f"`{name}` takes one {expected} as its argument", span)
@@ -252,6 +259,8 @@ def _block(inference: Inference, node: nodes.Block, names: Names) -> Type:
     for statement in node.statements:
         if not isinstance(statement, nodes.Let):
             found = inference.infer(statement, names)
+            if isinstance(found, Function) and statement is not node.statements[-1]:
+                inference.reporter.warnings.append(not_called(statement.span))
             continue
         name = statement.name
         is_new = name not in names and name not in inference.types.schema.names
@@ -352,6 +361,7 @@ def _binary(inference: Inference, node: nodes.Binary, names: Names) -> Type:
 def _test(inference: Inference, node: nodes.Binary, names: Names) -> None:
     """Check the operands of a comparison or of `isa`."""
     is_isa = node.operator == "isa"
+    compared = []
     for operand, other in ((node.left, node.right), (node.right, node.left)):
         if is_isa and operand is node.left:
             found = inference.infer(operand, names)
@@ -360,12 +370,25 @@ def _test(inference: Inference, node: nodes.Binary, names: Names) -> None:
             found = inference.infer_conditional(operand, names)
             is_decided = found == NULL
         else:
-            inference.infer(operand, names)
+            compared.append(inference.infer(operand, names))
             continue
         # The uses of an undeclared parameter after a test do not show which arguments are valid.
         is_parameter = isinstance(found, Unknown) and isinstance(operand, nodes.Variable)
         if (is_decided or is_parameter) and (name := _root_variable(operand)) in names:
             names[name] = ANY
+    if len(compared) == 2 and not _tests_an_argument(inference, node):
+        is_equality = node.operator in ("==", "!=")
+        left, right = compared if is_equality else map(widen_deeply, compared)
+        inference.mistakes.check_comparison(left, right, node.span)
+
+
+def _tests_an_argument(inference: Inference, node: nodes.Binary) -> bool:
+    """Return whether a literal is compared with an argument, whose type may vary by request."""
+    operands = (node.left, node.right)
+    return any(isinstance(one, nodes.Literal) for one in operands) and any(
+        isinstance(_root(one), nodes.Placeholder) or _root_variable(one) in inference.argument_names
+        for one in operands
+    )
 
 
 def _has_member(type_: Type, module: Any) -> bool:
@@ -378,16 +401,22 @@ def _has_member(type_: Type, module: Any) -> bool:
     return len(kinds) > 1 and isinstance(module, nodes.Variable) and module.name in names
 
 
-def _root_variable(node: Any) -> str:
-    """Return the variable at the start of a path such as `a.b[0]`, or ""."""
+def _root(node: Any) -> Any:
+    """Return the expression at the start of a path such as `a.b[0]`."""
     while True:
         match node:
             case nodes.Chain(base=inner) | nodes.Tuple(elements=(inner,)):
                 node = inner
-            case nodes.Variable(name=name):
-                return name
             case _:
-                return _THIS if isinstance(node, nodes.This) else ""
+                return node
+
+
+def _root_variable(node: Any) -> str:
+    """Return the variable at the start of a path, or ""."""
+    root = _root(node)
+    if isinstance(root, nodes.Variable):
+        return root.name
+    return THIS if isinstance(root, nodes.This) else ""
 
 
 def _unary(inference: Inference, node: nodes.Unary, names: Names) -> Type:
@@ -401,9 +430,11 @@ def _project(inference: Inference, node: nodes.Project, names: Names) -> Type:
     given = without_null(base)
     element = element_of(given)
     this = given if element is None else element
+    inference.reporter.observe(base, READ)
+    inference.mistakes.check_projection(node, given)
     is_known = all(isinstance(one, Record | Document) for one in members(without_null(this)))
     inner = inference.inner_scope(names)
-    inner[_THIS] = this if is_known else ANY
+    inner[THIS] = this if is_known else ANY
     found = record({entry.key: inference.infer(entry.value, inner) for entry in node.entries})
     if element is not None:
         may_nest = any(isinstance(one, Unknown | Container | Tuple) for one in members(element))
@@ -425,6 +456,8 @@ def _chain(inference: Inference, node: nodes.Chain, names: Names) -> Type:
         type_ = generic or inference.infer(base, names)
     else:
         type_ = inference.infer(base, names)
+    first = next((link for link in node.links if not isinstance(link, nodes.Bang)), None)
+    inference.reporter.observe(type_, _USES.get(type(first), ANY))
     optional, end = False, base.span[1]
     conditions = inference.reporter.conditions
     for link in node.links:
@@ -436,7 +469,11 @@ def _chain(inference: Inference, node: nodes.Chain, names: Names) -> Type:
             inference.reporter.conditions = conditions + 1  # Null skips the rest of the chain.
             # Unlike `without_null`, this keeps a missing document, which still has an `id`.
             type_, optional = union([one for one in members(type_) if one != NULL]), True
-        type_ = _link(inference, type_, link, names, end)
+        receiver = type_
+        type_ = _link(inference, receiver, link, names, end)
+        is_last_field = link is node.links[-1] and isinstance(link, nodes.Field)
+        if is_last_field and not isinstance(receiver, Record):
+            inference.mistakes.check_called(type_, node.span)
         end = link.span[1]
     inference.reporter.conditions = conditions
     return union((type_, NULL)) if optional else type_
@@ -467,20 +504,21 @@ def _member(
 ) -> Member:
     """Return a member, or report that it does not exist. `end` is where the receiver ends."""
     found = inference.members.find(receiver, name, called=called)
-    if found is not None:
+    if found is not None and found.type is not _NOT_AGGREGATED:
         return found
     if receiver == NULL:
         hints: tuple[Hint, ...] = (
             Hint("Use the ! or ?. operator to handle the null case", (end, end), "!"),
         )
-    elif inference.members.find(receiver, name, called=True) is not None:
+    elif found is None and inference.members.find(receiver, name, called=True) is not None:
         hints = (Hint(f"`{name}` is an extension, which can only be called", span),)
     elif name == "filter" and inference.members.find(receiver, "where", called=True) is not None:
         hints = (Hint(FILTER_HINT, span, "where"),)
     else:
         hints = inference.reporter.suggestion(name, span, lambda: inference.members.names(receiver))
     text = f"Type `{error_text(receiver)}` does not have field `{name}`"
-    return Member(inference.reporter.error(text, span, *hints))
+    inference.reporter.error(text, span, *hints, is_allowed_in_schema=found is not None)
+    return Member(ANY)
 
 
 def _value_of(member: Member) -> Type:
@@ -517,6 +555,21 @@ def _index(inference: Inference, receiver: Type, link: nodes.Index, names: Names
     return union([element_of(one) or STRING for one in by_position])
 
 
+def _holds_documents(type_: Type) -> bool:
+    """Return whether a value is a document, or an array or a set of documents."""
+    type_ = without_null(type_)
+    return all(isinstance(one, Document) for one in members(element_of(type_) or type_))
+
+
+def _with_aggregates(groups: Type, aggregates: Type) -> Type:
+    """Add the names of the aggregates to the result of `groupBy`, if all of them are known."""
+    match groups, aggregates:
+        case Container(element=Record(fields=fields)), Record(fields=named, rest=None):
+            added = {name: ANY for name, _ in named}
+            return container("Set", record(dict(fields) | added, _NOT_AGGREGATED))
+    return groups
+
+
 class _Calls:
     """Checks the arguments of calls and infers their results."""
 
@@ -532,6 +585,9 @@ class _Calls:
         candidates = [one for one in signatures if one.accepts(len(arguments))]
         if len(candidates) != 1:
             given = [self._inference.infer(argument, names) for argument in arguments]
+            if isinstance(link, nodes.Call) and isinstance(callee.type, Unknown):
+                for argument in arguments:
+                    self._inference.mistakes.check_argument(argument, ANY, names)
             if candidates:
                 return self._overloaded(candidates, link, given)
             if signatures:
@@ -548,18 +604,36 @@ class _Calls:
                 for position, argument in enumerate(arguments)
             ]
         typed = list(zip(arguments, given, strict=True))
-        if name == "groupBy" and callee.element is not None:
-            self._check_aggregates(arguments[-1], callee.element, names)
-        if callee.system_coll and name in WRITES:
-            self._collections.check_system_write(callee.system_coll, name, typed[0])
-        elif callee.coll is not None and self._inference.types.is_visible(callee.coll):
-            if callee.index is not None:
-                self._collections.check_lookup(callee.coll, callee.index, typed)
-            elif name == "upsert":
-                self._collections.check_upsert(callee.coll, *typed)
-            elif name in WRITES:
-                self._collections.check_write(callee.coll, name, typed[0])
-        return substitute(signature.result, bound)
+        if name != "order" and callee.index is None:
+            self._check_likely_mistakes(signature, typed, names)
+        if id(callee.type) in self._inference.closures:
+            self._check_closure(callee.type, given)
+        if name in _SEARCHES and callee.element is not None:
+            self._inference.mistakes.check_comparison(callee.element, given[0], link.span)
+        is_grouping = name == "groupBy" and callee.element is not None
+        if is_grouping:
+            self._check_aggregates(arguments[-1], callee.element or ANY, names)
+        self._collections.check_call(callee, name, typed)
+        result = substitute(signature.result, bound)
+        return _with_aggregates(result, given[-1]) if is_grouping else result
+
+    def _check_likely_mistakes(
+        self, signature: Function, arguments: Sequence[Argument], names: Names
+    ) -> None:
+        for position, (node, found) in enumerate(arguments):
+            expected = signature.parameter(position)
+            self._reporter.observe(found, CALLED if isinstance(expected, Function) else expected)
+            self._inference.mistakes.check_argument(node, expected, names)
+            self._inference.mistakes.check_keys(node, expected)
+
+    def _check_closure(self, callee: Type, given: Sequence[Type]) -> None:
+        """Check the body of a lambda again if it is called with documents."""
+        parameters = tuple([one if _holds_documents(one) else ANY for one in given])
+        is_too_deep = self._reporter.lambdas >= _CHECKED_CALLS_DEPTH_MAX
+        if not is_too_deep and any(one != ANY for one in parameters):
+            _, node, names = self._inference.closures[id(callee)]
+            with self._reporter.checking_again():
+                self._inference.lambda_(node, names, Function(parameters, None, ANY))
 
     def _signatures(self, callee: Type, span: Span) -> Sequence[Function]:
         """Return the signatures of a callee, or none if they are unknown or it is not callable."""
@@ -674,7 +748,7 @@ _RULES: dict[type, Callable[[Inference, Any, Names], Type]] = {
     nodes.Tuple: _sequence,
     nodes.Object: _object,
     nodes.Variable: _variable,
-    nodes.This: lambda _, __, names: names.get(_THIS, ANY),
+    nodes.This: lambda _, __, names: names.get(THIS, ANY),
     nodes.Placeholder: lambda inference, node, _: inference.placeholders[node.index],
     nodes.Block: _block,
     nodes.If: _if,

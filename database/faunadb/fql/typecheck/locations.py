@@ -36,11 +36,15 @@ def render_findings(
 
 
 def warning_text(warning: DefinitionError) -> str:
-    """Describe a likely mistake in a predicate on one line."""
+    """Describe a likely mistake in a definition on one line."""
     site, diagnostic = warning.site, warning.diagnostic
     subject = f"{KINDS[SystemCollection(warning.coll)]} `{warning.name}`"
     advice = [hint.message for hint in diagnostic.hints]
-    text = f"Check the {site.kind} predicate for `{site.name}` in {subject}: {diagnostic.message}."
+    if warning.coll in (SystemCollection.ROLE, SystemCollection.ACCESS_PROVIDER):
+        place = f"the {site.kind} predicate for `{site.name}`"
+    else:
+        place = f"`{_snippet(warning)}`"
+    text = f"Check {place} in {subject}: {diagnostic.message.removesuffix('.')}."
     return " ".join([text, *advice])
 
 
@@ -70,10 +74,16 @@ def _render(
     return render_diagnostic(diagnostic, SourceText(text, location.file))
 
 
+def _snippet(error: DefinitionError) -> str:
+    """Return the start of the code that an error covers, up to the end of its first line."""
+    start, end = error.diagnostic.span
+    return error.site.text[start:end][:_SNIPPET_CHARS_MAX].partition("\n")[0]
+
+
 def _find(error: DefinitionError, file: str, code: Span) -> Span | None:
     """Return the span of an error within the part `code` of a file, or None if it is not there."""
-    start, end = error.diagnostic.span
-    snippet = error.site.text[start:end][:_SNIPPET_CHARS_MAX].partition("\n")[0]
+    start, _ = error.diagnostic.span
+    snippet = _snippet(error)
     if not snippet:
         return None
     position = code[1]

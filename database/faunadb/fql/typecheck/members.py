@@ -62,13 +62,15 @@ _UNKNOWN = Member(ANY)
 class Members:
     """Finds members by name. `computed_type` returns the type of a computed field.
 
-    Setting `schema_may_change` makes the fields and indexes that do not exist yet `Any`.
+    Setting `schema_may_change` makes the fields and indexes that do not exist yet `Any`. Setting
+    `identity` replaces the result type of `Query.identity()`.
     """
 
     def __init__(self, types: SchemaTypes, computed_type: ComputedType) -> None:
         self._types = types
         self._computed_type = computed_type
         self.schema_may_change = False
+        self.identity: Type | None = None
 
     def find(self, receiver: Type, name: str, *, called: bool = False) -> Member | None:
         """Return the member `name`, or None if no value of the type has it.
@@ -127,6 +129,8 @@ class Members:
     def _of_module(self, module: Module, name: str, *, called: bool) -> Member | None:
         if module.name == "FQL":
             return Member(built_in_global(name) or ANY)
+        if self.identity is not None and (module.name, name) == ("Query", "identity"):
+            return Member(function((), None, self.identity))
         if built_in_global(module.name) is not None:
             document = DEFINITION_TYPES.get(module.name, module.name)
             found = built_in_member(module.name, name, document, called=called)

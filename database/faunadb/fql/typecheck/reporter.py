@@ -1,7 +1,8 @@
 """Collection of the type errors of one text, with their locations and hints."""
 
 import difflib
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
 from itertools import islice
 from typing import Any, NamedTuple
 
@@ -17,17 +18,25 @@ from faunadb.text import MESSAGE
 _SUGGESTED_ERRORS_MAX = 8
 _CANDIDATES_MAX = 256
 _NAME_CHARS_MAX = 48
-_LEADING_DOT = (
+LEADING_DOT = (
     "An argument that starts with a dot is a function, even in a projection. Name the value "
     "instead, as in `map(doc => { size: Math.abs(doc.size) })`."
 )
+# The types of an undeclared parameter that its function calls, and of one whose members it reads.
+# Both equal `Any`, so compare them with `is`.
+CALLED = Unknown(ANY.name)
+READ = Unknown(ANY.name)
 
 
 class TypeProblem(NamedTuple):
-    """A type error. `is_conditional` is true in code that a condition may skip."""
+    """A type error. `is_conditional` is true in code that a condition may skip.
+
+    An error that `is_allowed_in_schema` rejects a query, but is only a warning in a definition.
+    """
 
     diagnostic: Diagnostic
     is_conditional: bool
+    is_allowed_in_schema: bool = False
 
 
 class Reporter:
@@ -44,6 +53,7 @@ class Reporter:
         # By `id()`: the type of an undeclared parameter, the `_depth` of its lambda's body, and the
         # type that its first use at that depth requires. Deeper code may never run.
         self._parameters: dict[int, tuple[Type, int, Type | None]] = {}
+        self._uses: dict[int, Type] = {}  # `CALLED` or `READ`, with the same keys.
 
     @property
     def _depth(self) -> int:
@@ -58,22 +68,58 @@ class Reporter:
     def required(self, parameter: Type) -> Type:
         """Return the type that the uses of a `parameter` require, and stop observing them."""
         _, _, required = self._parameters.pop(id(parameter))
-        return required or ANY
+        use = self._uses.pop(id(parameter), ANY)
+        return required or use
 
-    def error(self, message: str, span: Span, *hints: Hint) -> Type:
+    def observe(self, value: Type, use: Type) -> None:
+        """Note that a value is `CALLED` or `READ`, if it is a `parameter`. A call prevails."""
+        is_first_read = use is READ and id(value) not in self._uses
+        if id(value) in self._parameters and (use is CALLED or is_first_read):
+            self._uses[id(value)] = use
+
+    def error(
+        self, message: str, span: Span, *hints: Hint, is_allowed_in_schema: bool = False
+    ) -> Type:
         """Record an error and return `Any`, so that checking can continue."""
-        characters = len(message) + sum(len(hint.message) for hint in hints)
-        hints = tuple(replace(hint, message=MESSAGE.cut(hint.message)) for hint in hints)
-        diagnostic = Diagnostic(MESSAGE.cut(message), span, hints=hints)
-        self.errors.append(TypeProblem(diagnostic, self.conditions > 0))
-        self._types.work.charge(4 + characters // 4)
+        diagnostic = self._diagnostic(message, span, hints)
+        self.errors.append(TypeProblem(diagnostic, self.conditions > 0, is_allowed_in_schema))
         return ANY
+
+    def warn(self, message: str, span: Span, *hints: Hint) -> None:
+        self.warnings.append(self._diagnostic(message, span, hints))
+
+    def _diagnostic(self, message: str, span: Span, hints: tuple[Hint, ...]) -> Diagnostic:
+        characters = len(message) + sum(len(hint.message) for hint in hints)
+        self._types.work.charge(4 + characters // 4)
+        hints = tuple(replace(hint, message=MESSAGE.cut(hint.message)) for hint in hints)
+        return Diagnostic(MESSAGE.cut(message), span, hints=hints)
+
+    @contextmanager
+    def checking_again(self) -> Iterator[None]:
+        """Enclose another check of a lambda, with the types that one of its calls passes.
+
+        The lambda may be written for several types, so an error in its conditional code is only a
+        warning.
+        """
+        start = len(self.errors)
+        outer = self.conditions
+        self.conditions = 0
+        yield
+        self.conditions = outer
+        found = self.errors[start:]
+        del self.errors[start:]
+        for diagnostic, is_conditional, _ in found:
+            if is_conditional:
+                self.warnings.append(diagnostic)
+            else:
+                self.errors.append(TypeProblem(diagnostic, outer > 0, is_allowed_in_schema=True))
 
     def suggestion(
         self, name: str, span: Span, candidates: Callable[[], Iterable[str]]
     ) -> tuple[Hint, ...]:
         """Return a hint with the candidate that `name` may be a misspelling of, or no hint."""
-        if len(self.errors) >= _SUGGESTED_ERRORS_MAX or len(name) > _NAME_CHARS_MAX:
+        reported = len(self.errors) + len(self.warnings)
+        if reported >= _SUGGESTED_ERRORS_MAX or len(name) > _NAME_CHARS_MAX:
             return ()
         best, best_ratio = "", 0.7
         matcher = difflib.SequenceMatcher(b=name.lower())
@@ -122,8 +168,14 @@ class Reporter:
         if is_extra and isinstance(expected := found.expected, Record):
             hints += self.suggestion(found.field, span, lambda: dict(expected.fields))
         if isinstance(node, nodes.ShortLambda) and not isinstance(found.expected, Function):
-            hints += (Hint(_LEADING_DOT, span),)
+            hints += (Hint(LEADING_DOT, span),)
         self.error(found.message, span, *hints)
+
+
+def not_called(span: Span) -> Diagnostic:
+    """Return the warning for a function that is used as a value."""
+    call = Hint("Call the function.", (span[1], span[1]), "()")
+    return Diagnostic("Function is not called.", span, hints=(call,))
 
 
 def _result_node(node: Any) -> Any:

@@ -86,7 +86,7 @@ def _log_role_warnings(rt: Runtime, *kinds: Callable[..., Iterator[str]]) -> Non
 
 
 def _log_warnings(rt: Runtime, findings: list[Finding]) -> list[Finding]:
-    """Log the warnings, and return the errors. Warnings concern roles, which only admins see."""
+    """Log the warnings if the caller is an admin, who may read roles. Return the errors."""
     warnings = [error for error, _ in findings if error.is_warning and rt.caller.role == "admin"]
     source, span = rt.definition_site or ("*query*", (0, 0))
     rt.log += [

@@ -43,10 +43,14 @@ class Scalar(Type, frozen=True, gc=False):
 
 
 class Constant(Type, frozen=True, gc=False):
-    """The type of one value. `base` distinguishes 1, 1.0 and true, which Python considers equal."""
+    """The type of one value. `base` distinguishes 1, 1.0 and true, which Python considers equal.
+
+    `is_declared` is true for a string or number in a written type, and false for one in code.
+    """
 
     value: bool | int | float | str
     base: Scalar
+    is_declared: bool = False
 
 
 class Variable(Type, frozen=True, gc=False):
@@ -159,15 +163,15 @@ def unknown(name: str) -> Type:
     return Unknown(name, size=_text_size(name))
 
 
-def constant(value: Any) -> Type:
+def constant(value: Any, *, is_declared: bool = False) -> Type:
     """Return the type of a literal."""
     if value is None:
         return NULL
     if type(value) is int:
-        return Constant(value, INT if INT_MIN <= value <= INT_MAX else LONG)
+        return Constant(value, INT if INT_MIN <= value <= INT_MAX else LONG, is_declared)
     if type(value) is str:
-        return Constant(value, STRING, size=_text_size(value))
-    return Constant(value, BOOLEAN if type(value) is bool else DOUBLE)
+        return Constant(value, STRING, is_declared, size=_text_size(value))
+    return Constant(value, BOOLEAN) if type(value) is bool else Constant(value, DOUBLE, is_declared)
 
 
 def container(name: str, element: Type) -> Type:
@@ -220,7 +224,8 @@ def union(types: Iterable[Type], *, keeps_variants: bool = False) -> Type:
         if isinstance(one, Unknown):
             return ANY
         for member in members(one):
-            groups.setdefault(member if keeps_variants else _merge_key(member), []).append(member)
+            stays_apart = keeps_variants and not isinstance(member, Constant)
+            groups.setdefault(member if stays_apart else _merge_key(member), []).append(member)
     if _TRUE in groups and _FALSE in groups:
         groups[BOOLEAN] = [BOOLEAN]
     kept = [_merged(group) for group in groups.values()]
@@ -234,6 +239,8 @@ def union(types: Iterable[Type], *, keeps_variants: bool = False) -> Type:
 
 def _merge_key(member: Type) -> Any:
     """Return a key that is equal for union members that are merged part by part."""
+    if isinstance(member, Constant) and member.is_declared:
+        return constant(member.value)
     if isinstance(member, Tuple):
         return Tuple, len(member.elements)
     if isinstance(member, Container):
@@ -247,6 +254,8 @@ def _merged(group: list[Any]) -> Type:
     first: Type = group[0]
     if all(other == first for other in group[1:]):
         return first
+    if isinstance(first, Constant):
+        return constant(first.value)
     if isinstance(first, Tuple):
         return tuple_of(
             [union(parts) for parts in zip(*[one.elements for one in group], strict=True)]
