@@ -9,6 +9,7 @@ SKIPPING = (
     "::test_skipping_unchanged_indexes_changes_no_error_read_or_write"
 )
 DECODED = "tests/unit/faunadb/store/test_decoded_versions.py"
+VISIBILITY = "tests/unit/faunadb/fql/typecheck/test_restricted_callers.py"
 VERDICT_KEY = "(text, shapes, roles, schema.scope, schema.version)"
 
 MUTATIONS = (
@@ -32,6 +33,27 @@ MUTATIONS = (
         old=VERDICT_KEY,
         new="(text, shapes, None, schema.scope, schema.version)",
         test=f"{TESTS}::test_verdict_is_not_shared_with_caller_who_may_not_see_schema",
+    ),
+    Mutation(
+        name="type check verdict is shared between roles",
+        file="node/query/program_cache.py",
+        old=VERDICT_KEY,
+        new="(text, shapes, roles is None, schema.scope, schema.version)",
+        test=f"{VISIBILITY}::test_verdict_is_not_shared_with_another_role",
+    ),
+    Mutation(
+        name="type check reveals inferred types",
+        file="fql/typecheck/expressions.py",
+        old="        if self.types.is_restricted:\n            return ANY\n",
+        new="",
+        test=f"{VISIBILITY}::test_hidden_parts_of_the_schema_change_no_response",
+    ),
+    Mutation(
+        name="type check reveals the fields of a hidden collection",
+        file="fql/typecheck/members.py",
+        old="self.field_type(coll, name) if self._types.is_visible(coll) else ANY",
+        new="self.field_type(coll, name)",
+        test=f"{VISIBILITY}::test_hidden_parts_of_the_schema_change_no_response",
     ),
     Mutation(
         name="type check verdict ignores the types of the values",

@@ -56,6 +56,20 @@ def test_filter_on_a_set_suggests_where(books: EngineStore, *, typecheck: bool) 
 
 
 @pytest.mark.parametrize(
+    ("text", "action"),
+    [
+        ("Book.create({})", "create"),
+        ("Book.create({ id: 2 })", "create_with_id"),
+        ("Book.byId(1).update({})", "write"),
+        ("Book.byId(1).delete()", "delete"),
+    ],
+)
+def test_denied_write_names_the_privilege(books: EngineStore, text: str, action: str) -> None:
+    summary = books.query(text, "library:@role/member", commit=False)["summary"]
+    assert f"\nhint: This needs the `{action}` privilege" in summary
+
+
+@pytest.mark.parametrize(
     ("text", "message", "hint"),
     [
         ('Book.byId("abc")', "expected value for `id` of type ID, received String", ID_HINT),

@@ -1,5 +1,5 @@
 # Queries on the schema of support/fql/typed_library.py. An entry is a text or [text, arguments].
-# Each valid query must run successfully with type checking on.
+# Each valid query must run without a warning with type checking on.
 valid:
   # Nullable values and references
   - Reader.byId(1).name.length
@@ -20,7 +20,7 @@ valid:
   # Writes
   - 'Reader.create({ name: "B", address: { city: "C" } })'
   - 'Reader.create({ id: "5", name: "B", email: null, address: { city: "C" }, ttl: Time.now().add(1, "day") })'
-  - 'Reader.byId(1)!.update({ address: { floor: 2 }, email: null, gone: null })'
+  - 'Reader.byId(1)!.update({ address: { floor: 2 }, email: null })'
   - 'Reader.byId(1)!.replace(Reader.byId(1)! { name, address })'
   - 'Reader.byId(1)!.update(Object.assign({ name: "B" }, { tier: "plus" }))'
   - 'Reader.byId(1)!.updateData(Reader.byId(1)!.data)'
@@ -36,7 +36,6 @@ valid:
   - Book.byTag("atlas").count()
   - 'Book.byLength({ from: 1.5, to: [100, "Z"] }).count()'
   - 'Loan.byReader(Query.identity(), { to: Time.now() }).count()'
-  - 'Book.byLength({ from: "12", to: [1, 2], label: "x" }).count()'
   - Reader.byName?.("x")
   - 'Book.all({ from: Book.byId(1) }).count()'
   # Unions, narrowing and wildcards
@@ -78,6 +77,20 @@ valid:
   - 'let top = n => Reader.byEmail("none").first()?.loans.take(n); top(null)'
   - 'let fallback = x => (x ?? 0) * 2; fallback(null)'
   - lend.definition!.name + Function("total")(1)
+  # Functions as arguments
+  - 'let apply = (f, x) => f(x); Book.byId(1) { n: apply(.pages, Book.byId(1)) }'
+  - 'let top = by => Book.all().order(by).first(); Reader.byId(1) { book: top(.pages) }'
+  - 'let all = f => Book.all().map(f).toArray(); Book.byId(1) { titles: all(.title) }'
+  - 'let books: Any = Book.all(); Book.byId(1) { titles: books.map(.title) }'
+  - '[3, 4].reduce(Math.max)'
+  - 'let label = d => if (d isa Book) d.title else d.name; [label(Book(1)), label(Reader(1))]'
+  - 'Book.all().groupBy(.title, { n: Set.sum(.pages) }).order(desc(.n)).map(.count + .n)'
+  # Comparisons
+  - 'Reader.where(.tier == "plus" && .tier < "q" && .email != null && .id == 1 && .id == "1")'
+  - 'Loan.where(.reader == Query.identity() || .reader == Patron.byId(1) || .due > .ts)'
+  - 'let mode = "short"; if (mode == "long") 1 else 2'
+  - 'Book.where(.pages == 90.0 && .tags == ["atlas"] && .tags != [] && .exists() == true)'
+  - ['if (pages == "all") Book.all() else Book.where(.pages == pages)', {pages: 90}]
   # Definitions, time travel, and a change of the schema
   - Collection.all().map(c => [c.name, c.indexes, c.data?.x]).toArray()
   - 'Key.create({ role: "server" }).secret.length'
@@ -91,6 +104,33 @@ valid:
   - ['Book.all().take(options.limit ?? 10)', {options: {}}]
   - ['Reader.byEmail("none").first()?.update({ name: input.name })', {input: {}}]
   - ['rows.map(row => Book.create({ title: row[0], pages: row[1] }))', {rows: [[A, 1]]}]
+
+# Each of these queries runs, and has one warning with this text.
+warnings:
+  - ['Loan.where(.reader != "1")', 'This compares `Reader` with `String`']
+  - ['Loan.where(.reader == Reader.byId(1)!.id)', 'A document equals only a document.']
+  - ['Loan.where(.weight > 1 && .reader == id)', 'compares `Reader` with `String`', {id: "1"}]
+  - ['Loan.where(.reader == Book.byId(1))', 'This compares `Reader` with `Book`']
+  - ['Loan.where(.reader == { name: "Ada" })', 'which have no value in common']
+  - ['Loan.where(.due > "2024-01-01")', 'This compares `Time` with `String`']
+  - ['Reader.where(.address == "Bern")', 'which have no value in common']
+  - ['Reader.where(.tier != "pluss")', 'Did you mean `plus`?']
+  - ['Book.where(.tags == "atlas")', 'This compares `Array<String>` with `String`']
+  - ['Book.where(.tags.includes(1))', 'This compares `String` with `Int`']
+  - ['Loan.all().map(.book).includes("1")', 'This compares `Book` with `String`']
+  - ['Book.byLength({ from: "12" })', 'This compares `Int` with `String`']
+  - ['Book.byLength({ form: 12, to: 99 })', 'Did you mean `from`?']
+  - ['Book.all({ from: 1, until: 9 })', 'does not have field `until`']
+  - ['Reader.byId(1)!.update({ emial: null })', 'Did you mean `email`?']
+  - ['let f: ({ limit: Int? }) => Any = o => o.limit; f({ limti: 1 })', 'Did you mean `limit`?']
+  - ['Book.all().forEach(.delete)', 'Function is not called.']
+  - ['Book.all().count', 'Function is not called.']
+  - ['{ n: Book.all().count }', 'Function is not called.']
+  - ['motto; 1', 'Function is not called.']
+  - ['Book.byId(1) { title { text } }', 'expects an object or a document, but gets `String`']
+  - ['Book.byId(1) { tags { name } }', 'expects an object or a document, but gets `String`']
+  - ['let f: Any = x => x; Loan.all().map(loan => f(.book))', 'Did you mean `loan.book`?']
+  - ['let f = b => b.pages > 1 && b.titel != "a"; f(Book(1))', 'Did you mean `title`?']
 
 # Each mistake is rejected before it runs, with this message.
 mistakes:
@@ -131,6 +171,12 @@ mistakes:
   - ['let thin = (.page < 9); Book.all().toArray().any(thin)', 'Type `Book` does not have field `page`']
   - ['Book.all().groupBy(.title, { all: Set.sum(.page) })', 'Type `Book` does not have field `page`']
   - ['Book.all() { size: Math.abs(.pages) }', 'An argument that starts with a dot is a function']
+  - ['let card = r => { name: r.name }; Loan.all() { reader: card(.reader) }', 'Name the value instead']
+  - ['let card = r => r { name }; Loan.all().map(loan => card(.reader))', 'this argument is a function']
+  - ['let card = r => r.name; let outer = r => card(r); outer(x => x)', 'this argument is a function']
+  - ['Book.all() { isThin: [90].includes(.pages) == true }', 'this argument is a function']
+  - ['let thin = book => book.page < 9; Book.where(b => thin(b))', 'does not have field `page`']
+  - ['Book.all().groupBy(.title, { all: Set.sum(.pages) }).order(.al)', 'Did you mean `all`?']
   - ['let f: Number => Number = n => f(n - 1); f(1)', 'error: A function in a `let` cannot call itself']
   - ['let f = n => f(n - 1); f(1)', 'hint: A function in a `let` cannot call itself']
   - ['Book.all().map((a, b) => a)', 'Expected a function with 1 parameter, but it has 2']

@@ -18,6 +18,7 @@ from support.yaml_text import load_yaml
 TABLE = load_yaml((Path(__file__).parent / "queries.yaml").read_text())
 VALID = [(entry, {}) if isinstance(entry, str) else entry for entry in TABLE["valid"]]
 MISTAKES = [[*entry, {}][:3] for entry in TABLE["mistakes"]]
+WARNINGS = [[*entry, {}][:3] for entry in TABLE["warnings"]]
 MEMBER = "library:@role/member"
 
 
@@ -34,6 +35,20 @@ def checked(store: EngineStore, text: str, who: str = ADMIN, **arguments: Any) -
 def test_valid_query_runs(store: EngineStore, text: str, arguments: dict[str, Any]) -> None:
     response = checked(store, text, **arguments)
     assert 200 == response["status"], response["summary"]
+    assert "warning" not in response["summary"]
+
+
+@pytest.mark.parametrize(
+    ("text", "message", "arguments"), WARNINGS, ids=[entry[0] for entry in WARNINGS]
+)
+def test_likely_mistake_runs_with_one_warning(
+    store: EngineStore, text: str, message: str, arguments: dict[str, Any]
+) -> None:
+    response = checked(store, text, **arguments)
+
+    assert 200 == response["status"], response["summary"]
+    assert 1 == response["summary"].count("warning: "), response["summary"]
+    assert message in response["summary"]
 
 
 @pytest.mark.parametrize(
@@ -82,13 +97,13 @@ def test_error_points_at_the_field_of_a_write(store: EngineStore) -> None:
         "Book.byId(1)!.titel",
         "Book.create({ title: 1 })",
         "Reader.byTier('gold')",
-        "total('a')",
+        "Loan.byId(1)!.book.titel",
         "thickest(1)",
         "motto().nothing",
         "let x: Int = motto()\nx",
     ],
 )
-def test_caller_without_schema_access_learns_only_what_running_reveals(
+def test_caller_without_a_privilege_learns_only_what_running_reveals(
     store: EngineStore, text: str
 ) -> None:
     assert "invalid_query" == checked(store, text)["data"]["code"]  # It is now cached for an admin.

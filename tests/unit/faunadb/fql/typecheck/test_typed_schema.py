@@ -80,10 +80,15 @@ REJECTED = [
     ("Book.definition.update({ indexes: { byLength: null } })", "breaks function `thickest`"),
     ("Loan.definition.update({ indexes: { byReader: null } })", "breaks collection `Reader`"),
 ]
+MEMBER = """Role.create({ name: "r", membership: { resource: "Reader" },
+  privileges: { resource: "Loan", actions: { read: "loan => %s" } } })"""
 WARNED = [
     (role("Book", "write: '(a, b) => b.owner == 1'"), "does not have field `owner`"),
     (role("Book", "create: 'b => b.title'"), "`Boolean | Null`"),
     (role("lend", "call: '(r, b) => r.pages > 1'"), "does not have field `pages`"),
+    (role("Loan", "read: 'loan => loan.reader != 1'"), "compares `Reader` with `Int`"),
+    (MEMBER % "loan.reader == Query.identity()!.id", "compares `Reader` with `ID`"),
+    (MEMBER % "Query.identity()!.tire != null", "Did you mean `tier`?"),
     (
         "AccessProvider.all().first()!.update({ roles: { role: 'member', predicate: 'j => 1' } })",
         "`Boolean | Null`",
@@ -143,6 +148,23 @@ def test_likely_mistake_in_a_predicate_is_a_warning(
     assert 200 == response["status"], response["summary"]
     assert response["summary"].startswith("warning: Check the ")
     assert message in response["summary"]
+
+
+@pytest.mark.parametrize(
+    ("code", "message"),
+    [
+        ("Loan.where(.reader == 1)", "`.reader == 1` in function `f`: This compares `Reader` with"),
+        ("Book.all() { n: countdown(.pages) }", "`.pages` in function `f`: Expected a value"),
+        ("Book.all().forEach(.delete)", "`.delete` in function `f`: Function is not called. Call"),
+        ("let g = b => b.page; g(Book(1))", "`page` in function `f`: Type `Ref<Book>` does not"),
+        ("Book.all().groupBy(.title, {}).map(.n)", "does not have field `n`"),
+    ],
+)
+def test_likely_mistake_in_a_function_does_not_reject_a_push(
+    store: EngineStore, code: str, message: str
+) -> None:
+    diff = push(store, f"{SCHEMA}\nfunction f() {{ {code} }}", action="diff")["data"]["diff"]
+    assert message in diff.partition("\nwarning: Check ")[2]
 
 
 def test_warning_about_a_role_is_shown_only_to_an_admin(store: EngineStore) -> None:

@@ -108,6 +108,8 @@ FORMS = [
     *("let x: $ = $; 1", "let x: Int = $; 1", "let k = $; { title: 1 }[k].length", "x => $"),
     *("Book.byId(1)!.update({ $: $ }).id", "Book.byId(1)!.update({ format: { kind: $ } }).id"),
     *("total($, $)", "Book.byTag($).count()", "if ($ == $) 1 /* ' */ else $.length /* ' */"),
+    *("Reader.where(.tier == $).count()", "let k = $; k == $", "[$].includes($)"),
+    "Reader.where(r => (r.tier ?? $) != $).count()",
     "[$, $].map(x => if (x isa Number) x.size else x)",
     "let x = if (true) { a: $ } else { a: $ }; if (x.a isa String) x.b else 0",
 ]
@@ -131,13 +133,28 @@ def test_masking_of_literals_changes_no_response(monkeypatch: pytest.MonkeyPatch
     assert dict(zip(texts, outcomes(), strict=True)) == dict(zip(texts, masked, strict=True))
 
 
-def test_examples_of_the_reference_page_are_rejected() -> None:
+def reference_examples(column: str) -> tuple[EngineStore, list[str]]:
+    """Return a store with the schema of the reference page, and the queries in one column."""
     page = (ROOT / "docs" / "reference" / "type-checking.md").read_text()
     schema = page.split("```text\n")[1].split("```")[0]
-    table = page.split("| Rejected example |")[1].split("\n\n")[0]
-    examples = re.findall(r"`([^`]+)` \|$", table, re.MULTILINE)
+    table = page.split(f"| {column} |")[1].split("\n\n")[0]
     store = EngineStore()
     assert 200 == store.schema(SchemaRequest("update", (("main.fsl", schema),)))["status"]
+    return store, re.findall(r"`([^`]+)` \|$", table, re.MULTILINE)
+
+
+def test_examples_of_the_reference_page_get_warnings() -> None:
+    store, examples = reference_examples("Example with a warning")
+
+    assert len(examples) > 5
+    for text in examples:
+        response = store.query(text, typecheck=True)
+        assert 200 == response["status"], text
+        assert response["summary"].startswith("warning: "), text
+
+
+def test_examples_of_the_reference_page_are_rejected() -> None:
+    store, examples = reference_examples("Rejected example")
 
     assert len(examples) > 10
     for text in examples:
