@@ -122,6 +122,9 @@ class IndexDefinition(msgspec.Struct, frozen=True, dict=True):
     # holds totals instead of entries, and `values` are the summed fields. While they are being
     # built, `since_us` is the time at which they were declared.
     is_aggregate: bool = False
+    # For a unique constraint, the number of values that several documents shared when it was last
+    # searched (`store/catalog/duplicates.py`). None if no search has ended.
+    duplicates: int | None = None
 
     def is_complete_at(self, ts: int) -> bool:
         """Return whether it can be read, and stores the entries of every document of that time."""
@@ -213,6 +216,25 @@ class CollectionDefinition(msgspec.Struct, frozen=True, dict=True):
     def backing_indexes(self) -> tuple[IndexDefinition, ...]:
         """The indexes and the aggregates, which are built and removed in the same way."""
         return (*self.indexes, *self.aggregates)
+
+    @cached_property
+    def constraints(self) -> tuple[IndexDefinition, ...]:
+        """The indexes of the unique constraints."""
+        return tuple([index for index in self.indexes if index.unique])
+
+    @cached_property
+    def staged_constraints(self) -> tuple[IndexDefinition, ...]:
+        """The unique constraints that the staged definition adds."""
+        declared = self.staged.declared if self.staged else None
+        return () if declared is None else declared.constraints_added_to(self)
+
+    def constraints_added_to(self, before: "CollectionDefinition") -> tuple[IndexDefinition, ...]:
+        """Return the unique constraints that `before` lacks, or has with other entries.
+
+        Such a constraint needs no build if `before` has an index on the same terms.
+        """
+        known = {index.id for index in before.constraints}
+        return tuple([index for index in self.constraints if index.id not in known])
 
     @cached_property
     def has_aggregates(self) -> bool:

@@ -3,7 +3,7 @@
 A definition is a document in a system collection. The store adds internal fields to collection
 definitions, which `visible` hides from queries:
 
-    $backing   [{id, shape, status, collation, analyzer, since, reason}]: one index per shape
+    $backing   [{id, shape, status, collation, analyzer, since, reason, duplicates}]: one per shape
     $floor     the time in microseconds before which history is gone, despite `history_days`
     $steps     [{before, steps}]: the migrations for versions older than `before`
     $staged    the fields of the staged definition, with its own $backing and $steps
@@ -313,6 +313,7 @@ def _index(shape: Shape, backing: Mapping[str, Any]) -> IndexDefinition:
         is_outdated=shape.is_sorted and backing["collation"] != COLLATION_VERSION,
         has_marks=backing.get("marks", False),
         is_aggregate=shape.is_aggregate,
+        duplicates=backing.get("duplicates") if shape.unique else None,
     )
 
 

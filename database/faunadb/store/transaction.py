@@ -13,6 +13,7 @@ from faunadb.model.schema import DATABASES, CollectionDefinition, Document, Sche
 from faunadb.model.values import Fields, Time
 from faunadb.store.catalog.databases import NUMBER_MAX, path_definitions
 from faunadb.store.catalog.definitions import bump_schema_version
+from faunadb.store.catalog.duplicates import queue_search, searchable_constraints
 from faunadb.store.catalog.writer import CatalogWriter
 from faunadb.store.document_writer import DocumentWriter
 from faunadb.store.documents import decode_document
@@ -185,8 +186,14 @@ class QueryView(ReadView):
     def put_imported(
         self, coll: CollectionDefinition, document: Document, *, enforce_unique: bool
     ) -> None:
-        """Write a document like `put`, with its `original_ts`."""
+        """Write a document like `put`, with its `original_ts`.
+
+        Only a known duplicate is written without `enforce_unique`. It queues a new count.
+        """
         self._writer.put(self._index_context(coll), document, enforce_unique=enforce_unique)
+        if not enforce_unique:
+            for index in searchable_constraints(coll):
+                queue_search(self._buffer, index)
 
     def discard_write(self, coll: int, doc_id: int) -> None:
         """Undo this query's writes of a document, if there are any."""

@@ -254,6 +254,10 @@ class Catalog(Protocol):
         """Return the number of documents that the running build of an index has read."""
         ...
 
+    def is_searching(self, index: int) -> bool:
+        """Return whether a search for duplicates in a unique constraint is queued or running."""
+        ...
+
 
 class View(Protocol):
     """The database at `snapshot_ts` plus the writes of the current query.

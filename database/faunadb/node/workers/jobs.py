@@ -266,7 +266,7 @@ def _evaluate_build_step(
     except INTERNAL_ERRORS as error:
         engine.on_internal_error(error)
         return JobResult(INTERNAL_ERROR_RESPONSE, Effects(base, job.term, job.ts, ReadSet()))
-    if status is IndexStatus.FAILED:  # The cause may be the quota.
+    if step.failure or status is IndexStatus.FAILED:  # The cause may be the quota.
         effects = msgspec.structs.replace(effects, quotas=())
     response = QueryResponse(200, status.encode(), "", 0, 0)
     return JobResult(response, effects if limits.is_short else first_part(effects))

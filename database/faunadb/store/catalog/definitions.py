@@ -3,7 +3,8 @@
 When a collection is written, each new index shape gets an index ID. The index is built in the same
 transaction if the collection has at most `SYNC_BUILD_DOCUMENTS_MAX` documents and their entries
 fit. Otherwise its status is `building` and the leader fills it later (`index_backfill.py`). An ID
-is reused only after all data of its previous owner has been removed.
+is reused only after all data of its previous owner has been removed. Unique constraints are
+searched for duplicates at the same time (`duplicates.py`).
 
 Note: writing any definition other than a database, key, token or credential creates a new schema
 version, which conflicts with every transaction that read the old one (safety rule 13 in
@@ -25,6 +26,7 @@ from faunadb.model.schema import (
 )
 from faunadb.model.values import Fields, Value, nested_values
 from faunadb.store.catalog.databases import allocate_database_number
+from faunadb.store.catalog.duplicates import count_duplicates, queue_search, searchable_constraints
 from faunadb.store.catalog.index_builds import BuildPosition, is_queued, save_build_position
 from faunadb.store.documents import decode_document
 from faunadb.store.horizon import history_floor
@@ -111,7 +113,33 @@ def prepare_collection(
             return prepare_collection(
                 buffer, compute, doc_id, data, steps, staging=staging, may_build=False
             )
+    _search_constraints(buffer, doc_id, before, prepared, is_small=is_small, staging=staging)
     return prepared
+
+
+def _search_constraints(
+    buffer: Buffer, doc_id: int, before: Fields, prepared: Fields, *, is_small: bool, staging: bool
+) -> None:
+    """Count the duplicates of a small collection in `prepared`, or queue the searches.
+
+    An active constraint without duplicates cannot gain any. A staged one is not enforced, so its
+    commit searches it again, and reports the earlier count until then.
+    """
+    if not prepared.get("constraints"):
+        return
+    backing = {item["id"]: item for item in backing_indexes(prepared)}
+    active = collection_definition(doc_id, before or {"name": prepared["name"]})
+    enforced = {index.id for index in active.constraints}
+    committed = set() if staging else {index.id for index in active.staged_constraints}
+    for index in searchable_constraints(collection_definition(doc_id, prepared)):
+        if index.id in enforced and index.duplicates == 0:
+            continue
+        if is_small:
+            backing[index.id]["duplicates"] = count_duplicates(buffer, index)
+            continue
+        if index.id not in enforced and index.id not in committed:
+            backing[index.id].pop("duplicates", None)  # A new constraint awaits its own count.
+        queue_search(buffer, index)
 
 
 def _all_steps(before: Fields, steps: Sequence[Step]) -> list[Value]:

@@ -13,6 +13,9 @@ key from a step that has been written since the step's base. The remaining entri
 
 Totals cannot be repeated or dropped. Writes add their increments from the moment at which the
 aggregates are declared, so the steps add each document as it was at that moment, exactly once.
+
+The build of a unique constraint ends with steps that search it for duplicates (`duplicates.py`).
+Neither their result nor their failure can fail the build.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -34,9 +37,11 @@ from faunadb.model.schema import (
 from faunadb.model.values import TRANSACTION_TIME, Fields, Value
 from faunadb.store.catalog.build_parts import PART_ENTRIES_MAX
 from faunadb.store.catalog.definitions import bump_schema_version, stored_collection
+from faunadb.store.catalog.duplicates import continue_search
 from faunadb.store.catalog.index_builds import (
     BuildPosition,
     BuildStep,
+    SearchPosition,
     build_position,
     end_build,
     save_build_position,
@@ -84,6 +89,9 @@ def backfill_step(
     The step always passes at least one document. The build of an index that has been dropped
     counts as complete.
     """
+    position = build_position(buffer, step.index)
+    if position.search is not None:
+        return _search_step(buffer, schema, step, position, limits)
     if (found := _building(schema, step.index)) is None:
         end_build(buffer, schema.scope, step.index)
         return IndexStatus.COMPLETE
@@ -91,7 +99,8 @@ def backfill_step(
         return _finish(buffer, found[0].id, step.index, step.failure)
     if found[1].has_other_analyzer:
         return retire_text_index(buffer, found[0].id, found[1])
-    return _index_batch(buffer, compute, *found, limits)
+    is_unique = _constraint(schema, step.index) is not None
+    return _index_batch(buffer, compute, *found, limits, is_unique=is_unique)
 
 
 def retire_text_index(buffer: Buffer, coll: int, index: IndexDefinition) -> IndexStatus:
@@ -112,15 +121,45 @@ def _building(schema: Schema, number: int) -> tuple[CollectionDefinition, IndexD
     return None
 
 
+def _constraint(schema: Schema, number: int) -> tuple[CollectionDefinition, IndexDefinition] | None:
+    """Return an active or staged unique constraint and its collection, or None if there is none."""
+    for coll in schema.collections.values():
+        for index in (*coll.constraints, *coll.staged_constraints):
+            if index.id == number:
+                return coll, index
+    return None
+
+
+def _search_step(
+    buffer: Buffer, schema: Schema, step: BuildStep, position: BuildPosition, limits: StepLimits
+) -> IndexStatus:
+    """Continue a search. One that has failed, or whose constraint is gone, ends without a count."""
+    assert position.search is not None
+    if not step.failure and (constraint := _constraint(schema, step.index)):
+        coll, index = constraint
+        result = continue_search(buffer, index, position.search, limits.is_late)
+        if isinstance(result, SearchPosition):
+            save_build_position(buffer, index.id, msgspec.structs.replace(position, search=result))
+            return IndexStatus.BUILDING
+        _update_backing(buffer, coll.id, index.id, {"duplicates": result})
+    if building := _building(schema, step.index):
+        return _finish(buffer, building[0].id, step.index)
+    end_build(buffer, schema.scope, step.index)
+    return IndexStatus.COMPLETE
+
+
 def _index_batch(
     buffer: Buffer,
     compute: Compute,
     coll: CollectionDefinition,
     index: IndexDefinition,
     limits: StepLimits,
+    *,
+    is_unique: bool,
 ) -> IndexStatus:
-    place, documents = build_position(buffer, index.id)
-    first = keys.document_prefix(buffer.scope, coll.id, place)
+    position = build_position(buffer, index.id)
+    documents = position.documents
+    first = keys.document_prefix(buffer.scope, coll.id, position.place)
     end = keys.successor(keys.collection_prefix(buffer.scope, coll.id))
     context = IndexContext(buffer.scope, coll, compute, buffer.ts)
     source = _EntrySource(context, index, newest_blocks(buffer.reader, first, end, buffer.ts))
@@ -147,6 +186,10 @@ def _index_batch(
             buffer.discard_writes(tuple(buffer.own))
             reason = f"The document with id {_id_of(row)} cannot be indexed. {error}"
             return _finish(buffer, coll.id, index.id, reason)
+    if is_unique:
+        searching = BuildPosition(position.place, documents, SearchPosition())
+        save_build_position(buffer, index.id, searching)
+        return IndexStatus.BUILDING
     return _finish(buffer, coll.id, index.id)
 
 
@@ -240,14 +283,22 @@ def _finish(
     result: Fields = {"status": status.value, "since": TRANSACTION_TIME, **changes}
     if failure:
         result["reason"] = failure[:REASON_CHARACTERS_MAX]
-    data = _with_result(stored_collection(buffer, coll), index, result)
+    _update_backing(buffer, coll, index, result)
+    end_build(buffer, buffer.scope, index)
+    return status
+
+
+def _update_backing(buffer: Buffer, coll: int, index: int, result: Fields) -> None:
+    """Add `result` to an index's `$backing` item. Only a difference creates a schema version."""
+    before = stored_collection(buffer, coll)
+    data = _with_result(before, index, result)
     if staged := staged_definition(data):
         data[STAGED] = _with_result(staged, index, result)
-    definition = keys.document_prefix(buffer.scope, SystemCollection.COLLECTION, coll)
-    buffer.write([(definition, Entry(mvcc.encode_version(data, None), None))])
-    end_build(buffer, buffer.scope, index)
-    bump_schema_version(buffer)
-    return status
+    raw = mvcc.encode_version(data, None)
+    if raw != mvcc.encode_version(before, None):
+        definition = keys.document_prefix(buffer.scope, SystemCollection.COLLECTION, coll)
+        buffer.write([(definition, Entry(raw, None))])
+        bump_schema_version(buffer)
 
 
 def _with_result(data: Fields, index: int, result: Fields) -> Fields:

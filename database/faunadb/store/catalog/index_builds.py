@@ -1,9 +1,14 @@
 """The queue of pending index builds and the position that each has reached.
 
     (ROOT, INTERNAL, database << 32 | index)    {"place": the next document ID to index,
-                                                 "documents": the number indexed so far}
+                                                 "documents": the number indexed so far,
+                                                 "search": a `SearchPosition`, if it has one}
 
 The builds of all databases are stored in the root database, so the leader finds them with one scan.
+The queue also holds the searches for duplicates in unique constraints that are already built.
+
+Note: version 0.2.0 ignores `search`. It ends a build from `place` without searching, and removes
+the record of an index that is already built.
 """
 
 from collections.abc import Callable
@@ -12,6 +17,7 @@ from typing import NamedTuple
 import msgspec
 
 from faunadb.model.schema import INDEX_MIN, ROOT
+from faunadb.model.values import Fields
 from faunadb.store.catalog.databases import path_numbers
 from faunadb.store.horizon import INTERNAL
 from faunadb.store.indexes.entries import Entry
@@ -38,11 +44,23 @@ class PendingBuild(NamedTuple):
     step: BuildStep
 
 
-class BuildPosition(NamedTuple):
-    """The document ID at which a build continues, and the number of documents that it has read."""
+class SearchPosition(msgspec.Struct, frozen=True):
+    """The progress of a search for duplicates. The prefixes are empty before its first step."""
+
+    entry: bytes = b""  # The prefix at which it continues.
+    holder: bytes = b""  # The prefix of the first live entry of the last value that it has seen.
+    duplicates: int = 0
+
+
+class BuildPosition(msgspec.Struct, frozen=True):
+    """The document ID at which a build continues, and the number of documents that it has read.
+
+    `search` is set once all documents are indexed, while a unique constraint is being searched.
+    """
 
     place: int = 0
     documents: int = 0
+    search: SearchPosition | None = None
 
 
 class BuildScanner:
@@ -75,8 +93,7 @@ def build_position(buffer: Buffer, index: int) -> BuildPosition:
     """Return the position at which the build of `index` in the buffer's database continues."""
     found = buffer.visible(_build_prefix(buffer.scope, index))
     fields = {} if found is None else mvcc.decode_fields(found.raw, found.ts)
-    known = {name: fields[name] for name in BuildPosition._fields if name in fields}
-    return BuildPosition(**msgspec.convert(known, dict[str, int]))
+    return msgspec.convert(fields, BuildPosition)
 
 
 def is_queued(buffer: Buffer, index: int) -> bool:
@@ -86,7 +103,10 @@ def is_queued(buffer: Buffer, index: int) -> bool:
 
 def save_build_position(buffer: Buffer, index: int, position: BuildPosition) -> None:
     """Queue the build of `index`, or update it, to continue at `position`."""
-    raw = mvcc.encode_version(position._asdict(), None)
+    fields: Fields = {"place": position.place, "documents": position.documents}
+    if position.search is not None:
+        fields["search"] = msgspec.structs.asdict(position.search)
+    raw = mvcc.encode_version(fields, None)
     buffer.write([(_build_prefix(buffer.scope, index), Entry(raw, None))])
 
 

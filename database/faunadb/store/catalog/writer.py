@@ -215,6 +215,10 @@ class CatalogWriter(Generic[ViewT]):
         """Return the number of documents that the running build of an index has read."""
         return build_position(self._buffer, index).documents
 
+    def is_searching(self, index: int) -> bool:
+        """Return whether a search for duplicates in a unique constraint is queued or running."""
+        return build_position(self._buffer, index).search is not None
+
     def advance_index_build(self, step: BuildStep, limits: StepLimits) -> tuple[ViewT, IndexStatus]:
         """Run a step of an index build in any database. See `backfill_step`.
 
