@@ -5,11 +5,12 @@ presume to exist must be in the live schema, and the wildcards must correspond.
 """
 
 from collections.abc import Iterator
+from itertools import count
 
 from faunadb.fql.migrations.declarations import Declaration
 from faunadb.fql.migrations.errors import Pointer, Problem, Suggestion, format_path
 from faunadb.fql.migrations.lineage import Field, Lineage, Wildcard
-from faunadb.model.field_types import contains
+from faunadb.model.field_types import NULL, OneOf, contains
 from faunadb.model.migration_steps import FieldPath
 
 _INCOMPATIBLE = Problem("Submitted schema is not compatible with the live schema")
@@ -71,13 +72,48 @@ def _check_live_field(
         )
     elif not contains(field.initial_type, live.type):
         hint = "Add a migration to split the invalid types into another field"
+        split = Suggestion(hint, steps=(f"split {path} -> {path}, .tmp",))
+        required = _requiring_steps(live, declaration, lineage)
         location = (name,) if name in lineage.submitted.members else _submitted_path(field)
         yield Problem(
             f"Field `{path}` of type `{declaration.type_text}` "
             f"does not match the live type `{live.type_text}`",
             ("types", *location) if location else (),
-            (Suggestion(hint, steps=(f"split {path} -> {path}, .tmp",)),),
+            (required or split,),
         )
+
+
+def _requiring_steps(live: Declaration, new: Declaration, lineage: Lineage) -> Suggestion | None:
+    """Suggest the complete migration for fields that become required, or None if there are none.
+
+    The temporary field receives only nulls. A wildcard may already hold a value under its name,
+    which would be dropped too, so that name is an unlikely one.
+    """
+    stem = "tmp" if lineage.wildcard is Wildcard.ABSENT else "tmp_missing_values"
+    names = (f"{stem}{number or ''}" for number in count())
+    temporary = next(name for name in names if name not in lineage.document.members)
+    steps = []
+    for field in _newly_required(live, new):
+        path = format_path(field.path)
+        steps += [f"split {path} -> {path}, .{temporary}", f"drop .{temporary}"]
+        if field.default is None:
+            steps.append(f"backfill {path} = <expr>")
+    if not steps:
+        return None
+    listed = ", ".join(f"`{step}`" for step in steps)
+    hint = (
+        f"To make a field required, fill it in the documents that lack it with the steps {listed}"
+    )
+    return Suggestion(hint, steps=tuple(steps))
+
+
+def _newly_required(live: Declaration, new: Declaration) -> Iterator[Declaration]:
+    """Yield the fields at or inside `new` that admit every live value except null."""
+    if live.is_nullable and not new.is_nullable and contains(OneOf((new.type, NULL)), live.type):
+        yield new
+    for name, member in new.members.items():
+        if name in live.members:
+            yield from _newly_required(live.members[name], member)
 
 
 def _submitted_path(field: Field) -> FieldPath:
