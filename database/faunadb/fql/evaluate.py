@@ -39,6 +39,7 @@ from faunadb.fql.runtime.state import (
     Runtime,
 )
 from faunadb.fql.runtime.view import View
+from faunadb.fql.schema_warnings.report import log_schema_warnings
 from faunadb.fql.syntax.diagnostics import Diagnostic, InvalidQuery
 from faunadb.fql.typecheck.schema_changes import check_schema_types
 from faunadb.fql.wire.plans import SAMPLE_CHARACTERS_MAX, Access, plan_text
@@ -160,6 +161,7 @@ def _check_schema(rt: Runtime, span: tuple[int, int]) -> None:
     try:
         check_schema(rt)
         check_schema_types(rt)
+        log_schema_warnings(rt, is_push=False)
     except QueryError as error:
         error.source, error.span = rt.definition_site or (error.source, span)
         raise

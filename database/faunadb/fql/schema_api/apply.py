@@ -29,6 +29,7 @@ from faunadb.fql.migrations.errors import MigrationError
 from faunadb.fql.runtime.authorization import ADMIN_ONLY_COLLECTIONS
 from faunadb.fql.runtime.errors import constraint_error
 from faunadb.fql.runtime.state import Doc, Runtime
+from faunadb.fql.schema_warnings.report import log_schema_warnings
 from faunadb.fql.syntax.error_summary import SourceText, full_message
 from faunadb.fql.typecheck.schema_changes import check_file_types
 from faunadb.model.schema import SystemCollection
@@ -42,8 +43,14 @@ def apply_files(rt: Runtime, files: Files, *, locate_errors: bool = False) -> No
     """
     desired = parse_files(files)
     write_definitions(rt, desired, files, locate_errors=locate_errors)
-    check_files(rt, desired, files)
-    check_file_types(rt, desired, files)
+    check_push(rt, desired, files)
+
+
+def check_push(rt: Runtime, parsed: ParsedSchema, files: Files) -> None:
+    """Raise `InvalidSchemaFiles` if the written definitions have errors, and log the warnings."""
+    check_files(rt, parsed, files)
+    check_file_types(rt, parsed, files)
+    log_schema_warnings(rt, is_push=True)
 
 
 def write_definitions(

@@ -50,6 +50,7 @@ from faunadb.fql.schema_api.staging import (
     staged_renames,
     staging_status,
 )
+from faunadb.fql.schema_warnings.duplicates import list_duplicates
 from faunadb.fql.syntax.error_summary import full_message
 from faunadb.fql.typecheck.environment import environment
 from faunadb.model.schema import SystemCollection
@@ -77,8 +78,8 @@ class SchemaRequest(msgspec.Struct, frozen=True, array_like=True):
     version that the client expects, in microseconds, or None to skip that check. `staged` selects
     the staged schema instead of the active one. `override` makes a push delete the files that it
     omits. `details` is an extension for tools: a diff validates as a staged push does, locates
-    every error, and lists destructive changes and index builds. A status lists the destructive
-    changes, and a list of files includes their contents.
+    every error, and lists destructive changes, index builds and warnings. A status lists the
+    destructive changes and the warnings of a commit, and a list of files includes their contents.
     """
 
     action: str
@@ -130,18 +131,15 @@ def handle_schema_request(
     rt.context = context.child(role="admin")
     if request.action in ("commit", "abandon"):
         (commit if request.action == "commit" else abandon)(rt)
-        return SchemaResponse(200, {}, changed=True)
+        return SchemaResponse(200, _with_warnings(rt, {}), changed=True)
     if request.action == "indexes":
         return SchemaResponse(200, {"indexes": list_indexes(rt)})
     if request.action == "status":
-        body: dict[str, Any] = {}
-        if request.details:  # `_status` tries the commit, so this must come first.
-            body["destructive"] = describe_destructive(rt, changes_of_active(rt))
-        return SchemaResponse(200, body | _status(rt, request.diff))
+        return _handle_status(rt, request)
     files = staged_files(rt) if request.staged and rt.schema.is_staged else current_files(rt)
     files = _visible(rt, files)
     if request.action == "files":
-        body = {"files": [{"filename": name} for name in sorted(files)]}
+        body: dict[str, Any] = {"files": [{"filename": name} for name in sorted(files)]}
         if request.details:
             body |= {"contents": files, "omits_access_rules": context.role != "admin"}
         return SchemaResponse(200, body)
@@ -192,14 +190,15 @@ def _handle_item(rt: Runtime, request: SchemaRequest, before: Files) -> SchemaRe
     if request.action.startswith("check"):
         diff = _diff_files(rt, before, after, request.diff, renames)
         apply_files(rt, after)
-        return SchemaResponse(200, {"diff": diff})
+        return SchemaResponse(200, _with_warnings(rt, {"diff": diff}))
     if deletes:
-        deleted = get_item(rt, before, kind, name)
+        deleted = {**(get_item(rt, before, kind, name) or {}), "definition": None}
         _activate(rt, after)
-        return SchemaResponse(200, {**(deleted or {}), "definition": None}, changed=True)
+        return SchemaResponse(200, _with_warnings(rt, deleted), changed=True)
     apply_renames(rt, renames)
     _activate(rt, after)
-    return SchemaResponse(200, get_item(rt, after, kind, new_name) or {}, changed=rt.writes > 0)
+    item = get_item(rt, after, kind, new_name) or {}
+    return SchemaResponse(200, _with_warnings(rt, item), changed=rt.writes > 0)
 
 
 def _activate(rt: Runtime, files: Files) -> None:
@@ -209,6 +208,18 @@ def _activate(rt: Runtime, files: Files) -> None:
     store_files(rt, files)
     if rt.schema.is_staged:
         abandon(rt)
+
+
+def _handle_status(rt: Runtime, request: SchemaRequest) -> SchemaResponse:
+    body: dict[str, Any] = {}
+    if duplicates := list_duplicates(rt):
+        body["duplicates"] = duplicates
+    if request.details:
+        body["destructive"] = describe_destructive(rt, changes_of_active(rt))
+    body |= _status(rt, request.diff)  # It tries the commit, so it must follow the other reads.
+    if request.details:
+        body["warnings"] = _warnings(rt)
+    return SchemaResponse(200, body)
 
 
 def _status(rt: Runtime, style: str) -> dict[str, Any]:
@@ -256,8 +267,13 @@ def _handle_push(rt: Runtime, request: SchemaRequest, before: Files) -> SchemaRe
             body["diff"] += "".join(f"warning: {text}\n" for text in _warnings(rt))
         return SchemaResponse(200, body)
     (stage if request.staged else _activate)(rt, after)
-    body = {"warnings": warnings} if (warnings := _warnings(rt)) else {}
-    return SchemaResponse(200, body, changed=request.staged or rt.writes > 0)
+    return SchemaResponse(200, _with_warnings(rt, {}), changed=request.staged or rt.writes > 0)
+
+
+def _with_warnings(rt: Runtime, body: dict[str, Any]) -> dict[str, Any]:
+    """Add `warnings` if there are any. Fauna's responses do not have that field."""
+    warnings = _warnings(rt)
+    return {**body, "warnings": warnings} if warnings else body
 
 
 def _warnings(rt: Runtime) -> list[str]:
@@ -272,7 +288,7 @@ def _validate_with_details(rt: Runtime, files: Files) -> dict[str, Any]:
     }
     with rt.view.catalog.staging():
         apply_files(rt, files, locate_errors=True)
-        return {**details, "builds": background_builds(rt)}
+        return {**details, "builds": background_builds(rt), "warnings": _warnings(rt)}
 
 
 def _diff_files(

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from faunadb.fql.fsl.index_text import aggregates_text, index_text
 from faunadb.fql.runtime.state import Runtime
-from faunadb.model.schema import IndexDefinition, IndexStatus
+from faunadb.model.schema import CollectionDefinition, IndexDefinition, IndexStatus
 
 
 def list_indexes(rt: Runtime) -> list[dict[str, Any]]:
@@ -17,9 +17,16 @@ def list_indexes(rt: Runtime) -> list[dict[str, Any]]:
     return [
         {"collection": coll.name, "staged": is_staged, **_describe(rt, index)}
         for coll in rt.schema.collections.values()
-        for is_staged, definition in ((False, coll), (True, coll.staged))
-        for index in (definition.backing_indexes if definition else ())
+        for is_staged, indexes in ((False, coll.backing_indexes), (True, _staged_indexes(coll)))
+        for index in indexes
     ]
+
+
+def _staged_indexes(coll: CollectionDefinition) -> list[IndexDefinition]:
+    """Return the staged indexes, including a constraint that shares an active index's entries."""
+    own = coll.staged.backing_indexes if coll.staged else ()
+    numbers = {index.id for index in own}
+    return [*own, *(index for index in coll.staged_constraints if index.id not in numbers)]
 
 
 def _describe(rt: Runtime, index: IndexDefinition) -> dict[str, Any]:
@@ -41,4 +48,6 @@ def _describe(rt: Runtime, index: IndexDefinition) -> dict[str, Any]:
         "queryable": index.queryable and not (index.is_outdated or index.has_other_analyzer),
         "documents_indexed": rt.view.catalog.documents_indexed(index.id) if is_building else None,
         "failure": index.failure,
+        "duplicates": index.duplicates,
+        "searching": index.unique and rt.view.catalog.is_searching(index.id),
     }

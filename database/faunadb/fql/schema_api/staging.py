@@ -15,7 +15,6 @@ from contextlib import contextmanager
 
 from faunadb.errors import QueryError
 from faunadb.fql.catalog import system_collections
-from faunadb.fql.catalog.error_locations import check_files
 from faunadb.fql.catalog.protection import collection_deletion_failure, destructive_changes
 from faunadb.fql.fsl.files import (
     Change,
@@ -35,8 +34,8 @@ from faunadb.fql.runtime.staged_view import (
     staged_definitions,
 )
 from faunadb.fql.runtime.state import Doc, Runtime
-from faunadb.fql.schema_api.apply import apply_files, store_files
-from faunadb.fql.typecheck.schema_changes import check_file_types
+from faunadb.fql.schema_api.apply import apply_files, check_push, store_files
+from faunadb.fql.schema_warnings.duplicates import added_constraints
 from faunadb.model.codec import encode_value
 from faunadb.model.migration_steps import Step
 from faunadb.model.schema import (
@@ -98,7 +97,7 @@ def changes_of_active(rt: Runtime) -> list[Change]:
 
 
 def background_builds(rt: Runtime) -> list[str]:
-    """Name the indexes that this transaction has added and could not build at once."""
+    """Name the indexes that this transaction has added and could not build or search at once."""
     builds = []
     for coll in rt.redefined.values():
         if coll is not None and (active := rt.schema.collections.get(coll.id)) is not None:
@@ -108,7 +107,12 @@ def background_builds(rt: Runtime) -> list[str]:
                 for index in coll.backing_indexes
                 if index.status is not IndexStatus.COMPLETE and index.id not in existing
             ]
-    return builds
+    builds += [
+        f"{_index_label(index)} of {coll.name}"
+        for coll, index in added_constraints(rt)
+        if rt.view.catalog.is_searching(index.id)
+    ]
+    return list(dict.fromkeys(builds))
 
 
 def staged_renames(rt: Runtime) -> list[Rename]:
@@ -173,12 +177,19 @@ def staging_status(rt: Runtime) -> tuple[str, str]:
         waiting = [
             index for index in _required_indexes(coll) if index.status is not IndexStatus.COMPLETE
         ]
+        waiting += [
+            index
+            for index in coll.staged_constraints
+            if index.status is IndexStatus.COMPLETE and rt.view.catalog.is_searching(index.id)
+        ]
         if waiting:
             lines.append(f"* Collection {coll.name}:")
         for index in waiting:
             statuses.add(index.status)
             mark = "!" if index.status is IndexStatus.FAILED else "~"
-            lines.append(f"  {mark} {_index_label(index)}: {index.status}")
+            is_built = index.status is IndexStatus.COMPLETE
+            state = "searching for duplicates" if is_built else index.status
+            lines.append(f"  {mark} {_index_label(index)}: {state}")
             if index.failure:
                 lines.append(f"    {index.failure}")
     text = "".join(f"{line}\n" for line in lines)
@@ -218,9 +229,7 @@ def commit(rt: Runtime) -> None:
         )
     files = _pushed_files(rt)
     _activate_definitions(rt)
-    parsed = parse_files(files)
-    check_files(rt, parsed, files)
-    check_file_types(rt, parsed, files)
+    check_push(rt, parse_files(files), files)
     store_files(rt, files)
     abandon(rt)
 

@@ -177,6 +177,11 @@ def _schema_types(rt: Runtime, schema: Schema) -> SchemaTypes:
     return SchemaTypes(schema, work)
 
 
+def written_types(rt: Runtime) -> SchemaTypes:
+    """Return the types of the schema with the changes that the query has made."""
+    return _schema_types(rt, declared_schema(rt.schema.scope, _definitions(rt, rt.view), rt.charge))
+
+
 def _errors(
     rt: Runtime, view: View, definitions: list[Document], checked: list[Document]
 ) -> list[tuple[_Key, DefinitionError]]:
