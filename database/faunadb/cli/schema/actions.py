@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 import click
+import msgspec
 
 from faunadb.api.endpoints.ansi import colored
 from faunadb.cli.output import ProgressLine, show_result
@@ -19,6 +20,10 @@ _NEXT_STEPS = {
     "ready": "Activate it with `schema commit`, or discard it with `schema abandon`.",
     "failed": "Discard it with `schema abandon`, correct the cause, and push again.",
 }
+_DUPLICATES = (
+    "Duplicate values at the last count. After removing them, count again with "
+    "`COLLECTION.definition.update({})`:"
+)
 
 
 def pull(database: SchemaClient, directory: Path, *, staged: bool, is_confirmed: bool) -> None:
@@ -48,19 +53,31 @@ def pull(database: SchemaClient, directory: Path, *, staged: bool, is_confirmed:
     show_result({"written": written, "deleted": [name for name in changed if name not in remote]})
 
 
-def diff(database: SchemaClient, directory: Path, *, text: bool, exit_code: bool) -> None:
+def diff(
+    database: SchemaClient, directory: Path, *, text: bool, exit_code: bool, fail_on_warnings: bool
+) -> None:
     files, style = read_schema(directory), "textual" if text else "semantic"
     preview = database.preview(files, style)
     click.echo(colored(preview.diff, style) or "No differences.\n", nl=False)
+    _show_warnings(preview, shown=preview.diff)
     _list("A push needs confirmation, because it would:", preview.destructive)
     _list("A push would build in the background:", preview.builds)
+    if fail_on_warnings:
+        _reject_warnings(preview)
     differs = bool((preview if text else database.preview(files, "summary")).diff)
     show_result({"differs": differs, **_changes(preview), "builds": preview.builds})
     if exit_code and differs:
         sys.exit(DIFFERENT)
 
 
-def push(database: SchemaClient, directory: Path, *, only_stage: bool, is_confirmed: bool) -> None:
+def push(
+    database: SchemaClient,
+    directory: Path,
+    *,
+    only_stage: bool,
+    is_confirmed: bool,
+    fail_on_warnings: bool,
+) -> None:
     files = read_schema(directory)
     preview, staged = database.preview(files), database.staged()
     is_resumed = staged.status != "none"
@@ -70,6 +87,8 @@ def push(database: SchemaClient, directory: Path, *, only_stage: bool, is_confir
             "`schema status`, and then run `schema commit` or `schema abandon`."
         )
     click.echo(colored(preview.diff, "semantic"), nl=False)
+    if fail_on_warnings:
+        _reject_warnings(preview)
     _confirm(preview.destructive, is_confirmed=is_confirmed)
     if not (only_stage or is_resumed or preview.builds):
         is_changed = database.update(files, preview.version, staged=False) != preview.version
@@ -80,17 +99,23 @@ def push(database: SchemaClient, directory: Path, *, only_stage: bool, is_confir
         if only_stage:
             _show_status(database.staged(), database.builds())
         else:
-            _finish_push(database, files, preview.destructive)
+            staged = _finish_push(database, files, preview, fail_on_warnings=fail_on_warnings)
+            preview = msgspec.structs.replace(preview, warnings=staged.warnings)
         outcome = "staged" if only_stage else "pushed"
     show_result({"outcome": outcome, **_changes(preview)})
 
 
-def _finish_push(database: SchemaClient, files: Files, confirmed: Sequence[str]) -> None:
-    """Commit the staged `files` when they are ready, or abandon them if a build fails."""
+def _finish_push(
+    database: SchemaClient, files: Files, confirmed: Changes, *, fail_on_warnings: bool
+) -> Staged:
+    """Commit the staged `files` when they are ready, and return their last status.
+
+    They are abandoned if a build fails, or if it leads to a fatal warning.
+    """
     click.echo("The schema is staged, and will be committed when its indexes are built.")
     staged = _await_builds(database)
     current = database.preview(files, "summary", staged=True)
-    is_ours = not current.diff and set(staged.destructive) <= set(confirmed)
+    is_ours = not current.diff and set(staged.destructive) <= set(confirmed.destructive)
     if not is_ours or current.version != staged.version:
         raise SchemaChanged
     if staged.status == "failed":
@@ -99,23 +124,32 @@ def _finish_push(database: SchemaClient, files: Files, confirmed: Sequence[str])
             "the staged schema failed and was abandoned. The active schema is unchanged. Correct "
             f"the cause and push again.\n{staged.pending_summary.rstrip()}"
         )
+    _show_warnings(staged, shown=confirmed.diff)
+    if fail_on_warnings and staged.warnings != []:
+        database.abandon(staged.version)
+        _reject_warnings(staged)
     if staged.status != "none":  # Otherwise another client has committed the same files.
         database.commit(staged.version)
     click.echo("The schema was pushed.")
+    return staged
 
 
 def status(database: SchemaClient) -> None:
     staged = database.staged()
     click.echo(colored(staged.diff, "semantic"), nl=False)
+    _show_warnings(staged)
     _list("A commit needs confirmation, because it would:", staged.destructive)
     _show_status(staged, builds := database.builds())
     failure = staged.pending_summary if staged.status == "failed" else None
-    show_result({"status": staged.status, **_changes(staged), "builds": builds, "failure": failure})
+    duplicates = msgspec.to_builtins(staged.duplicates)
+    details = {"builds": builds, "failure": failure, "duplicates": duplicates}
+    show_result({"status": staged.status, **_changes(staged), **details})
 
 
-def commit(database: SchemaClient, *, is_confirmed: bool) -> None:
+def commit(database: SchemaClient, *, is_confirmed: bool, fail_on_warnings: bool) -> None:
     shown = _require_staged(database)
     click.echo(colored(shown.diff, "semantic"), nl=False)
+    _show_warnings(shown)
     _confirm(shown.destructive, is_confirmed=is_confirmed)
     staged = _await_builds(database) if shown.status == "pending" else shown
     if (staged.diff, staged.destructive) != (shown.diff, shown.destructive):
@@ -123,6 +157,9 @@ def commit(database: SchemaClient, *, is_confirmed: bool) -> None:
     if staged.status == "failed":
         reason = staged.pending_summary.rstrip()
         raise click.ClickException(f"the staged schema failed. {_NEXT_STEPS['failed']}\n{reason}")
+    _show_warnings(staged, shown="\n".join(shown.warnings or ()))
+    if fail_on_warnings:
+        _reject_warnings(staged)
     database.commit(staged.version)
     show_result({"outcome": "committed", **_changes(staged)}, "The staged schema was committed.")
 
@@ -136,7 +173,29 @@ def abandon(database: SchemaClient) -> None:
 
 
 def _changes(source: Changes) -> dict[str, object]:
-    return {"diff": source.diff, "destructive": source.destructive}
+    warnings = source.warnings or []
+    return {"diff": source.diff, "destructive": source.destructive, "warnings": warnings}
+
+
+def _show_warnings(source: Changes, *, shown: str = "") -> None:
+    """Print the warnings that are not part of the text `shown`, such as a semantic diff."""
+    for warning in source.warnings or ():
+        if warning not in shown:
+            click.echo(f"warning: {warning}")
+
+
+def _reject_warnings(source: Changes) -> None:
+    """Raise `ClickException` unless the change is known to have no warnings."""
+    if source.warnings is None:
+        raise click.ClickException(
+            "--fail-on-warnings requires members of version 0.3.0 or later. Upgrade the cluster, "
+            "or omit the option."
+        )
+    if source.warnings:
+        raise click.ClickException(
+            "the change has warnings, and the active schema is unchanged. Correct their causes, or "
+            "omit --fail-on-warnings to accept them.\n" + "\n".join(source.warnings)
+        )
 
 
 def _require_staged(database: SchemaClient) -> Staged:
@@ -154,6 +213,7 @@ def _show_status(staged: Staged, builds: Sequence[str]) -> None:
     if staged.status == "failed":
         click.echo(staged.pending_summary, nl=False)
     _list("Index builds:", builds)
+    _list(_DUPLICATES, [*map(str, staged.duplicates)])
 
 
 def _await_builds(database: SchemaClient) -> Staged:

@@ -39,11 +39,15 @@ class Listing(Version, frozen=True):
     omits_access_rules: bool
 
 
-class Changes(Version, frozen=True):
-    """The difference from the active schema, and the parts of it that need confirmation."""
+class Changes(Version, frozen=True, kw_only=True):
+    """The difference from the active schema, and the parts of it that need confirmation.
+
+    `warnings` is None if the member is too old to list them.
+    """
 
     diff: str
     destructive: list[str]
+    warnings: list[str] | None = None
 
 
 class Preview(Changes, frozen=True):
@@ -52,11 +56,30 @@ class Preview(Changes, frozen=True):
     builds: list[str]
 
 
+class Duplicates(msgspec.Struct, frozen=True):
+    """The `count` of values that several documents share in spite of a unique constraint."""
+
+    collection: str
+    constraint: str
+    count: int
+    staged: bool
+    searching: bool
+
+    def __str__(self) -> str:
+        staged = " (staged)" if self.staged else ""
+        searching = " (being counted again)" if self.searching else ""
+        return f"{self.constraint} of {self.collection}{staged}: {self.count:,}{searching}"
+
+
 class Staged(Changes, frozen=True):
-    """The staged schema. `pending_summary` lists what blocks its commit."""
+    """The staged schema. `pending_summary` lists what blocks its commit.
+
+    It has `warnings` only once it is ready. `duplicates` also covers the active schema.
+    """
 
     status: str  # none, pending, ready or failed
     pending_summary: str
+    duplicates: list[Duplicates] = []
 
 
 class Index(msgspec.Struct, frozen=True):
@@ -66,6 +89,15 @@ class Index(msgspec.Struct, frozen=True):
     name: str
     definition: str
     documents_indexed: int | None
+    searching: bool = False
+
+    @property
+    def progress(self) -> str:
+        """The state of its build or of its search for duplicates, or "" if neither is running."""
+        if self.searching:
+            return "searching for duplicates"
+        count = self.documents_indexed
+        return "" if count is None else f"{count:,} documents indexed"
 
 
 class _Indexes(msgspec.Struct, frozen=True):
@@ -86,10 +118,9 @@ class SchemaClient(ClusterClient):
     def builds(self) -> list[str]:
         """Describe the progress of each index that is being built, whether it is staged or not."""
         lines = (
-            f"{index.name or index.definition} of {index.collection}: "
-            f"{index.documents_indexed:,} documents indexed"
+            f"{index.name or index.definition} of {index.collection}: {index.progress}"
             for index in self._call("GET", "indexes", _Indexes).indexes
-            if index.documents_indexed is not None
+            if index.progress
         )
         return list(dict.fromkeys(lines))  # Both schemas may have the same index.
 

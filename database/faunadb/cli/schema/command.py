@@ -27,6 +27,11 @@ _directory = click.argument(
 )
 _yes = partial(click.option, "-y", "--yes", "is_confirmed", is_flag=True)
 _confirm_changes = _yes(help="Confirm changes that discard data or delete definitions.")
+_fail_on_warnings = click.option(
+    "--fail-on-warnings",
+    is_flag=True,
+    help="Exit with 1 if the change has warnings, and leave the active schema unchanged.",
+)
 
 
 @dataclass(frozen=True)
@@ -70,6 +75,7 @@ SUBCOMMANDS = (
             _directory,
             click.option("--text", is_flag=True, help="Compare lines instead of definitions."),
             click.option("--exit-code", is_flag=True, help="Exit with 2 if there is a difference."),
+            _fail_on_warnings,
         ),
     ),
     Subcommand(
@@ -86,13 +92,18 @@ SUBCOMMANDS = (
                 help="Only stage the schema. Activate it later with `schema commit`.",
             ),
             _confirm_changes,
+            _fail_on_warnings,
         ),
     ),
-    Subcommand("status", "Show the staged schema and the progress of its index builds."),
+    Subcommand(
+        "status",
+        "Show the staged schema, the progress of index builds, and the number of duplicates under "
+        "unique constraints.",
+    ),
     Subcommand(
         "commit",
         "Wait for the indexes of the staged schema, and make it the active schema.",
-        (_confirm_changes,),
+        (_confirm_changes, _fail_on_warnings),
     ),
     Subcommand("abandon", "Discard the staged schema. The active schema stays as it is."),
 )

@@ -340,3 +340,56 @@ def test_json_output_is_the_only_standard_output(server: Server) -> None:
     assert "unchanged" == run("push")["outcome"]
     server.write("collection B {}\n", "other.fsl")
     assert {"written": [], "deleted": ["other.fsl"]} == run("pull", "--yes")
+
+
+# ---------------------------------------------------------------- warnings
+
+UNIQUE = "collection A {\n  n: Int\n  unique [.n]\n}\n"
+FATAL = "--fail-on-warnings"
+
+
+@pytest.mark.parametrize("command", [("diff",), ("diff", "--text"), ("push",), ("push", "--stage")])
+def test_fatal_warning_of_the_preview_changes_nothing(server: Server, command: list[str]) -> None:
+    server.push(INDEXED, FATAL)
+    server.writes.clear()
+    server.write(PLAIN)
+
+    assert "warning: This change removes index `byN`" in server.run(*command, FATAL, status=1)
+    assert [] == server.writes
+    assert 1 == server.run(*command).count("warning: This change removes index `byN`")
+
+
+@pytest.mark.parametrize("before", [PLAIN, INDEXED])
+def test_duplicates_found_in_the_background_are_fatal_before_the_commit(
+    large: Server, before: str
+) -> None:
+    large.push(before)
+    large.store.data("A.create({ n: 1 })")
+    unique = before.replace("n: Int", "n: Int; unique [.n]")
+
+    assert "1 duplicate value" in large.push(unique, FATAL, status=1)
+    assert {"main.fsl": before} == large.active()
+    assert "No schema is staged.\n" == large.run("status")
+    assert 1 == large.push(unique).count("1 duplicate value")
+    large.build()
+    assert "  - unique [.n] of A: 1\n" in large.run("status")
+
+
+def test_staged_duplicates_stop_a_commit_until_they_are_counted_again(large: Server) -> None:
+    large.store.data("A.create({ n: 1 })")
+    large.push(UNIQUE, "--stage", FATAL)
+
+    assert "1 duplicate value" in large.run("commit", FATAL, status=1)
+    assert "  - unique [.n] of A (staged): 1\n" in large.run("status")
+    large.store.data("A.firstWhere(.n == 1)!.delete()")
+    assert "The schema was pushed." in large.run("push", FATAL)
+
+
+def test_member_that_cannot_list_warnings_fails_the_option(
+    server: Server, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    details = {"destructive": [], "builds": []}
+    monkeypatch.setattr(endpoints, "_validate_with_details", lambda *_: details)
+
+    assert "requires members of version 0.3.0" in server.push(PLAIN, FATAL, status=1)
+    assert [] == server.writes
