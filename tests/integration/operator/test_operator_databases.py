@@ -25,7 +25,7 @@ from fauna_operator.model.objects import Object
 from fauna_operator.model.root_secrets import ENTRY, RootSecret, RootSecretSet
 from support.k8s.api_faults import Crash
 from support.k8s.fake_jobs import NAMESPACE, BackupEnvironment
-from support.process.cluster import SECRET, MemberProcess, Response, cluster
+from support.process.cluster import SECRET, MemberProcess, Response, cluster, wait_until
 
 pytestmark = pytest.mark.process
 
@@ -194,6 +194,42 @@ def test_idle_reconcile_writes_nothing(shop: Scenario) -> None:
     shop.converge()
 
     assert (writes, version) == (len(shop.kube.log), shop.query("null").body["schema_version"])
+
+
+@pytest.mark.parametrize("others", [0, 200])
+def test_duplicates_are_reported_until_they_are_counted_again(shop: Scenario, others: int) -> None:
+    shop.query(f'Set.sequence(0, {others}).forEach(n => Product.create({{ name: "No. #{{n}}" }}))')
+    shop.query('Product.create({ name: "tea" })')
+    shop.set_schema(SCHEMA.replace("history_days 3", "history_days 3; unique [.name]"))
+
+    assert "True" == shop.converge()["status"]
+
+    expected = {"collection": "Product", "constraint": "unique [.name]", "count": 1}
+    assert [expected] == shop.status()["duplicates"]
+    shop.query('Product.firstWhere(.name == "tea")!.delete()')
+    shop.query("Product.definition.update({})")
+    wait_until(lambda: shop.converge() and "duplicates" not in shop.status(), "a count of 0")
+
+
+@pytest.mark.parametrize("others", [0, 200])
+def test_fatal_warning_holds_back_the_schema_until_its_cause_is_gone(
+    shop: Scenario, others: int
+) -> None:
+    shop.query(f'Set.sequence(0, {others}).forEach(n => Product.create({{ name: "No. #{{n}}" }}))')
+    shop.query('Product.create({ name: "tea" })')
+    shop.spec["schema"]["failOnWarnings"] = True
+    shop.set_schema(SCHEMA.replace("history_days 3", "history_days 3; unique [.name]"))
+
+    ready = shop.converge()
+
+    assert "SchemaWarnings" == ready["reason"]
+    assert "1 duplicate value" in ready["message"]
+    assert "SchemaWarnings" == shop.kube.events[-1]
+    assert 200 == shop.query('Product.create({ name: "tea" })').status
+    shop.query('Product.where(.name == "tea").drop(1).forEach(.delete())')
+    shop.query("Product.definition.update({})")
+    assert "True" == shop.converge()["status"]
+    assert 400 == shop.query('Product.create({ name: "tea" })').status
 
 
 def test_settings_and_endpoint_are_updated(shop: Scenario) -> None:

@@ -16,7 +16,7 @@ import msgspec
 from fauna_operator.model import Blocked, names
 from fauna_operator.model.api.cluster.status import stored_consent
 from fauna_operator.model.api.consent import Consent
-from fauna_operator.model.api.database import DatabaseSpec, KeySpec
+from fauna_operator.model.api.database import DatabaseSpec, DuplicatesStatus, KeySpec
 from fauna_operator.model.api.units import epoch
 from fauna_operator.model.consent import History
 
@@ -118,7 +118,7 @@ class SchemaDiff(msgspec.Struct, frozen=True):
 
     `summary` is "" if they are equivalent. `staging` is "none" if no schema is staged, and "other"
     if the staged schema is not a change to these files. Otherwise it is "pending", "ready" or
-    "failed".
+    "failed". `warnings` is None if the member is too old to list them.
     """
 
     files: dict[str, str]
@@ -127,6 +127,8 @@ class SchemaDiff(msgspec.Struct, frozen=True):
     data_loss: tuple[DataLoss, ...] = ()
     staging: str = "none"
     staging_summary: str = ""
+    warnings: tuple[str, ...] | None = ()
+    duplicates: tuple[DuplicatesStatus, ...] = ()
 
 
 class Contents(msgspec.Struct, frozen=True):

@@ -32,6 +32,7 @@ from fauna_operator.controllers.database.model import (
 from fauna_operator.errors import OperatorError, Refused, Stale
 from fauna_operator.model import Blocked, Desired, names
 from fauna_operator.model.api.cluster.status import ClusterStatus, cluster_status, internal
+from fauna_operator.model.api.database import DuplicatesStatus
 from fauna_operator.model.conditions import is_ready
 from fauna_operator.model.consent import History, reported_history
 from fauna_operator.model.enums import Reason
@@ -259,8 +260,10 @@ class Observer:
             files = await self._files(database.namespace, database.spec.schema.config_map_ref.name)
             if isinstance(files, Blocked):
                 return files
-            if self._last_in_sync == (history, SchemaDiff(files, version)):
-                return SchemaDiff(files, version)
+            if self._last_in_sync is not None:
+                known, diff = self._last_in_sync  # A new count of duplicates is a new version too.
+                if (known, diff.files, diff.version) == (history, files, version):
+                    return diff
             diff = await self._diff(connection, database.spec.name, files)
         except OperatorError as error:
             return _schema_failure(error)
@@ -286,18 +289,32 @@ class Observer:
         active = await post(connection, name, "diff?diff=summary&details=true", files)
         version = active["version"]
         data_loss = msgspec.convert(active["data_loss"], tuple[DataLoss, ...])
-        diff = SchemaDiff(files, version, active["diff"], data_loss)
         # Naming the version makes all three responses describe the same state.
-        path = f"staged/status?diff=summary&version={version}"
+        path = f"staged/status?diff=summary&details=true&version={version}"
         staged = await self._client.get_schema(connection, name, path)
+        duplicates = msgspec.convert(staged.get("duplicates", ()), tuple[DuplicatesStatus, ...])
+        diff = SchemaDiff(
+            files,
+            version,
+            active["diff"],
+            data_loss,
+            warnings=_warnings(active),
+            duplicates=duplicates,
+        )
         if staged["status"] == "none":
             return diff
         path = f"diff?diff=summary&staged=true&version={version}"
         if not diff.summary or (await post(connection, name, path, files))["diff"]:
             return msgspec.structs.replace(diff, staging="other")
+        if staged["status"] == "ready":  # The builds may have found duplicates.
+            diff = msgspec.structs.replace(diff, warnings=_warnings(staged))
         return msgspec.structs.replace(
             diff, staging=staged["status"], staging_summary=staged["pending_summary"]
         )
+
+
+def _warnings(response: Object) -> tuple[str, ...] | None:
+    return tuple(response["warnings"]) if "warnings" in response else None
 
 
 def _is_key_id(text: str) -> bool:

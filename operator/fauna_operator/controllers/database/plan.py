@@ -262,6 +262,10 @@ def _schema(database: Database, contents: Contents, consent: Consent | None) -> 
         return
     elif not diff.summary:
         yield from [AbandonSchema(diff.version)] if diff.staging == "other" else []
+    elif spec.fail_on_warnings and diff.warnings != ():
+        listed = "\n".join(diff.warnings or ["the members must be upgraded to report warnings"])
+        message = "the schema was not applied, because spec.schema.failOnWarnings is set"
+        yield Blocked(Reason.SCHEMA_WARNINGS, f"{message}:\n{listed}")
     elif consent is not None and database.spec.confirm != consent.code:
         message = (
             "the schema was not applied, because it discards data. To proceed, set spec.confirm "
@@ -271,7 +275,8 @@ def _schema(database: Database, contents: Contents, consent: Consent | None) -> 
     elif diff.staging in ("none", "other"):
         yield StageSchema(diff.files, diff.version)
     elif diff.staging == "ready":
-        yield CommitSchema(diff.version, diff.summary)
+        warnings = "".join(f"warning: {text}\n" for text in diff.warnings or ())
+        yield CommitSchema(diff.version, diff.summary + warnings)
     elif diff.staging == "pending":
         message = "the new schema is staged and becomes active when its indexes are built"
         yield Blocked(Reason.BUILDING_INDEXES, f"{message}:\n{diff.staging_summary}")

@@ -16,6 +16,7 @@ from fauna_operator.controllers.database.model import (
     Plan,
     RetainDatabase,
     RevokeKey,
+    SchemaDiff,
     SetKeyRole,
     WriteDatabase,
 )
@@ -33,6 +34,7 @@ STALLED_REASONS = frozenset(
         Reason.DUPLICATE_DATABASE,
         Reason.INDEX_BUILD_FAILED,
         Reason.INVALID_SCHEMA,
+        Reason.SCHEMA_WARNINGS,
         Reason.SECRET_CONFLICT,
     }
 )
@@ -75,6 +77,11 @@ def status(
         result["keys"] = keys
     if admin_keys:
         result["unmanagedAdminKeys"] = list(admin_keys)
+    schema = observed.contents.schema if observed.contents else observed.unavailable
+    if isinstance(schema, Blocked) and "duplicates" in before:
+        result["duplicates"] = before["duplicates"]
+    elif isinstance(schema, SchemaDiff) and schema.duplicates:
+        result["duplicates"] = list(schema.duplicates)
     if planned.consent is not None:  # JSON has lists, which equal those of the stored status
         result["consent"] = msgspec.json.decode(msgspec.json.encode(planned.consent))
     return result

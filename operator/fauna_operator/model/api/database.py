@@ -46,6 +46,10 @@ class SchemaSpec(msgspec.Struct, frozen=True, rename="camel"):
     config_map_ref: ConfigMapReference
     """The ConfigMap with the schema. Each key that ends in `.fsl` is one file."""
 
+    fail_on_warnings: bool = False
+    """Whether a schema change that has warnings is held back, with the reason SchemaWarnings.
+    Examples are a removed field, and a new unique constraint over existing duplicates."""
+
 
 class KeySpec(msgspec.Struct, frozen=True, rename="camel"):
     """A key, and the Secret that holds it."""
@@ -190,6 +194,19 @@ class KeyStatus(TypedDict, total=False):
     """The spec's `rotationRequestedAt`, once the Secret holds the key that was issued for it."""
 
 
+class DuplicatesStatus(TypedDict, total=False):
+    """An entry of `status.duplicates`."""
+
+    collection: str
+    """The name of the collection."""
+
+    constraint: str
+    """The unique constraint, such as `unique [.email]`."""
+
+    count: Int64
+    """The number of values that more than one document had at the last count."""
+
+
 class DatabaseStatus(TypedDict, total=False):
     """The observed state of the database."""
 
@@ -202,6 +219,10 @@ class DatabaseStatus(TypedDict, total=False):
     unmanagedAdminKeys: list[str]
     """The IDs of up to 20 keys in the database that have the role admin and were not issued by the
     operator. No rotation revokes them."""
+
+    duplicates: list[DuplicatesStatus]
+    """The active and staged unique constraints that older documents violate. After you have removed
+    the duplicates, the query `COLLECTION.definition.update({})` counts them again."""
 
     consent: Annotated[Object, DecodedAs(Consent)]
     """The data that the schema would discard, and the code for `spec.confirm` that allows it."""

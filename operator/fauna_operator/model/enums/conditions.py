@@ -212,6 +212,7 @@ class Reason(StrEnum):
     INVALID_SCHEMA = "InvalidSchema"
     ROLE_NOT_FOUND = "RoleNotFound"
     SCHEMA_NOT_FOUND = "SchemaNotFound"
+    SCHEMA_WARNINGS = "SchemaWarnings"
     SECRET_CONFLICT = "SecretConflict"
 
     # FaunaObjectStore

@@ -101,4 +101,5 @@ class EventReason(StrEnum):
     DUPLICATE_DATABASE = "DuplicateDatabase"
     INDEX_BUILD_FAILED = "IndexBuildFailed"
     INVALID_SCHEMA = "InvalidSchema"
+    SCHEMA_WARNINGS = "SchemaWarnings"
     SECRET_CONFLICT = "SecretConflict"
