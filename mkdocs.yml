@@ -67,6 +67,7 @@ nav:
           - how-to/shell.md
           - how-to/console.md
           - how-to/schema.md
+          - how-to/release-application.md
           - how-to/generate-types.md
           - how-to/access-control.md
           - how-to/login-services.md

@@ -259,6 +259,17 @@ def test_schema_guide(tmp_path: Path) -> None:
     assert '"fullName": "No. ' in output
     assert "Staged schema: ready" in output
     assert "The staged schema was committed." in output
+    assert "  - unique [.fullName] of Customer: 1\n" in output
+    assert '"key": "No. 7"' in output
+
+
+def test_release_guide(tmp_path: Path) -> None:
+    """`test_two_versions.py` runs the page's two versions at the same time."""
+    output = run_page("how-to/release-application.md", tmp_path)
+
+    assert 6 == "".join(output.split()).count('"Draft"["Hello"]')
+    assert "warning: This change removes field `hidden` of collection `Post`." in output
+    assert "removes write access to field `archived`" in output
 
 
 def test_guide_to_generated_types(tmp_path: Path) -> None:
