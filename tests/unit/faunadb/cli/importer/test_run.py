@@ -233,3 +233,14 @@ def test_key_of_a_child_database_imports_only_into_that_database(importer, folde
 )
 def test_malformed_request_is_refused(importer, body):
     assert 400 == importer.store.import_request(body)["status"]
+
+
+@pytest.mark.parametrize("copies", [1, 2])
+def test_only_an_import_of_duplicates_has_them_counted(importer, folder, copies):
+    records = [tagged("A", doc_id, n="same") for doc_id in range(1, copies + 1)]
+    importer.run(write_export(folder, {"A": records}, "collection A { unique [.n] }"))
+
+    assert (copies > 1) == importer.store.build_step()
+
+    (index,) = importer.store.schema(SchemaRequest("indexes"))["data"]["indexes"]
+    assert copies - 1 == index["duplicates"]
