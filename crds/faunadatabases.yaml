@@ -129,6 +129,13 @@ spec:
                         type: string
                         maxLength: 253
                         pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                  failOnWarnings:
+                    description: >-
+                      Whether a schema change that has warnings is held back, with the reason
+                      SchemaWarnings. Examples are a removed field, and a new unique constraint
+                      over existing duplicates.
+                    type: boolean
+                    default: false
               confirm:
                 description: >-
                   The code from `status.consent`, which allows one schema change that discards
@@ -287,6 +294,26 @@ spec:
                 type: array
                 items:
                   type: string
+              duplicates:
+                description: >-
+                  The active and staged unique constraints that older documents violate. After
+                  you have removed the duplicates, the query `COLLECTION.definition.update({})`
+                  counts them again.
+                type: array
+                items:
+                  type: object
+                  properties:
+                    collection:
+                      description: The name of the collection.
+                      type: string
+                    constraint:
+                      description: The unique constraint, such as `unique [.email]`.
+                      type: string
+                    count:
+                      description: >-
+                        The number of values that more than one document had at the last count.
+                      type: integer
+                      format: int64
               consent:
                 description: >-
                   The data that the schema would discard, and the code for `spec.confirm` that

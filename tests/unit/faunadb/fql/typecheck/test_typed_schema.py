@@ -265,7 +265,7 @@ def test_databases_inherit_the_setting_of_the_root(
         )
         response = store.query(text, who, typecheck=None)
         assert (400 if is_checked else 200) == response["status"], who
-        assert is_checked == ("Did you mean `watts`?" in response["summary"]), who
+        assert is_checked == ("hint: Did you mean `watts`?" in response["summary"]), who
 
 
 def test_typechecked_can_be_turned_on_only_without_errors() -> None:
