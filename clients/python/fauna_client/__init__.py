@@ -38,6 +38,7 @@ from fauna_client.values import (
     Result,
     SetCursor,
 )
+from fauna_client.values.serialization import json_default
 
 __all__ = [
     "AsyncClient",
@@ -69,4 +70,5 @@ __all__ = [
     "Unauthorized",
     "Unavailable",
     "fql",
+    "json_default",
 ]

@@ -52,6 +52,7 @@ from fauna_client.values import (
 )
 
 CLOSE_WAIT_S = 1.0
+_NOT_OPEN_MESSAGE = "the AsyncClient is not open; use `async with` or `await client.open()` first"
 _T = TypeVar("_T")
 _S = TypeVar("_S", bound=AsyncSubscription[Any])
 
@@ -257,7 +258,7 @@ class AsyncClient(SessionAttributes):
 
     def _subscribe(self, kind: type[_S], steps: Iteration) -> _S:
         if not self._is_open:
-            raise SystemError(CLOSED_MESSAGE)
+            raise SystemError(CLOSED_MESSAGE if self._is_closed else self._core.closed_message)
         subscription = kind(steps, self._run)
         self._subscriptions.add(subscription)
         self._core.subscriptions.add(subscription)
@@ -276,6 +277,7 @@ class _Core:
         self._tasks: list[asyncio.Task[None]] = []
         self._discovery = DiscoveryResult()
         self._active_requests = 0
+        self.closed_message = _NOT_OPEN_MESSAGE  # until `open` has succeeded
         session.on_failure = self._on_failure
 
     @property
@@ -307,6 +309,7 @@ class _Core:
             raise self._discovery.auth_error or Unavailable(
                 f"not connected within {self._session.connect_s:g} s: {self._discovery.last_error}"
             )
+        self.closed_message = CLOSED_MESSAGE
 
     async def close(self) -> None:
         pool, self._pool = self._pool, None
@@ -329,7 +332,7 @@ class _Core:
     async def run(self, steps: Exchange[_T]) -> _T:
         pool = self._pool
         if pool is None:
-            raise SystemError(CLOSED_MESSAGE)
+            raise SystemError(self.closed_message)
         self._active_requests += 1
         try:
             return await self._run_steps(steps, pool)

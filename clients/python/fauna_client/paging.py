@@ -7,7 +7,7 @@ from typing import Any
 from fauna_client.session import Session
 from fauna_client.steps import Emit, Iteration, Request
 from fauna_client.template import Template
-from fauna_client.values import EventSource, FeedPage, Page, SetCursor
+from fauna_client.values import Document, EventSource, FeedPage, Page, SetCursor
 
 
 def set_pages(
@@ -77,6 +77,8 @@ def _as_page(value: Any) -> Page:
     match value:
         case Page():
             return value
+        case Document():
+            pass  # It may have a field named `data`.
         case {"data": list(data), "after": str(after)}:
             return Page(data, after)
         case {"data": list(data)}:

@@ -1,20 +1,50 @@
 """Conversion between Python values and the tagged JSON format of Fauna v10.
 
 Note: integers and doubles are distinct FQL types, so 1 and 1.0 are encoded differently. An integer
-that needs more than 64 bits is rejected, not rounded.
+that needs more than 64 bits is rejected, not rounded, and so is any other value whose conversion
+would lose information.
 """
 
 import base64
+import enum
 import math
 import uuid
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from datetime import UTC, date, datetime
+from decimal import Decimal
 from typing import Any
 
 from fauna_client.template import Template
-from fauna_client.values import Document, EventSource, Module, Moment, Page, Reference, SetCursor
+from fauna_client.values import (
+    Document,
+    Event,
+    EventSource,
+    FeedPage,
+    LiveResult,
+    LiveSnapshot,
+    Module,
+    Moment,
+    Page,
+    Reference,
+    Result,
+    SetCursor,
+    StoredUUID,
+)
+from fauna_client.values.serialization import dataclass_fields, is_dataclass_instance
 
 _INT_BITS, _LONG_BITS = 31, 63
+# The types that are refused although they resemble one that is sent, with what to do instead.
+_REFUSED: dict[type | tuple[type, ...], str] = {
+    Decimal: "FQL has no decimal type, so send an int of the smallest unit, a str or a float",
+    (set, frozenset): "an array has an order, so send sorted(value)",
+    StoredUUID: "send str(value), and compare it with the field's toString()",
+    Template: "pass it to fql() as the value of a placeholder",
+    (Page, Event): "send its data",
+    (Result, LiveResult): "send its value",
+    (FeedPage, LiveSnapshot): "send the values that it contains",
+    SetCursor: "pass it to pages(), or send its cursor",
+    EventSource: "pass it to feed() or stream(), or send its token",
+}
 
 
 def encode_request(query: str | Template, arguments: Mapping[str, Any]) -> dict[str, Any]:
@@ -49,21 +79,21 @@ def encode(value: Any) -> Any:  # noqa: C901, PLR0911 - one case for each type
             return {"@time": _encode_time(value)}
         case date():
             return {"@date": value.isoformat()}
-        case bytes() | bytearray():
+        case bytes() | bytearray() | memoryview():
             return {"@bytes": base64.b64encode(value).decode()}
-        case Mapping():
-            return _encode_fields(value)
-        case list() | tuple():
-            return [encode(element) for element in value]
         case Document():
             return _encode_reference(value.reference)
         case Reference():
             return _encode_reference(value)
+        case Mapping():
+            return _encode_fields(value)
+        case Sequence():
+            return [encode(element) for element in value]
         case Module():
             return {"@mod": value.name}
         case Moment():
             return {value.tag: value.text}
-    raise ValueError(f"a value of type {type(value).__name__} cannot be sent")
+    return encode(_convert(value))
 
 
 def decode(value: Any) -> Any:
@@ -80,6 +110,23 @@ def decode(value: Any) -> Any:
                 raise ValueError(f"the response contains the unknown type tag {tag}")
             return decoder(content)
     return _decode_fields(value)
+
+
+def _convert(value: Any) -> Any:
+    """Return the equivalent of a value for which `encode` has no case, or raise `ValueError`."""
+    problem = f"a value of type {type(value).__name__} cannot be sent"
+    for kinds, advice in _REFUSED.items():
+        if isinstance(value, kinds):
+            raise ValueError(f"{problem}; {advice}")
+    if isinstance(value, enum.Enum):
+        return value.value
+    if isinstance(value, uuid.UUID):
+        return str(value)
+    if is_dataclass_instance(value):
+        return dataclass_fields(value)
+    if hasattr(type(value), "model_dump"):  # a Pydantic model
+        return value.model_dump()
+    raise ValueError(f"{problem}; convert it to a string, a number, a list or a dictionary")
 
 
 def _encode_piece(piece: Any) -> Any:
@@ -124,7 +171,7 @@ def _encode_double(value: float) -> str:
 
 
 def _encode_time(value: datetime) -> str:
-    if value.tzinfo is None:
+    if value.utcoffset() is None:
         raise ValueError("a naive datetime cannot be sent; give it a time zone")
     return value.astimezone(UTC).replace(tzinfo=None).isoformat() + "Z"
 
@@ -198,7 +245,7 @@ _DECODERS: dict[str, Callable[[Any], Any]] = {
     "@time": _decode_time,
     "@date": _decode_date,
     "@bytes": base64.b64decode,
-    "@uuid": uuid.UUID,
+    "@uuid": StoredUUID,
     "@mod": Module,
     "@object": _decode_fields,
     "@doc": _decode_document,

@@ -9,12 +9,13 @@ from dataclasses import dataclass
 from typing import Any, Generic
 
 from fauna_client.values import T_co
+from fauna_client.values.serialization import Serializable
 
 _PLACEHOLDER = re.compile(r"\$\$\{|\$\{([A-Za-z_][A-Za-z0-9_]*)\}")
 
 
 @dataclass(frozen=True)
-class Template(Generic[T_co]):
+class Template(Serializable, Generic[T_co]):
     """A query made of FQL text, values and nested templates. Create one with `fql`.
 
     The type argument is the type of the result. It is not checked at run time.

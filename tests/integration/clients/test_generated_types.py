@@ -44,6 +44,7 @@ collection Book {
   document_ttls false
 }
 function echo(value) { value }
+function total(counts: { *: Int }) { 1 }
 function changes() { Book.all().eventSource() }
 function rate(book: Ref<Book>, rating: Double): Book { book.update({ rating: rating }) }
 """
@@ -51,7 +52,7 @@ function rate(book: Ref<Book>, rating: Double): Book { book.update({ rating: rat
 PYTHON_MISTAKES = """
 from datetime import datetime
 from fauna_client import Client
-from shop import Author, Book, BookCreate, BookUpdate, changes, echo, rate
+from shop import Author, Book, BookCreate, BookUpdate, changes, echo, rate, total
 
 def use(client: Client, author: Author, book: Book, new: BookCreate, change: BookUpdate) -> None:
     new = {"title": "a", "author": author.reference, "address": {"city": "b"}}
@@ -64,6 +65,10 @@ def use(client: Client, author: Author, book: Book, new: BookCreate, change: Boo
     change = {"ttl": datetime.max}  # type: ignore[typeddict-unknown-key]
     new["shape"] = {"kind": "flat", "size": 1}  # type: ignore[typeddict-item]
     book["title"]  # type: ignore[misc]
+    author.name  # type: ignore[misc]
+    book.fields["author"].name  # type: ignore[misc]
+    total(book)  # type: ignore[arg-type]
+    {**book}["title"], dict(book)["title"], len(book), {book, book.reference}
     book.fields["author"].fields  # type: ignore[attr-defined]
     client.query(rate(book, 1.0)).fields["loud"].lower()
     rate(author, 1.0)  # type: ignore[arg-type]

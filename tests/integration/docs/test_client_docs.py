@@ -16,6 +16,7 @@ DOCS = Path(__file__).parents[3] / "docs"
 LOCAL = "http://localhost:8443"
 REFERENCE_OUTPUT = (
     r"True 1\n\d+ Ada\n1\n1\n\['Ada'\]\n1\n1 None\n\d+\n\['Bob'\]\nadd Cy\n3\n1 \['Ada'\]\n"
+    r"\['id', 'coll', 'ts', 'name', 'age'\] \{'name': 'Ada', 'age': 37\}\nTrue\nno such user\nAda\n"
 )
 
 

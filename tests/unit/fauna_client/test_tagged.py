@@ -91,7 +91,7 @@ def test_double_round_trips_exactly(value: float) -> None:
 
 
 @pytest.mark.parametrize(
-    "value", [2**63, -(2**63) - 1, NOON.replace(tzinfo=None), object(), {1: 2}, uuid.uuid4()]
+    "value", [2**63, -(2**63) - 1, NOON.replace(tzinfo=None), object(), {1: 2}]
 )
 def test_unsupported_value_raises_value_error(value: Any) -> None:
     with pytest.raises(ValueError, match=r"bits|time zone|cannot be sent|keys"):
