@@ -63,6 +63,7 @@ export function encode(value: unknown): unknown {
   if (value instanceof MissingDoc) {
     return { "@ref": encode({ id: value.id, name: value.name, coll: value.coll }) };
   }
+  if (value instanceof Page) throw new TypeError("A Page cannot be sent. Send its data.");
   if (value === undefined) throw new TypeError("undefined cannot be sent. Use null instead.");
   const kind = typeof value === "object" ? value.constructor?.name : typeof value;
   throw new TypeError(`A ${kind} cannot be sent. Convert it to a plain object or an FQL value.`);

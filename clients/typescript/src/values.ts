@@ -33,6 +33,10 @@ export class Double {
   declare protected readonly __brand: never;
 
   constructor(readonly value: number) {}
+
+  toJSON(): number {
+    return this.value;
+  }
 }
 
 /** A point in time, with a precision of one nanosecond. */
@@ -49,7 +53,7 @@ export class Time {
     }
   }
 
-  /** The exact time since 1970. Use it to compare times, because their texts differ in length. */
+  /** The exact time since 1970. Use it to test two times for equality. */
   get epochNanoseconds(): bigint {
     const [, year, month, day, clock, fraction = ""] = TIME.exec(this.text)!;
     // A Date cannot hold every year, so it gets the equivalent one from 2000 to 2399.
@@ -57,6 +61,11 @@ export class Time {
     const ms = Date.parse(`${Number(year) - cycles * CYCLE_YEARS}-${month}-${day}T${clock}Z`);
     const seconds = BigInt(ms / 1000) + BigInt(cycles) * CYCLE_SECONDS;
     return seconds * 1_000_000_000n + BigInt(fraction.padEnd(9, "0"));
+  }
+
+  /** As with a Date, `<` and `-` use milliseconds since 1970. They are exact to a microsecond. */
+  [Symbol.toPrimitive](hint: string): number | string {
+    return hint === "number" ? Number(this.epochNanoseconds / 1000n) / 1000 : this.text;
   }
 
   /** Return the time rounded down to a millisecond. */
@@ -158,6 +167,10 @@ export class Page<T = Value> {
     readonly data: T[],
     readonly after?: string,
   ) {}
+
+  [Symbol.iterator](): Iterator<T> {
+    return this.data.values();
+  }
 }
 
 /** The cursor of a set that was not read, because it is in a document or deeply nested. */

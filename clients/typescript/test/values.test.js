@@ -88,6 +88,39 @@ test("a time agrees with Date in every era", () => {
   assert.throws(() => new CalendarDate("31.01.2030"), RangeError);
 });
 
+test("times are ordered by their instant, not by their text", () => {
+  const texts = ["00Z", "00.000001Z", "00.5Z", "00.500001Z", "01Z"];
+  const times = texts.map((seconds) => new Time(`2030-01-31T12:00:${seconds}`));
+
+  for (const [i, a] of times.entries()) {
+    for (const [j, b] of times.entries()) assert.equal(a < b, i < j, `${a} < ${b}`);
+  }
+  assert.ok(times[0] < new Date("2031-01-01"));
+  assert.equal(times[4] - times[0], 1000);
+  assert.equal("" + times[0], times[0].text);
+});
+
+test("a page yields its elements", async (t) => {
+  const page = await received(t, { "@set": { data: ["a", "b"], after: "next" } });
+
+  assert.deepEqual(Array.from(page), ["a", "b"]);
+  assert.equal(JSON.stringify(page), '{"data":["a","b"],"after":"next"}');
+  await assert.rejects(sent(t, fql`${page}`), /Send its data/);
+});
+
+test("a document keeps every field through a spread, a clone and JSON", async (t) => {
+  const names = ["name", "cause", "data", "then", "toJSON", "toString", "constructor", "length"];
+  const fields = Object.fromEntries(names.map((name) => [name, "x"]));
+  const document = await received(t, { "@doc": { id: "1", coll: { "@mod": "User" }, ...fields } });
+  const expected = { id: "1", coll: { name: "User" }, ...fields };
+
+  for (const copy of [document, { ...document }, structuredClone(document)]) {
+    assert.deepEqual(JSON.parse(JSON.stringify(copy)), expected);
+  }
+  assert.deepEqual(await sent(t, fql`${document}`), await sent(t, fql`${new Ref("User", "1")}`));
+  assert.equal(JSON.stringify(new Double(1)), "1");
+});
+
 test("an invalid setting is refused without showing the secret", async () => {
   for (const options of [
     { endpoint: "http://host:8443" },
