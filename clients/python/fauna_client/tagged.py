@@ -117,7 +117,7 @@ def _convert(value: Any) -> Any:
     problem = f"a value of type {type(value).__name__} cannot be sent"
     for kinds, advice in _REFUSED.items():
         if isinstance(value, kinds):
-            raise ValueError(f"{problem}; {advice}")
+            raise ValueError(f"{problem}; {advice}")  # noqa: TRY004 - one class for all values
     if isinstance(value, enum.Enum):
         return value.value
     if isinstance(value, uuid.UUID):
