@@ -111,7 +111,6 @@ nav:
           - how-to/kubectl-plugin.md
           - how-to/gitops.md
           - how-to/monitor.md
-          - how-to/slow-queries.md
           - how-to/find-expensive-queries.md
           - how-to/audit.md
           - how-to/troubleshoot.md
@@ -131,61 +130,71 @@ nav:
           - how-to/encrypt-backups-without-kubernetes.md
           - how-to/quorum-loss-without-kubernetes.md
   - Runbooks:
-      - runbooks/FaunaArchiveFailing.md
-      - runbooks/FaunaStoreObjectsRefused.md
-      - runbooks/FaunaBackupFailed.md
-      - runbooks/FaunaBackupNotVerified.md
-      - runbooks/FaunaCAExpiring.md
-      - runbooks/FaunaCARotationStalled.md
-      - runbooks/FaunaCASwitchApproaching.md
-      - runbooks/FaunaClusterAtRisk.md
-      - runbooks/FaunaClusterAutoRestored.md
-      - runbooks/FaunaClusterBlocked.md
-      - runbooks/FaunaClusterDegraded.md
-      - runbooks/FaunaClusterFenced.md
-      - runbooks/FaunaClusterNeverBackedUp.md
-      - runbooks/FaunaClusterNotRecoverable.md
-      - runbooks/FaunaClusterNotStarted.md
-      - runbooks/FaunaClusterTimeOffset.md
-      - runbooks/FaunaClusterTopologyUnsatisfied.md
-      - runbooks/FaunaClusterUnavailable.md
-      - runbooks/FaunaClusterWritesSlowed.md
-      - runbooks/FaunaDatabaseNotReady.md
-      - runbooks/FaunaDatabaseNewAdminKey.md
-      - runbooks/FaunaFencingOverridden.md
-      - runbooks/FaunaFencingRecordUnusable.md
-      - runbooks/FaunaLeaseExpired.md
-      - runbooks/FaunaMemberBackgroundPaused.md
-      - runbooks/FaunaMemberBehind.md
-      - runbooks/FaunaMemberCertificateExpiring.md
-      - runbooks/FaunaMemberClockSkew.md
-      - runbooks/FaunaMemberCollationMismatch.md
-      - runbooks/FaunaMemberCopyStalled.md
-      - runbooks/FaunaMemberDamaged.md
-      - runbooks/FaunaMemberDiskFull.md
-      - runbooks/FaunaMemberDiverged.md
-      - runbooks/FaunaMemberHighLatency.md
-      - runbooks/FaunaMemberInternalErrors.md
-      - runbooks/FaunaAuditBudgetExceeded.md
-      - runbooks/FaunaAuditLogBlocked.md
-      - runbooks/FaunaMemberNoLeader.md
-      - runbooks/FaunaMemberOverloaded.md
-      - runbooks/FaunaMemberQuarantined.md
-      - runbooks/FaunaMemberQueriesFailing.md
-      - runbooks/FaunaMemberScrubOverdue.md
-      - runbooks/FaunaOperatorFailing.md
-      - runbooks/FaunaOperatorNoLeader.md
-      - runbooks/FaunaOperatorWatchStalled.md
-      - runbooks/FaunaScheduleBlocked.md
-      - runbooks/FaunaStandbyLagging.md
-      - runbooks/FaunaStandbyNotReplaying.md
-      - runbooks/FaunaTLSNotReady.md
-      - runbooks/FaunaTransactionMismatch.md
+      - Cluster availability:
+          - runbooks/FaunaClusterUnavailable.md
+          - runbooks/FaunaClusterAtRisk.md
+          - runbooks/FaunaClusterDegraded.md
+          - runbooks/FaunaClusterBlocked.md
+          - runbooks/FaunaClusterNotStarted.md
+          - runbooks/FaunaClusterTopologyUnsatisfied.md
+          - runbooks/FaunaMemberNoLeader.md
+      - Queries and load:
+          - runbooks/FaunaMemberOverloaded.md
+          - runbooks/FaunaMemberHighLatency.md
+          - runbooks/FaunaMemberQueriesFailing.md
+          - runbooks/FaunaMemberInternalErrors.md
+          - runbooks/FaunaClusterWritesSlowed.md
+          - runbooks/FaunaMemberBehind.md
+          - runbooks/FaunaMemberBackgroundPaused.md
+      - Disks and data:
+          - runbooks/FaunaMemberDiskFull.md
+          - runbooks/FaunaMemberDamaged.md
+          - runbooks/FaunaMemberDiverged.md
+          - runbooks/FaunaTransactionMismatch.md
+          - runbooks/FaunaMemberQuarantined.md
+          - runbooks/FaunaMemberScrubOverdue.md
+          - runbooks/FaunaMemberCopyStalled.md
+          - runbooks/FaunaMemberCollationMismatch.md
+      - Clocks:
+          - runbooks/FaunaClusterTimeOffset.md
+          - runbooks/FaunaMemberClockSkew.md
+      - Backups:
+          - runbooks/FaunaClusterNotRecoverable.md
+          - runbooks/FaunaClusterNeverBackedUp.md
+          - runbooks/FaunaClusterAutoRestored.md
+          - runbooks/FaunaBackupFailed.md
+          - runbooks/FaunaBackupNotVerified.md
+          - runbooks/FaunaScheduleBlocked.md
+          - runbooks/FaunaArchiveFailing.md
+          - runbooks/FaunaStoreObjectsRefused.md
+      - Standbys and fencing:
+          - runbooks/FaunaStandbyNotReplaying.md
+          - runbooks/FaunaStandbyLagging.md
+          - runbooks/FaunaClusterFenced.md
+          - runbooks/FaunaLeaseExpired.md
+          - runbooks/FaunaFencingRecordUnusable.md
+          - runbooks/FaunaFencingOverridden.md
+      - Certificates:
+          - runbooks/FaunaTLSNotReady.md
+          - runbooks/FaunaMemberCertificateExpiring.md
+          - runbooks/FaunaCAExpiring.md
+          - runbooks/FaunaCASwitchApproaching.md
+          - runbooks/FaunaCARotationStalled.md
+      - Databases and auditing:
+          - runbooks/FaunaDatabaseNotReady.md
+          - runbooks/FaunaDatabaseNewAdminKey.md
+          - runbooks/FaunaAuditBudgetExceeded.md
+          - runbooks/FaunaAuditLogBlocked.md
+      - The operator:
+          - runbooks/FaunaOperatorFailing.md
+          - runbooks/FaunaOperatorNoLeader.md
+          - runbooks/FaunaOperatorWatchStalled.md
   - Reference:
       - reference/fql.md
       - reference/fsl.md
       - reference/fql-functions.md
       - reference/type-checking.md
+      - reference/query-planner.md
       - reference/generated-types.md
       - reference/python-client.md
       - reference/typescript-client.md
@@ -194,10 +203,15 @@ nav:
       - reference/versioning.md
       - reference/crds.md
       - reference/conditions.md
+      - reference/backups.md
+      - reference/restores.md
+      - reference/standbys.md
+      - reference/rolling-updates.md
       - reference/helm-values.md
       - reference/cli.md
       - reference/metrics.md
       - reference/cluster-status.md
+      - reference/import-formats.md
       - reference/import-api.md
       - reference/live-api.md
       - reference/admin-api.md

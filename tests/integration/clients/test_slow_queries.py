@@ -10,7 +10,7 @@ from support.fql.workers import SUM_IN_WORKER
 from support.process.cluster import SECRET, TIMEOUT_S, cluster, wait_until
 
 pytestmark = pytest.mark.process
-PAGE = Path(__file__).parents[3] / "docs/how-to/slow-queries.md"
+PAGE = Path(__file__).parents[3] / "docs/how-to/find-expensive-queries.md"
 TRACE = f"00-{'a' * 32}-{'b' * 16}-01"
 
 
@@ -47,7 +47,8 @@ def test_forwarded_query_is_logged_once_and_without_values():
         }.items() <= entry.items()
         assert entry["compute_ops"] > 0
         assert not re.search(f"PRIVATE|{key}|{SECRET}", str(entries(follower)))
-        documented = " ".join(re.findall(r"^\| (`.*?) \|", PAGE.read_text(), re.MULTILINE))
+        section = PAGE.read_text().partition("## Read the slow-query log")[2].partition("\n## ")[0]
+        documented = " ".join(re.findall(r"^\| (`.*?) \|", section, re.MULTILINE))
         undocumented = entry.keys() - set(re.findall(r"\w+", documented))
         assert {"time", "level", "logger", "event"} == undocumented
         count = re.search(

@@ -345,6 +345,27 @@ def test_export_guide(tmp_path: Path) -> None:
     assert '"title":"Pride and Prejudice"' in output
 
 
+def test_import_of_an_earlier_export_undoes_a_deletion(tmp_path: Path) -> None:
+    """The steps of "Undo a mistake" in `docs/how-to/restore.md`, from the export on."""
+    steps = """faunadb shell 'Collection.create({ name: "Note" }).name'
+    faunadb shell '["mistake", "purged", "edited"].forEach(text => Note.create({ text: text }))'
+    faunadb shell 'Note.create({ text: "link", to: Note.firstWhere(.text == "mistake") }).text'
+    faunadb export copy
+    faunadb shell 'Note.where(.text == "mistake" || .text == "purged").forEach(.delete())'
+    faunadb shell 'Note.firstWhere(.text == "edited")!.update({ text: "later" }).text'
+    sed -i /purged/d copy/collections/Note/*.jsonl
+    faunadb import copy || echo "status $?"
+    echo notes $(faunadb shell 'Note.all().order(.text).map(n => n.to?.text ?? n.text).toArray()')
+    """
+    blocks = [f"<!-- terminal 1 -->\n```sh\n{block}\n```" for block in ("faunadb dev", steps)]
+
+    output = run_steps("\n".join(blocks), tmp_path)
+
+    assert "status 3" in output
+    assert 'notes [ "later", "mistake", "mistake" ]' in output
+    assert "edited" in (tmp_path / "import-rejects.jsonl").read_text()
+
+
 def test_bulk_changes_guide(tmp_path: Path) -> None:
     """Five batches update every document, and five more delete all but ten."""
     output = run_page("how-to/bulk-changes.md", tmp_path)

@@ -62,7 +62,7 @@ class Logger:
         self._write("audit", "notice", {"action": action, **self._quoted(fields)})
 
     def slow_query(self, fields: dict[str, object]) -> None:
-        """Write an entry of the slow-query log (`docs/how-to/slow-queries.md`)."""
+        """Write an entry of the slow-query log (`docs/how-to/find-expensive-queries.md`)."""
         if "warning" in self._levels:
             self._write("slow_query", "warning", self._quoted(fields))
 
