@@ -12,6 +12,7 @@ NAME_CHARACTERS_MAX = 255  # of a definition, of anything that it names, and of 
 REQUESTS_PER_SECOND = "requests_per_second"
 STORAGE_BYTES = "storage_bytes"
 QUERY_TIMEOUT_MS = "query_timeout_ms"
+DATABASE_COUNT = "databases"  # of the descendants, at any depth
 
 
 def limits_on_path(databases: Sequence[Document], name: str) -> tuple[tuple[int, int], ...]:

@@ -5,13 +5,13 @@ passes documents to a `DocumentWriter`, and definitions to a `CatalogWriter`. Wr
 `Buffer` and have no effect until the caller collects them with `effects`.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Self
 
 from faunadb.model.limits import STORAGE_BYTES, limits_on_path
 from faunadb.model.schema import DATABASES, CollectionDefinition, Document, Schema
 from faunadb.model.values import Fields, Time
-from faunadb.store.catalog.databases import NUMBER_MAX, path_definitions
+from faunadb.store.catalog.databases import NUMBER_MAX, descendant_numbers, path_definitions
 from faunadb.store.catalog.definitions import bump_schema_version
 from faunadb.store.catalog.writer import CatalogWriter
 from faunadb.store.document_writer import DocumentWriter
@@ -92,6 +92,10 @@ class QueryView(ReadView):
         """Return a view for reading a child database while the query stays in this one."""
         buffer = self._buffer.sharing_reads(child.id)
         return self._enter(child.id, (*self.ancestors, child), buffer)
+
+    def descendants(self, number: int) -> Iterator[int]:
+        """Yield the numbers of all databases below any database, including this query's writes."""
+        return descendant_numbers(self._buffer, number)
 
     def at(self, ts: int) -> "QueryView":
         """Return a view of this database at `ts` microseconds that uses the current schema."""

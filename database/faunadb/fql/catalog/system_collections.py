@@ -112,7 +112,7 @@ DEFINITION_TYPES = {
     SystemCollection.DATABASE: """{ name: String, typechecked: Boolean | Null,
         protected: Boolean | Null, priority: Long | Null, global_id: String | Null,
         limits: { requests_per_second: Long | Null, storage_bytes: Long | Null,
-                  query_timeout_ms: Long | Null } | Null,
+                  query_timeout_ms: Long | Null, databases: Long | Null } | Null,
         data: { *: Any } | Null }""",
     SystemCollection.KEY: """{ role: String, database: String | Database | Null,
         ttl: Time | Null, secret: String | Null, data: { *: Any } | Null }""",

@@ -29,6 +29,7 @@ from faunadb.fql.runtime.view import Document
 from faunadb.fql.syntax.diagnostics import Diagnostic, InvalidQuery
 from faunadb.fql.syntax.nodes import ShortLambda
 from faunadb.fql.syntax.parser import parse_type
+from faunadb.model.limits import DATABASE_COUNT, limits_on_path
 from faunadb.model.schema import USER_COLLECTION_MIN, SystemCollection
 from faunadb.model.values import Ref
 
@@ -261,7 +262,22 @@ def check_database(rt: Runtime, data: Fields, old: Document | None) -> list[Cons
             "Create it in a database that is closer to the root."
         )
         return [*failures, ((), text)]
-    return [*failures]
+    return [*failures, *(_database_count_failures(rt) if old is None else ())]
+
+
+def _database_count_failures(rt: Runtime) -> Iterator[ConstraintFailure]:
+    """Yield a failure if this database or an ancestor may have no further descendant."""
+    for number, limit in limits_on_path(rt.view.ancestors, DATABASE_COUNT):
+        for count, _ in enumerate(rt.view.descendants(number), start=1):
+            rt.charge(1)
+            if count >= limit:
+                text = (
+                    f"The limit of {limit} databases, including their child databases, has been "
+                    "reached. Delete a database, or ask an administrator to raise "
+                    f"`limits.{DATABASE_COUNT}`."
+                )
+                yield (), text
+                return
 
 
 def check_secret_owner(rt: Runtime, data: Fields, old: Document | None) -> list[ConstraintFailure]:

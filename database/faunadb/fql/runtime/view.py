@@ -308,6 +308,10 @@ class View(Protocol):
         """
         ...
 
+    def descendants(self, number: int) -> Iterator[int]:
+        """Yield the numbers of all databases below any database, including this query's writes."""
+        ...
+
     def at(self, ts: int) -> "View":
         """Return a read-only view of this database at `ts`, with the current schema."""
         ...

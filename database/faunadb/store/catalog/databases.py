@@ -116,6 +116,17 @@ def child_databases(reader: Reader, parent: int, ts: int) -> Iterator[tuple[int,
             yield keys.entry_doc_id(found.prefix), _name_in(found)
 
 
+def descendant_numbers(buffer: Buffer, number: int) -> Iterator[int]:
+    """Yield the numbers of all databases below `number`, and record the reads in `buffer`."""
+    pending = [number]
+    while pending:
+        start = keys.collection_prefix(pending.pop(), SystemCollection.DATABASE)
+        for definition in buffer.live(start, keys.successor(start)):
+            child = keys.entry_doc_id(definition.prefix)
+            pending.append(child)
+            yield child
+
+
 def document_name(reader: Reader, prefix: bytes) -> str:
     """Return a document's name for an administrator, such as `shop/orders/Account(500)`.
 

@@ -63,7 +63,9 @@ EXAMPLES: dict[str, dict[str, Any]] = {
         "name": "n",
         "global_id": "n",
         **dict.fromkeys(("typechecked", "protected", "priority")),
-        "limits": {"requests_per_second": 1, "storage_bytes": 1, "query_timeout_ms": 1},
+        "limits": dict.fromkeys(
+            ("requests_per_second", "storage_bytes", "query_timeout_ms", "databases"), 1
+        ),
     },
     "Key": {"role": "n", "database": "n", "ttl": None, "secret": "n"},
     "Token": {"document": "n", "ttl": None, "secret": "n"},

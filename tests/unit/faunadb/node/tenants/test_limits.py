@@ -76,6 +76,47 @@ def test_rate_covers_child_databases_and_refills(one: Host) -> None:
     assert [200] * 20 == send(one, "1", child, 20)
 
 
+def test_number_of_databases_covers_every_depth_and_branch(one: Host) -> None:
+    admin = create_tenant(one, "t", "{databases: 3}")
+    left = create_tenant(one, "left", "{databases: 100}", caller=admin)
+    right = create_tenant(one, "right", caller=admin)
+    nested = create_tenant(one, "nested", caller=left)
+    create = "Database.create({name: 'more'}).name"
+
+    for who in (admin, left, right, nested, caller("secret:t:@unlimited")):
+        assert [400] == send(one, create, who)
+    assert [200] == send(one, create, create_tenant(one, "other"))
+    assert [200] == send(one, "Database.byName('nested')!.update({name: 'renamed'}).name", left)
+    one.data("Database.byName('left')!.delete(); null", caller=admin)
+    assert [200] == send(one, create, right)
+
+
+def test_number_of_databases_counts_the_writes_of_the_same_query(one: Host) -> None:
+    admin = create_tenant(one, "t", "{databases: 2}")
+    create = "Set.sequence(0, {}).forEach(n => Database.create({{name: 'd' + n.toString()}}))"
+
+    assert [400] == send(one, create.format(3), admin)
+    assert [200] == send(one, create.format(2), admin)
+    replace = "Database.byName('d0')!.delete(); Database.create({name: 'new'}).name"
+    assert [200] == send(one, replace, admin)
+
+
+@pytest.mark.parametrize("work", ["null", LONG])
+def test_concurrent_creations_do_not_exceed_the_number_of_databases(one: Host, work: str) -> None:
+    admin = create_tenant(one, "t", "{databases: 3}")
+    callers = [create_tenant(one, name, caller=admin) for name in ("left", "right")]
+    create = f"{work}; Database.create({{name: 'more'}}).name"
+
+    outcomes = [one.submit(query(create, caller=who)) for who in callers]
+    one.cluster.pump()
+    while one.workers.jobs:  # all jobs read the same state before any is proposed
+        for deliver in [one.workers.evaluate() for _ in range(len(one.workers.jobs))]:
+            deliver()
+        one.cluster.tick()
+
+    assert [200, 400] == sorted(statuses(each)[0] for each in outcomes)
+
+
 def test_only_the_root_secret_can_ignore_limits(one: Host) -> None:
     secret = one.data("Key.create({role: 'admin'}).secret")
     with pytest.raises(Unauthorized):
