@@ -49,11 +49,16 @@ _PROMOTION = re.compile(PROMOTION + r"([0-9]{20})-([0-9]{20})")
 
 
 class TargetUnreachable(Exception):
-    """The restore target cannot be reached from the backup. Nothing has been written."""
+    """The restore target cannot be reached from the backup. Nothing has been written.
 
-    def __init__(self, reason: str, detail: str) -> None:
+    `is_transient` means that a later segment or backup may still bring the target within reach.
+    """
+
+    def __init__(self, reason: str, detail: str, *, is_transient: bool = False) -> None:
         super().__init__(detail)
-        self.reason, self.detail = reason, detail
+        self.reason = reason
+        self.detail = detail
+        self.is_transient = is_transient
 
 
 class Incarnation(NamedTuple):
@@ -300,6 +305,7 @@ def segments_covering(listing: ArchiveListing, after: int, through: int | None) 
         raise gap_error_after(listing, covered_to) or TargetUnreachable(
             "beyond_archive",
             f"the archive ends at entry {covered_to}, before the target entry {through}",
+            is_transient=True,
         )
     return path
 

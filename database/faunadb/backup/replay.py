@@ -286,6 +286,7 @@ def _check_reaches(
         f"{format_micros(ts_us)} is after the last archived transaction, which is at"
         f" {format_micros(last_ts)} (the archive ends at entry {covered_to})"
         + _later_incarnation_hint(objects, manifest),
+        is_transient=True,
     )
 
 

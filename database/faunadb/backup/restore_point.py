@@ -152,6 +152,7 @@ def _in_newest(timelines: Sequence[Timeline], query: RestoreQuery) -> tuple[Back
             "no_backup",
             f"{_describe(newest)} is the newest but has no usable backup, so its"
             f" latest state cannot be restored; {_recoverable(timelines)}",
+            is_transient=True,  # its first backup may be running
         )
     if index is None:
         best = max(backups, key=lambda each: (each.last_index, _preference(each)))
@@ -163,6 +164,7 @@ def _in_newest(timelines: Sequence[Timeline], query: RestoreQuery) -> tuple[Back
             "not_recoverable",
             f"entry {index} of {_describe(newest)} cannot be restored;"
             f" the recoverable entries are {_listed(ranges)}",
+            is_transient=all(each.last_index < index for each in backups),
         )
     return max(reaching, key=_preference), query.target
 
@@ -224,7 +226,12 @@ def _at_time(
     if not reaching:
         refusals = [each.refusal for one in timelines for each in one.backups if each.refusal]
         facts = [f"{format_micros(ts_us)} cannot be restored", _recoverable(timelines)]
-        raise TargetUnreachable("not_recoverable", "; ".join(facts + refusals[-1:]))
+        ends_us = [each.to_us for one in timelines for each in _candidates(one, query)]
+        raise TargetUnreachable(
+            "not_recoverable",
+            "; ".join(facts + refusals[-1:]),
+            is_transient=all(end_us < ts_us for end_us in ends_us),
+        )
     # A cluster that was restored from another starts with that one's last transaction.
     owners = [each for each in timelines if any(each is timeline for timeline, _ in reaching)]
     concurrent = [each for each in owners[1:] if began_us(each) < ts_us - OVERLAP_US_MAX]

@@ -78,10 +78,17 @@ class Job(msgspec.Struct, frozen=True):
     reason: str = ""  # the reason of the Job's Failed condition
     message: str = ""  # why it failed, if `state` is "Failed"
     failed: int = 0  # the number of failed pods
+    failed_at: float = 0.0  # Unix time; 0 unless `state` is "Failed"
+    failed_hash: str = ""  # its template hash if `state` is "Failed", otherwise ""
     deleting: bool = False
     output: str = ""  # the last line of the successful command; "" if it is not available
     problem: Problem | None = None  # why an unfinished Job is not running
     blocked_hash: str = ""  # its template hash if `problem` keeps it from working, otherwise ""
+
+    @property
+    def has_failed_permanently(self) -> bool:
+        """Whether its command has reported that a retry cannot help."""
+        return self.state == "Failed" and self.reason == "PodFailurePolicy"
 
     @property
     def cause(self) -> AnyReason | None:

@@ -1,8 +1,7 @@
 """Manifests for the Jobs that take and delete backups, the log archiver and a standby's replayer.
 
 The pods receive Secrets as files, and their labels match no member selector and no Service. A Job
-is owned by its FaunaBackup and is deleted with it. Exit code 64 means invalid arguments, so it
-fails the Job without a retry.
+is owned by its FaunaBackup and is deleted with it.
 """
 
 import json
@@ -28,6 +27,7 @@ from fauna_operator.render.pods import TLS_DIR, job_resources
 from fauna_operator.render.stores import store_access
 from fauna_operator.render.workloads import (
     BACKOFF_LIMIT,
+    EX_USAGE,
     PodSettings,
     command_pod,
     job,
@@ -36,7 +36,6 @@ from fauna_operator.render.workloads import (
 )
 
 SCRATCH = "/scratch"
-EX_USAGE = 64
 FINISHED_JOB_TTL_S = 7 * 86_400  # long enough to read the result after an operator outage
 SCRATCH_JOB_TTL_S = 300  # a finished pod keeps its PVC; a result that is lost is produced again
 DELETE_JOB_S_MAX = 900  # the deadline of one Job; a failed Job is recreated

@@ -171,7 +171,7 @@ def customize_workload(workload: Manifest, template: Mapping[str, Any]) -> Manif
 
 
 def supersedes(job: Manifest, blocked_hash: str) -> bool:
-    """Return whether the manifest `job` should replace a Job that cannot start.
+    """Return whether the manifest `job` should replace a Job that cannot start or has failed.
 
     The pod template of a Job is immutable, so a corrected spec takes effect only in a new Job.
     """

@@ -18,6 +18,12 @@ from fauna_operator.render.security import container_security_context, pod_secur
 
 BACKOFF_LIMIT = 3
 GRACE_S = 10
+# A command exits with this code if a retry cannot help, because its pod has `PERMANENT_CODE_ENV`.
+PERMANENT_EXIT_CODE = 65
+PERMANENT_CODE_ENV = {"name": "FAUNADB_PERMANENT_EXIT_CODE", "value": str(PERMANENT_EXIT_CODE)}
+# Version 0.2.0 ignores that variable. These are its codes for invalid arguments and corrupt data.
+EX_USAGE = 64
+EX_CORRUPT = 78
 NODE_FAILURE_TAINTS = ("node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable")
 NODE_FAILURE_TOLERATED_S = 15  # Kubernetes' default is 300
 
@@ -99,9 +105,10 @@ def job(
 ) -> Manifest:
     """Return a Job that runs the result of `command_pod`, with the user's `template` applied.
 
-    The pods get the labels in `metadata`. A duration of None is unlimited. An exit with one of
-    `permanent_exit_codes` fails the Job without a retry. If it `survives_disruption`, an evicted
-    pod does not count as a failure, and is replaced only after it has terminated.
+    The pods get the labels in `metadata`. A duration of None is unlimited. With
+    `permanent_exit_codes`, one of them or `PERMANENT_EXIT_CODE` fails the Job without a retry. If
+    it `survives_disruption`, an evicted pod does not count as a failure, and is replaced only after
+    it has terminated.
 
     `may_overlap` declares that a pod on an unreachable node does no damage if it continues at any
     later time. The Job controller then deletes the Job, and its owner must create it again.
@@ -111,7 +118,10 @@ def job(
         metadata, pod = {**metadata, "annotations": annotations}, with_early_eviction(pod)
     rules: list[Manifest] = []
     if permanent_exit_codes:
-        codes = {"containerName": CONTAINER, "operator": "In", "values": list(permanent_exit_codes)}
+        (container,) = pod["containers"]
+        pod = {**pod, "containers": [{**container, "env": [PERMANENT_CODE_ENV]}]}
+        values = sorted([*permanent_exit_codes, PERMANENT_EXIT_CODE])
+        codes = {"containerName": CONTAINER, "operator": "In", "values": values}
         rules.append({"action": "FailJob", "onExitCodes": codes})
     if survives_disruption:
         disrupted = [{"type": "DisruptionTarget", "status": "True"}]

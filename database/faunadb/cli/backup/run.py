@@ -8,6 +8,8 @@ Each command logs its progress to standard error and exits with one of these cod
     74   a member, the object store or the disk failed; a retry may succeed
     78   corrupt data; an administrator must investigate
 
+A scheduler can ask for one code for all permanent failures; see `exit_codes.fail`.
+
 The result or the error is also written to the container's termination message.
 """
 
@@ -300,7 +302,8 @@ def run_delete_backup(options: dict[str, Any]) -> None:
                 *ids, 0 if is_complete else verify.discard_unfinished(objects, *ids)
             )
         if is_complete and manifest.KEEP in names and not options["ignore_keep"]:
-            fail(1, "kept", f"backup {ids[1]} is kept; to delete it anyway, pass --ignore-keep")
+            why = f"backup {ids[1]} is kept; to delete it anyway, pass --ignore-keep"
+            fail(1, "kept", why, is_permanent=True)
         return DeletionResult(*ids, verify.discard(objects, *ids))
 
     _run("delete", options, work)
@@ -412,7 +415,8 @@ def _select_point(context: BackupContext, options: dict[str, Any]) -> RestorePoi
         found = _require_manifest(context.objects, *ids, options["manifest_sha256"])
         if manifest.EXPIRED in verify.object_names(context.objects, *ids):
             advice = "restore another one, or recover it with faunadb backup keep"
-            fail(1, "no_backup", f"backup {ids[1]} has expired and will be deleted; {advice}")
+            why = f"backup {ids[1]} has expired and will be deleted; {advice}"
+            fail(1, "no_backup", why, is_permanent=True)
         verify.read_back(context.objects, found, context.progress)
         return RestorePoint(found, options["target"])
     context.progress.stage("list_backups")
@@ -634,7 +638,7 @@ def _require_manifest(
 
 def _fail_without_backup(cluster_id: str, backup_id: str) -> NoReturn:
     why = f"the object store has no complete backup {backup_id} of cluster {cluster_id}"
-    fail(1, "no_backup", why)
+    fail(1, "no_backup", why, is_permanent=True)
 
 
 def _run(
@@ -647,29 +651,31 @@ def _run(
     signal.signal(signal.SIGTERM, _on_sigterm)  # PID 1 in a container has no default handler
     logger = Logger(options["log_format"], command)
     objects = _open_store(options, logger.event)
-    failure: tuple[int, str, str] | None = None
     try:
         with Progress(logger.event, mib_s=options.get("bandwidth_mib_s", 0)) as progress:
             result = work(BackupContext(objects, progress, SystemRandom().bytes))
     except Corrupt as error:
-        failure = (IDENTITY_OR_CORRUPTION, error.reason, error.detail)
-    except (TargetUnreachable, PruneRefused) as error:
-        # Kubernetes does not retry a usage error, and a retry cannot correct the request.
-        failure = (USAGE if error.reason in USAGE_ERRORS else 1, error.reason, error.detail)
+        # Another attempt to take a backup copies the data anew, possibly from another member.
+        fail(IDENTITY_OR_CORRUPTION, error.reason, error.detail, is_permanent=command != "backup")
+    except TargetUnreachable as error:
+        code = USAGE if error.reason in USAGE_ERRORS else 1
+        fail(code, error.reason, error.detail, is_permanent=not error.is_transient)
+    except PruneRefused as error:
+        fail(USAGE if error.reason in USAGE_ERRORS else 1, error.reason, error.detail)
     except DirectoryTaken as error:
-        failure = (1, "directory_taken", str(error))
-    except (MemberRefused, CopyOutrun) as error:
-        failure = (1, error.code, str(error))
+        fail(1, "directory_taken", str(error), is_permanent=True)
+    except MemberRefused as error:
+        fail(1, error.code, str(error), is_permanent=True)
+    except CopyOutrun as error:
+        fail(1, error.code, str(error))
     except DirectoryInUse as error:
-        failure = (IO_ERROR, "in-use", str(error))
+        fail(IO_ERROR, "in-use", str(error))
     except StoreFailed as error:
-        failure = (IO_ERROR, "store", str(error))
+        fail(IO_ERROR, "store", str(error))
     except NoMemberAvailable as error:
-        failure = (IO_ERROR, "no_member", str(error))
+        fail(IO_ERROR, "no_member", str(error))
     except (asyncio.CancelledError, OSError) as error:
-        failure = (IO_ERROR, "io", str(error))
-    if failure is not None:
-        fail(*failure)
+        fail(IO_ERROR, "io", str(error))
     report(result)
     sys.exit(0)
 

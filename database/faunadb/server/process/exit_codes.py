@@ -18,6 +18,9 @@ from faunadb.server.process.log_output import current_output
 USAGE = 64
 IO_ERROR = 74
 IDENTITY_OR_CORRUPTION = 78
+# The environment variable with which a scheduler asks for one exit code for all permanent failures.
+# Unlike an option, it does no harm to an earlier version.
+PERMANENT_CODE_VARIABLE = "FAUNADB_PERMANENT_EXIT_CODE"
 VOLUME_FULL_HINT = "The data volume is full. Expand it, or remove unrelated files from it."
 TERMINATION_MESSAGE = Path("/dev/termination-log")  # exists only in a Kubernetes container
 
@@ -29,9 +32,16 @@ class Failure(msgspec.Struct, frozen=True):
     detail: str
 
 
-def fail(code: int, reason: str, detail: str) -> NoReturn:
-    """Report a `Failure` and raise SystemExit."""
+def fail(code: int, reason: str, detail: str, *, is_permanent: bool = False) -> NoReturn:
+    """Report a `Failure` and raise SystemExit.
+
+    A failure is permanent if the same command would fail again at any later time, as a usage error
+    always does. A number from 1 to 255 in `PERMANENT_CODE_VARIABLE` then replaces `code`.
+    """
     _report(reason, detail)
+    requested = os.environ.get(PERMANENT_CODE_VARIABLE, "")
+    if (is_permanent or code == USAGE) and requested in map(str, range(1, 256)):
+        code = int(requested)
     sys.exit(code)
 
 

@@ -196,9 +196,17 @@ def store_keep(view: View) -> RuleResult:
         return _start_keep_job(view, advice)
     if job.state == "Running" or job.deleting:
         return _wait_for_job(job, Reason.WAITING, f"recording spec.keep in the store{advice}")
+    if job.has_failed_permanently and not _is_corrected(view, job):
+        why = f"Job {job.name} failed: {job.message}; correct the cause and delete the Job"
+        return _wait(Reason.WAITING, why + advice)
     is_done = job.state == "Complete" and job.result(KeepResult).kept == backup.spec.keep
     done = (_with_marker(backup, STORED if backup.spec.keep else ""),) if is_done else ()
     return (_delete(job, job.message or "it has ended"), *done)
+
+
+def _is_corrected(view: View, job: Job) -> bool:
+    """Return whether a new keep Job would differ from the one that has failed."""
+    return supersedes(keep_job(view.with_allowed_image, view.observed.cluster), job.failed_hash)
 
 
 def _start_keep_job(view: View, advice: str) -> RuleResult:
@@ -224,8 +232,12 @@ def _with_marker(backup: Backup, marker: str) -> PersistRecord:
     return PersistRecord(record, f"set keepMarker to {marker or 'none'}")
 
 
-def _has_failed_for_long(view: View, job: Job | None) -> bool:
-    return view.deleted_s > DELETE_RETRY_S_MAX and job is not None and job.state == "Failed"
+def _final_deletion_error(view: View, job: Job | None) -> str:
+    """Return why the data cannot be deleted, or "" if another attempt is worthwhile."""
+    if job is None or job.state != "Failed":
+        return ""
+    is_final = job.has_failed_permanently or view.deleted_s > DELETE_RETRY_S_MAX
+    return f"deleting the data failed ({job.message or job.reason})" if is_final else ""
 
 
 def remove_finalizer(view: View) -> RuleResult:
@@ -235,12 +247,13 @@ def remove_finalizer(view: View) -> RuleResult:
     if not view.backup.has_finalizer:
         return _wait(Reason.DELETING, "waiting for the finalizers of other controllers")
     backup, job = view.backup, view.observed.delete_job
+    error = _final_deletion_error(view, job)
     reasons = (
         (not backup.record.started_at, RemoveFinalizer("the backup never started")),
         (job is not None and job.state == "Complete", RemoveFinalizer("the data was deleted")),
         (view.is_retained, _retain(view, view.reason_to_retain)),
         (not view.owns_data, _retain(view, "the data belongs to the cluster that was copied")),
-        (_has_failed_for_long(view, job), _retain(view, "deleting the data failed")),
+        (bool(error), _retain(view, error)),
         (bool(view.observed.missing), _retain(view, view.observed.missing)),
     )
     return next(((action,) for applies, action in reasons if applies), None)

@@ -14,6 +14,7 @@ from fauna_operator.controllers.job.outcome import (
     success_message,
 )
 from fauna_operator.model import Job, names
+from fauna_operator.model.api.units import epoch
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.objects import Object, termination
 from fauna_operator.model.results.failure import Failure, last_line
@@ -70,15 +71,20 @@ def parse_job(
 ) -> Job:
     """Parse a Job, taking its result or error from those of `pods` that it owns."""
     metadata, status, state = job["metadata"], job.get("status", {}), job_state(job, pods)
+    annotations = metadata.get("annotations", {})
+    failure = find_condition(status, "Failed", "True")
+    failed_at = failure.get("lastTransitionTime")
     return Job(
         name=metadata["name"],
         uid=metadata["uid"],
         resource_version=metadata["resourceVersion"],
-        pvc_uid=metadata.get("annotations", {}).get(names.PVC_UID, ""),
+        pvc_uid=annotations.get(names.PVC_UID, ""),
         state=state,
-        reason=find_condition(status, "Failed", "True").get("reason", ""),
+        reason=failure.get("reason", ""),
         message=describe(job, job_pods(job, pods)) if state == "Failed" else "",
         failed=int(status.get("failed", 0)),
+        failed_at=epoch(failed_at) if failed_at and state == "Failed" else 0.0,
+        failed_hash=annotations.get(names.TEMPLATE_HASH, "") if state == "Failed" else "",
         deleting="deletionTimestamp" in metadata,
         output=last_line(success_message(job, pods) or ""),
     )

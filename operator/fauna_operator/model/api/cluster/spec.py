@@ -252,10 +252,12 @@ FAUNA_CLUSTER = CustomResource(
             " || (has(oldSelf.status.bootstrapped) && oldSelf.status.bootstrapped)"
             " || (has(oldSelf.spec.bootstrap) && has(oldSelf.spec.bootstrap.source)"
             " ? has(self.spec.bootstrap) && has(self.spec.bootstrap.source)"
-            " && self.spec.bootstrap.source == oldSelf.spec.bootstrap.source"
+            " && (self.spec.bootstrap.source == oldSelf.spec.bootstrap.source"
+            " || has(oldSelf.status.conditions)"
+            " && oldSelf.status.conditions.exists(c, has(c.reason) && c.reason == 'RestoreFailed'))"
             " : !has(self.spec.bootstrap) || !has(self.spec.bootstrap.source))",
-            "bootstrap.source cannot be changed while the cluster is being bootstrapped; delete "
-            "the FaunaCluster and create it again to use another source",
+            "bootstrap.source cannot be changed while the cluster is being bootstrapped, except to "
+            "correct a restore that has failed; delete the FaunaCluster and create it again",
         ),
         Rule(
             "!has(oldSelf.status) || !has(oldSelf.status.clusterID)"

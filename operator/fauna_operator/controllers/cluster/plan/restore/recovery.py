@@ -25,6 +25,7 @@ from fauna_operator.controllers.cluster.plan.fencing import (
     stop_pod,
     wait_for,
 )
+from fauna_operator.controllers.cluster.plan.resources import resize_pvcs
 from fauna_operator.controllers.cluster.plan.restore.survivors import select_and_fence
 from fauna_operator.controllers.cluster.plan.restore.total_loss import is_total_loss
 from fauna_operator.controllers.cluster.plan.role.standby import may_reseed
@@ -52,7 +53,7 @@ from fauna_operator.render.restores import (
     source_backups,
 )
 
-BOOTSTRAP_RETRY_S = 120  # a failed restore of `status.bootstrapSource` is repeated after this long
+BOOTSTRAP_RETRY_S = 120  # the wait before the failed restore of a new cluster is repeated
 SEED_RETRY_S = 10  # the same for a new standby, whose source may not have a backup yet
 BOOTSTRAP_ADVICE = (
     f". The restore of status.bootstrapSource is repeated after {BOOTSTRAP_RETRY_S} s. To select "
@@ -252,7 +253,9 @@ def _ensure_job(view: View, job_spec: RestoreJobSpec) -> tuple[Job | None, Actio
     wanted = restore_job(msgspec.structs.replace(view.desired, spec=spec), job_spec)
     if job is None:
         return None, Create(wanted)
-    if supersedes(wanted, job.blocked_hash):
+    # A corrected spec repeats the restore of a new cluster, but never one that replaces data.
+    failed_hash = job.failed_hash if job_spec.owner is None else ""
+    if supersedes(wanted, job.blocked_hash or failed_hash):
         return job, Delete("Job", job.name, job.uid, job.resource_version, SUPERSEDED)
     if job.pvc_uid and job.pvc_uid != job_spec.pvc_uid:
         why = "it targets a different PVC"
@@ -445,14 +448,34 @@ def _run_bootstrap_job(view: View, pvc: Pvc) -> Outcome:
         return Outcome((action,))
     assert job is not None, "_ensure_job returns a Job or an action"
     if why := _job_error(job):
-        if job_spec.standby:
-            return Outcome.stop(Reason.SEED_FAILED, f"{why}. The Job is repeated until it succeeds")
-        advice = BOOTSTRAP_ADVICE if identity.bootstrap_source else ""
-        return Outcome.stop(Reason.RESTORE_FAILED, why + advice)
+        # The volume may have been too small, and the rule that expands it comes after this one.
+        failure = _bootstrap_failure(view, job, why, is_seed=job_spec.standby)
+        return Outcome(resize_pvcs(view).actions or failure.actions, failure.blocked)
     if job.state != "Complete":
         return Outcome.stop(Reason.RESTORING, job.progress(f"restoring the backup to {pvc.name}"))
     identity = identity.with_applied_restore(view.desired.annotations.get(RESTORE, ""))
     return Outcome((PersistIdentity(msgspec.structs.replace(identity, bootstrapped=True)),))
+
+
+def _bootstrap_failure(view: View, job: Job, why: str, *, is_seed: bool) -> Outcome:
+    """Report the failed Job of a new cluster, or delete it if another attempt is due.
+
+    Kubernetes deletes the Jobs that `_bootstrap_job` gives a time to live. The Job of a cluster
+    that a FaunaRestore has created is not repeated, because that request has failed with it.
+    """
+    if is_seed:
+        return Outcome.stop(Reason.SEED_FAILED, f"{why}. The Job is repeated until it succeeds")
+    if view.identity.bootstrap_source:
+        return Outcome.stop(Reason.RESTORE_FAILED, why + BOOTSTRAP_ADVICE)
+    if job.state != "Failed":
+        return Outcome.stop(Reason.RESTORE_FAILED, why)
+    if job.has_failed_permanently or RESTORE in view.desired.annotations:
+        advice = "Correct spec.bootstrap, or correct another cause and delete the Job"
+        return Outcome.stop(Reason.RESTORE_FAILED, f"{why}. {advice}")
+    if view.now < job.failed_at + BOOTSTRAP_RETRY_S:
+        advice = f"The Job is repeated after {BOOTSTRAP_RETRY_S} s"
+        return Outcome.stop(Reason.RESTORE_FAILED, f"{why}. {advice}")
+    return Outcome((Delete("Job", job.name, job.uid, job.resource_version, "retrying"),))
 
 
 def _bootstrap_job(view: View, pvc_uid: str) -> RestoreJobSpec:
