@@ -15,7 +15,7 @@ from fauna_operator.model.api.cluster.status import (
 from fauna_operator.model.api.common import Condition, stored_status
 from fauna_operator.model.api.restore import RestoreStatus
 from fauna_operator.model.certificates import TRUSTING
-from fauna_operator.model.conditions import condition_status, find_condition
+from fauna_operator.model.conditions import condition_status, find_condition, ready_condition
 from fauna_operator.model.enums import (
     BackupPhase,
     ConditionType,
@@ -133,11 +133,13 @@ def is_ready_or_hibernated(cluster: Object) -> bool:
 
 def has_stopped(cluster: Object) -> bool:
     """Return whether the operator makes no further progress until the spec changes."""
+    if _current_condition(cluster, ConditionType.SUSPENDED):
+        return True
     reason = _current_condition(cluster, ConditionType.READY).get("reason")
     if reason == Reason.ROLLOUT_STUCK:  # the rollback may still be restarting members
         step = cluster_status(cluster).get("operation", {}).get("step")
         return step in (None, OperationStep.STUCK)
-    return reason in (Reason.HIBERNATED, Reason.PAUSED)
+    return reason in (Reason.HIBERNATED, Reason.PAUSED)  # from an operator of version 0.2.0
 
 
 def is_serving(pod: Object) -> bool:
@@ -154,7 +156,7 @@ def progress(resource: Object) -> str:
     """Return a one-line progress summary of a cluster, backup or restore."""
     if resource["kind"] == "FaunaCluster":
         status = cluster_status(resource)
-        ready = _condition(resource, ConditionType.READY)
+        ready = ready_condition(status)
         members = f"{status.get('readyReplicas', 0)} of {cluster_spec(resource).replicas} ready"
         cause = ready.get("reason"), ready.get("message")
         why = "" if ready.get("status") == "True" else ": ".join(filter(None, cause))
@@ -269,7 +271,7 @@ def _is_problem(condition: Condition) -> bool:
     kind, reason = condition["type"], condition.get("reason")
     if kind in NOT_PROBLEMS or reason == Reason.HIBERNATED:
         return False
-    healthy = condition_status(kind != ConditionType.DEGRADED)
+    healthy = condition_status(kind not in (ConditionType.DEGRADED, ConditionType.SUSPENDED))
     return condition["status"] != healthy or reason in RISK_REASONS
 
 

@@ -21,6 +21,7 @@ from devcluster.paths import REPOSITORY, cache
 from devcluster.tool_versions import (
     ACTIONLINT_FROM_SOURCE,
     ACTIONLINT_PREBUILT,
+    ARGO_CD,
     BASE,
     COREDNS_FROM_SOURCE,
     COREDNS_PREBUILT,
@@ -30,17 +31,20 @@ from devcluster.tool_versions import (
     HELM_PREBUILT,
     IMAGE_HOOKS,
     KIND,
+    KSTATUS,
     KUBECONFORM,
     KUBECTL_FROM_SOURCE,
     KUBECTL_PREBUILT,
     KUBERNETES_FROM_SOURCE,
     KUBERNETES_PREBUILT,
     KUBERNETES_PROGRAMS,
+    KUSTOMIZE,
     METRICS_SERVER,
     NODE,
     PAUSE,
     PROMETHEUS,
     PROMTOOL,
+    REDIS,
     RUNTIME_PACKAGES,
     SYFT_FROM_SOURCE,
     SYFT_PREBUILT,
@@ -217,6 +221,10 @@ BUILDERS: dict[Recipe, Builder] = {
     METRICS_SERVER: build_go_program,
     PROMETHEUS: install_program,
     PROMTOOL: unpack_debian_program,
+    ARGO_CD: install_program,
+    KUSTOMIZE: install_program,
+    REDIS: install_program,
+    KSTATUS: build_go_sources,
 }
 
 
@@ -233,7 +241,7 @@ def _install_from_conda_forge(
 ) -> None:
     """Install `packages` into a temporary environment and keep only `programs`, in `folder`.
 
-    The programs are written in Go and need nothing else from the environment.
+    The programs are written in Go, except for Redis, which then uses the system's OpenSSL 3.
     """
     work = folder / "conda"
     run(

@@ -229,6 +229,18 @@ METRICS_SERVER = Recipe(  # conda-forge has no package of it
 # promtool. promtool is part of `prometheus` in Debian 12, and a package of its own after that.
 PROMETHEUS = Recipe("prometheus", "2.34.0", ("prometheus=2.34.0",), result="prometheus")
 PROMTOOL = Recipe("promtool", DEBIAN, ("prometheus=2.42.0*", "promtool"), result="promtool")
+# One program is the client and every server of Argo CD. It calls the other two.
+ARGO_CD = Recipe("argocd", "3.4.3", ("argocd-cli=3.4.3",), result="argocd")
+KUSTOMIZE = Recipe("kustomize", "5.8.1", ("kustomize=5.8.1",), result="kustomize")
+REDIS = Recipe("redis", "8.8.0", ("redis-server=8.8.0",), result="redis-server")
+KSTATUS = Recipe(  # the library with which Flux and Helm wait for a resource
+    "kstatus",
+    "0.37.2",
+    ("-trimpath", "-mod=readonly"),
+    sources=tuple(PACKAGE / "kstatus" / name for name in GO_SOURCES),
+    needs=(GO,),
+    result="kstatus",
+)
 PAUSE = Recipe(
     "pause",
     "1",

@@ -18,11 +18,16 @@ app.kubernetes.io/name: fauna-operator
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end -}}
 
+{{/* A valid label value for a version, which can be long and can contain "+", as Flux's do. */}}
+{{- define "fauna-operator.labelValue" -}}
+{{ regexReplaceAll "[^A-Za-z0-9_.-]" . "_" | trunc 63 | trimAll "_.-" | quote }}
+{{- end -}}
+
 {{- define "fauna-operator.labels" -}}
 {{ include "fauna-operator.selector" . }}
-app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
+app.kubernetes.io/version: {{ include "fauna-operator.labelValue" .Chart.AppVersion }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
-helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
+helm.sh/chart: {{ include "fauna-operator.labelValue" (printf "%s-%s" .Chart.Name .Chart.Version) }}
 {{- end -}}
 
 {{- define "fauna-operator.image" -}}

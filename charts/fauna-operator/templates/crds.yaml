@@ -1,7 +1,9 @@
 {{- if .Values.crds.install }}
 {{- range $path, $_ := .Files.Glob "files/crds/*.yaml" }}
 {{- $crd := $.Files.Get $path | fromYaml }}
-{{- $annotations := merge (dict "helm.sh/resource-policy" "keep") (default dict $crd.metadata.annotations) }}
+{{- /* Deleting a CRD deletes all its resources. Argo CD would prune one despite Helm's policy. */}}
+{{- $keep := dict "helm.sh/resource-policy" "keep" "argocd.argoproj.io/sync-options" "Prune=false" }}
+{{- $annotations := merge $keep (default dict $crd.metadata.annotations) }}
 {{- $_ := set $crd.metadata "annotations" $annotations }}
 ---
 {{ toYaml $crd }}

@@ -109,7 +109,7 @@ class Annotate(msgspec.Struct, frozen=True, tag=True):
 
 
 class ResizePvc(msgspec.Struct, frozen=True, tag=True):
-    """Request a larger size for a PVC. A rejection is recorded in an annotation."""
+    """Request another size for a PVC. A rejection is recorded in an annotation."""
 
     name: str
     uid: str

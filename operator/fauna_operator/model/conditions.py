@@ -65,15 +65,24 @@ def combined(state: ConditionState, *findings: tuple[AnyReason, str] | None) -> 
 
 
 def readiness(
-    ready: ConditionState, *, stalled: bool, subject: Subject | None = None
+    ready: ConditionState,
+    *,
+    stalled: bool,
+    suspended: bool = False,
+    subject: Subject | None = None,
 ) -> ConditionStates:
     """Return the conditions from which kstatus, and therefore Flux, computes a resource's health.
 
     A resource that is not ready is either `Stalled`, because it needs intervention, or
     `Reconciling`. By convention, these two conditions are present only while they are true.
     With `subject`, their message names the next command if a person is needed.
+
+    A resource that is `suspended` on purpose has only `Suspended`. kstatus would wait forever for a
+    Ready that is false, and one that is true would send clients to a cluster that has stopped.
     """
     status, reason, message = ready
+    if suspended:
+        return {ConditionType.SUSPENDED: ("True", reason, message)}
     if status == "True":
         return {ConditionType.READY: ready}
     if subject and (stalled or reason in COMMANDS):
@@ -82,6 +91,13 @@ def readiness(
         ConditionType.READY: ready,
         ConditionType.STALLED if stalled else ConditionType.RECONCILING: ("True", reason, message),
     }
+
+
+def ready_condition(status: Mapping[str, Any]) -> Condition:
+    """Return the condition Ready. For a suspended resource it is false, with that reason."""
+    if suspended := find_condition(status, ConditionType.SUSPENDED):
+        return {**suspended, "type": ConditionType.READY, "status": "False"}
+    return find_condition(status, ConditionType.READY)
 
 
 def has_quorum(status: ClusterStatus) -> bool:

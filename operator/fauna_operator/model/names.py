@@ -47,6 +47,7 @@ DELETE_AFTER = f"{GROUP}/delete-after"
 TEMPLATE_HASH = f"{GROUP}/template-hash"
 REQUESTED_ATTRIBUTES = f"{GROUP}/requested-attributes-class"
 REQUESTED_CLASS = f"{GROUP}/requested-storage-class"
+REQUESTED_SIZE = f"{GROUP}/requested-size"
 CERTIFICATE_REFRESH = f"{GROUP}/certificate-refresh"  # on a pod: "<fingerprint> <Unix time>"
 RESTARTED_AT = "kubectl.kubernetes.io/restartedAt"  # as set by `kubectl rollout restart`
 

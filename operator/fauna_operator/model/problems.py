@@ -40,6 +40,7 @@ QUOTA_EXCEEDED = "exceeded quota"
 PERSISTENT_REASONS: frozenset[AnyReason] = frozenset(
     {
         Reason.CHANGE_REFUSED,
+        Reason.CLUSTER_HIBERNATED,
         PodReason.CRASH_LOOP_BACK_OFF,
         PodReason.CREATE_CONTAINER_CONFIG_ERROR,
         PodReason.CREATE_CONTAINER_ERROR,

@@ -229,9 +229,10 @@ def updated_restore_status(
         obstacle or updated.phase,
         updated.message,
     )
+    needs_person = updated.phase in (RestorePhase.AWAITING_CONSENT, RestorePhase.FAILED)
     states = readiness(
         ready,
-        stalled=bool(obstacle) or updated.phase == RestorePhase.FAILED,
+        stalled=bool(obstacle) or needs_person,
         subject=("FaunaRestore", request.namespace, request.name),
     )
     generation = int(request.resource["metadata"].get("generation", 1))

@@ -35,7 +35,7 @@ REPLACED_ITEMS = ("env", "volumes")  # each item has one source, so two items ca
 REPLACED_LISTS = ("args", "command", "nodeSelectorTerms")  # appending would change their meaning
 ID_FIELDS = ("runAsUser", "runAsGroup", "fsGroup")
 PROBES = ("startupProbe", "livenessProbe", "readinessProbe")
-SUPERSEDED = "it cannot start, and its pod template has changed"
+SUPERSEDED = "it is not working, and its pod template has changed"
 JOB_CPU_MIN = "100m"  # the largest default CPU request of a backup or archiver pod
 
 PROTECTED_POD_FIELDS = ("hostname", "subdomain", "restartPolicy", "activeDeadlineSeconds")

@@ -55,6 +55,7 @@ def member_pvc(
 ) -> Manifest:
     """Return the manifest of a member's PVC. `replaces` is the ID of a lost member, or 0."""
     annotations, storage = pvc_annotations(desired, identity), desired.spec.storage
+    annotations[names.REQUESTED_SIZE] = storage.size
     if storage.storage_class_name is not None:
         annotations[names.REQUESTED_CLASS] = storage.storage_class_name
     if storage.volume_attributes_class_name is not None:

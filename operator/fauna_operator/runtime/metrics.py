@@ -22,7 +22,7 @@ from fauna_operator.model.api.cluster.status import cluster_status
 from fauna_operator.model.api.common import stored_status
 from fauna_operator.model.api.restore import RestoreStatus
 from fauna_operator.model.api.units import epoch
-from fauna_operator.model.conditions import find_condition, stored_conditions
+from fauna_operator.model.conditions import ready_condition, stored_conditions
 from fauna_operator.model.enums import BackupPhase, ConditionType, Reason, RestorePhase
 from fauna_operator.model.limits import VERBATIM_FIELDS, truncated
 from fauna_operator.model.objects import Key, Object
@@ -357,7 +357,7 @@ class Metrics:
             (*RESOURCE_LABELS, "reason"),
         )
         for key, item in self._resources.get("FaunaDatabase", {}).items():
-            if entry := find_condition(item.get("status") or {}, ConditionType.READY):
+            if entry := ready_condition(item.get("status") or {}):
                 ready.add_metric((*key, entry["reason"]), float(entry["status"] == "True"))
                 unmanaged.add_metric(key, len(item["status"].get("unmanagedAdminKeys", ())))
         yield from (ready, unmanaged)

@@ -85,14 +85,15 @@ class Reconciler(ABC):
         kept = set(ConditionType).intersection(each["type"] for each in stored)
         states: ConditionStates = {
             ConditionType(each): ("Unknown", reason, "the resource is not reconciled")
-            for each in sorted(kept - {ConditionType.RECONCILING})
+            for each in sorted(kept - {ConditionType.RECONCILING, ConditionType.SUSPENDED})
         }
         subject = outline["kind"], *self._key
         states |= readiness(("False", reason, message), stalled=True, subject=subject)
         generation = outline["metadata"].get("generation", 1)
         reported = conditions(dict(sorted(states.items())), stored, generation, time.time())
         with suppress(TooLarge):  # the response is the resource again
-            await writer.set_status({**writer.status, "conditions": reported})
+            changes = {"conditions": reported, "observedGeneration": generation}
+            await writer.set_status({**writer.status, **changes})
 
     def record_duration(self, seconds: float, error: str) -> None:  # noqa: B027 - optional hook
         """Record a reconcile's duration and error type ("" on success). The default is a no-op."""
@@ -111,6 +112,19 @@ class Reconciler(ABC):
             await writer.replace_status({})
             return writer.resource
         return resource
+
+    async def _observe_generation(self, finished: Object) -> None:
+        """Report that the final status of a request also applies to a later change of its spec.
+
+        A confirmation can arrive after the request has failed. Health checks would otherwise wait
+        for the operator forever.
+        """
+        writer = self._writer_for(finished)
+        generation = finished["metadata"].get("generation", 1)
+        if writer.status.get("observedGeneration", generation) != generation:
+            observed = {"observedGeneration": generation}
+            entries = [{**entry, **observed} for entry in stored_conditions(writer.status)]
+            await writer.set_status({**writer.status, **observed, "conditions": entries})
 
     async def _perform_all(
         self,

@@ -20,7 +20,7 @@ from fauna_operator.controllers.database.model import RECORDS
 from fauna_operator.controllers.database.reconciler import DatabaseReconciler
 from fauna_operator.errors import Refused, Stale, Unreachable
 from fauna_operator.model import names
-from fauna_operator.model.conditions import find_condition
+from fauna_operator.model.conditions import find_condition, ready_condition
 from fauna_operator.model.objects import Object
 from fauna_operator.model.root_secrets import ENTRY, RootSecret, RootSecretSet
 from support.k8s.api_faults import Crash
@@ -135,7 +135,7 @@ class Scenario:
                         return {}
                 except Stale:
                     continue
-                ready = find_condition(self.status(name), "Ready")
+                ready = ready_condition(self.status(name))
                 if ready and ready["reason"] not in ("Applying", "BuildingIndexes"):
                     return ready
                 await asyncio.sleep(0.2 if ready.get("reason") == "BuildingIndexes" else 0)

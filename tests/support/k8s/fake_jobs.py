@@ -15,7 +15,7 @@ from fauna_operator.model import names
 from fauna_operator.model.api.common import has_foreign_status
 from fauna_operator.model.api.units import epoch, iso
 from fauna_operator.model.backups import FINALIZER
-from fauna_operator.model.objects import Manifest
+from fauna_operator.model.objects import Manifest, termination
 from support.job_results import example
 from support.k8s.api_faults import FaultyApiServer
 from support.k8s.copies import deep_copy
@@ -226,6 +226,8 @@ class BackupEnvironment(FaultyApiServer):
             _finish_job(status, "Failed", "DeadlineExceeded")
         elif "Succeeded" in phases:
             _finish_job(status, "Complete", "")
+        elif any(_fails_job(job, pod) for pod in pods):
+            _finish_job(status, "Failed", "PodFailurePolicy")
         elif status["failed"] > job["spec"]["backoffLimit"]:
             _finish_job(status, "Failed", "BackoffLimitExceeded")
         elif "Running" not in phases:
@@ -398,6 +400,13 @@ def _terminate(pod: Manifest, code: int, message: str) -> None:
         "phase": "Failed" if code else "Succeeded",
         "containerStatuses": [{"name": "faunadb", "state": {"terminated": terminated}}],
     }
+
+
+def _fails_job(job: Manifest, pod: Manifest) -> bool:
+    """Return whether a pod has exited with a code for which the Job's policy allows no retry."""
+    rules = job["spec"].get("podFailurePolicy", {}).get("rules", ())
+    fatal = (rule["onExitCodes"]["values"] for rule in rules if rule["action"] == "FailJob")
+    return any(termination(pod).get("exitCode") in codes for codes in fatal)
 
 
 def _finish_job(status: Manifest, kind: str, reason: str) -> None:

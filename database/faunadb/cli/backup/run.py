@@ -657,11 +657,10 @@ def _run(
     except Corrupt as error:
         # Another attempt to take a backup copies the data anew, possibly from another member.
         fail(IDENTITY_OR_CORRUPTION, error.reason, error.detail, is_permanent=command != "backup")
-    except TargetUnreachable as error:
+    except (TargetUnreachable, PruneRefused) as error:
         code = USAGE if error.reason in USAGE_ERRORS else 1
-        fail(code, error.reason, error.detail, is_permanent=not error.is_transient)
-    except PruneRefused as error:
-        fail(USAGE if error.reason in USAGE_ERRORS else 1, error.reason, error.detail)
+        is_permanent = isinstance(error, TargetUnreachable) and not error.is_transient
+        fail(code, error.reason, error.detail, is_permanent=is_permanent)
     except DirectoryTaken as error:
         fail(1, "directory_taken", str(error), is_permanent=True)
     except MemberRefused as error:

@@ -49,7 +49,7 @@ def target_size(desired: Desired, observed: Observed) -> str:
     storage, pvcs = desired.spec.storage, in_use(desired, observed)
     if not storage.auto_grow.limit:
         return storage.size
-    sizes = [storage.size, *(pvc.size for pvc in pvcs)]
+    sizes = [storage.size, *_established_sizes(pvcs)]
     sizes += [_next_size(pvc) for pvc in pvcs if _needs_growth(observed, pvc)]
     grown = min(max(sizes, key=quantity), storage.auto_grow.limit, key=quantity)
     return max(storage.size, grown, key=quantity)
@@ -70,7 +70,21 @@ def new_volume_size(desired: Desired, observed: Observed) -> str:
     fits = used_bytes and max(used_bytes) <= (1 - NEARLY_FULL_SHARE) * quantity(storage.size)
     if fits and not storage.auto_grow.limit:
         return storage.size
-    return max([storage.size, *(pvc.size for pvc in pvcs)], key=quantity)
+    return max([storage.size, *_established_sizes(pvcs)], key=quantity)
+
+
+def wanted_request(pvc: Pvc, target: str) -> str:
+    """Return the size that a bound PVC should request, given the `target_size`.
+
+    A request that has not been fulfilled is lowered, because it may be a mistake that no volume can
+    satisfy. Kubernetes accepts that only for a request that stays above the capacity.
+    """
+    request, capacity = quantity(pvc.size), quantity(pvc.capacity)
+    if request < quantity(target) or 0 < capacity < quantity(target) < request:
+        return target
+    if pvc.resize_failure and quantity(target) <= capacity:
+        return min(pvc.size, f"{capacity // MIB + 1}Mi", key=quantity)
+    return pvc.size
 
 
 def in_use(desired: Desired, observed: Observed) -> list[Pvc]:
@@ -109,10 +123,20 @@ def has_wrong_class(desired: Desired, pvc: Pvc) -> bool:
     return wanted not in (pvc.storage_class, pvc.requested_class)
 
 
+def has_wrong_size(desired: Desired, pvc: Pvc) -> bool:
+    """Return whether a PVC without a volume must be replaced to get `spec.storage.size`.
+
+    Kubernetes resizes only bound PVCs, and one with a mistyped size may never bind.
+    """
+    is_unbound = pvc.phase == "Pending" and not pvc.nonce and not pvc.copied
+    return is_unbound and pvc.requested_size not in ("", desired.spec.storage.size)
+
+
 def pending_replacements(desired: Desired, observed: Observed) -> dict[int, str]:
-    """Return "Requested" or "StorageClass" for each member that is to be replaced, by member ID."""
+    """Return "Requested", "StorageClass" or "Size" for each member to be replaced, by its ID."""
     pvcs, configuration = in_use(desired, observed), observed.configuration
-    reasons = {pvc.member_id: "StorageClass" for pvc in pvcs if has_wrong_class(desired, pvc)}
+    reasons = {pvc.member_id: "Size" for pvc in pvcs if has_wrong_size(desired, pvc)}
+    reasons |= {pvc.member_id: "StorageClass" for pvc in pvcs if has_wrong_class(desired, pvc)}
     reasons |= dict.fromkeys(desired.spec.replace_members, "Requested")
     member_ids = [p.id for p in configuration.members] if configuration else []
     member_ids = member_ids or [pvc.member_id for pvc in pvcs]
@@ -144,8 +168,9 @@ def space_shortage(desired: Desired, observed: Observed) -> tuple[Reason, str] |
 def volumes_ready(desired: Desired, observed: Observed) -> ConditionState:
     """Return the VolumesReady condition: whether every volume has its size and has free space."""
     size, shortage = target_size(desired, observed), space_shortage(desired, observed)
-    if refusal := _refusal(desired, observed):
-        return "False", Reason.RESIZE_REFUSED, shortage[1] if shortage else refusal
+    if obstacle := _resize_obstacle(desired, observed):
+        reason, message = obstacle
+        return "False", reason, shortage[1] if shortage else message
     if shortage:
         return "False", *shortage
     if too_small := _too_small(desired, observed):
@@ -153,9 +178,11 @@ def volumes_ready(desired: Desired, observed: Observed) -> ConditionState:
         return "False", Reason.RESIZING, f"resizing to {size}: {capacities}"
     for pvc in in_use(desired, observed):
         if pvc.modification and desired.spec.storage.volume_attributes_class_name:
+            change = f"the change of {pvc.name} to VolumeAttributesClass {pvc.attributes_class}"
+            if pvc.modify_failure:
+                return "False", Reason.MODIFY_FAILED, f"{change} failed: {pvc.modify_failure}"
             message = (
-                f"the change of {pvc.name} to VolumeAttributesClass {pvc.attributes_class} is "
-                f"{pvc.modification}; if it does not finish, run: "
+                f"{change} is {pvc.modification}; if it does not finish, run: "
                 f"kubectl -n {desired.namespace} describe pvc {pvc.name}"
             )
             return "False", Reason.MODIFYING, message
@@ -164,8 +191,8 @@ def volumes_ready(desired: Desired, observed: Observed) -> ConditionState:
 
 def _remedy(desired: Desired, observed: Observed) -> str:
     limit, size = desired.spec.storage.auto_grow.limit, target_size(desired, observed)
-    if refusal := _refusal(desired, observed):
-        return f"{refusal}; correct that, or delete data"
+    if obstacle := _resize_obstacle(desired, observed):
+        return f"{obstacle[1]}; correct that, or delete data"
     if _too_small(desired, observed):
         return f"waiting for the expansion to {size}; if it does not finish, describe the PVC"
     if not limit:
@@ -175,14 +202,31 @@ def _remedy(desired: Desired, observed: Observed) -> str:
     return f"waiting for the file system to grow to {size}; if it does not, restart the member"
 
 
-def _refusal(desired: Desired, observed: Observed) -> str:
-    """Return the API server's reason for rejecting the target size, or "" if it has not."""
-    size = target_size(desired, observed)
-    for pvc in _too_small(desired, observed):
+def _resize_obstacle(desired: Desired, observed: Observed) -> tuple[Reason, str] | None:
+    """Return the API server's or the storage driver's error for a PVC's size, or None."""
+    target = target_size(desired, observed)
+    for pvc in in_use(desired, observed):
+        size = wanted_request(pvc, target)
         rejected_size, _, error = pvc.resize_error.partition(":")
-        if rejected_size == size and quantity(pvc.size) < quantity(size):
-            return f"cannot resize {pvc.name} from {pvc.capacity} to {size}:{error}"
-    return ""
+        if rejected_size == size != pvc.size:
+            why = f"cannot resize {pvc.name} from {pvc.capacity} to {size}:{error}"
+            return Reason.RESIZE_REFUSED, why
+        if pvc.resize_failure and quantity(pvc.capacity) < quantity(pvc.size):
+            why = f"{pvc.name} has {pvc.capacity} and requests {pvc.size}, but its expansion failed"
+            return Reason.RESIZE_FAILED, f"{why}: {pvc.resize_failure}"
+    return None
+
+
+def _established_sizes(pvcs: list[Pvc]) -> list[str]:
+    """Return the sizes that the volumes have, or that one step of automatic growth gives them.
+
+    A larger request that no volume has fulfilled may be a mistake, which must not spread.
+    """
+    return [
+        min(pvc.size, _next_size(pvc), key=quantity) if pvc.capacity else pvc.size
+        for pvc in pvcs
+        if pvc.phase != "Pending" or pvc.copied
+    ]
 
 
 def _too_small(desired: Desired, observed: Observed) -> list[Pvc]:

@@ -36,6 +36,7 @@ STALLED_REASONS = frozenset(
         Reason.SECRET_CONFLICT,
     }
 )
+SUSPENDED_REASONS = (Reason.CLUSTER_HIBERNATED, Reason.CLUSTER_IS_STANDBY)
 EVENT_REASONS: dict[type[Action], EventReason] = {
     WriteDatabase: EventReason.DATABASE_APPLIED,
     DeleteDatabase: EventReason.DATABASE_DELETED,
@@ -61,7 +62,10 @@ def status(
     admin_keys = before.get("unmanagedAdminKeys") if isinstance(found, Blocked) else found
     ready = _ready(planned, error, admin_keys or ())
     subject = KIND, database.namespace, database.name
-    states = readiness(ready, stalled=ready[1] in STALLED_REASONS, subject=subject)
+    suspended = ready[1] in SUSPENDED_REASONS and not database.deleting
+    states = readiness(
+        ready, stalled=ready[1] in STALLED_REASONS, suspended=suspended, subject=subject
+    )
     result: DatabaseStatus = {
         "observedGeneration": database.generation,
         "conditions": conditions(states, stored_conditions(before), database.generation, now),

@@ -30,7 +30,7 @@ from fauna_operator.model.api.sources import COPY_SUBPATH, BackupSource, Externa
 from fauna_operator.model.api.stores import BackupStore
 from fauna_operator.model.api.units import epoch, iso
 from fauna_operator.model.backups import Backup
-from fauna_operator.model.conditions import archive_health, find_condition
+from fauna_operator.model.conditions import archive_health, find_condition, ready_condition
 from fauna_operator.model.consent import History, consent_request, reported_history
 from fauna_operator.model.enums import (
     AnyReason,
@@ -206,7 +206,7 @@ def _start(
     needs_members = request.from_survivor or not request.spec.dry_run
     if needs_members and observed.target is not None and observed.target.desired.spec.hibernated:
         why = f"FaunaCluster {request.cluster} is hibernated; resume it to continue"
-        return _wait(request, now, why)
+        return _wait(request, now, why, Reason.CLUSTER_HIBERNATED)
     if observed.other_restores:
         return _wait(request, now, f"waiting for FaunaRestore {', '.join(observed.other_restores)}")
     changes = _first_phase(request, source) | {"source": source}
@@ -579,7 +579,7 @@ def _create_cluster(request: RestoreRequest, observed: Observation, now: float) 
         }
         kind = {"apiVersion": names.API_VERSION, "kind": names.KIND}
         return Step(create={**kind, "metadata": metadata, "spec": spec})
-    ready = find_condition(target.status, ConditionType.READY)
+    ready = ready_condition(target.status)
     if ready.get("reason") == Reason.RESTORE_FAILED:
         return _update_status(
             request, now, phase=RestorePhase.FAILED, message=str(ready.get("message", ""))

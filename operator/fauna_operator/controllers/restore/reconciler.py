@@ -57,6 +57,7 @@ class RestoreReconciler(Reconciler):
         now = time.time()
         request = RestoreRequest.from_resource(resource)
         if request.status.phase in TERMINAL_PHASES:
+            await self._observe_generation(resource)
             return FINISHED_S
         writer = self._writer_for(resource)
         if await self._report_last_error(writer, request, now):

@@ -47,7 +47,10 @@ class RoleChangeReconciler(Reconciler):
             await write_status(writer, request, step.status, now)
         if step != Step():
             return 0.0
-        return FINISHED_S if has_ended else WAITING_S
+        if not has_ended:
+            return WAITING_S
+        await self._observe_generation(resource)
+        return FINISHED_S
 
     async def _observe(self, request: RoleChange) -> Observation:
         cluster = await self._kube.get(names.KIND, self._namespace, request.cluster)

@@ -59,7 +59,7 @@ class BackupSpec(msgspec.Struct, frozen=True, rename="camel"):
     must be between 1m and 168h."""
 
     backoff_limit: Annotated[Int32, Range(min=0, max=10)] = 3
-    """The number of retries after a failed attempt."""
+    """The number of retries after a failed attempt, unless its failure is permanent."""
 
     bandwidth_limit: Annotated[Quantity, quantity_min("1Mi")] | None = None
     """The most data that each step reads or writes per second, such as `50Mi`. If omitted, there is

@@ -207,7 +207,8 @@ class DatabaseStatus(TypedDict, total=False):
     """The data that the schema would discard, and the code for `spec.confirm` that allows it."""
 
     conditions: Annotated[list[Condition], KeyedBy("type")]
-    """The conditions Ready, Reconciling and Stalled."""
+    """The conditions Ready, Reconciling and Stalled. While the cluster is hibernated or a standby,
+    Suspended replaces them."""
 
 
 FAUNA_DATABASE = CustomResource(
@@ -229,9 +230,9 @@ FAUNA_DATABASE = CustomResource(
     columns=(
         Column("Cluster", ".spec.clusterRef.name"),
         Column("Ready", '.status.conditions[?(@.type=="Ready")].status'),
-        Column("Reason", '.status.conditions[?(@.type=="Ready")].reason'),
+        Column("Reason", ".status.conditions[0].reason"),  # of Ready, or else of Suspended
         Column("Age", ".metadata.creationTimestamp", "date"),
         Column("Database", ".spec.name", wide=True),
-        Column("Message", '.status.conditions[?(@.type=="Ready")].message', wide=True),
+        Column("Message", ".status.conditions[0].message", wide=True),
     ),
 )

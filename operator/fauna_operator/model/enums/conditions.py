@@ -20,6 +20,9 @@ class ConditionType(StrEnum):
     RECONCILING = "Reconciling"  # not ready, and the operator is working or waiting
     STALLED = "Stalled"  # not ready, and intervention is needed
 
+    # FaunaCluster and FaunaDatabase. It is present only while it is true, and then replaces Ready.
+    SUSPENDED = "Suspended"  # not ready, because a spec asks for that
+
     # FaunaCluster, written by the cluster controller
     AVAILABLE = "Available"
     DEGRADED = "Degraded"
@@ -155,7 +158,9 @@ class Reason(StrEnum):
     VOLUME_NEARLY_FULL = "VolumeNearlyFull"
     VOLUME_FULL = "VolumeFull"
     MODIFYING = "Modifying"
+    MODIFY_FAILED = "ModifyFailed"
     RESIZING = "Resizing"
+    RESIZE_FAILED = "ResizeFailed"  # by the storage driver; the API server has accepted the size
     RESIZE_REFUSED = "ResizeRefused"
 
     # status.pendingUpdate

@@ -46,6 +46,8 @@ class EventReason(StrEnum):
     WRITES_REFUSED = "WritesRefused"
     WRITES_RESUMED = "WritesResumed"
     VOLUME_EXPANSION_REQUESTED = "VolumeExpansionRequested"
+    MODIFY_FAILED = "ModifyFailed"
+    RESIZE_FAILED = "ResizeFailed"
     RESIZE_REFUSED = "ResizeRefused"
     VOLUMES_ADOPTED = "VolumesAdopted"
     VOLUME_QUARANTINED = "VolumeQuarantined"

@@ -74,6 +74,7 @@ CLUSTER_COMMANDS: dict[AnyReason, str] = {
     Reason.INCONSISTENT_VOLUMES: VOLUMES,
     Reason.INVALID_MAINTENANCE_WINDOW: EDIT,
     Reason.INVALID_POD_TEMPLATE: EDIT,
+    Reason.MODIFY_FAILED: EDIT,
     Reason.NO_LEADER: LOGS,
     Reason.NO_REPLAYER: REPLAYER,
     Reason.NO_SOURCE: EDIT,
@@ -84,6 +85,7 @@ CLUSTER_COMMANDS: dict[AnyReason, str] = {
         "To replace it regardless of the limits, run: "
         "kubectl fauna -n {namespace} member replace {name} MEMBER"
     ),
+    Reason.RESIZE_FAILED: EDIT,
     Reason.RESIZE_REFUSED: VOLUMES,
     Reason.ROLE_NOT_CONFIRMED: EDIT,
     Reason.ROLLOUT_STUCK: EDIT,

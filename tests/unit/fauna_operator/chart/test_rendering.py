@@ -1,6 +1,7 @@
 """Tests of the objects that the Helm chart renders for different values."""
 
 import json
+import re
 import shutil
 from pathlib import Path
 from typing import Any
@@ -144,7 +145,9 @@ def test_crds_match_the_source_and_are_kept_on_uninstall(default: list[Object]) 
     assert set(source) == set(found)
     for name, crd in source.items():
         assert crd["spec"] == found[name]["spec"]
-        assert "keep" == found[name]["metadata"]["annotations"]["helm.sh/resource-policy"]
+        annotations = found[name]["metadata"]["annotations"]
+        assert "keep" == annotations["helm.sh/resource-policy"]
+        assert "Prune=false" == annotations["argocd.argoproj.io/sync-options"]
     assert not of_kind(render("crds.install=false"), "CustomResourceDefinition")
 
 
@@ -369,3 +372,21 @@ def test_install_notes_explain_the_chosen_values(
         *("--show-only", "templates/notes.yaml", "--kube-version", KUBERNETES_VERSION),
     )
     assert expected in load_yaml(result.stdout)["notes"]
+
+
+@pytest.mark.parametrize(
+    "version", ["0.2.0+4fda46fd8c4e", "1.0.0-rc-", f"1.0.0-{'a' * 41}.b+{'c' * 40}"]
+)
+def test_every_chart_version_gives_valid_labels(version: str, tmp_path: Path) -> None:
+    """Flux appends a digest to the version. The last one has a dot where it is cut."""
+    versions = (f"--version={version}", f"--app-version={version}")
+    helm("package", str(CHART), *versions, f"--destination={tmp_path}").check_returncode()
+    (package,) = tmp_path.glob("*.tgz")
+
+    result = helm("template", RELEASE, str(package), "--kube-version", KUBERNETES_VERSION)
+
+    objects = load_yaml_documents(result.stdout)
+    values = {value for each in objects for value in each["metadata"].get("labels", {}).values()}
+    assert any(value.startswith(f"fauna-operator-{version[:5]}") for value in values)
+    for value in values:
+        assert re.fullmatch(r"[A-Za-z0-9]([-\w.]{0,61}[A-Za-z0-9])?", value)

@@ -332,3 +332,31 @@ def test_role_change_reports_its_refused_finalizer(monkeypatch: pytest.MonkeyPat
     )
     monkeypatch.undo()
     role_changes.tick_until(env, "over", "Completed")
+
+
+@pytest.mark.parametrize(
+    ("kind", "field"),
+    [("PodDisruptionBudget", "podDisruptionBudget"), ("NetworkPolicy", "networkPolicy")],
+)
+def test_refused_optional_object_names_the_field_that_turns_it_off(
+    kind: str, field: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    env = fake_cluster.new_environment(replicas=1)
+    reconciler = ClusterReconciler(env, env, (NAMESPACE, NAME))
+    patch = env.patch
+
+    async def admit(manifest: Object, **options: bool) -> Any:
+        if manifest["kind"] == kind:
+            raise Refused(DENIAL, code="400")
+        return await patch(manifest, **options)
+
+    monkeypatch.setattr(env, "patch", admit)
+    refuse(monkeypatch, env, kind)
+    run(30, reconciler, after=env.run_kubelets)
+
+    message = stall(env.objects[names.KIND, NAME])
+    assert f"set spec.{field}.enabled to false" in message
+    assert "resourcequota" not in message
+    env.objects[names.KIND, NAME]["spec"][field] = {"enabled": False}
+    run(10, reconciler, after=env.run_kubelets)
+    assert "True" == fake_cluster.conditions(env)["Ready"][0]

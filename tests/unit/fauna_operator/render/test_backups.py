@@ -100,7 +100,7 @@ def test_pvc_store_is_a_directory_in_the_mounted_volume() -> None:
 
 
 def test_job_has_no_member_labels_and_is_owned_by_its_backup() -> None:
-    """Its deadline is the backup's remaining time, and a usage error is not retried."""
+    """Its deadline is the backup's remaining time, and a permanent failure is not retried."""
     job = backup_job(started_backup(STORAGE, backoffLimit=2), SOURCE, 3599.5)
 
     assert "backup" == job["metadata"]["labels"]["fauna.dev/component"]
@@ -108,7 +108,7 @@ def test_job_has_no_member_labels_and_is_owned_by_its_backup() -> None:
     assert ["12345678-9abc"] == [owner["uid"] for owner in job["metadata"]["ownerReferences"]]
     assert (2, 3599) == (job["spec"]["backoffLimit"], job["spec"]["activeDeadlineSeconds"])
     rule = job["spec"]["podFailurePolicy"]["rules"][0]
-    assert ("FailJob", [64]) == (rule["action"], rule["onExitCodes"]["values"])
+    assert ("FailJob", [64, 65]) == (rule["action"], rule["onExitCodes"]["values"])
     assert {"disk": "slow"} == job["spec"]["template"]["spec"]["nodeSelector"]
 
 

@@ -26,7 +26,7 @@ from fauna_operator.model.api.cluster.status import ClusterStatus, internal
 from fauna_operator.model.api.common import decode_status
 from fauna_operator.model.api.units import epoch
 from fauna_operator.model.certificates import BACKUP, CLIENT_ROLES, CertificateUser
-from fauna_operator.model.conditions import find_condition, is_ready
+from fauna_operator.model.conditions import find_condition, is_ready, stored_conditions
 from fauna_operator.model.enums import ConditionType
 from fauna_operator.model.objects import (
     Object,
@@ -36,6 +36,7 @@ from fauna_operator.model.objects import (
     secret_data,
     waiting_state,
 )
+from fauna_operator.model.problems import DETAIL_CHARS_MAX
 from fauna_operator.model.results.failure import Failure
 from fauna_operator.model.root_secrets import RootSecret, RootSecretState, stored_root_secrets
 from fauna_operator.render import decode_identity
@@ -131,12 +132,15 @@ def pvc(item: Object, nodes: tuple[str, ...] | None) -> Pvc:
         phase=item.get("status", {}).get("phase", "Pending"),
         deleting="deletionTimestamp" in metadata,
         size=item["spec"].get("resources", {}).get("requests", {}).get("storage", ""),
+        requested_size=annotation(item, names.REQUESTED_SIZE),
         capacity=item.get("status", {}).get("capacity", {}).get("storage", ""),
         storage_class=item["spec"].get("storageClassName") or "",
         requested_class=annotation(item, names.REQUESTED_CLASS),
         attributes_class=item["spec"].get("volumeAttributesClassName") or "",
         requested_attributes=annotation(item, names.REQUESTED_ATTRIBUTES),
         modification=_modification(item),
+        modify_failure=_modify_failure(item.get("status", {})),
+        resize_failure=_resize_failure(item.get("status", {})),
         resize_error=annotation(item, names.RESIZE_ERROR),
         resize_retry_at=_timestamp(annotation(item, names.RESIZE_RETRY_AT)),
         nonce=annotation(item, names.NONCE),
@@ -155,6 +159,27 @@ def _modification(item: Object) -> str:
     if is_current or status.get("phase") != "Bound":
         return ""
     return str(status.get("modifyVolumeStatus", {}).get("status", "Pending"))
+
+
+def _modify_failure(status: Object) -> str:
+    state = status.get("modifyVolumeStatus", {}).get("status", "")
+    return _driver_error(status, state, ("ModifyVolumeError",))
+
+
+def _resize_failure(status: Object) -> str:
+    state = status.get("allocatedResourceStatuses", {}).get("storage", "")
+    return _driver_error(status, state, ("ControllerResizeError", "NodeResizeError"))
+
+
+def _driver_error(status: Object, state: str, condition_types: Sequence[str]) -> str:
+    """Return what a PVC's status reports about an operation that has failed, or ""."""
+    facts = [state] if state.endswith("Infeasible") else []
+    facts += [
+        entry.get("message") or entry["type"]
+        for entry in stored_conditions(status)
+        if entry.get("type") in condition_types and entry.get("status") == "True"
+    ]
+    return ": ".join(facts)[:DETAIL_CHARS_MAX]
 
 
 def _timestamp(text: str) -> float:

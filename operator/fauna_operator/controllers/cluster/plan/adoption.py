@@ -272,7 +272,7 @@ def _inspect(view: View, volumes: Sequence[Pvc]) -> Outcome:
         return Outcome(tuple(Create(inspection_job(view.desired, pvc)) for pvc in missing))
     for pvc, job in jobs.items():
         assert job is not None, "the missing Jobs were created above"
-        if supersedes(inspection_job(view.desired, pvc), job.blocked_hash):
+        if supersedes(inspection_job(view.desired, pvc), job.blocked_hash or job.failed_hash):
             return Outcome((Delete("Job", job.name, job.uid, job.resource_version, SUPERSEDED),))
         if job.state == "Running":
             return Outcome.stop(

@@ -42,7 +42,8 @@ def hibernate(view: View) -> Outcome:
         return Outcome.stop(Reason.HIBERNATING, message)
     waiting = f"FaunaCluster {view.desired.name} is hibernated; resume it to continue"
     for request in view.observed.restore_requests:
-        if (reported := report(view, request, message=waiting)) != NOTHING:
+        reported = report(view, request, message=waiting, cause=Reason.CLUSTER_HIBERNATED)
+        if reported != NOTHING:
             return reported
     return Outcome.stop(
         Reason.HIBERNATED, f"{WHY}; the members are stopped and their volumes are kept"

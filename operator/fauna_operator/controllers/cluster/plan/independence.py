@@ -9,7 +9,7 @@ Invariant: no rule is skipped without being evaluated, so its final blockers alw
 
 import msgspec
 
-from fauna_operator.model import Action, Blocked, RecordTemplate
+from fauna_operator.model import Action, Apply, Blocked, RecordTemplate
 from fauna_operator.model.actions import (
     ChangeMembership,
     DrainMember,
@@ -18,9 +18,16 @@ from fauna_operator.model.actions import (
 )
 from fauna_operator.model.enums import Reason
 from fauna_operator.model.limits import truncated
+from fauna_operator.model.names import CLUSTER
 from fauna_operator.model.problems import Refusal, Refusals
 
 CAUSE_BYTES_MAX = 600  # leaves room in a condition for the work that is waiting
+REJECTIONS = (Reason.CHANGE_REFUSED, Reason.CREATE_REFUSED)
+# The field that turns off each kind of object that a cluster can run without.
+OPTIONAL_OBJECTS = {
+    "NetworkPolicy": "spec.networkPolicy.enabled",
+    "PodDisruptionBudget": "spec.podDisruptionBudget.enabled",
+}
 
 
 class Independence(msgspec.Struct, frozen=True):
@@ -88,6 +95,17 @@ def _is_scale_down(rule: str, actions: tuple[Action, ...]) -> bool:
     )
 
 
+def _remedy(action: Action, cause: Refusal) -> str:
+    """Return the sentence that explains how to do without a rejected object, or ""."""
+    if not isinstance(action, Apply) or cause.reason not in REJECTIONS:
+        return ""
+    if (field := OPTIONAL_OBJECTS.get(action.manifest["kind"])) is None:
+        return ""
+    metadata = action.manifest["metadata"]
+    edit = f"kubectl -n {metadata['namespace']} edit faunacluster {metadata['labels'][CLUSTER]}"
+    return f". To run without the {action.manifest['kind']}, set {field} to false: {edit}"
+
+
 class HeldWork:
     """The rules that are held in one plan, and the actions that would release them."""
 
@@ -128,7 +146,9 @@ class HeldWork:
         if self._is_new_cluster and cause.reason == Reason.NAME_CONFLICT:
             declared = UNDECLARED  # the cluster can take another name only while it has no data
         self._causes |= dict.fromkeys(declared.dependents, cause)
-        self._waiting.setdefault(cause.message, []).append(declared.work)
+        self._waiting.setdefault(cause.message, []).append(
+            declared.work + _remedy(actions[0], cause)
+        )
         # With any other reason, the status would report that the rolling update has finished.
         restarts = rule == "roll_out" and not isinstance(actions[-1], RecordTemplate)
         reason = Reason.ROLLOUT_STUCK if restarts else cause.reason

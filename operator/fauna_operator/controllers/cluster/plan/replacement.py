@@ -15,27 +15,28 @@ from fauna_operator.controllers.cluster.plan import membership
 from fauna_operator.controllers.cluster.plan.member_loss import lost_voters
 from fauna_operator.controllers.cluster.plan.scheduling import is_new
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
-from fauna_operator.controllers.cluster.volumes import has_wrong_class, in_use
+from fauna_operator.controllers.cluster.volumes import has_wrong_class, has_wrong_size, in_use
 from fauna_operator.model import Delete, Peer
 from fauna_operator.model.enums import Reason
 
 # Long enough for the provisioner to report a failure, which then replaces the scheduler's reason.
 NO_NODE_S_MIN = 30.0
-WRONG_CLASS = "a class in spec.storage changed before it had a volume"
+OUTDATED = "spec.storage changed before it had a volume"
 
 
 def recreate_unbound_pvcs(view: View) -> Outcome:
-    """Before bootstrap, delete the PVCs that have the wrong class and have never had a volume."""
+    """Before bootstrap, delete the PVCs with the wrong class or size that never had a volume."""
     if view.identity.bootstrapped:
         return NOTHING
     actions = []
     for pvc in in_use(view.desired, view.observed):
-        if pvc.phase != "Pending" or pvc.deleting or not has_wrong_class(view.desired, pvc):
+        is_outdated = has_wrong_class(view.desired, pvc) or has_wrong_size(view.desired, pvc)
+        if pvc.phase != "Pending" or pvc.deleting or not is_outdated:
             continue
         if pod := view.observed.pod(pvc.member_id):
-            actions.append(Delete("Pod", pod.name, pod.uid, pod.resource_version, WRONG_CLASS))
+            actions.append(Delete("Pod", pod.name, pod.uid, pod.resource_version, OUTDATED))
         kind = "PersistentVolumeClaim"
-        actions.append(Delete(kind, pvc.name, pvc.uid, pvc.resource_version, WRONG_CLASS))
+        actions.append(Delete(kind, pvc.name, pvc.uid, pvc.resource_version, OUTDATED))
     return Outcome(tuple(actions))
 
 

@@ -19,6 +19,7 @@ from fauna_operator.controllers.cluster.volumes import (
     in_use,
     new_volume_size,
     target_size,
+    wanted_request,
 )
 from fauna_operator.model import (
     Action,
@@ -37,7 +38,7 @@ from fauna_operator.model import (
     names,
 )
 from fauna_operator.model.actions import Event
-from fauna_operator.model.api.units import iso, quantity, seconds
+from fauna_operator.model.api.units import iso, seconds
 from fauna_operator.model.certificates import RENEW_BEFORE_S
 from fauna_operator.model.enums import EventReason, PodReason, Reason
 from fauna_operator.model.names import (
@@ -205,18 +206,16 @@ def ensure_pvcs(view: View) -> Outcome:
 
 
 def resize_pvcs(view: View) -> Outcome:
-    """Request the target size for all smaller PVCs at once, online. Volumes never shrink."""
-    size = target_size(view.desired, view.observed)
-    return Outcome(
-        tuple(
-            ResizePvc(pvc.name, pvc.uid, pvc.resource_version, size)
-            for pvc in in_use(view.desired, view.observed)
-            if pvc.phase == "Bound"  # Kubernetes resizes only bound PVCs
-            and not pvc.deleting
-            and quantity(pvc.size) < quantity(size)
-            and (pvc.resize_error.partition(":")[0] != size or 0 < pvc.resize_retry_at <= view.now)
-        )
-    )
+    """Request the target size for all PVCs at once, online. Volumes never shrink."""
+    target = target_size(view.desired, view.observed)
+    actions = []
+    for pvc in in_use(view.desired, view.observed):
+        size = wanted_request(pvc, target)
+        is_due = pvc.resize_error.partition(":")[0] != size or 0 < pvc.resize_retry_at <= view.now
+        # Kubernetes resizes only bound PVCs.
+        if size != pvc.size and is_due and pvc.phase == "Bound" and not pvc.deleting:
+            actions.append(ResizePvc(pvc.name, pvc.uid, pvc.resource_version, size))
+    return Outcome(tuple(actions))
 
 
 def modify_pvcs(view: View) -> Outcome:

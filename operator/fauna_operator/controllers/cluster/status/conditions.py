@@ -22,7 +22,21 @@ from fauna_operator.controllers.cluster.volumes import (
     space_shortage,
     volumes_ready,
 )
-from fauna_operator.model import Blocked, Desired, MemberResponse, Observed, Plan
+from fauna_operator.model import (
+    Annotate,
+    Apply,
+    Blocked,
+    Delete,
+    Desired,
+    IssueCertificate,
+    MemberResponse,
+    Observed,
+    PersistIdentity,
+    Plan,
+    RecordTemplate,
+    ResizePvc,
+    RotateCa,
+)
 from fauna_operator.model.api.common import Condition
 from fauna_operator.model.api.units import iso
 from fauna_operator.model.conditions import (
@@ -68,6 +82,16 @@ UNAVAILABLE_PHASES: dict[AnyReason, ClusterPhase] = {
     Reason.UNOBSERVED: ClusterPhase.UNKNOWN,
 }
 UPDATE_REASONS = (Reason.SCALING, Reason.UPDATING, Reason.REPLACING)
+# The actions that disturb no member. So does the deletion of an object other than a pod.
+MAINTENANCE = (
+    Annotate,
+    Apply,
+    IssueCertificate,
+    PersistIdentity,
+    RecordTemplate,
+    ResizePvc,
+    RotateCa,
+)
 
 
 def condition_states(
@@ -97,11 +121,11 @@ def condition_states(
     if available[1] == Reason.QUORUM_LOST != ready[1]:  # another problem must not hide the remedy
         available = _advised(desired, available)
     is_suspended = desired.spec.paused or ready[1] == Reason.HIBERNATED
-    is_working = not (is_stalled or is_suspended)
+    is_working = not (is_stalled or is_suspended or (ready[0] == "True" and plan.actions))
     activity = _activity(plan, blocked, observed, operation, routine) if is_working else None
     states: ConditionStates = {
         ConditionType.AVAILABLE: available,
-        **({ConditionType.READY: ready} if is_suspended else readiness(ready, stalled=is_stalled)),
+        **readiness(ready, stalled=is_stalled, suspended=is_suspended),
         ConditionType.DEGRADED: degraded(desired, observed, blocked, available[1], activity),
         ConditionType.CREDENTIALS_READY: _credentials_ready(desired, observed, blocked, now),
         ConditionType.VOLUMES_READY: volumes_ready(desired, observed),
@@ -304,7 +328,7 @@ def _ready(
         break
     if available[0] != "True":
         return "False", available[1], available[2]
-    if plan.actions:
+    if plan.actions and not _stays_ready(desired, observed, plan):
         return "False", Reason.RECONCILING, "; ".join(map(str, plan.actions))
     # Only current members count, because the pod of a removed member may be stuck terminating.
     members = observed.configuration.members if observed.configuration else ()
@@ -315,6 +339,15 @@ def _ready(
     if len(pods) < desired.spec.replicas:
         return "False", Reason.MEMBERS_NOT_READY, "a member pod is missing"
     return "True", Reason.ALL_MEMBERS_READY, ""
+
+
+def _stays_ready(desired: Desired, observed: Observed, plan: Plan) -> bool:
+    """Return whether a cluster that has already reached its spec only gets routine maintenance."""
+    previous = find_condition(observed.status, ConditionType.READY, "True")
+    return previous.get("observedGeneration") == desired.generation and all(
+        action.kind != "Pod" if isinstance(action, Delete) else isinstance(action, MAINTENANCE)
+        for action in plan.actions
+    )
 
 
 def _with_problems(ready: ConditionState, observed: Observed) -> ConditionState:

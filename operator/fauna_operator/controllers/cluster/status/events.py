@@ -207,8 +207,9 @@ def _volume_events(before: ClusterStatus, after: ClusterStatus) -> Iterable[Even
     for state, reason in VOLUME_REASONS.items():
         if state in changed:
             yield Event(reason, current.get("message", ""), warning=True)
-    if current.get("reason") == Reason.RESIZE_REFUSED != previous.get("reason"):
-        yield Event(EventReason.RESIZE_REFUSED, current["message"], warning=True)
+    for failure in (Reason.MODIFY_FAILED, Reason.RESIZE_FAILED, Reason.RESIZE_REFUSED):
+        if current.get("reason") == failure != previous.get("reason"):
+            yield Event(EventReason(failure), current["message"], warning=True)
     old_size, size = before.get("volumeSize", ""), after.get("volumeSize", "")
     if old_size and quantity(size) > quantity(old_size):
         yield Event(

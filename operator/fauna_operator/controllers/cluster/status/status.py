@@ -109,7 +109,8 @@ def unobserved_status(
     )
     states = {ConditionType.AVAILABLE: unknown, **readiness(unknown, stalled=False)}
     entries = previous.get("conditions", ())
-    kept = [entry for entry in entries if entry["type"] not in (*states, ConditionType.STALLED)]
+    replaced = (*states, ConditionType.STALLED, ConditionType.SUSPENDED)
+    kept = [entry for entry in entries if entry["type"] not in replaced]
     return {
         **previous,
         "observedGeneration": generation,

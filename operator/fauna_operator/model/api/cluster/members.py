@@ -83,7 +83,8 @@ class Storage(msgspec.Struct, frozen=True, rename="camel"):
 
     size: VolumeSize
     """The size of each volume, such as `20Gi`, and at least `128Mi`. Increasing it expands existing
-    volumes if their StorageClass allows expansion. Volumes never shrink."""
+    volumes if their StorageClass allows expansion. Volumes never shrink, but lowering it corrects
+    an expansion that has not finished."""
 
     storage_class_name: Annotated[ObjectName, Length(min=1)] | None = None
     """The StorageClass of the volumes. The operator replaces the members whose volume has another

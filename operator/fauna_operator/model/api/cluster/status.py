@@ -367,7 +367,8 @@ class MemberStatus(TypedDict, total=False):
 
     pendingReplacement: str
     """Why the member is going to be replaced: Requested if it is listed in `spec.replaceMembers`,
-    or StorageClass if its volume has another class."""
+    StorageClass if its volume has another class, or Size if `spec.storage.size` changed before it
+    had a volume."""
 
     problem: str
     """Why the member's pod is not running, as Kubernetes reports it."""
@@ -716,7 +717,8 @@ class ClusterStatus(TypedDict, total=False):
     conditions: Annotated[list[Condition], KeyedBy("type")]
     """The cluster's conditions. Available shows whether it accepts writes, Ready whether it also
     matches its spec, and Stalled whether it needs intervention. The others are Reconciling,
-    Degraded, Recoverable, BackupHealthy, Replaying, CredentialsReady and VolumesReady."""
+    Degraded, Recoverable, BackupHealthy, Replaying, CredentialsReady and VolumesReady. While the
+    cluster is paused or hibernated, Suspended replaces Ready."""
 
     internal: Annotated[Internal, INTERNAL]
 

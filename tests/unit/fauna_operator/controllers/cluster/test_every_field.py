@@ -173,8 +173,8 @@ def test_changing_and_reverting_field_restarts_pods_only_for_new_template(
         assert (stayed if template_hash(old) == template_hash(new) else set()) == kept
         assert len(new_pods) == (0 if new.spec.hibernated else new.spec.replicas)
         suspension = "Paused" if new.spec.paused else "Hibernated" if new.spec.hibernated else ""
-        expected = ("False", suspension) if suspension else ("True", "AllMembersReady")
-        assert expected == conditions(env)["Ready"]
+        condition = conditions(env)["Suspended" if suspension else "Ready"]
+        assert ("True", suspension or "AllMembersReady") == condition
 
 
 def test_cluster_converges_to_last_of_many_rapid_edits(converged: ClusterEnvironment) -> None:

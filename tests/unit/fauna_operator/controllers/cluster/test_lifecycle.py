@@ -106,7 +106,8 @@ def test_hibernated_cluster_keeps_its_volumes_across_recreation_and_resumes(repl
     assert replicas == len(status(env)["members"])
     assert "operation" not in status(env)
     found = conditions(env)
-    assert {("False", "Hibernated")} == {found[kind] for kind in ("Ready", "Available", "Degraded")}
+    assert {("False", "Hibernated")} == {found[kind] for kind in ("Available", "Degraded")}
+    assert ("True", "Hibernated") == found["Suspended"]
     assert not {"Stalled", "Reconciling"} & set(found)
 
     edit(env, hibernated=False)

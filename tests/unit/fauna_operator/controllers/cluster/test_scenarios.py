@@ -241,7 +241,7 @@ def test_paused_cluster_takes_no_action_but_updates_status() -> None:
     run(env)
 
     assert [f"{NAME}-1", f"{NAME}-3"] == env.pods()
-    assert ("False", "Paused") == conditions(env)["Ready"]
+    assert ("True", "Paused") == conditions(env)["Suspended"]
     assert ("True", "MemberDown") == conditions(env)["Degraded"]
 
 

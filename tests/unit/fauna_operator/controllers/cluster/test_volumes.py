@@ -9,7 +9,9 @@ import pytest
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.controllers.cluster.volumes import has_wrong_class
 from fauna_operator.model.api.cluster.members import DEFAULT_IMAGE
+from fauna_operator.model.api.units import quantity
 from fauna_operator.model.conditions import find_condition
+from fauna_operator.model.names import QUARANTINED
 from fauna_operator.model.observed import Disk, Pvc
 from fauna_operator.render.backups import parse_cluster
 from fauna_plugin import output
@@ -259,3 +261,124 @@ def test_only_an_unbound_pvc_is_replaced_for_its_attributes(phase: str, wanted: 
     is_wrong = has_wrong_class(desired_of(env.objects["FaunaCluster", NAME]), pvc)
 
     assert (phase == "Pending" and wanted != "mistyped") == is_wrong
+
+
+def cap_volumes(cluster: Cluster, patch: pytest.MonkeyPatch, failure: dict[str, Any]) -> None:
+    """Act as a storage driver that provides at most 1Ti, and reports `failure` for more."""
+    run_kubelets = cluster.env.run_kubelets
+
+    def run_driver() -> None:
+        before = {each["metadata"]["uid"]: dict(each.get("status", {})) for each in claims(cluster)}
+        run_kubelets()
+        for each in claims(cluster):
+            old, granted = before[each["metadata"]["uid"]], each["status"]["capacity"]
+            if quantity(granted["storage"]) <= quantity("1Ti"):
+                each["status"] = {"phase": "Bound", "capacity": granted}
+            elif "capacity" in old:
+                each["status"] = {"phase": "Bound", "capacity": old["capacity"], **failure}
+            else:
+                each["status"] = {"phase": "Pending"}
+
+    patch.setattr(cluster.env, "run_kubelets", run_driver)
+
+
+def resize(cluster: Cluster, size: str) -> None:
+    cluster.resource["spec"]["storage"]["size"] = size
+    cluster.converge()
+
+
+def driver_error(condition: str) -> dict[str, Any]:
+    return {"conditions": [{"type": condition, "status": "True", "message": "too large"}]}
+
+
+@pytest.mark.parametrize(
+    ("failure", "reported"),
+    [
+        (driver_error("ControllerResizeError"), "too large"),
+        (driver_error("NodeResizeError"), "too large"),
+        ({"allocatedResourceStatuses": {"storage": "ControllerResizeInfeasible"}}, "Infeasible"),
+        ({"allocatedResourceStatuses": {"storage": "NodeResizeInfeasible"}}, "Infeasible"),
+    ],
+)
+def test_failed_expansion_is_reported_with_the_drivers_error(
+    failure: dict[str, Any], reported: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster = Cluster()
+    cap_volumes(cluster, monkeypatch, failure)
+
+    resize(cluster, "20Ti")
+
+    assert ("False", "ResizeFailed") == conditions(cluster.env)["VolumesReady"]
+    assert reported in cluster.message("VolumesReady")
+    assert 1 == cluster.events().count("ResizeFailed")
+
+
+@pytest.mark.parametrize(
+    ("limit", "corrected", "requested"),
+    [("", "2Gi", "2Gi"), ("", "1Gi", "1025Mi"), ("", "512Mi", "1025Mi"), ("30Ti", "2Gi", "2Gi")],
+)
+def test_corrected_size_replaces_a_failed_expansion(
+    limit: str, corrected: str, requested: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster = Cluster(autoGrow={"limit": limit})
+    cap_volumes(cluster, monkeypatch, driver_error("ControllerResizeError"))
+    resize(cluster, "20Ti")
+
+    resize(cluster, corrected)
+
+    assert [requested] * 3 == cluster.sizes()
+    assert ("True", "SizeMatchesSpec") == conditions(cluster.env)["VolumesReady"]
+
+
+def test_lower_request_that_an_older_kubernetes_rejects_is_reported(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    cluster = Cluster()
+    cap_volumes(cluster, monkeypatch, {})
+    resize(cluster, "20Ti")
+    cluster.env.refuse_resize = True
+
+    resize(cluster, "2Gi")
+
+    assert ("False", "ResizeRefused") == conditions(cluster.env)["VolumesReady"]
+
+
+def test_new_cluster_gets_the_corrected_size(monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster = Cluster()
+    cluster.env = new_environment(replicas=3, storage={"size": "20Ti"})
+    cluster.env.nodes = 0
+    cap_volumes(cluster, monkeypatch, {})
+    cluster.converge()
+
+    resize(cluster, "2Gi")
+    cluster.env.nodes = 3
+    cluster.converge()
+
+    assert ["2Gi"] * 3 == cluster.sizes()
+    assert "True" == conditions(cluster.env)["Ready"][0]
+
+
+def test_new_member_gets_the_corrected_size(monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster = Cluster()
+    cluster.env.nodes = 3
+    cap_volumes(cluster, monkeypatch, {})
+    cluster.resource["spec"]["replicas"] = 4
+    resize(cluster, "20Ti")
+
+    resize(cluster, "2Gi")
+    cluster.env.nodes = 4
+    cluster.converge()
+
+    in_use = (each for each in claims(cluster) if QUARANTINED not in each["metadata"]["labels"])
+    assert ["2Gi"] * 4 == [each["spec"]["resources"]["requests"]["storage"] for each in in_use]
+    assert "True" == conditions(cluster.env)["Ready"][0]
+
+
+def test_rejected_attributes_class_is_reported_with_the_drivers_error() -> None:
+    cluster = Cluster(volumeAttributesClassName="gold")
+
+    claims(cluster)[0]["status"] |= driver_error("ModifyVolumeError")
+    cluster.converge()
+
+    assert ("False", "ModifyFailed") == conditions(cluster.env)["VolumesReady"]
+    assert "too large" in cluster.message("VolumesReady")

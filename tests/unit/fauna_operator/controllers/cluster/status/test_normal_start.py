@@ -143,3 +143,18 @@ def test_scale_up_that_cannot_continue_is_degraded() -> None:
     cluster.run({"replicas": 3}, until="Degraded")
 
     assert "VotersMissing" == find_condition(cluster.statuses[-1], "Degraded")["reason"]
+
+
+@pytest.mark.parametrize("replicas", [1, 3])
+def test_cluster_stays_ready_while_its_template_is_recorded(replicas: int) -> None:
+    env = new_environment(replicas=replicas)
+    cluster = Watch(env, env.run_kubelets, 1)
+    cluster.run({})
+    del env.objects["ConfigMap", f"{NAME}-template"]
+    cluster.statuses.clear()
+
+    for _ in range(30):
+        cluster.run({})
+
+    assert ("ConfigMap", f"{NAME}-template") in env.objects
+    assert ["Running"] * 30 == [status["phase"] for status in cluster.statuses]
