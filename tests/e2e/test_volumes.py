@@ -10,7 +10,9 @@ from devcluster import deploy
 from devcluster.api import Json
 from devcluster.commands import wait_for
 from devcluster.deploy import Database
+from devcluster.providers.local.provisioner import DRIVER
 from support.e2e.backups import STORE_REF, BackupEnv, backup_store, take_retained_backup
+from support.e2e.markers import local_provider_only
 from support.e2e.topology import Topology, pod_uids
 
 pytestmark = [pytest.mark.e2e, pytest.mark.extended]
@@ -70,6 +72,46 @@ def test_volume_expands_only_if_storage_class_allows_it(
     )
     claim = installed.cluster.api.get(f"{claims}/data-{installed.name}-1")
     assert "3Gi" == claim["status"]["capacity"]["storage"]
+
+
+@local_provider_only
+def test_failed_expansion_is_reported_and_can_be_corrected(installed: Database) -> None:
+    """The test hides the volume from the provisioner, and writes the status of a CSI resizer."""
+    cluster = installed.cluster
+    installed.create(deploy.manifest(cluster, "single", name=installed.name))
+    installed.await_ready()
+    claim = f"/api/v1/namespaces/{installed.namespace}/persistentvolumeclaims/data-orders-1"
+    volume = f"/api/v1/persistentvolumes/{cluster.api.get(claim)['spec']['volumeName']}"
+    labels = cluster.api.get(volume)["metadata"]["labels"]
+    cluster.api.merge(volume, {"metadata": {"labels": {DRIVER: None}}})
+
+    def await_request(size: str) -> None:
+        wait_for(
+            f"a request for {size}",
+            lambda: cluster.api.get(claim)["spec"]["resources"]["requests"]["storage"] == size,
+            seconds_max=TIMEOUT_S,
+        )
+
+    def await_reason(reason: str) -> None:
+        wait_for(reason, lambda: volumes_ready(installed)[0] == reason, seconds_max=TIMEOUT_S)
+
+    grow(installed, "20Ti")
+    await_request("20Ti")
+    failure = {
+        "allocatedResourceStatuses": {"storage": "ControllerResizeInfeasible"},
+        "conditions": [{"type": "ControllerResizeError", "status": "True", "message": "too large"}],
+    }
+    cluster.api.merge(f"{claim}/status", {"status": failure})
+    await_reason("ResizeFailed")
+    assert "ControllerResizeInfeasible: too large" in volumes_ready(installed)[1]
+
+    grow(installed, "2Gi")
+    await_request("2Gi")
+    grow(installed, "1Gi")
+    await_request("1025Mi")
+    cluster.api.merge(volume, {"metadata": {"labels": labels}})
+    cluster.api.merge(f"{claim}/status", {"status": {"allocatedResourceStatuses": None}})
+    await_reason("SizeMatchesSpec")
 
 
 def test_scratch_and_member_volumes_get_the_classes_of_the_spec(

@@ -143,8 +143,9 @@ def restores() -> States:
     yield "awaiting consent", settled("one"), DEGRADED
     env.confirm_restore("one")
     yield "completed", settled("one"), HEALTHY
-    env.job_fails = env.unreadable = True
-    env.request_restore(fake_restore.EXTERNAL, "two")
+    env.job_fails = True
+    env.confirms_restores = True
+    env.request_restore(fake_restore.EXTERNAL, "two", safetyBackup=False)
     yield "failed", settled("two"), DEGRADED
     env.objects["FaunaRestore", "two"]["metadata"]["generation"] += 1
     yield "confirmed after it has failed", settled("two"), DEGRADED

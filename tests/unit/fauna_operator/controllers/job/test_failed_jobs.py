@@ -20,7 +20,7 @@ from support.k8s.rendered_pods import workloads
 
 PERMANENT, TRANSIENT = "PodFailurePolicy", "BackoffLimitExceeded"
 REJECTION = PERMANENT_EXIT_CODE, json.dumps({"reason": "no_backup", "detail": "it is gone"})
-INIT_JOB = f"create Job {NAME}-init-restore"
+INIT_JOB = f"create ('Job', '{NAME}-init-restore')"
 
 
 @pytest.mark.parametrize("name", ["backup", "delete", "restore", "validate"])
@@ -172,4 +172,4 @@ def test_corrected_spec_never_repeats_a_restore_in_place() -> None:
     env.settle(resources={"limits": {"memory": "4Gi"}})
 
     assert {"back": "Failed"} == env.restores()
-    assert 1 == env.log.count("create Job back-restore")
+    assert 1 == env.log.count("create ('Job', 'back-restore')")
