@@ -78,10 +78,17 @@ class Job(msgspec.Struct, frozen=True):
     reason: str = ""  # the reason of the Job's Failed condition
     message: str = ""  # why it failed, if `state` is "Failed"
     failed: int = 0  # the number of failed pods
+    failed_at: float = 0.0  # Unix time; 0 unless `state` is "Failed"
+    failed_hash: str = ""  # its template hash if `state` is "Failed", otherwise ""
     deleting: bool = False
     output: str = ""  # the last line of the successful command; "" if it is not available
     problem: Problem | None = None  # why an unfinished Job is not running
     blocked_hash: str = ""  # its template hash if `problem` keeps it from working, otherwise ""
+
+    @property
+    def has_failed_permanently(self) -> bool:
+        """Whether its command has reported that a retry cannot help."""
+        return self.state == "Failed" and self.reason == "PodFailurePolicy"
 
     @property
     def cause(self) -> AnyReason | None:
@@ -114,12 +121,15 @@ class Pvc(msgspec.Struct, frozen=True):
     phase: str = "Bound"
     deleting: bool = False
     size: str = ""  # requested size
+    requested_size: str = ""  # `spec.storage.size` when the PVC was created; "" if unknown
     capacity: str = ""  # actual size; "" until the PVC is bound
     storage_class: str = ""
     requested_class: str = ""  # the class in the spec when the PVC was created; "" for the default
     attributes_class: str = ""  # the VolumeAttributesClass that it requests
     requested_attributes: str = ""  # the one in the spec when the PVC was created
     modification: str = ""  # Pending, InProgress or Infeasible, until the volume has that class
+    modify_failure: str = ""  # the storage driver's error for that class
+    resize_failure: str = ""  # the storage driver's error for an expansion
     resize_error: str = ""  # "<size>: <error>" of the last rejected resize
     resize_retry_at: float = 0.0  # when the rejected size is requested again; 0 means never
     nonce: str = ""  # nonce of its data directory, recorded when the member joined

@@ -16,7 +16,7 @@ from fauna_operator.controllers.database import observe
 from fauna_operator.controllers.database.model import RECORDS
 from fauna_operator.controllers.database.reconciler import DatabaseReconciler
 from fauna_operator.errors import Refused, Stale, Unreachable
-from fauna_operator.model.conditions import find_condition
+from fauna_operator.model.conditions import find_condition, ready_condition
 from fauna_operator.model.objects import Object
 from support.k8s.api_faults import Crash
 from support.k8s.fake_databases import Kubernetes, PortClient
@@ -89,7 +89,7 @@ class Scenario:
                         return {}
                 except Stale:
                     continue
-                ready = find_condition(self.status(name), "Ready")
+                ready = ready_condition(self.status(name))
                 if ready and ready["reason"] not in ("Applying", "BuildingIndexes"):
                     return ready
                 await asyncio.sleep(0.2 if ready.get("reason") == "BuildingIndexes" else 0)
