@@ -32,6 +32,15 @@ resources:
   requests: {cpu: 50m, memory: 128Mi, ephemeral-storage: 64Mi}
   limits: {memory: 256Mi}
 podDisruptionBudget: true
+networkPolicy:
+  enabled: false
+  apiServerPorts: [443, 6443]
+  apiServerPeers: []
+  monitoringPeers:
+    - namespaceSelector: {}
+      podSelector:
+        matchExpressions:
+          - {key: app.kubernetes.io/name, operator: In, values: [prometheus, prometheus-agent]}
 nodeSelector: {}
 tolerations: []
 affinity: {}

@@ -23,7 +23,7 @@ from fauna_operator.model import Desired
 from fauna_operator.model.api.cluster.members import DEFAULT_IMAGE
 from fauna_operator.model.api.cluster.status import cluster_status
 from fauna_operator.policy import UPGRADES_MAX, OperatorPolicy
-from fauna_operator.render.network_policy import OPERATOR_NAMESPACE, network_policy_name
+from fauna_operator.render.network_policy import OPERATOR_NAMESPACE, members_policy_name
 from fauna_operator.runtime.log import JsonFormatter, TextFormatter
 from fauna_operator.settings import Settings, default_kubeconfig, identity
 
@@ -160,7 +160,7 @@ def show_plan(name: str, namespace: str, kubeconfig: str | None) -> None:
             referents = await read_referents(kube, resource)
             desired, now = Desired.from_resource(resource, image, referents), time.time()
             observed = await observe(kube, AdminClient(session), resource, desired, now=now)
-            stored = observed.inventory.objects.get(f"NetworkPolicy/{network_policy_name(desired)}")
+            stored = observed.inventory.objects.get(f"NetworkPolicy/{members_policy_name(desired)}")
             annotations = stored["metadata"].get("annotations", {}) if stored else {}
             policy = OperatorPolicy(image, namespace=annotations.get(OPERATOR_NAMESPACE, ""))
             return str(plan(desired, observed, now, policy))

@@ -9,7 +9,7 @@ import click
 from fauna_operator.model.objects import Object
 from fauna_plugin.kubectl import CLUSTER, Kubectl
 from fauna_plugin.lifecycle import require_awake
-from fauna_plugin.member_client import client_port_context
+from fauna_plugin.member_client import client_port_context, client_port_server_name
 from fauna_plugin.root_secret import root_secret
 from fauna_plugin.tunnel import tunnel
 from faunadb.cli.connection import Connection
@@ -20,7 +20,9 @@ def forward_client_port(kubectl: Kubectl, cluster: Object, port: int = 0) -> Ite
     """Yield the URL of a local port that leads to the client API. A `port` of 0 is a free one."""
     require_awake(cluster)
     name, tls = cluster["metadata"]["name"], client_port_context(kubectl, cluster)
-    with tunnel(kubectl, name, tls, partial(click.echo, err=True), port) as local_port:
+    report = partial(click.echo, err=True)
+    server_name = client_port_server_name(cluster)
+    with tunnel(kubectl, name, tls, report, port, server_name=server_name) as local_port:
         yield f"http://127.0.0.1:{local_port}"
 
 

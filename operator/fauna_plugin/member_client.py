@@ -6,7 +6,6 @@ private key is written to a temporary file only for as long as it takes to load 
 
 import ssl
 import tempfile
-from base64 import b64decode
 from pathlib import Path
 from typing import Any
 
@@ -14,6 +13,8 @@ import httpx
 
 from fauna_operator.model import names
 from fauna_operator.model.api.admin import TransferRequest
+from fauna_operator.model.api.cluster.status import cluster_status
+from fauna_operator.model.certificates import MEMBER_SERVER_NAME, split_certificates
 from fauna_operator.model.objects import Object, secret_data
 from fauna_plugin.kubectl import Kubectl, NotFound, Refused
 from fauna_plugin.specs import cluster_spec
@@ -25,11 +26,23 @@ TIMEOUT_S = 60.0
 def client_port_context(kubectl: Kubectl, cluster: Object) -> ssl.SSLContext | None:
     """Return the context that verifies a member's client port, or None if TLS is disabled."""
     certificate = _server_certificate(kubectl, cluster)
-    return _pinned_context(certificate) if certificate else None
+    try:
+        return _pinned_context(certificate) if certificate else None
+    except ssl.SSLError as error:
+        raise Refused(f"cannot load the cluster's certificate: {error}") from None
+
+
+def client_port_server_name(cluster: Object) -> str | None:
+    """Return the name that selects the member's own certificate, or None to accept the default."""
+    return MEMBER_SERVER_NAME if _member_cas(cluster) else None
+
+
+def _member_cas(cluster: Object) -> list[str]:
+    return list(cluster_status(cluster).get("tls", {}).get("memberCAs", ()))
 
 
 def _server_certificate(kubectl: Kubectl, cluster: Object) -> str:
-    """Return the PEM certificate to trust on the client port, or "" if TLS is disabled."""
+    """Return the PEM certificates to trust on the client port, or "" if TLS is disabled."""
     name, tls = cluster["metadata"]["name"], cluster_spec(cluster).tls
     match tls.mode:
         case "SelfSigned":
@@ -41,9 +54,26 @@ def _server_certificate(kubectl: Kubectl, cluster: Object) -> str:
                     f"yet. To wait for it, run kubectl fauna status {name} --wait"
                 ) from None
         case "Secret":
-            stored = kubectl.get("secret", tls.secret_name)
-            return b64decode(stored["data"]["tls.crt"]).decode()
+            return _certificates_in_mode_secret(kubectl, cluster, tls.secret_name)
     return ""
+
+
+def _certificates_in_mode_secret(kubectl: Kubectl, cluster: Object, secret_name: str) -> str:
+    """Return the cluster's own CAs, and the user's certificate, which a member of 0.2.0 presents.
+
+    The issuer of the user's certificate is left out, because it may sign for strangers.
+    """
+    trusted = _member_cas(cluster)
+    try:
+        chain = secret_data(kubectl.get("secret", secret_name)).get("tls.crt", b"")
+    except Refused:
+        if not trusted:
+            raise
+    else:
+        trusted += split_certificates(chain.decode(errors="replace"))[:1]
+    if not trusted:
+        raise Refused(f"Secret {secret_name} has no certificate in tls.crt; correct it")
+    return "\n".join(trusted)
 
 
 def transfer_leadership(kubectl: Kubectl, cluster: Object, leader: str, to: int) -> str:
@@ -92,7 +122,7 @@ def _post_admin(
 
 
 def _pinned_context(certificate: str) -> ssl.SSLContext:
-    """Trust only this certificate. The hostname is not checked, because it is 127.0.0.1."""
+    """Trust only these certificates. The hostname is not checked, because it is 127.0.0.1."""
     context = ssl.create_default_context(cadata=certificate)
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     context.check_hostname = False

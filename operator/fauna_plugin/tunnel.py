@@ -32,17 +32,20 @@ def tunnel(
     tls: ssl.SSLContext | None,
     report: Callable[[str], None],
     port: int = 0,
+    *,
+    server_name: str | None = None,
 ) -> Iterator[int]:
     """Yield a local port that leads to the Service `name`. A `port` of 0 selects a free one.
 
     `report` is called, on another thread, with a message when the cluster is lost or found again.
+    `server_name` is sent in the TLS handshake.
     Raises `Refused` if the port is in use or the first port forward cannot be started.
     """
     try:
         listener = socket.create_server(("127.0.0.1", port))
     except OSError as error:
         raise Refused(f"cannot listen on port {port}: {error.strerror}") from None
-    with listener, contextlib.closing(_Relay(kubectl, name, tls, report)) as relay:
+    with listener, contextlib.closing(_Relay(kubectl, name, tls, report, server_name)) as relay:
         relay.restart_forward()
         loop, stopped = asyncio.new_event_loop(), asyncio.Event()
         local_port = listener.getsockname()[1]
@@ -62,9 +65,15 @@ def tunnel(
 
 class _Relay:
     def __init__(
-        self, kubectl: Kubectl, name: str, tls: ssl.SSLContext | None, report: Callable[[str], None]
+        self,
+        kubectl: Kubectl,
+        name: str,
+        tls: ssl.SSLContext | None,
+        report: Callable[[str], None],
+        server_name: str | None,
     ) -> None:
         self._kubectl, self._name, self._tls, self._report = kubectl, name, tls, report
+        self._server_name = server_name
         self._forward = contextlib.ExitStack()
         self._port = 0  # of the port forward; 0 if there is none
         self._connecting = asyncio.Lock()
@@ -153,7 +162,10 @@ class _Relay:
                 writer.write(_PING)
                 if not await reader.read():
                     raise ConnectionResetError
-        return await asyncio.open_connection("127.0.0.1", self._port, ssl=self._tls)
+        name = self._server_name if self._tls else None
+        return await asyncio.open_connection(
+            "127.0.0.1", self._port, ssl=self._tls, server_hostname=name
+        )
 
 
 async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

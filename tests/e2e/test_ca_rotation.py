@@ -55,8 +55,7 @@ def test_rotation_fails_no_request(kubernetes: Cluster, namespace: str, tmp_path
         terminal, members = Terminal(database, tmp_path), Members(database)
         kubernetes.kubectl("apply", "-n", namespace, "-f", f"{REPOSITORY}/examples/database.yaml")
         env.archive(enabled=True)
-        ready = ("faunadatabase/shop", "--for=condition=Ready", "--timeout=200s")
-        kubernetes.kubectl("wait", "-n", namespace, *ready, seconds_max=210)
+        env.await_database()
         with connect(database) as client:
             client.query('Collection.create({ name: "T" })')
         [old], before = published(database), (members.uids(), members.restarts())

@@ -173,7 +173,7 @@ def test_rotation_under_load_fails_no_request_and_restarts_no_pod(
 
 
 def test_network_policy_follows_the_spec(installed: Database) -> None:
-    """The local provider stores NetworkPolicies but does not enforce them."""
+    """The policies are only stored here. `test_network_policies.py` enforces them."""
     installed.create(deploy.manifest(installed.cluster, replicas=1))
     installed.await_ready()
     folder = f"/apis/networking.k8s.io/v1/namespaces/{installed.namespace}/networkpolicies"
@@ -194,7 +194,10 @@ def test_network_policy_follows_the_spec(installed: Database) -> None:
     extra = [
         {"namespaceSelector": {"matchLabels": {}}, "podSelector": {"matchLabels": {"a": "tool"}}}
     ]
-    default, narrowed = change({}), change({"monitoringPeers": [], "extraPeers": extra})
+    default, narrowed = (
+        change({}),
+        change({"monitoringPeers": [], "extraPeers": extra, "clientPeers": []}),
+    )
 
     assert f'"kubernetes.io/metadata.name": "{installed.namespace}"' in default
     assert [True, False] == ["prometheus" in each for each in (default, narrowed)]

@@ -1,13 +1,25 @@
-"""The shell commands of the manual, for tests that run one section of a page."""
+"""The shell commands and the manifests of the manual, for tests that run one section of a page."""
 
 import re
+import textwrap
+from typing import Any
 
 from devcluster.paths import REPOSITORY
 from devcluster.release import NATIVE_ARCHITECTURE
+from support.yaml_text import load_yaml
 
 
 def commands(page: str, heading: str) -> list[str]:
     """Return the shell blocks of one section of a page, adapted to this machine's architecture."""
-    section = (REPOSITORY / page).read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
-    blocks = re.findall(r"```(?:ba)?sh\n(.*?)```", section, re.DOTALL)
+    blocks = re.findall(r"```(?:ba)?sh\n(.*?)```", _section(page, heading), re.DOTALL)
     return [block.replace("amd64", NATIVE_ARCHITECTURE) for block in blocks]
+
+
+def manifests(page: str, heading: str) -> list[Any]:
+    """Return the YAML blocks of one section of a page."""
+    blocks = re.findall(r"```yaml\n(.*?)```", _section(page, heading), re.DOTALL)
+    return [load_yaml(textwrap.dedent(block)) for block in blocks]
+
+
+def _section(page: str, heading: str) -> str:
+    return (REPOSITORY / page).read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]

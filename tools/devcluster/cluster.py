@@ -37,6 +37,8 @@ class Machines:
     control: Callable[[str, bool], None]  # starts (True) or stops a control-plane daemon by name
     # Runs metrics-server during a block. None if the provider cannot.
     metrics_server: Callable[[], contextlib.AbstractContextManager[None]] | None = None
+    # Enforces NetworkPolicies during a block. None if the provider has its own network plugin.
+    kube_router: Callable[[], contextlib.AbstractContextManager[None]] | None = None
 
 
 @dataclass(frozen=True)

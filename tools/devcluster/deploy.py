@@ -46,12 +46,17 @@ def install_crds(cluster: Cluster, folder: Path = REPOSITORY / "crds") -> None:
 
 
 def install_operator(
-    cluster: Cluster, namespace: str, *, watch: tuple[str, ...] = (), replicas: int = 2
+    cluster: Cluster,
+    namespace: str,
+    *,
+    watch: tuple[str, ...] = (),
+    replicas: int = 2,
+    values: Json | None = None,
 ) -> None:
     """Install the operator into a namespace, and wait until it is ready.
 
     The CRDs must exist. The admission policies are disabled, because tests delete PVCs and
-    namespaces.
+    namespaces. `values` are further values for the chart.
     """
     repository, _, tag = cluster.images["fauna-operator"].rpartition(":")
     settings = [f"image.repository={repository}", f"replicas={replicas}"]
@@ -63,6 +68,7 @@ def install_operator(
         *("--kube-version", KUBERNETES_VERSION),
         *("--set-string", f"image.tag={tag}"),  # a tag may consist of digits
         *(word for each in settings for word in ("--set", each)),
+        *(f"--set-json={key}={json.dumps(value)}" for key, value in (values or {}).items()),
     )
     cluster.kubectl(*SERVER_SIDE, stdin=rendered)
     with stage(f"starting the operator in namespace {namespace}"):

@@ -56,6 +56,8 @@ TEST_PACKAGES = {
 }
 # For the tests of the web console, unless a browser is on the PATH.
 BROWSER_PACKAGES = {"/usr/bin/chromium": "chromium"}
+# For the test that enforces NetworkPolicies.
+POLICY_PACKAGES = {"/usr/sbin/ipset": "ipset"}
 # Packages that only the local provider needs. Docker includes its own containerd and runc.
 LOCAL_PACKAGES = {
     "ps": "procps",
@@ -224,6 +226,15 @@ METRICS_SERVER = Recipe(  # conda-forge has no package of it
     ("sigs.k8s.io/metrics-server/cmd/metrics-server@v0.8.1",),
     needs=(GO,),
     result="metrics-server",
+)
+CERT_MANAGER_MODULE = "github.com/cert-manager/cert-manager@v1.18.5"  # as in addons/go.mod
+ADDONS = Recipe(  # the controllers of kube-router and cert-manager, and the latter's CRDs in `crds`
+    "addons",
+    "1",
+    ("-trimpath", "-mod=readonly", "-ldflags=-s -w", "-gcflags=all=-l -N -dwarf=false"),
+    sources=tuple(PACKAGE / "addons" / name for name in GO_SOURCES),
+    needs=(GO,),
+    result="addons",
 )
 # The two come from different sources: Debian's server cannot discover pods, and conda-forge has no
 # promtool. promtool is part of `prometheus` in Debian 12, and a package of its own after that.

@@ -34,7 +34,7 @@ from faunadb.disk.stream.outgoing import RESUMABLE_S
 from faunadb.disk.stream.outrun import OutrunWatch
 from faunadb.disk.stream.receiver import Receiver
 from faunadb.errors import Corrupt, Malformed
-from faunadb.net.admin_client import AdminClient
+from faunadb.net.admin_client import UNREACHABLE_HINT, AdminClient
 from faunadb.net.tls import RenewingContext, split_name, with_port
 
 Prefer = Literal["follower", "leader", "any"]
@@ -147,6 +147,8 @@ class MemberSnapshotSource:
             Candidate(each.address, each.report) for each in reports if each.report is not None
         ]
         failures = [f"{each.address}: {each.error}" for each in reports if each.report is None]
+        if not found:
+            failures.append(UNREACHABLE_HINT)
         candidates = rank_candidates(found, self.cluster_id, self.prefer)
         failures += [
             f"{each.address}: {each.report['state']} of cluster {each.report['cluster_id']}"

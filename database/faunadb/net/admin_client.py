@@ -13,6 +13,8 @@ from typing import Any, NamedTuple
 
 import aiohttp
 
+UNREACHABLE_HINT = "check that firewalls and NetworkPolicies allow DNS and the members' admin port"
+
 
 class AdminResponse(NamedTuple):
     """The HTTP status and the decoded JSON body of a response."""

@@ -5,6 +5,9 @@ The peer and admin ports use mutual TLS. A TLS directory holds `ca.crt`, `tls.cr
 cluster in a URI SAN, `fauna://cluster/<id>`, so two clusters that share a CA still reject each
 other. Host names are verified against the SANs as usual.
 
+The client port presents the user's certificate, unless a client asks for `MEMBER_SERVER_NAME`. The
+operator and the plugin do, so that a renewal of the user's certificate cannot affect them.
+
 Note: a context reads its files once. `Credentials.reload` reads them again for new connections and
 leaves existing connections open.
 """
@@ -20,6 +23,7 @@ from cryptography.hazmat.primitives.hashes import SHA256
 
 CLUSTER_URI = "fauna://cluster/"
 ROLE_URI = "fauna://role/"
+MEMBER_SERVER_NAME = "member.fauna.invalid"  # no issuer certifies a name in this reserved domain
 
 
 def client_context(tls_dir: Path) -> ssl.SSLContext:
@@ -43,15 +47,16 @@ def server_context(tls_dir: Path, *, anonymous: bool = False) -> ssl.SSLContext:
     return context
 
 
-def api_server_context(tls_dir: Path) -> ssl.SSLContext:
-    """Return the context for the client API, where clients use secrets instead of certificates.
+def _api_server_context(tls_dir: Path | None, protocols: list[str]) -> ssl.SSLContext:
+    """Return a context for the client API, where clients use secrets instead of certificates.
 
-    The directory needs only `tls.crt` and `tls.key`.
+    The directory needs only `tls.crt` and `tls.key`. With None, the context has no certificate.
     """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
-    context.set_alpn_protocols(["h2", "http/1.1"])
-    _load_key_pair(context, tls_dir)
+    context.set_alpn_protocols(protocols)
+    if tls_dir is not None:
+        _load_key_pair(context, tls_dir)
     return context
 
 
@@ -66,16 +71,23 @@ class Credentials:
     """All TLS contexts of one member. `api_server` is None if there is no `client_tls_dir`.
 
     A reload replaces `client`, `peer_server` and `admin_server`, because a context cannot forget a
-    CA. Read these attributes again for each connection. `certificate`, `trusted` and
+    CA. Read these attributes again for each connection. `api_server` is never replaced, and passes
+    each handshake to a context with a current certificate. `certificate`, `trusted` and
     `api_certificate` describe what is loaded, and `error` is why the last reload failed, or "".
 
     Raises OSError (including ssl.SSLError) if a file is missing or invalid.
     """
 
-    def __init__(self, tls_dir: Path, client_tls_dir: Path | None = None) -> None:
+    def __init__(
+        self, tls_dir: Path, client_tls_dir: Path | None = None, *, allows_http2: bool = True
+    ) -> None:
         self._tls_dir, self._client_tls_dir = tls_dir, client_tls_dir
         self._loaded: tuple[bytes, ...] = ()
-        self.api_server = api_server_context(client_tls_dir) if client_tls_dir is not None else None
+        self._protocols = ["h2", "http/1.1"] if allows_http2 else ["http/1.1"]
+        self.api_server: ssl.SSLContext | None = None
+        if client_tls_dir is not None:
+            self.api_server = _api_server_context(None, self._protocols)
+            self.api_server.sni_callback = self._select_api_certificate
         self.api_certificate: CertificateSummary | None = None
         self._api_chain, self.error = b"", ""
         self.reload()
@@ -103,22 +115,30 @@ class Credentials:
             return
         client, peer = client_context(directory), server_context(directory)
         admin = server_context(directory, anonymous=True)
+        api = _api_server_context(directory, self._protocols)
         trusted, chain = _summarize(files[0]), _summarize(files[1])
         if files != _read_files(directory):  # the summaries must describe these contexts
             self._load_member()
             return
         self.client, self.peer_server, self.admin_server = client, peer, admin
+        self._api_as_member = api
         self._loaded, self.trusted, self.certificate = files, trusted, chain[0]
 
     def _load_api(self) -> None:
         directory = self._client_tls_dir
-        if self.api_server is None or directory is None:
+        if directory is None:
             return
         chain = (directory / "tls.crt").read_bytes()
         if chain != self._api_chain:
-            api_server_context(directory)  # validate first: a partial load breaks a live context
-            _load_key_pair(self.api_server, directory)
+            # A context keeps one certificate for each type of key, so it cannot be reused.
+            self._api_for_clients = _api_server_context(directory, self._protocols)
             self._api_chain, self.api_certificate = chain, _summarize(chain)[0]
+
+    def _select_api_certificate(
+        self, connection: ssl.SSLObject | ssl.SSLSocket, name: str | None, _: object
+    ) -> None:
+        is_internal = name == MEMBER_SERVER_NAME
+        connection.context = self._api_as_member if is_internal else self._api_for_clients
 
 
 class RenewingContext:

@@ -318,7 +318,9 @@ async def serve_member(settings: MemberSettings) -> None:
     """Run a member until SIGTERM or SIGINT."""
     assert settings.tls_dir is not None
     try:
-        credentials = Credentials(settings.tls_dir, settings.client_tls_dir)
+        credentials = Credentials(
+            settings.tls_dir, settings.client_tls_dir, allows_http2=settings.allows_http2
+        )
     except OSError as error:
         fail(
             IO_ERROR,

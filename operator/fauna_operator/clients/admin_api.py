@@ -14,10 +14,13 @@ its data is gone.
 """
 
 import asyncio
+import errno
+import os
 import ssl
 from collections.abc import Callable, Mapping
 from http import HTTPStatus
 from typing import Any, Protocol, Self, TypeVar
+from urllib.parse import urlsplit
 
 import aiohttp
 import msgspec
@@ -28,6 +31,7 @@ from fauna_operator.errors import OperatorError, Refused, Stale, Unreachable, er
 from fauna_operator.model import MemberResponse
 from fauna_operator.model.limits import bounded, truncated
 from fauna_operator.model.names import ADMIN_PORT
+from fauna_operator.model.problems import policy_hint
 from fauna_operator.pki import KeyPair, client_context, issue
 
 STATUS_TIMEOUT_S = 2.0
@@ -42,6 +46,7 @@ CALLS_MAX = 48
 # status calls on which healing depends.
 DATABASE_CALLS_MAX = 8
 DATABASE_CALLS_PER_NAMESPACE_MAX = 6
+_REJECTIONS = (errno.ECONNREFUSED, errno.EHOSTUNREACH, errno.ENETUNREACH)
 
 T = TypeVar("T")
 
@@ -129,8 +134,7 @@ class AdminSession:
             ):
                 status, text = response.status, await read_body(response, bytes_max)
         except (TimeoutError, aiohttp.ClientError, OSError) as error:
-            reason = truncated(error_message(error)) or f"no response within {timeout_s:g} s"
-            raise Unreachable(reason) from error
+            raise Unreachable(_describe_failure(error, url, timeout_s)) from error
         if HTTPStatus.MULTIPLE_CHOICES <= status < HTTPStatus.BAD_REQUEST:
             raise Refused(f"the member responded with a redirect ({status}); check its image")
         if text is None:
@@ -199,6 +203,17 @@ class AdminClient:
         if status != HTTPStatus.OK:
             raise _to_operator_error(status, text)
         return text
+
+
+def _describe_failure(error: Exception, url: str, timeout_s: float) -> str:
+    """Return why a request has no response. A network plugin may drop packets or reject them."""
+    if isinstance(error, TimeoutError):
+        what = f"no response within {timeout_s:g} s"
+    elif isinstance(error, aiohttp.ClientConnectorError) and error.errno in _REJECTIONS:
+        what = f"cannot connect ({os.strerror(error.errno)})"
+    else:
+        return truncated(error_message(error)) or type(error).__name__
+    return f"{what}; {policy_hint('the operator', urlsplit(url).port or 0)}"
 
 
 def decode(text: bytearray, shape: type[T]) -> T | None:

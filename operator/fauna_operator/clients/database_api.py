@@ -14,6 +14,7 @@ import msgspec
 
 from fauna_operator.clients.admin_api import AdminSession, bracketed, decode
 from fauna_operator.errors import Refused, Stale, Unreachable
+from fauna_operator.model.certificates import MEMBER_SERVER_NAME
 from fauna_operator.model.limits import truncated
 from fauna_operator.model.names import CLIENT_PORT
 
@@ -26,7 +27,8 @@ class Connection(msgspec.Struct, frozen=True):
     """The address of a member and the credentials for it.
 
     `trusted_pem` is "" for plain HTTP. Otherwise it is the CA certificate, and the member's
-    certificate must carry `host`. If `host` is "", it is the server certificate itself.
+    certificate must carry `host`. If `host` is "" or `MEMBER_SERVER_NAME`, no name is verified, and
+    `trusted_pem` may hold the server's certificate itself. See `member_trust.py`.
     """
 
     ip: str
@@ -115,7 +117,7 @@ def _tls_context(trusted_pem: str, host: str) -> ssl.SSLContext | bool:
     if not trusted_pem:
         return False
     context = ssl.create_default_context(cadata=trusted_pem)
-    if not host:
+    if host in ("", MEMBER_SERVER_NAME):
         context.check_hostname = False
         context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     return context

@@ -3,6 +3,8 @@
 Fingerprints are SHA-256 digests in hex, and times are in Unix seconds.
 """
 
+import re
+
 import msgspec
 
 RENEW_BEFORE_S = 30 * 86_400.0  # certificates last 90 days and are renewed 30 days before expiry
@@ -10,10 +12,19 @@ RENEW_BEFORE_S = 30 * 86_400.0  # certificates last 90 days and are renewed 30 d
 # The roles of client certificates. Members let BACKUP read the data, and REPLAY feed a standby.
 CLIENT_ROLES = BACKUP, REPLAY = ("backup", "replay")
 
+# To a client that asks for this name, the client port presents the member's own certificate instead
+# of the user's. Members of 0.2.0 and earlier ignore it.
+MEMBER_SERVER_NAME = "member.fauna.invalid"
+
 # The phases of a CA rotation.
 TRUSTING = "Trusting"  # both CAs are trusted, and the old one signs
 REISSUING = "Reissuing"  # both CAs are trusted, and the new one signs
 DROPPING = "Dropping"  # only the new CA is trusted, once the members have loaded that change
+
+
+def split_certificates(pem: str) -> list[str]:
+    """Return each certificate in a PEM file. In a server's chain, its own is the first."""
+    return re.findall(r"-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----", pem)
 
 
 class Authorities(msgspec.Struct, frozen=True):

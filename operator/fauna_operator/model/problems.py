@@ -22,6 +22,7 @@ from fauna_operator.errors import (
 from fauna_operator.model.api.units import epoch
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.enums import AnyReason, ExternalReason, PodReason, Reason
+from fauna_operator.model.names import PEER_PORT
 from fauna_operator.model.objects import (
     CONTAINER,
     STARTING_REASONS,
@@ -60,6 +61,14 @@ ERROR_REASONS: dict[type[OperatorError], Reason] = {
     NameConflict: Reason.NAME_CONFLICT,
     NotAllowed: Reason.NOT_ALLOWED,
 }
+
+
+def policy_hint(source: str, port: int) -> str:
+    """Return the advice for a connection from `source` to a pod's `port` that gets no response."""
+    return f"if this persists, check that NetworkPolicies allow {source} to reach port {port}"
+
+
+PEER_POLICY_HINT = f"{policy_hint('the members', PEER_PORT)} and DNS"
 
 
 class Problem(msgspec.Struct, frozen=True):

@@ -1,9 +1,13 @@
-"""The NetworkPolicy of a cluster, which limits the sources that can reach the members' ports.
+"""The NetworkPolicies of a cluster, which limit the sources that can reach its pods.
 
-    client port   any source
-    peer port     the cluster's members
-    admin port    the cluster's members, backup Jobs, log archiver and replayer, the operator, and
-                  the peers in `spec.networkPolicy`
+    members, client port   any source, or the operator and `clientPeers`
+    members, peer port     the cluster's members
+    members, admin port    the cluster's members, backup Jobs, log archiver and replayer, the
+                           operator, `monitoringPeers` and `extraPeers`
+    archiver               the operator, `monitoringPeers` and `extraPeers`
+
+No other pod of a cluster listens on a port. The policies say nothing about egress, because a rule
+for it would block every destination that the operator cannot know, such as that of a store.
 
 Note: the kubelet's probes and `kubectl port-forward` need no rule. Kubernetes always allows traffic
 from a pod's own node.
@@ -15,30 +19,58 @@ from fauna_operator.model import Desired, names
 from fauna_operator.model.objects import Manifest
 
 ADMIN_COMPONENTS = ("archive", "backup", "member", "replay")
-OPERATOR_NAMESPACE = f"{names.GROUP}/operator-namespace"  # an annotation of the policy
+OPERATOR_NAMESPACE = f"{names.GROUP}/operator-namespace"  # an annotation of each policy
+
+# The NetworkPolicyPeers that may connect to a port. None admits every source.
+Sources = list[Manifest] | None
 
 
-def network_policy(desired: Desired, operator_namespace: str) -> Manifest:
-    """Return the NetworkPolicy `{cluster}-members`.
+def network_policies(desired: Desired, operator_namespace: str) -> dict[str, Manifest | None]:
+    """Return the cluster's NetworkPolicies by name, with None for one that must not exist.
 
     `operator_namespace` is "" for an operator outside Kubernetes. No selector can describe such an
-    operator, so the admin port then stays open.
+    operator, so the admin port and the archiver's port then stay open.
     """
-    members = {"matchLabels": {names.CLUSTER: desired.name, names.COMPONENT: "member"}}
-    admin: Manifest = {"ports": _ports(names.ADMIN_PORT)}
-    if operator_namespace:
-        admin["from"] = _admin_peers(desired, operator_namespace)
-    spec = {
-        "podSelector": members,
-        "policyTypes": ["Ingress"],
-        "ingress": [
-            {"ports": _ports(names.CLIENT_PORT)},
-            {"ports": _ports(names.PEER_PORT), "from": [{"podSelector": members}]},
-            admin,
-        ],
+    options = desired.spec.network_policy
+    operator = _operator_peers(operator_namespace)
+    observers = [*operator, *options.monitoring_peers, *options.extra_peers]
+    member_ports = {
+        names.CLIENT_PORT: (
+            None if options.client_peers is None else [*operator, *options.client_peers]
+        ),
+        names.PEER_PORT: [{"podSelector": _selector(desired, "member")}],
+        names.ADMIN_PORT: [_admin_clients(desired), *observers] if operator else None,
     }
+    archiver_ports = {names.ARCHIVE_PORT: observers if operator else None}
+    has_store = desired.spec.backup.storage is not None
+
+    def policy(name: str, component: str, ports: dict[int, Sources]) -> Manifest:
+        spec = {
+            "podSelector": _selector(desired, component),
+            "policyTypes": ["Ingress"],
+            # A rule with an empty list of sources would admit every source.
+            "ingress": [_rule(port, sources) for port, sources in ports.items() if sources != []],
+        }
+        return _manifest(desired, name, spec, operator_namespace)
+
+    members = members_policy_name(desired)
+    archiver = f"{desired.name}-archive"
+    if not options.enabled:
+        return {members: None, archiver: None}
+    return {
+        members: policy(members, "member", member_ports),
+        archiver: policy(archiver, "archive", archiver_ports) if has_store else None,
+    }
+
+
+def members_policy_name(desired: Desired) -> str:
+    """Return the name of the NetworkPolicy that selects the cluster's members."""
+    return f"{desired.name}-members"
+
+
+def _manifest(desired: Desired, name: str, spec: Manifest, operator_namespace: str) -> Manifest:
     metadata = {
-        "name": network_policy_name(desired),
+        "name": name,
         "namespace": desired.namespace,
         "labels": names.labels(desired),
         "annotations": {
@@ -51,29 +83,31 @@ def network_policy(desired: Desired, operator_namespace: str) -> Manifest:
     return {**kind, "metadata": metadata, "spec": spec}
 
 
-def network_policy_name(desired: Desired) -> str:
-    """Return the name of the cluster's NetworkPolicy."""
-    return f"{desired.name}-members"
+def _selector(desired: Desired, component: str) -> Manifest:
+    return {"matchLabels": {names.CLUSTER: desired.name, names.COMPONENT: component}}
 
 
-def _admin_peers(desired: Desired, operator_namespace: str) -> list[Manifest]:
-    own = {
+def _admin_clients(desired: Desired) -> Manifest:
+    selector = {
         "matchLabels": {names.CLUSTER: desired.name},
         "matchExpressions": [
             {"key": names.COMPONENT, "operator": "In", "values": list(ADMIN_COMPONENTS)}
         ],
     }
+    return {"podSelector": selector}
+
+
+def _operator_peers(namespace: str) -> list[Manifest]:
     operator = {
-        "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": operator_namespace}},
+        "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": namespace}},
         "podSelector": {"matchLabels": {"app.kubernetes.io/name": names.OPERATOR}},
     }
-    options = desired.spec.network_policy
-    given = (*options.monitoring_peers, *options.extra_peers)
-    return [{"podSelector": own}, operator, *map(_normalized, given)]
+    return [operator] if namespace else []
 
 
-def _ports(port: int) -> list[Manifest]:
-    return [{"port": port, "protocol": "TCP"}]
+def _rule(port: int, sources: Sources) -> Manifest:
+    rule = {"ports": [{"port": port, "protocol": "TCP"}]}
+    return rule if sources is None else {**rule, "from": _normalized(sources)}
 
 
 def _normalized(value: Any) -> Any:

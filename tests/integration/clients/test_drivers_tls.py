@@ -5,6 +5,7 @@ The member's certificate and the published CA come from the operator's code.
 
 import os
 import re
+import ssl
 import subprocess
 import sys
 import time
@@ -12,6 +13,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+import httpx
 import pytest
 
 from devcluster.paths import REPOSITORY
@@ -71,6 +73,14 @@ def test_python_clients_connect_with_the_published_ca(server: Server, client: st
     completed = server.run(client, sys.executable, "-c", PYTHON[client])
 
     assert "2\n" == completed.stdout, completed.stderr
+
+
+def test_member_without_http2_does_not_offer_it_in_the_handshake() -> None:
+    with cluster(1, https=True, arguments=["--no-http2"]) as members:
+        context = ssl.create_default_context(cafile=members.folder / "tls/ca.crt")
+        url = members.leader().address.endpoint.replace("http:", "https:")
+        with httpx.Client(verify=context, http2=True, trust_env=False) as http:
+            assert "HTTP/1.1" == http.get(f"{url}/ping").http_version
 
 
 def test_python_driver_rejects_the_member_without_the_ca(server: Server) -> None:

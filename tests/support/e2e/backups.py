@@ -24,6 +24,7 @@ from devcluster.commands import wait_for
 from devcluster.deploy import API_PATH, Database, exists
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.enums import ConditionType
+from support.e2e.services import admit_api_server
 from support.k8s.stores import object_store
 from support.s3 import S3Server, s3_server
 
@@ -158,8 +159,16 @@ class BackupEnv:
             error.add_note(json.dumps([self.database.status(), self.archive_status()]))
             raise
 
+    def await_database(self, name: str = "shop") -> None:
+        """Wait until a FaunaDatabase is Ready."""
+        ready = (f"faunadatabase/{name}", "--for=condition=Ready", f"--timeout={TIMEOUT_S:.0f}s")
+        self.cluster.kubectl("wait", "-n", self.namespace, *ready, seconds_max=TIMEOUT_S + 10)
+
     def archive_status(self) -> Json:
         """Return the archiver's /status response, or {} if no archiver pod responds."""
+        policies = f"/apis/networking.k8s.io/v1/namespaces/{self.namespace}/networkpolicies"
+        if exists(self.cluster, f"{policies}/{self.database.name}-archive"):  # not before 0.3.0
+            admit_api_server(self.database, "archive")
         labels = f"fauna.dev/cluster={self.database.name},fauna.dev/component=archive"
         pods = f"/api/v1/namespaces/{self.namespace}/pods"
         for pod in self.cluster.api.items(f"{pods}?labelSelector={labels}"):

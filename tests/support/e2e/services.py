@@ -45,25 +45,32 @@ class Service:
         }
 
 
-def member_metrics(database: Database, pod: str) -> str:
-    """Scrape a member through the API server, which the cluster's NetworkPolicy does not admit.
+def admit_api_server(database: Database, component: str) -> None:
+    """Admit the API server's pod proxy to a component, which the cluster's policies do not.
 
-    A second policy admits it. That leaves the FaunaCluster unchanged.
+    A further policy leaves the FaunaCluster unchanged.
     """
-    api, name = database.cluster.api, f"{database.name}-api-server"
+    api = database.cluster.api
+    name = f"{database.name}-{component}-api-server"
     servers = api.get("/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/kubernetes")
     addresses = [address for each in servers["endpoints"] for address in each["addresses"]]
     peers = [{"ipBlock": {"cidr": str(ip_network(address))}} for address in addresses]
-    members = {"fauna.dev/cluster": database.name, "fauna.dev/component": "member"}
+    pods = {"fauna.dev/cluster": database.name, "fauna.dev/component": component}
     policy = {
         "apiVersion": "networking.k8s.io/v1",
         "kind": "NetworkPolicy",
         "metadata": {"name": name},
-        "spec": {"podSelector": {"matchLabels": members}, "ingress": [{"from": peers}]},
+        "spec": {"podSelector": {"matchLabels": pods}, "ingress": [{"from": peers}]},
     }
     policies = f"/apis/networking.k8s.io/v1/namespaces/{database.namespace}/networkpolicies"
     api.apply(f"{policies}/{name}", policy, "kind-test-helpers")
-    return api.text(f"/api/v1/namespaces/{database.namespace}/pods/https:{pod}:8444/proxy/metrics")
+
+
+def member_metrics(database: Database, pod: str) -> str:
+    """Scrape a member through the API server."""
+    admit_api_server(database, "member")
+    path = f"/api/v1/namespaces/{database.namespace}/pods/https:{pod}:8444/proxy/metrics"
+    return database.cluster.api.text(path)
 
 
 def requests_received(database: Database, pod: str) -> float:

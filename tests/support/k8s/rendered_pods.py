@@ -13,11 +13,20 @@ from fauna_operator.model.api.stores import BackupStore, S3Store
 from fauna_operator.model.backups import FINALIZER, Backup
 from fauna_operator.policy import DEFAULT_POLICY
 from fauna_operator.render import member_pod
-from fauna_operator.render.backups import archive_deployment, backup_job, delete_job, parse_cluster
+from fauna_operator.render.backups import (
+    archive_deployment,
+    backup_job,
+    delete_job,
+    expiry_job,
+    keep_job,
+    move_job,
+    parse_cluster,
+    replay_deployment,
+)
 from fauna_operator.render.inspection import inspection_job
-from fauna_operator.render.restores import RestoreJobSpec, restore_job, trial_job
+from fauna_operator.render.restores import RestoreJobSpec, backup_check_job, restore_job, trial_job
 from support.k8s import fake_jobs
-from support.k8s.stores import CATALOG, desired_of
+from support.k8s.stores import CATALOG, desired_of, store_ref
 
 Object = dict[str, Any]
 
@@ -59,6 +68,26 @@ def workloads(**spec: Any) -> dict[str, Object]:
         "validate": trial_job(desired, RESTORE),
         "inspect": inspection_job(desired, Pvc(1, "data-orders-1", "pvc", "1")),
         "archive": archive_deployment(desired, source),
+    }
+
+
+def every_workload() -> dict[str, Object]:
+    """Render `workloads`, and the Jobs and the Deployment that only some clusters have."""
+    resource = cluster()
+    desired, source = desired_of(resource), parse_cluster(resource, DEFAULT_IMAGE, CATALOG)
+    assert source is not None
+    assert source.storage is not None
+    backup, step = first_step(resource)
+    backup = msgspec.structs.replace(backup, record=step.actions[0].record)
+    kept = msgspec.structs.replace(backup, spec=msgspec.structs.replace(backup.spec, keep=True))
+    standby = cluster(standby={"source": {"storeRef": store_ref({"s3": {"bucket": "east"}})}})
+    return workloads() | {
+        "keep": keep_job(kept, source),
+        "release": keep_job(backup, source),
+        "expire": expiry_job(desired, source, ()),
+        "move": move_job(desired, IDENTITY, source.storage),
+        "check": backup_check_job(desired, 60, role_only=False),
+        "replay": replay_deployment(desired_of(standby), source),
     }
 
 

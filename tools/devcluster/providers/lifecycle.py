@@ -98,7 +98,9 @@ def started_here(folder: Path, nodes: int) -> Cluster:
         storage_class=CLASS,
         capped_storage_class=CAPPED_CLASS,
         node_address=str(running.layout.address(running.layout.node_names[0])),
-        machines=Machines(by_name, control_daemon, running.control.metrics_server),
+        machines=Machines(
+            by_name, control_daemon, running.control.metrics_server, running.kube_router
+        ),
         logs=running.layout.folder,
     )
 

@@ -75,8 +75,6 @@ class HttpServer:
 
         With `tls`, only TLS connections are accepted. Raises OSError.
         """
-        if tls is not None and not self.state.limits.allows_http2:
-            tls.set_alpn_protocols(["http/1.1"])
         connections_max = self.state.limits.connections_max
         listener = Listener(self._accept, tls, connections_max, on_refused=self._count_refused)
         bound = await listener.start(host, port)

@@ -17,7 +17,8 @@ _STATUS = re.compile(r"status code: ([0-9]{3})( [A-Za-z ]+)?")
 _CODE = re.compile(r'<Code>([\w.]+)</Code>|"error": *"(\w+)"')
 _MESSAGE = re.compile(r'<Message>([^<]*)|"(?:message|error_description)": *"([^"]*)')
 _REQUEST = re.compile(r"Error performing [A-Z]+ (\S+)")  # a signed URL appears as REDACTED
-_CAUSE = re.compile(r'InvalidCertificate\(\s*\w+|dns error|(?<=message: ")[^"]+|TimedOut')
+_CAUSE = re.compile(r'dns error|(?<=message: ")[^"]+|TimedOut')
+_CERTIFICATE_ERROR = re.compile(r"InvalidCertificate\(\s*(?:Other\(\s*OtherError\(\s*)?(\w+)")
 # Requests for a workload identity token go to these paths, instead of to the store.
 _TOKEN_REQUEST = re.compile(
     r"/latest/(api/token|meta-data)|/computeMetadata/|/oauth2/|AssumeRole|/v1/credentials"
@@ -41,6 +42,14 @@ _HINTS_BY_STATUS = {
     "403": "check the credentials and their permissions on the bucket",
     "404": "check the endpoint and the name of the bucket or container",
 }
+_HINTS_BY_CERTIFICATE_ERROR = {
+    "UnknownIssuer": "check the endpoint's certificate, and configure its CA if that is private",
+    "CaUsedAsEndEntity": (
+        "the endpoint presents a CA certificate; give it one with basicConstraints CA:FALSE"
+    ),
+    "NotValidForName": "add the endpoint's host to the subjectAltName of its certificate",
+    "Expired": "renew the endpoint's certificate, or check the clock of this machine",
+}
 
 
 def error_code(text: str) -> str:
@@ -62,11 +71,8 @@ def summarize(text: str) -> str:
         what += f" ({sentence})" if sentence else ""
         hint = _HINTS_BY_CODE.get(code) or _HINTS_BY_STATUS.get(status[1], "")
     elif request is not None:
-        cause = re.sub(r"\(\s*", ": ", _first_group(_CAUSE, debug)) or "the request failed"
+        cause, hint = _connection_failure(debug)
         what = f"cannot connect to {urlsplit(request[1]).netloc or 'the endpoint'} ({cause})"
-        hint = "check the endpoint and the network"
-        if "Certificate" in cause:
-            hint = "check the endpoint's certificate, and configure its CA if that is private"
     else:
         what, hint = _sentence(re.sub(r"\?\S+|<.*", "", message, flags=re.DOTALL)), ""
         if "object with invalid path" in message:  # the client library fails the whole listing
@@ -75,6 +81,15 @@ def summarize(text: str) -> str:
         what = f"cannot obtain credentials from the environment: {what}"
         hint = "configure credentials, or check the workload identity"
     return f"{what}; {hint}" if hint else what
+
+
+def _connection_failure(debug: str) -> tuple[str, str]:
+    """Return why a request received no response, and what to check."""
+    if reason := _first_group(_CERTIFICATE_ERROR, debug).removesuffix("Context"):
+        hint = _HINTS_BY_CERTIFICATE_ERROR.get(reason, "check the endpoint's certificate")
+        return f"InvalidCertificate: {reason}", hint
+    cause = _first_group(_CAUSE, debug) or "the request failed"
+    return cause, "check the endpoint, and that firewalls and NetworkPolicies allow it"
 
 
 def _first_group(pattern: re.Pattern[str], text: str) -> str:

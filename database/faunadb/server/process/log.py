@@ -14,7 +14,8 @@ import sys
 import time
 import traceback
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from functools import partial
 from pathlib import Path
 from typing import Any, Literal, get_args
 
@@ -132,6 +133,13 @@ def log_failures(logger: Logger) -> None:
     """Log contained failures from now on, including those that reach the running event loop."""
     FAILURES.report = InternalErrorLog(logger)
     asyncio.get_running_loop().set_exception_handler(_on_loop_exception)
+    sys.unraisablehook = partial(_on_unraisable, sys.unraisablehook)
+
+
+def _on_unraisable(report: Callable[[Any], object], unraisable: "sys.UnraisableHookArgs") -> None:
+    # The ssl module reports a server name that is not ASCII here, and any peer can send one.
+    if not isinstance(unraisable.exc_value, UnicodeDecodeError):
+        report(unraisable)
 
 
 def _on_loop_exception(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:

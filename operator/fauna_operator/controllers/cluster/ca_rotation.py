@@ -15,7 +15,12 @@ been published for `spec.tls.caRotation.publishPeriod`.
 from fauna_operator.model import Authorities, Certificate, Desired, Observed, names
 from fauna_operator.model.api.cluster.status import ClusterStatus, TlsStatus
 from fauna_operator.model.api.units import iso, seconds
-from fauna_operator.model.certificates import TRUSTING, CertificateUser, LoadedCertificates
+from fauna_operator.model.certificates import (
+    TRUSTING,
+    CertificateUser,
+    LoadedCertificates,
+    split_certificates,
+)
 from fauna_operator.model.names import client_secret
 
 DAY_S = 86_400.0
@@ -109,6 +114,8 @@ def tls_status(desired: Desired, observed: Observed, now: float) -> ClusterStatu
     if ca is None:
         return {}
     fields: TlsStatus = {"caFingerprint": ca.signer, "caExpiresAt": iso(ca.not_after)}
+    if desired.spec.tls.mode == "Secret":  # in mode SelfSigned, a ConfigMap publishes them
+        fields["memberCAs"] = split_certificates(ca.pem)
     stored = [inventory.certificates.get(pod.member_id) for pod in inventory.pods]
     if expiries := [each.not_after for each in stored if each is not None]:
         fields["certificatesExpireAt"] = iso(min(expiries))

@@ -24,6 +24,7 @@ from fauna_operator.model.conditions import ConditionState
 from fauna_operator.model.enums import ExternalReason, Reason, ReplayReason
 from fauna_operator.model.names import PRIMARY, STANDBY
 from fauna_operator.model.observed import RecordHolder, ReplayReport
+from fauna_operator.model.problems import policy_hint
 
 REPORT_AGE_MS_MAX = 15_000  # a replayer reports about once a second
 LAG_STEP_S = 10  # a smaller change of the lag is not worth a status write
@@ -145,7 +146,8 @@ def replaying(desired: Desired, observed: Observed) -> ConditionState:
         return "False", Reason.NO_SOURCE, f"the standby follows nothing; {advice}"
     if (report := replay_report(observed)) is None:
         silent = f"Deployment {names.replayer(desired.name)} has not reported to the leader"
-        cause = observed.replayer_problem or "if that lasts, see its log and this cluster's events"
+        hint = f"{policy_hint('it', names.ADMIN_PORT)}, and see its log and this cluster's events"
+        cause = observed.replayer_problem or hint
         return "False", Reason.NO_REPLAYER, f"{silent}; {cause}"
     if report.state == "replaying":
         message = f"the standby applies the log archive of its source. {report.message}"

@@ -7,10 +7,10 @@ from http import HTTPStatus
 
 import msgspec
 
-from fauna_operator import pki
 from fauna_operator.clients.database_api import Connection, DatabaseClient
 from fauna_operator.clients.kube import KubernetesReader
 from fauna_operator.clients.lookups import is_terminating
+from fauna_operator.clients.member_trust import read_member_trust
 from fauna_operator.controllers.database.model import (
     CA_ENTRY,
     ENDPOINT_ENTRY,
@@ -185,25 +185,14 @@ class Observer:
         if not leaders or not root_secret:
             message = f"FaunaCluster {cluster.name} is not available; see its conditions"
             return Blocked(Reason.CLUSTER_UNAVAILABLE, message)
-        tls, ip = cluster.spec.tls, leaders[0]
-        if tls.mode == "SelfSigned":
-            ca = await self._kube.get("Secret", cluster.namespace, names.ca(cluster.name))
-            entries = _entries(if_own(ca, cluster.name))
-            ca_pem = pki.bundle({key: text.encode() for key, text in entries.items()}).decode()
-            connected = Connection(ip, root_secret, ca_pem, _service_host(cluster)), ca_pem
-        elif tls.mode == "Secret":
-            name = tls.secret_name
-            server = _entries(await self._kube.get("Secret", cluster.namespace, name))
-            pinned = server.get("tls.crt", "")
-            connected = Connection(ip, root_secret, pinned), server.get(CA_ENTRY, "")
-        else:
-            return Connection(ip, root_secret), ""
-        if not connected[0].trusted_pem:  # never fall back to sending the root secret unencrypted
+        trust = await read_member_trust(self._kube, cluster)
+        if trust is None:  # never fall back to sending the root secret unencrypted
             message = (
                 f"the TLS Secret of FaunaCluster {cluster.name} is missing; see its conditions"
             )
             return Blocked(Reason.CLUSTER_UNAVAILABLE, message)
-        return connected
+        connection = Connection(leaders[0], root_secret, trust.trusted_pem, trust.host)
+        return connection, trust.client_ca_pem
 
     async def _contents(
         self, connection: Connection, database: Database, observed: Observation
@@ -329,10 +318,6 @@ def _schema_failure(error: OperatorError) -> Blocked:
 
 def _service_host(cluster: Desired) -> str:
     return f"{cluster.name}.{cluster.namespace}.svc"
-
-
-def _entries(secret: Object | None) -> dict[str, str]:
-    return {key: _text(value) for key, value in secret_data(secret or {}).items()}
 
 
 def _text(value: bytes) -> str:

@@ -1,12 +1,13 @@
 """Tests of the operator's client for a member's client API."""
 
 import asyncio
+import socket
 
 import pytest
 
 from fauna_operator.clients.admin_api import AdminSession
 from fauna_operator.clients.database_api import RESPONSE_BYTES_MAX, Connection, DatabaseClient
-from fauna_operator.errors import Refused
+from fauna_operator.errors import Refused, Unreachable
 from faunadb.model.codec import QueryResponse
 from support.http_server import running_server
 
@@ -26,6 +27,32 @@ def test_oversized_response_is_refused() -> None:
         assert fitting == asyncio.run(fetch(fitting))
         with pytest.raises(Refused, match="larger than 2048 KiB"):
             asyncio.run(fetch(RESPONSE_BYTES_MAX))
+
+
+@pytest.mark.parametrize("is_dropped", [True, False], ids=["dropped", "rejected"])
+def test_missing_response_names_the_port_and_suggests_a_policy(is_dropped: bool) -> None:
+    async def request() -> None:
+        async with AdminSession() as session:
+            timeout_s = 0.01 if is_dropped else 60
+            await session.request(
+                f"http://127.0.0.1:{port}/",
+                None,
+                {},
+                tls=False,
+                host="",
+                timeout_s=timeout_s,
+                bytes_max=1,
+            )
+
+    with socket.socket() as silent:
+        silent.bind(("127.0.0.1", 0))
+        port = silent.getsockname()[1]
+        if is_dropped:
+            silent.listen()
+        with pytest.raises(
+            Unreachable, match=f"NetworkPolicies allow the operator to reach port {port}"
+        ):
+            asyncio.run(request())
 
 
 def test_unresponsive_members_of_one_namespace_do_not_delay_another(

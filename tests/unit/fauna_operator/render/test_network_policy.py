@@ -1,97 +1,187 @@
-"""Tests of the NetworkPolicy, by evaluating its rules for the pods that the product renders.
+"""Tests of the NetworkPolicies, by evaluating their rules for the pods that the product renders.
 
-Note: `admitted_ports` follows the Kubernetes API reference. No network plugin is involved.
+`tests/e2e/test_network_policies.py` has a network plugin enforce them.
 """
 
 import asyncio
+import itertools
+import re
 from typing import Any
 
 import pytest
 
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.errors import Refused
-from fauna_operator.model import Desired, names
+from fauna_operator.model import names
 from fauna_operator.model.objects import container_spec
 from fauna_operator.policy import OperatorPolicy
-from fauna_operator.render.network_policy import network_policy
-from support.chart import of_kind, render
+from fauna_operator.render import listing
+from fauna_operator.render.network_policy import network_policies
+from support.chart import ROOT, of_kind, render
 from support.k8s import fake_cluster
-from support.k8s.rendered_pods import cluster, pods
+from support.k8s.network_policies import (
+    CLIENT_PEERS,
+    DENY_ALL,
+    Endpoint,
+    egress_recipe,
+    is_allowed,
+)
+from support.k8s.rendered_pods import cluster, every_workload, pods
+from support.k8s.stores import desired_of
 
 Object = dict[str, Any]
 
 CLIENT, ADMIN, PEER = names.CLIENT_PORT, names.ADMIN_PORT, names.PEER_PORT
-PROMETHEUS = {"app.kubernetes.io/name": "prometheus"}
+ARCHIVE = names.ARCHIVE_PORT
 POLICY = ("NetworkPolicy", "orders-members")
+DESIRED = desired_of(cluster())
+NAMESPACE = DESIRED.namespace
+PODS = {
+    "member": pods()["member"],
+    **{kind: each["spec"]["template"] for kind, each in every_workload().items()},
+    "list": listing.listing_pod(DESIRED.spec, [], 1),
+    "prune": listing.pruning_pod(DESIRED.spec, [], 1),
+    "delete by plugin": listing.deletion_pod(DESIRED.spec, [], 1),
+}
+ENDPOINTS = {kind: Endpoint(NAMESPACE, pod["metadata"]["labels"]) for kind, pod in PODS.items()}
+LISTENERS = [
+    (kind, port["containerPort"])
+    for kind, pod in PODS.items()
+    for port in container_spec(pod).get("ports", ())
+]
+OPERATOR = Endpoint("operators", {"app.kubernetes.io/name": names.OPERATOR})
+PROMETHEUS = Endpoint("monitoring", {"app.kubernetes.io/name": "prometheus"})
+STORE = Endpoint("", ip="192.0.2.7")
+DNS = Endpoint("kube-system")
 
 
-def policy(operator_namespace: str = "operators", **options: Any) -> Object:
-    return network_policy(Desired.from_resource(cluster(networkPolicy=options)), operator_namespace)
+def in_namespace(policy: Object, namespace: str) -> Object:
+    return {**policy, "metadata": {"namespace": namespace}}
 
 
-def selects(selector: Object, labels: dict[str, str]) -> bool:
-    expressions = selector.get("matchExpressions", ())
-    assert {each["operator"] for each in expressions} <= {"In"}
-    return selector.get("matchLabels", {}).items() <= labels.items() and all(
-        labels.get(each["key"]) in each["values"] for each in expressions
+def policies(operator_namespace: str = "operators", **options: Any) -> list[Object]:
+    desired = desired_of(cluster(networkPolicy=options))
+    return [each for each in network_policies(desired, operator_namespace).values() if each]
+
+
+def denying(**options: Any) -> list[Object]:
+    """Return the policies of a namespace that denies all traffic and has the manual's recipe."""
+    own = DENY_ALL, egress_recipe(STORE.ip, 443)
+    return [*policies(**options), *(in_namespace(each, NAMESPACE) for each in own)]
+
+
+def open_ports(found: list[Object], source: Endpoint) -> set[int]:
+    return {port for kind, port in LISTENERS if is_allowed(found, source, ENDPOINTS[kind], port)}
+
+
+def ports_used_by(kind: str) -> set[int]:
+    """Return the ports of the members that a pod connects to, according to its arguments."""
+    if kind == "member":
+        return {PEER, ADMIN}
+    members = [each for each in container_spec(PODS[kind])["args"] if each.startswith("--members=")]
+    return {int(port) for port in re.findall(r":(\d+)", " ".join(members))}
+
+
+def test_every_component_that_the_product_renders_is_enumerated() -> None:
+    sources = "".join(
+        each.read_text() for each in (ROOT / "operator/fauna_operator/render").glob("*.py")
     )
+    pattern = r'(?:component=|COMPONENT: |_job_name, |\.name\), |-archive", )"(\w+)"'
+    rendered = set(re.findall(pattern, sources)) - {"scratch"}  # a PVC
+
+    assert rendered == {each.labels[names.COMPONENT] for each in ENDPOINTS.values()}
 
 
-def admitted_ports(found: Object, labels: dict[str, str], namespace: str = "") -> set[int]:
-    """Return the ports that a pod may connect to. Its default namespace is the policy's."""
-    own = found["metadata"]["namespace"]
+@pytest.mark.parametrize("kind", PODS)
+def test_pod_reaches_exactly_what_it_uses_in_a_namespace_that_denies_by_default(kind: str) -> None:
+    found, pod = denying(clientPeers=[]), ENDPOINTS[kind]
 
-    def is_source(peer: Object) -> bool:
-        in_own = {"matchLabels": {"kubernetes.io/metadata.name": own}}
-        return selects(peer.get("podSelector", {}), labels) and selects(
-            peer.get("namespaceSelector", in_own), {"kubernetes.io/metadata.name": namespace or own}
-        )
-
-    return {
-        port["port"]
-        for rule in found["spec"]["ingress"]
-        if not rule.get("from") or any(map(is_source, rule["from"]))
-        for port in rule["ports"]
-    }
+    assert ports_used_by(kind) == open_ports(found, pod)
+    assert is_allowed(found, pod, STORE, 443)
+    assert is_allowed(found, pod, DNS, 53)
+    assert not is_allowed(found, pod, Endpoint("", ip="198.51.100.1"), 443)
 
 
-def test_policy_isolates_only_members_and_admits_each_pod_to_the_ports_that_it_uses() -> None:
-    found = policy()
-    for kind, pod in pods().items():
-        labels, arguments = pod["metadata"]["labels"], container_spec(pod)["args"]
-        expected = {CLIENT, ADMIN} if f":{ADMIN}" in " ".join(arguments) else {CLIENT}
-        if kind == "member":
-            expected = {port["containerPort"] for port in container_spec(pod)["ports"]}
+@pytest.mark.parametrize("kind", PODS)
+def test_pod_of_another_cluster_reaches_only_the_client_port(kind: str) -> None:
+    labels = ENDPOINTS[kind].labels
 
-        assert expected == admitted_ports(found, labels), kind
-        assert (kind == "member") == selects(found["spec"]["podSelector"], labels), kind
-        assert {CLIENT} == admitted_ports(found, labels, "elsewhere"), kind
-        assert {CLIENT} == admitted_ports(found, {**labels, names.CLUSTER: "other"}), kind
-    assert ["Ingress"] == found["spec"]["policyTypes"]
+    assert {CLIENT} == open_ports(policies(), Endpoint("elsewhere", labels))
+    assert {CLIENT} == open_ports(policies(), Endpoint(NAMESPACE, {**labels, names.CLUSTER: "b"}))
+
+
+def test_policies_restrict_no_outgoing_connection() -> None:
+    assert all(is_allowed(policies(), pod, STORE, 9000) for pod in ENDPOINTS.values())
+
+
+@pytest.mark.parametrize("options", [{}, {"clientPeers": []}, CLIENT_PEERS["networkPolicy"]])
+def test_operator_reaches_every_port_except_the_peer_port(options: Object) -> None:
+    found = denying(**options, monitoringPeers=[])
+
+    assert {port for _, port in LISTENERS} - {PEER} == open_ports(found, OPERATOR)
+
+
+def test_operator_is_admitted_only_from_its_namespace() -> None:
+    assert {CLIENT} == open_ports(policies(), Endpoint(NAMESPACE, OPERATOR.labels))
+    assert {CLIENT} == open_ports(policies(), Endpoint(OPERATOR.namespace))
 
 
 @pytest.mark.tools
-def test_operator_of_the_chart_is_admitted_only_from_its_namespace() -> None:
-    [deployment] = of_kind(render(), "Deployment")
+@pytest.mark.parametrize("scope", [f"watchNamespaces[0]={NAMESPACE}", "watchAllNamespaces=true"])
+def test_chart_works_in_a_namespace_that_denies_by_default(scope: str) -> None:
+    objects = render("networkPolicy.enabled=true", scope, namespace="operators")
+    [deployment] = of_kind(objects, "Deployment")
     pod = deployment["spec"]["template"]
+    [container] = pod["spec"]["containers"]
+    operator = Endpoint("operators", pod["metadata"]["labels"])
+    own = [in_namespace(DENY_ALL, "operators"), *of_kind(objects, "NetworkPolicy")]
+    found = [*denying(clientPeers=[]), *own]
 
-    assert "POD_NAMESPACE" in {each["name"] for each in pod["spec"]["containers"][0]["env"]}
-    assert {CLIENT, ADMIN} == admitted_ports(policy(), pod["metadata"]["labels"], "operators")
-    assert {CLIENT} == admitted_ports(policy(), pod["metadata"]["labels"])
-    assert {CLIENT} == admitted_ports(policy(), {}, "operators")
+    assert "POD_NAMESPACE" in {each["name"] for each in container["env"]}
+    assert {CLIENT, ADMIN, ARCHIVE} == open_ports(found, operator)
+    assert is_allowed(found, operator, Endpoint(""), 6443)
+    assert not is_allowed(found, operator, Endpoint("elsewhere"), CLIENT)
+    for port in container["ports"]:
+        assert is_allowed(found, PROMETHEUS, operator, port["containerPort"])
+        assert not is_allowed(found, Endpoint("elsewhere"), operator, port["containerPort"])
+
+
+@pytest.mark.tools
+def test_chart_restricts_nothing_by_default() -> None:
+    assert [] == of_kind(render(), "NetworkPolicy")
 
 
 def test_operator_outside_kubernetes_does_not_lock_itself_out() -> None:
-    assert {CLIENT, ADMIN} == admitted_ports(policy(""), {}, "elsewhere")
+    assert {CLIENT, ADMIN, ARCHIVE} == open_ports(policies(""), Endpoint(""))
 
 
-def test_peers_in_the_spec_reach_the_admin_port_but_not_the_peer_port() -> None:
-    tools = [{"podSelector": {"matchLabels": {"app": "tools"}}}]
+def test_client_peers_limit_only_the_client_port() -> None:
+    found = policies(**CLIENT_PEERS["networkPolicy"])
 
-    assert {CLIENT, ADMIN} == admitted_ports(policy(), PROMETHEUS, "monitoring")
-    assert {CLIENT, ADMIN} == admitted_ports(policy(extraPeers=tools), PROMETHEUS, "monitoring")
-    assert {CLIENT, ADMIN} == admitted_ports(policy(extraPeers=tools), {"app": "tools"})
-    assert {CLIENT} == admitted_ports(policy(monitoringPeers=[]), PROMETHEUS, "monitoring")
+    assert {CLIENT} == open_ports(found, Endpoint(NAMESPACE, {"app": "storefront"}))
+    assert {CLIENT} == open_ports(found, Endpoint("reports"))
+    assert set() == open_ports(found, Endpoint("elsewhere", {"app": "storefront"}))
+    assert {ADMIN, ARCHIVE} == open_ports(found, PROMETHEUS)
+
+
+def test_empty_lists_never_admit_every_client() -> None:
+    for operator_namespace, source in itertools.product(("", "operators"), (STORE, PROMETHEUS)):
+        assert CLIENT not in open_ports(policies(operator_namespace, clientPeers=[]), source)
+
+
+def test_peers_in_the_spec_reach_the_metrics_but_not_the_peer_port() -> None:
+    found = policies(extraPeers=[{"podSelector": {"matchLabels": {"app": "tools"}}}])
+
+    assert {CLIENT, ADMIN, ARCHIVE} == open_ports(found, PROMETHEUS)
+    assert {CLIENT, ADMIN, ARCHIVE} == open_ports(found, Endpoint(NAMESPACE, {"app": "tools"}))
+    assert {CLIENT} == open_ports(policies(monitoringPeers=[]), PROMETHEUS)
+
+
+def test_policy_of_the_archiver_exists_only_with_a_store() -> None:
+    without_store = network_policies(desired_of(cluster(backup={})), "operators")
+
+    assert without_store["orders-archive"] is None
+    assert [] == policies(enabled=False)
 
 
 def converge(env: fake_cluster.ClusterEnvironment, **options: Any) -> None:
@@ -107,7 +197,7 @@ def test_policy_is_repaired_and_is_deleted_when_it_is_turned_off() -> None:
     del env.objects[POLICY]["spec"]["ingress"][1]["from"]
 
     converge(env)
-    assert {CLIENT} == admitted_ports(env.objects[POLICY], {})
+    assert env.objects[POLICY]["spec"]["ingress"][1]["from"]
 
     converge(env, enabled=False)
     assert POLICY not in env.objects

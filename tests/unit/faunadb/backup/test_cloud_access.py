@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from threading import Thread
+from typing import Any
 
 import pytest
 
@@ -23,6 +24,7 @@ from faunadb.backup.stores.object_store import (
     StoreFailed,
     open_store,
 )
+from support.issuers import Issued, issue
 
 STS = """<AssumeRoleWithWebIdentityResponse><AssumeRoleWithWebIdentityResult><Credentials>
 <AccessKeyId>issued</AccessKeyId><SecretAccessKey>s</SecretAccessKey><SessionToken>t</SessionToken>
@@ -40,6 +42,7 @@ TOKENS = {
 class Service:
     """The addresses of the fake service, its next response, and the requests that it received."""
 
+    tls: ssl.SSLContext
     https: str = ""
     http: str = ""
     ca_file: Path = Path()
@@ -78,7 +81,7 @@ def service(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Service
     (tmp_path / "server.pem").write_bytes(issued.certificate + issued.key)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(tmp_path / "server.pem")
-    found = Service(ca_file=tmp_path / "ca.pem")
+    found = Service(context, ca_file=tmp_path / "ca.pem")
     with (
         ThreadingHTTPServer(("127.0.0.1", 0), handler(found)) as secure,
         ThreadingHTTPServer(("127.0.0.1", 0), handler(found)) as plain,
@@ -112,6 +115,30 @@ def test_private_ca_is_trusted_only_if_configured(
         open_store(url, tmp_path).put("x", b"1")
     open_store(url, tmp_path, service.ca_file).put("x", b"1")
     assert 1 == len(service.requests)
+
+
+@pytest.mark.parametrize(
+    ("fault", "advice"),
+    [
+        ({"is_ca": True}, "CA:FALSE"),
+        ({"name": "elsewhere"}, "subjectAltName"),
+        ({"days": -1}, "renew the endpoint's certificate"),
+    ],
+)
+def test_unusable_certificate_is_explained(
+    service: Service, tmp_path: Path, fault: dict[str, Any], advice: str
+) -> None:
+    def write_with(certificate: Issued) -> None:
+        (tmp_path / "server.pem").write_bytes(b"".join(certificate.files().values()))
+        service.tls.load_cert_chain(tmp_path / "server.pem")
+        service.ca_file.write_bytes(certificate.pem)
+        open_store(f"s3://b?endpoint={service.https}", tmp_path, service.ca_file).put("x", b"1")
+
+    credentials(tmp_path, access_key_id="a", secret_access_key="s")
+    write_with(issue("localhost"))
+
+    with pytest.raises(StoreFailed, match=advice):
+        write_with(issue(**{"name": "localhost", **fault}))
 
 
 def test_listing_omits_earlier_keys_if_the_server_ignores_the_offset(service: Service) -> None:
@@ -241,5 +268,5 @@ def test_unreachable_endpoint_is_summarized(
 
     assert (
         "az://b/x: cannot connect to the endpoint (Connection refused);"
-        " check the endpoint and the network"
+        " check the endpoint, and that firewalls and NetworkPolicies allow it"
     ) == str(caught.value)

@@ -11,7 +11,7 @@ import contextlib
 import secrets
 import shutil
 import sys
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
@@ -33,12 +33,16 @@ from devcluster.providers.local.machine import PRIVATE_FOLDERS, Machine
 from devcluster.providers.local.node import Node
 from devcluster.providers.local.provisioner import CAPPED_CLASS, CLASS, storage_class
 from devcluster.select_provider import Provider
-from devcluster.tool_versions import COREDNS, KUBERNETES, PAUSE
-from devcluster.tools import ensure_all
+from devcluster.tool_versions import ADDONS, COREDNS, KUBERNETES, PAUSE, POLICY_PACKAGES
+from devcluster.tools import ensure, ensure_all
 
 READY_SECONDS_MAX = 300.0
 STARTS_AT_ONCE = 3  # more only take turns on two cores
 PROVISIONER = "provisioner"
+KUBE_ROUTER = "kube-router"
+REMOVE_POLICY_RULES = (
+    "for chain in INPUT FORWARD OUTPUT; do iptables -w -F KUBE-ROUTER-$chain || true; done"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,6 +89,25 @@ class LocalCluster:
             *(sys.executable, "-m", "devcluster.providers.local.provisioner"),
             *(layout.id, str(layout.octet), str(layout.nodes)),
         )
+
+    @contextlib.contextmanager
+    def kube_router(self) -> Iterator[None]:
+        """Enforce NetworkPolicies during the block. Build kube-router if necessary.
+
+        Its rules exist only in the network namespaces of the nodes.
+        """
+        install_missing(POLICY_PACKAGES)
+        program = ensure(ADDONS)
+        try:
+            for node in self.nodes:
+                node.stop(KUBE_ROUTER)  # an interrupted test may have left it running
+                arguments = (self.kubeconfig, node.name, str(self.layout.services))
+                node.machine.start(KUBE_ROUTER, program, KUBE_ROUTER, *arguments)
+            yield
+        finally:
+            for node in self.nodes:
+                node.stop(KUBE_ROUTER)
+                node.run("sh", "-c", REMOVE_POLICY_RULES)
 
     def ready_nodes(self) -> list[str]:
         """Return the names of the Ready nodes."""

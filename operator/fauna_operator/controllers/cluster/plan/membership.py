@@ -31,6 +31,7 @@ from fauna_operator.model.actions import (
 from fauna_operator.model.api.units import seconds
 from fauna_operator.model.desired import quorum
 from fauna_operator.model.enums import Reason
+from fauna_operator.model.problems import PEER_POLICY_HINT
 
 HOUR_S = 3_600.0
 DAY_S = 24 * HOUR_S
@@ -59,9 +60,10 @@ def require_leader(view: View) -> Outcome:
             f"the volumes of members {emptied} are empty and quorum is lost; restore from a "
             "backup or recover from a surviving member",
         )
-    errors = ", ".join(
-        f"{member_id}: {why}" for member_id, why in view.observed.query_errors.items()
-    )
+    members_by_error: dict[str, list[str]] = {}
+    for member_id, why in view.observed.query_errors.items():
+        members_by_error.setdefault(why, []).append(str(member_id))
+    errors = ", ".join(f"{', '.join(ids)}: {why}" for why, ids in members_by_error.items())
     return Outcome.stop(
         Reason.NO_LEADER,
         "no member reports a committed Raft configuration"
@@ -261,6 +263,8 @@ def promote_when_ready(view: View, learner: Peer, lost: Peer | None = None) -> O
         else "not yet in contact with the leader"
     )
     failure = _snapshot_failure(view, learner)
+    if not failure and learner.id in view.observed.responses and not view.in_contact(learner.id):
+        failure = f"; {PEER_POLICY_HINT}"
     return Outcome.stop(Reason.CATCHING_UP, f"member {learner.id} is {behind}{failure}")
 
 

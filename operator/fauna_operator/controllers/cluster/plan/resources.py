@@ -56,7 +56,7 @@ from fauna_operator.render import (
     member_pvc,
     services,
 )
-from fauna_operator.render.network_policy import network_policy, network_policy_name
+from fauna_operator.render.network_policy import network_policies
 
 LEADER_GRACE_S = 60.0  # how long the leader may be unresponsive before it counts as absent
 LEADERLESS_S_MAX = 5.0  # a member stays out of the client Services during a shorter election
@@ -110,11 +110,11 @@ def ensure_objects(view: View) -> Outcome:
         actions += _delete_object(
             view, "PodDisruptionBudget", desired.name, "podDisruptionBudget.enabled is false"
         )
-    if desired.spec.network_policy.enabled:
-        manifests.append(network_policy(desired, view.policy.namespace))
-    else:
-        why = "networkPolicy.enabled is false"
-        actions += _delete_object(view, "NetworkPolicy", network_policy_name(desired), why)
+    for name, policy in network_policies(desired, view.policy.namespace).items():
+        if policy is not None:
+            manifests.append(policy)
+        else:
+            actions += _delete_object(view, "NetworkPolicy", name, "the spec does not need it")
     if desired.spec.tls.mode == "SelfSigned" and inventory.ca is not None:
         manifests.append(ca_config_map(desired, inventory.ca.pem))
     for manifest in manifests:

@@ -42,8 +42,8 @@ from fauna_operator.model.enums import (
     Reason,
 )
 from fauna_operator.model.enums.next_commands import CLUSTER_COMMANDS, with_next_command
-from fauna_operator.model.names import KIND
-from fauna_operator.model.problems import PERSISTENT_REASONS
+from fauna_operator.model.names import ADMIN_PORT, KIND
+from fauna_operator.model.problems import PEER_POLICY_HINT, PERSISTENT_REASONS, policy_hint
 
 ELECTION_S_MAX = 15.0  # a longer period without a leader is an outage, not an election
 HIBERNATION_REASONS = (Reason.HIBERNATING, Reason.HIBERNATED, Reason.RESUMING)
@@ -261,13 +261,15 @@ def _available_without_leader(desired: Desired, observed: Observed) -> Condition
             previous.get("message", ""),
         )
     if not observed.responses:
-        return "False", Reason.UNREACHABLE, "the operator cannot reach any member"
+        hint = policy_hint("the operator", ADMIN_PORT)
+        return "False", Reason.UNREACHABLE, f"the operator cannot reach any member; {hint}"
     if damage := _damage_without_leader(desired, observed, members):
         return "False", Reason.QUORUM_LOST, damage
     if len(members) < quorum(voters):
         message = f"{len(members)} of {voters} voters respond; a quorum requires {quorum(voters)}"
         return "False", Reason.QUORUM_LOST, message
-    return "False", Reason.NO_LEADER, "members respond, but none of them can reach a majority"
+    message = f"members respond, but none of them can reach a majority; {PEER_POLICY_HINT}"
+    return "False", Reason.NO_LEADER, message
 
 
 def _damage_without_leader(desired: Desired, observed: Observed, members: set[int]) -> str:

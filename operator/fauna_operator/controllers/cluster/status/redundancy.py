@@ -20,6 +20,7 @@ from fauna_operator.model.conditions import (
 from fauna_operator.model.desired import quorum
 from fauna_operator.model.enums import AnyReason, ConditionType, Reason
 from fauna_operator.model.observed import CONTACT_MS_MAX
+from fauna_operator.model.problems import PEER_POLICY_HINT
 
 Finding = tuple[Reason, str]  # the second is the message
 
@@ -159,7 +160,8 @@ def _unreachable(desired: Desired, observed: Observed, member_ids: list[int]) ->
     pods = (observed.pod(each) for each in member_ids if each not in desired.spec.replace_members)
     pod = next((pod for pod in pods if pod and pod.node in failed), None)
     if pod is None:
-        return message
+        is_running = any(each in observed.responses for each in member_ids)
+        return f"{message}; {PEER_POLICY_HINT}" if is_running else message
     healing = desired.spec.self_healing
     has_timeout = healing.enabled and healing.unreachable_after
     wait = "until spec.selfHealing.unreachableAfter has passed" if has_timeout else "indefinitely"

@@ -97,18 +97,22 @@ def _prometheus_peers() -> tuple[dict[str, Any], ...]:
 
 
 class NetworkPolicy(msgspec.Struct, frozen=True, rename="camel"):
-    """The NetworkPolicy for the members. Both lists of peers are admitted to the admin port."""
+    """The NetworkPolicies for the members and for the log archiver."""
 
     enabled: bool = True
-    """Create the NetworkPolicy. If false, the operator deletes it."""
+    """Create the NetworkPolicies. If false, the operator deletes them."""
+
+    client_peers: Peers | None = None
+    """The sources that may connect to the client port, in addition to the operator. If not set,
+    every source may. An empty list admits only the operator."""
 
     monitoring_peers: Peers = msgspec.field(default_factory=_prometheus_peers)
-    """The scrapers of `/metrics`, which is on the admin port. If not set, these are the pods in any
-    namespace whose label `app.kubernetes.io/name` is `prometheus` or `prometheus-agent`. An empty
-    list admits no scraper."""
+    """The scrapers of `/metrics`, which is on the admin port and on the archiver's port. If not
+    set, these are the pods in any namespace whose label `app.kubernetes.io/name` is `prometheus` or
+    `prometheus-agent`. An empty list admits no scraper."""
 
     extra_peers: Peers = ()
-    """Further sources that may connect to the admin port."""
+    """Further sources that may connect to the admin port and to the archiver's port."""
 
 
 class CaRotation(msgspec.Struct, frozen=True, rename="camel"):

@@ -128,9 +128,9 @@ class Spec(msgspec.Struct, frozen=True, rename="camel"):
     names in this domain."""
 
     network_policy: NetworkPolicy = NetworkPolicy()
-    """The NetworkPolicy `<cluster>-members`. It leaves the client port open, admits only members to
-    the peer port, and admits members, backup Jobs, the log archiver, the replayer, the operator and
-    the peers below to the admin port."""
+    """The NetworkPolicies `<cluster>-members` and `<cluster>-archive`. They admit the connections
+    of the operator, the cluster's own pods and the peers below. They do not restrict outgoing
+    connections."""
 
     auth: Auth = Auth()
     """Authentication settings."""

@@ -432,6 +432,10 @@ class TlsStatus(TypedDict, total=False):
     caExpiresAt: Time
     """When that CA expires."""
 
+    memberCAs: list[str]
+    """In mode `Secret`: the PEM certificates of the cluster's own CAs, with which `kubectl fauna`
+    verifies a member. Applications do not use them."""
+
     certificatesExpireAt: Time
     """When the first of the certificates in the members' Secrets expires."""
 

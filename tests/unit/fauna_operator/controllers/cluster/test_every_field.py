@@ -61,6 +61,7 @@ TEST_VALUES: dict[Field, Any] = {
     ("server", "logRetentionSize"): "8Gi",
     ("services",): {"client": {"type": "NodePort"}},
     ("auth", "rootSecretOverlap"): "0s",
+    ("networkPolicy", "clientPeers"): [],
     ("networkPolicy", "extraPeers"): [{"podSelector": {}}],
     ("networkPolicy", "monitoringPeers"): [],
     ("selfHealing", "unreachableAfter"): "10m",

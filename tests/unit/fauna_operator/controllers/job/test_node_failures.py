@@ -5,7 +5,6 @@ import time
 from typing import Any
 from unittest.mock import AsyncMock
 
-import msgspec
 import pytest
 
 from fauna_operator.clients.diagnosis import diagnose_deployment
@@ -14,16 +13,13 @@ from fauna_operator.controllers.job.observe import read_job
 from fauna_operator.controllers.job.reconciler import JobReconciler
 from fauna_operator.errors import Refused
 from fauna_operator.model import names
-from fauna_operator.model.api.cluster.members import DEFAULT_IMAGE
 from fauna_operator.model.api.units import iso
 from fauna_operator.model.problems import TERMINATION_REPORT_S_MAX
-from fauna_operator.render import backups
-from fauna_operator.render.restores import backup_check_job
 from fauna_operator.render.workloads import NODE_FAILURE_TAINTS
 from support.k8s import fake_jobs
 from support.k8s.fake_jobs import CLUSTER, NAMESPACE, BackupEnvironment
-from support.k8s.rendered_pods import IDENTITY, cluster, first_step, workloads
-from support.k8s.stores import CATALOG, desired_of, store_ref
+from support.k8s.rendered_pods import every_workload, workloads
+from support.k8s.stores import store_ref
 
 Object = dict[str, Any]
 
@@ -31,25 +27,6 @@ REMEDY = "kubectl taint node n3 node.kubernetes.io/out-of-service"
 WAITING = ("restore", "inspect", "release")
 NOT_READY = [{"type": "Ready", "status": "False"}, {"type": "ContainersReady", "status": "True"}]
 START_S = 20  # of the 60 s, this remains for the taint and for the start of the successor
-
-
-def every_workload() -> dict[str, Object]:
-    resource = cluster()
-    desired, source = desired_of(resource), backups.parse_cluster(resource, DEFAULT_IMAGE, CATALOG)
-    assert source is not None
-    assert source.storage is not None
-    backup, step = first_step(resource)
-    backup = msgspec.structs.replace(backup, record=step.actions[0].record)
-    kept = msgspec.structs.replace(backup, spec=msgspec.structs.replace(backup.spec, keep=True))
-    standby = cluster(standby={"source": {"storeRef": store_ref({"s3": {"bucket": "east"}})}})
-    return workloads() | {
-        "keep": backups.keep_job(kept, source),
-        "release": backups.keep_job(backup, source),
-        "expire": backups.expiry_job(desired, source, ()),
-        "move": backups.move_job(desired, IDENTITY, source.storage),
-        "check": backup_check_job(desired, 60, role_only=False),
-        "replay": backups.replay_deployment(desired_of(standby), source),
-    }
 
 
 WORKLOADS = every_workload()

@@ -63,7 +63,7 @@ def test_http_version_is_negotiated_in_the_handshake(
 def test_handshake_offers_only_http_1_1_if_http2_is_off(folder: Path) -> None:
     with (
         running_server(
-            Limits(allows_http2=False), Credentials(folder, folder).api_server
+            Limits(allows_http2=False), Credentials(folder, folder, allows_http2=False).api_server
         ) as server,
         httpx.Client(verify=trusting_context(folder), http2=True) as http,
     ):

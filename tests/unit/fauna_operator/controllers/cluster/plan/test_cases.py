@@ -50,7 +50,7 @@ from fauna_operator.model.references import Referents
 from fauna_operator.model.root_secrets import RootSecret, RootSecretSet, RootSecretState
 from fauna_operator.policy import DEFAULT_POLICY
 from fauna_operator.render import ca_config_map, disruption_budget, services, template_hash
-from fauna_operator.render.network_policy import network_policy
+from fauna_operator.render.network_policy import network_policies
 from support.yaml_text import load_yaml
 
 CASES = [
@@ -167,7 +167,7 @@ def _inventory(
         *services(desired, read_replicas_only=has_readers),
         disruption_budget(desired, voters),
         ca_config_map(desired, case.get("published_ca", "PEM")),
-        network_policy(desired, DEFAULT_POLICY.namespace),
+        *filter(None, network_policies(desired, DEFAULT_POLICY.namespace).values()),
     )
     role = case.get("archiver", {}).get("role", "backup")
     expiry_times = dict.fromkeys(range(1, 20), NOW + 60 * 86400)

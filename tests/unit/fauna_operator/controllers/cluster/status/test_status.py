@@ -164,6 +164,22 @@ def test_fault_tolerance_is_reported(observation: Observed, tolerance: int | Non
     )
 
 
+@pytest.mark.parametrize(
+    ("state", "kind", "connection"),
+    [
+        (leaderless(0), "Available", "the operator to reach port 8444"),
+        (leaderless(2), "Available", "the members to reach port 7500"),
+        (observed(contact_ms=60_000), "Degraded", "the members to reach port 7500"),
+    ],
+)
+def test_missing_response_names_the_port_and_suggests_a_policy(
+    state: Observed, kind: str, connection: str
+) -> None:
+    message = find_condition(status_for(state), kind)["message"]
+
+    assert f"NetworkPolicies allow {connection}" in message
+
+
 def test_certificate_problem_does_not_hide_the_state_of_the_root_secret() -> None:
     found = find_condition(status_for(observed(inventory=Inventory())), "CredentialsReady")
 
