@@ -54,6 +54,7 @@ class SimWorkers(Workers):
         *,
         is_pinned: bool = False,
         known_dead: DeadRanges | None = None,
+        is_speculative: bool = False,
     ) -> None:
         def evaluate() -> None:
             job = Job(
@@ -65,6 +66,7 @@ class SimWorkers(Workers):
                 share=1,
                 is_pinned=is_pinned,
                 known_dead=known_dead,
+                is_speculative=is_speculative,
             )
             outcome = self._evaluate(job)
             if isinstance(outcome, JobResult) and outcome.effects and outcome.effects.later_parts:

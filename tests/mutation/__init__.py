@@ -18,6 +18,7 @@ from mutation.live import MUTATIONS as LIVE
 from mutation.model import Mutation
 from mutation.network import MUTATIONS as NETWORK
 from mutation.node import MUTATIONS as NODE
+from mutation.passwords import MUTATIONS as PASSWORDS
 from mutation.planner import MUTATIONS as PLANNER
 from mutation.prepared import MUTATIONS as PREPARED
 from mutation.raft import MUTATIONS as RAFT
@@ -36,6 +37,7 @@ MUTATIONS: tuple[Mutation, ...] = (
     *BATCHES,
     *DATABASES,
     *AUTHORIZATION,
+    *PASSWORDS,
     *PLANNER,
     *AGGREGATES,
     *PREPARED,

@@ -295,6 +295,15 @@ JWKS_ALLOW_OPTION = click.option(
     "logins and its revocations each have the same rate. 0 means no limit.",
 )
 @click.option(
+    "--password-offload-failure-rate",
+    type=click.IntRange(min=0),
+    default=Tuning.password_offload_failure_rate,
+    show_default=True,
+    metavar="PER_SECOND",
+    help="Rate of wrong passwords in one database up to which the member that receives a login "
+    "hashes its password. Above it, and with 0, the leader hashes all passwords.",
+)
+@click.option(
     "--log-retention-mib",
     "log_retention_mib",
     type=click.IntRange(min=0),

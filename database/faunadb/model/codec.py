@@ -163,6 +163,18 @@ class PasswordCheck(msgspec.Struct, frozen=True, gc=False, array_like=True):
     matched: bool
 
 
+class HashResult(msgspec.Struct, frozen=True, gc=False, array_like=True):
+    """The result of hashing a password, which one member computes for another.
+
+    `digest` identifies a stored hash together with the password, and `matched` is the outcome of
+    comparing them. If the query sets a password, `new_hash` is that hash, with a new random salt.
+    """
+
+    digest: bytes
+    matched: bool
+    new_hash: str = ""
+
+
 class QueryResponse(msgspec.Struct, frozen=True, gc=False, array_like=True):
     """The response to a query, as fragments of the HTTP response body.
 

@@ -11,6 +11,7 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
+from faunadb.model.codec import HashResult
 from faunadb.node.activity.totals import ShapeEntry
 from faunadb.node.requests import Evaluated, Fql, NotLeader, NotReadOnly, Outcome, Query, Reply
 from faunadb.raft.entries import MemberId
@@ -55,6 +56,7 @@ class Call(msgspec.Struct, eq=False):
     send_count: int = 0  # from 1, a leader may have proposed it; above 1, a refusal is inconclusive
     leader_count: int = 0  # the leaders that it was sent to
     leader_number: int = -1  # identifies the last of them
+    hashed: HashResult | None = None  # of its password; see `state/password_offload.py`
 
     # Evaluate
     is_costly: bool = False  # It has held the event loop for long; see `overload/loop_guard.py`.

@@ -46,6 +46,7 @@ from faunadb.node.routing.router import Router
 from faunadb.node.routing.running import RunningQueries
 from faunadb.node.state.applied import AppliedState
 from faunadb.node.state.callers import Callers
+from faunadb.node.state.password_offload import PasswordOffload
 from faunadb.node.state.reads import LocalReads
 from faunadb.node.tenants.budget import SMALL_BYTES, MemoryBudget, Refusal
 from faunadb.node.workers.jobs import Workers
@@ -115,6 +116,7 @@ class Member:
         self.callers = callers = Callers(state, engine, clock, cluster_clock)
         self.admission = admission = Admission(core, callers, state.run_queue, workers, memory)
         self.reads = LocalReads(state, callers, engine, workers, clock, core=core, memory=memory)
+        self.password_offload = PasswordOffload(core, state, callers, workers, clock)
         self.leadership = leadership = Leadership(
             core=core,
             state=state,
@@ -134,6 +136,7 @@ class Member:
             admission=self.admission,
             leadership=self.leadership,
             reads=self.reads,
+            passwords=self.password_offload,
             messenger=self._messenger,
             clock=clock,
             random=random,

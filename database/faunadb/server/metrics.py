@@ -392,6 +392,18 @@ def _queue_metrics(running: RunningMember) -> Iterator[Metric]:
         "Time that was kept free for short queries after costly queries.",
         run_queue.guard.cooldown_s_total,
     )
+    yield _password_offloads(running)
+
+
+def _password_offloads(running: RunningMember) -> Metric:
+    offloads = CounterMetricFamily(
+        "faunadb_password_offloads",
+        "Passwords that this member hashed for the leader, which accepted or ignored the result.",
+        labels=["result"],
+    )
+    for result, count in running.node.member.password_offload.totals.items():
+        offloads.add_metric([result], float(count))
+    return offloads
 
 
 def _tenant_metrics(running: RunningMember) -> Iterator[Metric]:

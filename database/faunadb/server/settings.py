@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 from pathlib import Path
 
+from faunadb.node.leader.guess_limit import FAILURES_PER_SECOND
 from faunadb.node.tenants.audit_budget import KIB_PER_MINUTE
 from faunadb.raft.entries import MemberId
 from faunadb.server.process.log import Level
@@ -71,6 +72,7 @@ class Tuning:
     jwks_allowed: tuple[str, ...] = ()
     pause_background_work: bool = False
     audit_kib_per_minute: int = KIB_PER_MINUTE
+    password_offload_failure_rate: int = FAILURES_PER_SECOND  # 0 turns the offload off
 
 
 @dataclass(frozen=True)

@@ -106,6 +106,7 @@ PAYLOADS: list[codec.Payload] = [
 ]
 NODE_MESSAGES: list[routing_messages.NodeMessage] = [
     routing_messages.Forward(1, Query(Fql(b'{"query":"1"}'), request=REQUEST)),
+    routing_messages.Forward(1, Query(Fql(b"{}")), codec.HashResult(b"d" * 32, True, "$h")),
     routing_messages.Forwarded(1, response=codec.QueryResponse(200, b"1", "", 7, 0)),
     routing_messages.ForwardBatch(
         [routing_messages.Forward(1, Query(Fql(b"{}"), request=REQUEST))]

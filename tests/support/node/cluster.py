@@ -137,7 +137,8 @@ class FakeLog:
 class ManualWorkers(Workers):
     """A worker pool whose jobs wait until the test evaluates them against the current state.
 
-    The steps of index builds run by themselves, unless `holds_builds` is set.
+    The steps of index builds run by themselves, unless `holds_builds` is set. Work that does not
+    require a worker comes here only if `has_started` is set.
     """
 
     def __init__(self, kv: KeyValue, engine: QueryEngine, clock: Clock) -> None:
@@ -145,7 +146,11 @@ class ManualWorkers(Workers):
         self.jobs: deque[tuple[Job, JobDone]] = deque()
         self.build_jobs: deque[tuple[Job, JobDone]] = deque()
         self.holds_builds = False
+        self.has_started = False
         self._ids = IdSource(1000)
+
+    def is_available(self) -> bool:
+        return self.has_started
 
     def submit(
         self,
@@ -157,10 +162,9 @@ class ManualWorkers(Workers):
         *,
         is_pinned: bool = False,
         known_dead: DeadRanges | None = None,
+        is_speculative: bool = False,
     ) -> None:
-        job = Job(
-            query, ts, term, state="", worker=0, share=0, is_pinned=is_pinned, known_dead=known_dead
-        )
+        job = Job(query, ts, term, "", 0, 0, is_pinned, known_dead, is_speculative)
         is_build = isinstance(query.kind, IndexBuild)
         jobs = self.jobs if not is_build or self.holds_builds else self.build_jobs
         jobs.append((job, done))

@@ -21,6 +21,7 @@ from faunadb.fql.auth.credentials import (
     secret_hash,
     token_secret,
 )
+from faunadb.fql.auth.password_state import PasswordState, input_digest
 from faunadb.fql.auth.passwords import SALT_BYTES, is_current, password_hash
 from faunadb.fql.catalog.name_lengths import length_failures
 from faunadb.fql.catalog.protection import collection_deletion_failure
@@ -62,6 +63,7 @@ from faunadb.fql.runtime.staged_view import StagedView, active_view
 from faunadb.fql.runtime.state import NAMED_COLLECTIONS, Doc, Runtime
 from faunadb.fql.runtime.storable import apply_patch, to_stored
 from faunadb.fql.runtime.view import Document
+from faunadb.model.codec import HashResult
 from faunadb.model.migration_steps import Step
 from faunadb.model.schema import KEYS, SystemCollection
 from faunadb.model.values import Ref, Time
@@ -315,8 +317,14 @@ def hash_password(rt: Runtime, stored: Fields) -> Fields:
     password = stored.pop("password", None)
     if password is None:
         return stored
-    rt.charge(PASSWORD_STEPS)
-    return {**stored, "password_hash": password_hash(password, random_bytes(rt, SALT_BYTES))}
+    state = rt.context.passwords or PasswordState()
+    hashed = state.take_new_hash(password)
+    if not is_current(hashed):
+        rt.charge(PASSWORD_STEPS)
+        hashed = password_hash(password, random_bytes(rt, SALT_BYTES))
+        digest = input_digest(hashed, password)
+        state.end_speculation(HashResult(digest, matched=True, new_hash=hashed))
+    return {**stored, "password_hash": hashed}
 
 
 def upgrade_password_hash(rt: Runtime, credential: Document, password: str) -> None:

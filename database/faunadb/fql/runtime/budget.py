@@ -72,6 +72,7 @@ SMALL_BUILT_INS = {
     "Collection": f"{_LOOKUP} () Deleted byName",
     "Collection#": f"{_LOOKUP} byId createData definition upsert",
     "Credential": f"{_LOOKUP} () byDocument byId",
+    "Credential#": "login verify",
     "Credentials": "toString",
     "Database": f"{_LOOKUP} byName",
     "Date": "() fromString today",

@@ -21,7 +21,7 @@ cited here are in `docs/internals/safety.md`.
 from collections.abc import Callable, Generator, Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import islice
-from typing import Any, NamedTuple, Protocol, Self, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, Self, TypeVar
 
 import msgspec
 
@@ -31,7 +31,6 @@ from faunadb.fql.runtime.errors import invalid_effect, stack_overflow
 from faunadb.fql.runtime.view import Document, View
 from faunadb.fql.syntax.simple import Term
 from faunadb.fql.wire.plans import Access, index_name
-from faunadb.model.codec import PasswordCheck
 from faunadb.model.schema import (
     CollectionDefinition,
     FunctionDefinition,
@@ -40,6 +39,9 @@ from faunadb.model.schema import (
     SystemCollection,
 )
 from faunadb.model.values import Ref
+
+if TYPE_CHECKING:
+    from faunadb.fql.auth.password_state import PasswordState
 
 # Effects, from weakest to strongest. An observation reads the clock or generates an ID.
 PURE, OBSERVATION, READ, WRITE = range(4)
@@ -376,7 +378,7 @@ class Context(msgspec.Struct, frozen=True):
     - `cursor_key` signs cursors. Each cursor contains `incarnation`, so that a restored cluster
       rejects older cursors (safety rule 25).
     - `random_bytes` generates the secrets of keys and tokens.
-    - `password_checks` collects the request's checks, by credential ID and digest of the input.
+    - `passwords` collects the request's password checks, and may have a hash from another member.
     - `key_ts` is the time of the last write of the caller's key, or 0 without a key.
     - `is_run_as` means that an admin secret acts with the identity or role of its scope.
     - `roles_since_us` is a time since which neither the caller's roles nor the schema have changed.
@@ -400,7 +402,7 @@ class Context(msgspec.Struct, frozen=True):
     cursor_key: bytes = bytes(32)
     incarnation: bytes = b""
     random_bytes: Callable[[int], bytes] | None = None
-    password_checks: dict[tuple[int, bytes], PasswordCheck] | None = None
+    passwords: "PasswordState | None" = None
     typechecked: bool = False
     protected: bool = False
     hints: bool = False  # Whether to report performance hints.

@@ -7,11 +7,11 @@ Note: a new collection or function becomes available as a global name only in th
 """
 
 from collections.abc import Iterator
-from hashlib import sha256
 from typing import Any
 
 from faunadb.errors import QueryError
-from faunadb.fql.auth.passwords import WRONG_PASSWORDS_MAX, password_matches
+from faunadb.fql.auth.password_state import PasswordState, input_digest
+from faunadb.fql.auth.passwords import WRONG_PASSWORDS_MAX, is_current, password_matches
 from faunadb.fql.catalog import system_collections
 from faunadb.fql.documents.identities import identity_exists
 from faunadb.fql.executor.index_lookup import all_documents
@@ -40,7 +40,7 @@ from faunadb.fql.runtime.state import (
     SetValue,
     UserFunction,
 )
-from faunadb.model.codec import PasswordCheck
+from faunadb.model.codec import HashResult, PasswordCheck
 from faunadb.model.schema import (
     CREDENTIALS,
     TOKENS,
@@ -342,10 +342,16 @@ def verify(rt: Runtime, this: Doc, secret: str) -> bool:
 
 def _check_password(rt: Runtime, credential: Document, password: str) -> bool:
     """Compare a password with a credential's hash, once in a request, and record the result."""
-    rt.charge(system_collections.PASSWORD_STEPS)
+    state = rt.context.passwords or PasswordState()
+    checks = state.checks
     stored = credential.data.get("password_hash")
-    checks = {} if rt.context.password_checks is None else rt.context.password_checks
-    key = credential.id, sha256(ascii((stored, password)).encode()).digest()
+    digest = input_digest(stored, password)
+    matched = state.supplied_match(digest)
+    if matched is None:
+        rt.charge(system_collections.PASSWORD_STEPS)
+    if not is_current(stored):
+        state.end_speculation(None)  # Its cost differs, and a login must replace it in any case.
+    key = credential.id, digest
     if key not in checks:
         if sum(not check.matched for check in checks.values()) >= WRONG_PASSWORDS_MAX:
             raise QueryError(
@@ -353,7 +359,9 @@ def _check_password(rt: Runtime, credential: Document, password: str) -> bool:
                 f"A query cannot check another password after {WRONG_PASSWORDS_MAX} wrong ones. "
                 "Use several queries.",
             )
-        matched = password_matches(password, stored)
+        if matched is None:
+            matched = password_matches(password, stored)
+            state.end_speculation(HashResult(digest, matched))
         checks[key] = PasswordCheck(database_path(rt.view.ancestors), credential.id, matched)
     return checks[key].matched
 

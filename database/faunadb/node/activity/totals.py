@@ -46,6 +46,7 @@ class ShapeEntry(msgspec.Struct, eq=False, gc=False):
     is_complete: bool  # `shape.query` is neither truncated nor `OTHER`
     is_read_only: bool = False  # a prediction, which each evaluation checks
     no_login_version: int = -1  # the schema version in which it lacks the words of a login
+    offload_from_s: float = 0.0  # Until then, this member leaves its passwords to the leader.
     is_large: bool = False
     next_sample_s: float = 0.0
 

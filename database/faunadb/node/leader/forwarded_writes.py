@@ -48,6 +48,7 @@ class ForwardedWrites:
             write = Call(query, deadline_s=deadline_s, on_done=self._respond, id=forward.call)
             write.peer, write.shape = sender, self._totals.find(query)
             write.is_read_only = False
+            write.hashed = forward.hashed
             if refusal := self._overload(write):
                 write.done(refusal)
             elif memory.fits(query.tenant.path, size_bytes, is_small=query_bytes <= SMALL_BYTES):
@@ -83,7 +84,7 @@ class ForwardedWrites:
         self._queries.pop((sender, call), None)
         self._memory.clients.release(write.query.tenant.path, write.charged_bytes)
         if isinstance(outcome, QueryResponse):
-            response = Forwarded(call, outcome)
+            response = Forwarded(call, outcome, is_hash_accepted=write.hashed is not None)
         elif isinstance(outcome, NotLeader):
             response = Forwarded(call, not_leader=True)
         else:

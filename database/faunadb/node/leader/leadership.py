@@ -13,6 +13,7 @@ from faunadb.node.call import Call
 from faunadb.node.cluster.clock import ClusterClock
 from faunadb.node.cluster.disk_admission import DiskAdmission
 from faunadb.node.cluster.write_permit import WritePermit, withheld_acknowledgement
+from faunadb.node.leader.guess_limit import GuessLimit
 from faunadb.node.leader.index_builder import BuildCounts, IndexBuilder
 from faunadb.node.leader.leader import Leader
 from faunadb.node.leader.reservations import ReservationCounts
@@ -65,6 +66,7 @@ class Leadership:
         self.started_count = 0  # of the `Leader` objects of this process
         self.reservation_counts = ReservationCounts()
         self.audit_budget = AuditBudget()
+        self.guess_limit = GuessLimit()
         self.build_counts = BuildCounts()
         self.is_background_paused = False
         self._builder: IndexBuilder | None = None
@@ -169,6 +171,7 @@ class Leadership:
             clock=self._clock,
             generate_id=self._generate_id,
             verify=self._verify,
+            guess_limit=self.guess_limit,
         )
         make_leader = Leader if tip.standby is None else partial(StandbyLeader, tip.standby)
         self.started_count += 1
@@ -233,6 +236,7 @@ class Leadership:
         if self.leader is not None:
             self.leader.proposals.expire(self._clock.monotonic_s())
             self.leader.advance_reservations(expire=True)
+            self.guess_limit.forget_old(self._clock.monotonic_s())
             self._remove_expired()
             self._continue_builds(starts_new=True)
 

@@ -20,6 +20,8 @@ from faunadb.fql.runtime.budget import OverBudget
 from faunadb.model.codec import Command, QueryResponse, RemoveVersions, Standby, Transaction
 from faunadb.model.role import Role
 from faunadb.node.call import Call
+from faunadb.node.leader.guess_limit import GuessLimit
+from faunadb.node.overload.loop_guard import CoolingDown
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.query.metered_reader import MeteredReader
 from faunadb.node.query.program_cache import is_large
@@ -77,10 +79,12 @@ class LeaderTip:
         clock: Clock,
         generate_id: Callable[[int], int],
         verify: Verify,
+        guess_limit: GuessLimit,
     ) -> None:
         self._term, self._state, self._overlay = term, state, state.overlay(tail)
         self._engine, self._workers, self._generate_id = engine, workers, generate_id
         self._clock = clock
+        self._guess_limit = guess_limit
         self._schemas = schemas = SchemaCache()
         self._removals = RemovalPlanner(  # A function that used `self` would form a cycle.
             lambda tip, scope, ts: schemas.at(MeteredReader(tip, clock.monotonic_s), scope, ts),
@@ -98,13 +102,26 @@ class LeaderTip:
     def evaluate(self, write: Call, ts: int, *, after_conflict: bool = False) -> Evaluated:
         """Evaluate a query on the event loop. Raises `OverBudget` if that takes too long.
 
-        Only `after_conflict` is it tried although it is known to need a worker.
+        A query that is known to need a worker is tried only `after_conflict`, or if another member
+        has hashed its password.
         """
         if is_large(write.query.kind):
             raise OverBudget
+        if write.hashed is not None:
+            return self._evaluate_with_hash(write, ts)
         if after_conflict:
             return self._evaluate(write, ts)
         return self._state.run_queue.costs.attempt(write, self._schemas, self._evaluate, write, ts)
+
+    def _evaluate_with_hash(self, write: Call, ts: int) -> Evaluated:
+        """Evaluate a write directly after its hash is screened, so that no guesses can queue up."""
+        self._guess_limit.screen(write, self._clock.monotonic_s())
+        try:
+            return self._evaluate(write, ts)
+        except OverBudget as over:
+            if not isinstance(over, CoolingDown):
+                write.hashed = None  # A worker hashes the password itself.
+            raise
 
     def _evaluate(self, write: Call, ts: int) -> Evaluated:
         engine, tip, root_of = self._engine, self._view().tip, partial(self._root, ts=ts)
@@ -175,6 +192,7 @@ class LeaderTip:
         def on_result(outcome: Evaluated | FaunaError) -> None:
             if isinstance(outcome, Evaluated):
                 self._overlay.add_dead_ranges(outcome.effects)
+                self._guess_limit.count(query, outcome.response, self._clock.monotonic_s())
             done(outcome)
 
         def start() -> None:

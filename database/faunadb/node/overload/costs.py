@@ -134,7 +134,7 @@ class LoopCosts:
     def expects_worker(self, call: Call) -> bool:
         """Return whether the query has needed a worker, or every recent call of its shape has."""
         shape, now_s = self._shapes.get(call.shape), self._now_s()
-        if shape is None:
+        if shape is None or call.hashed is not None:
             return False
         is_uniform = shape.streak >= VARIED_OVERRUNS and now_s >= shape.mixed_until_s
         return is_uniform or shape.has_overrun(call.query, now_s) or self._is_offloaded(call, shape)

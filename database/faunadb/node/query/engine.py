@@ -21,13 +21,14 @@ from faunadb.errors import FaunaError, Forbidden, Unauthorized
 from faunadb.fql.auth.access_providers import jwt_payload
 from faunadb.fql.auth.authenticate import authenticate
 from faunadb.fql.auth.database_scope import select_database, unauthorized, with_inherited_settings
+from faunadb.fql.auth.password_state import PasswordState, SpeculationEnded
 from faunadb.fql.compile import compiler_of
 from faunadb.fql.executor.computed_index import index_field_evaluator
 from faunadb.fql.runtime.authorization import BUILT_IN_ROLES, may_ever_write
 from faunadb.fql.runtime.budget import STEPS_ON_LOOP, Budget, OverBudget
 from faunadb.fql.runtime.compile_budget import within_budget
 from faunadb.fql.runtime.state import SERVER_ROLES, Context
-from faunadb.model.codec import PasswordCheck, QueryResponse
+from faunadb.model.codec import HashResult, PasswordCheck, QueryResponse
 from faunadb.model.schema import ROOT, CollectionDefinition, Schema
 from faunadb.node.activity.models import Shape
 from faunadb.node.activity.totals import ShapeTotals
@@ -77,14 +78,13 @@ class QueryEngine:
         typechecked: bool = True,
         totals: ShapeTotals | None = None,
     ) -> None:
-        # Those of the current request. Only workers check passwords, one request at a time.
-        self._password_checks: dict[tuple[int, bytes], PasswordCheck] = {}
+        self._passwords = PasswordState()  # of the current request
         make_context = partial(
             Context,
             cursor_key=cursor_key,
             incarnation=incarnation,
             random_bytes=random_bytes,
-            password_checks=self._password_checks,
+            passwords=self._passwords,
             typechecked=typechecked,
         )
         self._context_for = lru_cache(CONTEXTS_CACHED_MAX)(
@@ -123,8 +123,8 @@ class QueryEngine:
         )
 
     def _take_password_checks(self) -> tuple[PasswordCheck, ...]:
-        checks = tuple(self._password_checks.values())
-        self._password_checks.clear()
+        checks = tuple(self._passwords.checks.values())
+        self._passwords.checks.clear()
         return checks
 
     def enter(
@@ -172,7 +172,7 @@ class QueryEngine:
         context = authenticate(watched, context, compiler, secret, scope, budget.steps_max)
         if context.role not in SERVER_ROLES:
             context = with_role_times(context, secret, watched, view.snapshot_ts)
-        return view, context, watched.is_repeatable and not self._password_checks
+        return view, context, watched.is_repeatable and not self._passwords.checks
 
     def forget_uncommitted(self) -> None:
         """Discard everything that was derived from the tip, after leadership is lost."""
@@ -200,10 +200,24 @@ class QueryEngine:
             self.on_internal_error(error)
             response = INTERNAL_ERROR_RESPONSE
         finally:
-            checks = self._take_password_checks() if self._password_checks else ()
+            checks = self._take_password_checks() if self._passwords.checks else ()
         if checks:
             response = msgspec.structs.replace(response, password_checks=checks)
         return response, view
+
+    def first_hash(self, query: Query, view: QueryView, budget: Budget) -> HashResult | None:
+        """Evaluate a request only as far as its first password hash, and return that result.
+
+        Return None if the leader must hash the password, or there is none. Raises like `execute`.
+        """
+        self._passwords.is_speculative = True
+        try:
+            self.execute(query, view, budget)
+        except SpeculationEnded as end:
+            return end.result
+        finally:
+            self._passwords.is_speculative = False
+        return None
 
     def read(
         self,
@@ -236,6 +250,7 @@ class QueryEngine:
         limit = EvaluationLimit(guard, call, self.totals.current_cpu_s)
         reader = MeteredReader(stored, limit.now_s, limit)
         self.totals.begin(entry)
+        self._passwords.supplied = call.hashed
         try:
             root = root_of(reader)
             return evaluate(call.query, root, reader.budget, *arguments), root
@@ -245,6 +260,7 @@ class QueryEngine:
             call.is_costly = True
             raise CoolingDown(over.resource) from None
         finally:
+            self._passwords.supplied = None
             limit.finish()
             if self.totals.end(entry, reader.keys_read):
                 reader = MeteredReader(stored, limit.now_s)
@@ -293,7 +309,7 @@ class QueryEngine:
         except Unauthorized:
             return False
         finally:
-            self._password_checks.clear()  # `execute` has reported those of role predicates
+            self._passwords.checks.clear()  # `execute` has reported those of role predicates
         return may_ever_write(context, view.schema)
 
     def _execute(

@@ -14,7 +14,7 @@ from typing import Annotated
 import msgspec
 
 from faunadb.errors import Malformed
-from faunadb.model.codec import QueryResponse
+from faunadb.model.codec import HashResult, QueryResponse
 from faunadb.node.cluster.steady_time import SteadyTime
 from faunadb.node.requests import Query
 from faunadb.node.tenants.rates import Usage
@@ -23,10 +23,14 @@ from faunadb.raft.entries import Index, MemberId
 
 
 class Forward(msgspec.Struct, frozen=True, array_like=True, tag=1):
-    """A query for the leader to evaluate. `call` matches the response to the request."""
+    """A query for the leader to evaluate. `call` matches the response to the request.
+
+    `hashed` saves the leader the hashing of the query's password (safety rule 44).
+    """
 
     call: int
     query: Query
+    hashed: HashResult | None = None
 
 
 class Forwarded(msgspec.Struct, frozen=True, array_like=True, tag=2):
@@ -36,6 +40,7 @@ class Forwarded(msgspec.Struct, frozen=True, array_like=True, tag=2):
     response: QueryResponse | None = None
     error: bytes = b""  # a refusal, encoded by `error_codec`
     not_leader: bool = False  # the receiver is not the leader, or no longer is; resend the query
+    is_hash_accepted: bool = False  # the leader has not discarded `Forward.hashed`
 
 
 class ReadPointRequest(msgspec.Struct, frozen=True, array_like=True, tag=3):

@@ -75,6 +75,14 @@ class Admitter(Protocol):
     def release(self, call: Call) -> None: ...
 
 
+class PasswordHasher(Protocol):
+    """The part of `state.password_offload.PasswordOffload` that the router uses."""
+
+    def start(self, write: Call, forward: Callable[[Call], None]) -> bool: ...
+
+    def on_response(self, write: Call, *, is_accepted: bool) -> None: ...
+
+
 class _KnownLeader(msgspec.Struct, frozen=True):
     """The leader that a router knows, or `NO_MEMBER`. `number` increases with every change."""
 
@@ -108,6 +116,7 @@ class Router:
         admission: Admitter,
         leadership: LeaderRole,
         reads: ReadEvaluator,
+        passwords: PasswordHasher,
         messenger: Messenger,
         clock: Clock,
         random: Random,
@@ -116,6 +125,7 @@ class Router:
         self._leadership, self._local_reads, self._messenger = leadership, reads, messenger
         self._clock, self._random, self._run_queue = clock, random, run_queue
         self._admission, self._leader = admission, _KnownLeader()
+        self._passwords = passwords
         # Start at a random ID, because a leader may still respond to this member's last process.
         self._ids = count(int.from_bytes(random.bytes(CALL_ID_BYTES), "big") + 1)
         self.read_points = ReadPoints(leadership, reads, messenger, clock, self._ids)
@@ -201,6 +211,8 @@ class Router:
                     call.is_read_only = False  # If it only reads, the leader evaluates it anyway.
                 elif not (call.is_cancelled or self._local_reads.is_read_only(call)):
                     call.is_read_only = False
+                    if self._passwords.start(call, self._dispatch):
+                        continue
                     writers.add((call.shape, call.query.caller))
             except FaunaError as error:
                 call.done(error)
@@ -251,7 +263,8 @@ class Router:
         for write in writes:
             if (left_ms := int((write.deadline_s - now_s) * 1000)) > 0:
                 write.forward_id = next(self._ids)
-                forwards.append(Forward(write.forward_id, replace(write.query, timeout_ms=left_ms)))
+                query = replace(write.query, timeout_ms=left_ms)
+                forwards.append(Forward(write.forward_id, query, write.hashed))
                 timely.append(write)
             else:
                 write.done(_abandoned(write, now_s, "The deadline passed before forwarding."))
@@ -266,6 +279,8 @@ class Router:
         if (write := self._forwarded.get(message.call)) is None:
             return
         if message.response is not None:
+            if write.hashed is not None:
+                self._passwords.on_response(write, is_accepted=message.is_hash_accepted)
             self._on_done(write, message.response)
         else:
             self._on_done(

@@ -156,11 +156,16 @@ class Callers:
                 query = replace(query, timeout_ms=tenant.timeout_ms)
                 call.deadline_s = call.began_s + tenant.timeout_ms / 1000
             call.query, call.shape = query, find(query)
-            if tenant is not ROOT_TENANT and self._is_login(query, call.shape):
+            if tenant is not ROOT_TENANT and self._parses_as_login(query, call.shape):
                 logins = replace(tenant, path=in_group(tenant.path, LOGINS))
                 call.query = replace(query, tenant=logins)
 
-    def _is_login(self, query: Query, entry: ShapeEntry) -> bool:
+    def is_login(self, query: Query, entry: ShapeEntry) -> bool:
+        """Return whether an identified query is a login. Those of the root secret have no group."""
+        path = query.tenant.path
+        return group_of(path) == LOGINS if path else self._parses_as_login(query, entry)
+
+    def _parses_as_login(self, query: Query, entry: ShapeEntry) -> bool:
         kind, group = query.kind, group_of(query.tenant.path)
         if group == USERS or not isinstance(kind, Fql) or len(kind.body) > LOGIN_BYTES_MAX:
             return False

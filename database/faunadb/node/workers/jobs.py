@@ -12,6 +12,7 @@ import msgspec
 
 from faunadb.errors import DeadlineExceeded, FaunaError, InvalidRequest, QueryError, TooManyPending
 from faunadb.failures import FAILURES, Boundary
+from faunadb.fql.catalog.system_collections import PASSWORD_STEPS
 from faunadb.fql.runtime.budget import (
     LOG_LINES_MAX,
     STEPS_IN_WORKER,
@@ -48,6 +49,7 @@ RESPONSE_TOO_LARGE = (
 )
 # The response of a step of an index build is the status of its index.
 BUILD_CONTINUES, BUILD_FAILED = IndexStatus.BUILDING.encode(), IndexStatus.FAILED.encode()
+SPECULATION_STEPS = 2 * PASSWORD_STEPS  # The leader repeats all work before the hash.
 JobDone = Callable[[JobResult | FaunaError], None]
 
 
@@ -73,6 +75,10 @@ class Workers(ABC):
     def refusal(self, query: Query) -> TooManyPending | None:  # noqa: ARG002 - there is no queue
         """Return the error for a new job that would wait too long, or None."""
         return None
+
+    def is_available(self) -> bool:
+        """Return whether a started worker has no long job, and start one if there is none."""
+        return False
 
     def suits(self, query: Query) -> bool:  # noqa: ARG002 - no process is waiting
         """Return whether a worker should take a read that could also run on the event loop."""
@@ -148,6 +154,7 @@ class Workers(ABC):
         *,
         is_pinned: bool = False,
         known_dead: DeadRanges | None = None,
+        is_speculative: bool = False,
     ) -> None:
         """Queue a job: a read if `term` is 0, and otherwise a write for that term."""
 
@@ -283,6 +290,10 @@ def _evaluate_read(
 ) -> JobResult:
     schema_of = partial(schemas.at, reader, ts=job.ts)
     root = engine.view(reader, schema_of, job.ts, ids.generate, known_dead=job.known_dead)
+    if job.is_speculative:
+        budget.steps_max = SPECULATION_STEPS
+        hashed = engine.first_hash(job.query, root, budget)
+        return JobResult(QueryResponse(200, b"", "", 0, 0), hashed=hashed)
     response, _ = engine.execute(job.query, root, budget)
     if len(response.data) > RESULT_BYTES_MAX and not job.query.kind.limits_own_size:
         raise InvalidRequest(

@@ -104,6 +104,7 @@ class _Task(Scheduled, eq=False):
     done: JobDone
     is_pinned: bool
     known_dead: DeadRanges | None
+    is_speculative: bool
     cost_key: JobKey
     timer: asyncio.TimerHandle | None = None  # fires at the deadline; None once `done` was called
     timeout: asyncio.Timeout | None = None  # ends the job while a worker runs it
@@ -168,13 +169,16 @@ class WorkerPool(Workers):
     def refusal(self, query: Query) -> TooManyPending | None:
         return self._scheduler.refusal(self._costs.lane(query), query, self._clock.monotonic_s())
 
-    def suits(self, query: Query) -> bool:
-        """Return whether a started worker has no long job, unless the read has become short."""
+    def is_available(self) -> bool:
         self.warm_up()
         now_s = self._clock.monotonic_s()
         long_count = sum(now_s - each.since_s >= LONG_S for each in self._scheduler.running)
+        return len(self._ready_pids) > long_count
+
+    def suits(self, query: Query) -> bool:
+        """Return `is_available`, unless the read has become short."""
         is_short = 0 < self._costs.expected_s(self._costs.key(query)) < OFFLOADED_S_MIN
-        return len(self._ready_pids) > long_count and not is_short
+        return self.is_available() and not is_short
 
     def submit(
         self,
@@ -186,6 +190,7 @@ class WorkerPool(Workers):
         *,
         is_pinned: bool = False,
         known_dead: DeadRanges | None = None,
+        is_speculative: bool = False,
     ) -> None:
         now_s = self._clock.monotonic_s()
         remaining_s = deadline_s - now_s
@@ -197,6 +202,7 @@ class WorkerPool(Workers):
             done,
             is_pinned,
             known_dead,
+            is_speculative,
             self._costs.key(query),
             tenant=query.tenant.path,
             since_s=now_s,
@@ -411,7 +417,14 @@ class WorkerPool(Workers):
         remaining_s = task.deadline_s - self._clock.monotonic_s()
         query = msgspec.structs.replace(task.query, timeout_ms=max(1, int(remaining_s * 1000)))
         job = Job(
-            query, task.ts, task.term, *self._job_context(), share, task.is_pinned, task.known_dead
+            query,
+            task.ts,
+            task.term,
+            *self._job_context(),
+            share,
+            task.is_pinned,
+            task.known_dead,
+            task.is_speculative,
         )
         cpu_s, keys = self.cpu_time_s(worker.process.pid), 0
         self._totals.begin_job(query)

@@ -13,7 +13,7 @@ from collections.abc import Generator
 import msgspec
 
 from faunadb.errors import Malformed
-from faunadb.model.codec import QueryResponse
+from faunadb.model.codec import HashResult, QueryResponse
 from faunadb.node.requests import Query
 from faunadb.node.tenants.budget import DEFERRED_KEY_BYTES, KEY_BYTES
 from faunadb.store.indexes.entries import DeferredKey
@@ -39,6 +39,7 @@ class Job(msgspec.Struct, frozen=True, array_like=True):
     `ts`, like a read, instead of at the newest state. Its effects can then never be proposed.
     A read skips the ranges in `known_dead`, which must hold at `ts`. A write gets those of the
     tip, and skips them only if they hold for the state that the worker opens.
+    A read that `is_speculative` ends at its first password hash, and returns only that result.
     """
 
     query: Query
@@ -49,6 +50,7 @@ class Job(msgspec.Struct, frozen=True, array_like=True):
     share: int
     is_pinned: bool = False
     known_dead: DeadRanges | None = None
+    is_speculative: bool = False
 
 
 class JobResult(msgspec.Struct, frozen=True, array_like=True):
@@ -71,6 +73,7 @@ class JobResult(msgspec.Struct, frozen=True, array_like=True):
     object_bytes: int = 0
     failures: int = 0  # those that the worker has contained and logged during the job
     keys_read: int = 0
+    hashed: HashResult | None = None  # by a speculative job, whose response is empty
 
 
 class _Part(msgspec.Struct, frozen=True, array_like=True):

@@ -227,6 +227,7 @@ TUNING_FLAGS = {
     "queryCacheEntries": "--query-cache-entries",
     "changeCacheKeys": "--change-cache-keys",
     "auditKiBPerMinute": "--audit-kib-per-minute",
+    "passwordOffloadFailureRate": "--password-offload-failure-rate",
 }
 
 
@@ -336,7 +337,9 @@ class Server(msgspec.Struct, frozen=True, rename="camel"):
     `changeCacheKeys` is the number of recently written keys that each member caches for event feeds
     and streams. Its default is 100000, which takes about 12 MB. `auditKiBPerMinute` is the rate at
     which the audit budgets of each top-level database refill. Its default is 256, and 0 means no
-    limit."""
+    limit. `passwordOffloadFailureRate` is the number of wrong passwords per second in one database
+    up to which the member that receives a login hashes its password. Its default is 5, and with 0
+    the leader hashes all passwords."""
 
 
 class SelfHealing(msgspec.Struct, frozen=True, rename="camel"):

@@ -52,6 +52,9 @@ class Follower:
     def admit(self, calls: Sequence[Call]) -> None:
         """Refuse nothing."""
 
+    def start(self, write: Call, forward: Callable[[Call], None]) -> bool:
+        return False
+
     def is_read_only(self, call: Call) -> bool:
         return False
 
@@ -80,6 +83,7 @@ def make_router(
         admission=follower,
         leadership=follower,
         reads=follower,
+        passwords=follower,
         messenger=follower,
         clock=clock or Fixed(),
         random=Fixed(first),

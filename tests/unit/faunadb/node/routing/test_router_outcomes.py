@@ -67,6 +67,7 @@ class FakeMember:
             admission=self,
             leadership=self,
             reads=self,
+            passwords=self,
             messenger=self,
             clock=self,
             random=self,
@@ -90,6 +91,9 @@ class FakeMember:
 
     def admit(self, calls: Sequence[Call]) -> None:
         """Refuse nothing."""
+
+    def start(self, write: Call, forward: Callable[[Call], None]) -> bool:
+        return False
 
     def is_read_only(self, call: Call) -> bool:
         if call.query.kind.body == BAD:
