@@ -1,8 +1,9 @@
 """The evaluation of read-only queries against a member's applied state.
 
 A read waits until the member has applied the log entry of its read point. It then runs on the event
-loop. If it exceeds its budget there, it runs in a worker once the store has that entry. The safety
-rules are listed in `docs/internals/safety.md`.
+loop. If it exceeds its budget there, it runs in a worker once the store has that entry. So do
+some reads while the loop is saturated (`workers/spillover.py`). The safety rules are listed in
+`docs/internals/safety.md`.
 """
 
 import contextlib
@@ -28,6 +29,7 @@ from faunadb.node.state.applied import AppliedState
 from faunadb.node.state.callers import Callers, defer_id_to_leader, defer_id_to_worker
 from faunadb.node.tenants.budget import MemoryBudget, Refusal
 from faunadb.node.workers.jobs import Workers, check_snapshot_is_kept
+from faunadb.node.workers.spillover import Spillover
 from faunadb.ports import Clock
 from faunadb.raft.core import Core
 from faunadb.raft.events import Role
@@ -63,6 +65,7 @@ class LocalReads:
         self._engine, self._workers, self._memory = engine, workers, memory
         self.pending = list[tuple[int, Call]]()  # with the index that each one waits for
         self.cancel = workers.cancel  # Only a read in a worker, or waiting for one, can be stopped.
+        self.spillover = Spillover(state.run_queue, workers, clock)
         self.is_suspended = False
         self._suspensions = 0
         self._probed_failures = FAILURES.total
@@ -224,6 +227,7 @@ class LocalReads:
     def _on_worker_outcome(
         self, read: Call, suspensions: int, outcome: Outcome | NotReadOnly
     ) -> None:
+        self.spillover.discard(read)
         read.done(outcome if suspensions == self._suspensions else no_state_error())
 
     def _fits(self, query: Query, outcome: Outcome | NotReadOnly) -> bool:
@@ -240,6 +244,8 @@ class LocalReads:
             return DeadlineExceeded("The deadline passed before the query began.")
         try:
             check_snapshot_is_kept(self._state.record, read.ts)
+            if self.spillover.is_saturated and self._spills(read):
+                return None
             costs, schemas = self._state.run_queue.costs, self._state.schemas
             return costs.attempt(read, schemas, self._read, stored, revision, read)
         except CoolingDown:
@@ -249,6 +255,13 @@ class LocalReads:
         except (InvalidRequest, NotReadOnly, TooManyPending) as error:
             error.__context__ = None  # The frames refer to the batch, which keeps this outcome.
             return error.with_traceback(None)
+
+    def _spills(self, read: Call) -> bool:
+        """Return whether a read goes to an idle worker, and count it if so."""
+        spills = self.spillover.has_room_for(read) and self._is_read_only_at(read)
+        if spills:
+            self.spillover.add(read)
+        return spills
 
     def _read(self, stored: Reader, revision: object, read: Call) -> QueryResponse:
         state, engine, root_of = self._state, self._engine, partial(self._root, read)

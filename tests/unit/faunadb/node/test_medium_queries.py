@@ -22,7 +22,7 @@ from faunadb.raft.messages import Heartbeat, HeartbeatResponse
 from faunadb.store.transaction import QueryView
 from support.node import Cluster
 from support.node.cluster import Clock, query
-from support.node.helpers import SECONDS, statuses, value
+from support.node.helpers import SECONDS, run_workers, statuses, value
 
 DOCUMENT_S = 0.0002
 INVOICE = """let shop = Shop.byId(1)!
@@ -30,6 +30,7 @@ shop.update({next: shop.next + 1})
 Array.sequence(0, %d).forEach(n => Line.create({invoice: shop.next}))
 shop.next"""
 SUM = "Item.all().fold(0, (sum, item) => sum + item.n)"  # 45 ms
+PAGE = "Item.all().take(20).fold(0, (sum, item) => sum + item.n)"  # 4 ms
 SMALL = "Shop.byId(1)!.id"
 
 
@@ -274,3 +275,56 @@ def test_tenant_with_one_long_item_at_a_time_gets_an_equal_share() -> None:
         spent_ms[tenant[0]] += round(1000 * cost_s)
 
     assert pytest.approx(spent_ms[1], rel=0.1) == spent_ms[2]
+
+
+def spilled(world: World, text: str, clients: int, **options: Any) -> int:
+    """Send `text` in a closed loop for 30 ticks, and count the reads that spill over."""
+    leader = world.leader
+    leader.workers.spare_count = 2
+    expected = leader.data(text, **options)
+    for _ in range(30):
+        sent = leader.submit_all([query(text, **options) for _ in range(clients)])
+        world.cluster.pump()
+        run_workers(leader)
+        assert [expected] * clients == [value(*each) for each in sent]
+        for host in world.cluster.hosts:
+            host.member.tick()
+    return leader.member.reads.spillover.reads_total
+
+
+@pytest.mark.parametrize("is_user", [False, True])
+def test_saturated_loop_gives_reads_to_idle_workers(world: World, is_user: bool) -> None:
+    caller = world.user(1) if is_user else Caller()
+
+    assert spilled(world, PAGE, clients=6, caller=caller) >= 20
+
+
+@pytest.mark.parametrize(
+    ("text", "clients", "share"),
+    [(PAGE, 1, 1), (PAGE, 6, 0.5), (PAGE.replace("20", "4"), 16, 1)],
+    ids=["no other query waits", "the node is crowded", "the read is cheap"],
+)
+def test_read_stays_on_the_loop(world: World, text: str, clients: int, share: float) -> None:
+    world.share = share
+
+    assert 0 == spilled(world, text, clients)
+
+
+def test_read_that_begins_to_write_does_not_spill(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A worker would discard the write, and report success."""
+    leader = world.leader
+    leader.data('Function.create({name: "f", body: "() => 1"}).name')
+    leader.data("f()")
+    leader.data('f.definition.update({body: "() => Line.create({}).id"}).name')
+    spillover = leader.member.reads.spillover
+    monkeypatch.setattr(spillover, "has_room_for", lambda _: True)
+    spillover.is_saturated = True
+    sent = leader.submit(query("f()"))
+    world.cluster.pump()
+    run_workers(leader)
+    spillover.is_saturated = False
+
+    assert [200] == statuses(sent)
+    assert 1 == leader.data("Line.all().count()")
