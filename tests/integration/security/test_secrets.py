@@ -11,7 +11,7 @@ from fauna.encoding import QuerySuccess
 from fauna.errors import AuthenticationError, QueryCheckError, QueryRuntimeError
 from fauna.query.models import NullDocument
 
-from support.process.cluster import SECRET, TIMEOUT_S, Cluster
+from support.process.cluster import SECRET, TIMEOUT_S, Cluster, wait_until
 
 pytestmark = pytest.mark.process
 QUERY_TIMEOUT = timedelta(seconds=TIMEOUT_S)  # password hashing has the lowest CPU priority
@@ -167,6 +167,22 @@ def test_login_token_has_privileges_of_its_document(sessions: Sessions) -> None:
     assert "permission_denied" == ada.error_code("Order.all().first()!.delete()")
     ada.query("Query.token()!.delete()")
     assert ada.is_unauthorized()
+
+
+def test_followers_hash_the_passwords_of_their_logins(
+    sessions: Sessions, shared_cluster: Cluster
+) -> None:
+    visitor = sessions.open(sessions.root.query('Key.create({ role: "visitor" }).secret'))
+
+    def have_offloaded() -> bool:
+        visitor.query('logIn("ada", "pw of ada")')
+        accepted = 'faunadb_password_offloads_total{result="accepted"}'
+        return all(member.metric(accepted) for member in shared_cluster.followers())
+
+    wait_until(have_offloaded, "the followers have hashed passwords")
+
+    for _ in shared_cluster.members:
+        assert "invalid_secret" == visitor.error_code('logIn("bob", "pw of ada")')
 
 
 def test_role_membership_is_reevaluated_on_every_request(sessions: Sessions) -> None:

@@ -144,7 +144,7 @@ def test_logins_of_the_leader_do_not_send_forwarded_ones_to_its_workers(site: Si
         ("sesame", "Credential.byId(1)!.delete()", 400),
         ("sesame", "User.all().first()!.delete()", 400),
         ("sesame", "Key.all().first()!.delete()", 401),
-        ("sesame", "Role.byName('visitor')!.update({ privileges: [] })", 403),
+        ("sesame", "Role.byName('visitor')!.update({ privileges: [] })", 400),
         ("sesame", "logIn.definition.update({ body: '_ => Credential(1)!.login(\"x\")' })", 400),
     ],
 )
