@@ -14,9 +14,9 @@ MEDIUM = f"{TESTS}/test_medium_queries.py"
 MUTATIONS = (
     Mutation(
         name="query that writes spills over to a worker",
-        file="node/state/reads.py",
-        old="has_room_for(read) and self._is_read_only_at(read)",
-        new="has_room_for(read)",
+        file="node/workers/spillover.py",
+        old=" and is_read_only(read):",
+        new=":",
         test="tests/unit/faunadb/node/test_medium_queries.py"
         "::test_read_that_begins_to_write_does_not_spill",
     ),

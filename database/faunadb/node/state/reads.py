@@ -227,7 +227,7 @@ class LocalReads:
     def _on_worker_outcome(
         self, read: Call, suspensions: int, outcome: Outcome | NotReadOnly
     ) -> None:
-        self.spillover.discard(read)
+        self.spillover.release(read)
         read.done(outcome if suspensions == self._suspensions else no_state_error())
 
     def _fits(self, query: Query, outcome: Outcome | NotReadOnly) -> bool:
@@ -244,7 +244,8 @@ class LocalReads:
             return DeadlineExceeded("The deadline passed before the query began.")
         try:
             check_snapshot_is_kept(self._state.record, read.ts)
-            if self.spillover.is_saturated and self._spills(read):
+            spillover = self.spillover
+            if spillover.is_saturated and spillover.take_and_pause(read, self._is_read_only_at):
                 return None
             costs, schemas = self._state.run_queue.costs, self._state.schemas
             return costs.attempt(read, schemas, self._read, stored, revision, read)
@@ -255,13 +256,6 @@ class LocalReads:
         except (InvalidRequest, NotReadOnly, TooManyPending) as error:
             error.__context__ = None  # The frames refer to the batch, which keeps this outcome.
             return error.with_traceback(None)
-
-    def _spills(self, read: Call) -> bool:
-        """Return whether a read goes to an idle worker, and count it if so."""
-        spills = self.spillover.has_room_for(read) and self._is_read_only_at(read)
-        if spills:
-            self.spillover.add(read)
-        return spills
 
     def _read(self, stored: Reader, revision: object, read: Call) -> QueryResponse:
         state, engine, root_of = self._state, self._engine, partial(self._root, read)

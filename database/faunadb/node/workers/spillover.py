@@ -8,6 +8,8 @@ A read goes to a worker only if all of the following hold. Otherwise it runs on 
 - A worker can start at once, without taking a core from a job that needs a worker.
 """
 
+from collections.abc import Callable
+
 from faunadb.node.call import Call
 from faunadb.node.overload.utilization import Utilization
 from faunadb.node.requests import Fql
@@ -34,26 +36,30 @@ class Spillover:
         """Update `is_saturated` from the time since the previous call."""
         self.is_saturated = self._utilization.sample() >= SATURATED_MIN
 
-    def has_room_for(self, read: Call) -> bool:
-        """Return whether a read that has its turn on a saturated loop should go to a worker.
+    def take_and_pause(self, read: Call, is_read_only: Callable[[Call], bool]) -> bool:
+        """Return whether a read that has its turn goes to a worker. `release` must then follow.
 
-        The pool needs iterations of the loop to send a job and to receive a result. The time slice
-        therefore ends with this read, or the workers would be idle for most of it.
+        While any such read is in a worker, the run queue pauses after each read that qualifies. The
+        pool needs iterations of the loop for its transfers, and would otherwise wait for a slice.
         """
-        queue = self._run_queue
-        if queue.backlog.count <= 1 or not isinstance(read.query.kind, Fql):
+        if not self._qualifies(read):
             return False
-        if queue.costs.shortest_s(read) < READ_S_MIN or queue.costs.expects_worker(read):
-            return False
-        has_room = self._workers.has_spare(len(self._reads))
-        if has_room or self._reads:
-            queue.pause()
-        return has_room
+        if self._workers.has_spare(len(self._reads)) and is_read_only(read):
+            self._reads.add(read)
+            self.reads_total += 1
+        if self._reads:
+            self._run_queue.pause()
+        return read in self._reads
 
-    def add(self, read: Call) -> None:
-        """Count a read that goes to a worker, until `discard`."""
-        self._reads.add(read)
-        self.reads_total += 1
-
-    def discard(self, read: Call) -> None:
+    def release(self, read: Call) -> None:
+        """Record that the job of a read has ended in any way. Other reads are ignored."""
         self._reads.discard(read)
+
+    def _qualifies(self, read: Call) -> bool:
+        costs = self._run_queue.costs
+        return (
+            self._run_queue.backlog.count > 1
+            and costs.shortest_s(read) >= READ_S_MIN
+            and isinstance(read.query.kind, Fql)
+            and not costs.expects_worker(read)
+        )

@@ -11,6 +11,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from faunadb.errors import DeadlineExceeded, Overloaded
 from faunadb.fql.auth.credentials import decode_secret
 from faunadb.fql.executor.scans import CollectionScan
 from faunadb.fql.runtime.budget import OverBudget
@@ -18,6 +19,8 @@ from faunadb.node.call import Call
 from faunadb.node.overload.loop_guard import HEARTBEAT_INTERVAL_S, EvaluationLimit, LoopGuard
 from faunadb.node.requests import Caller, Outcome
 from faunadb.node.tenants.fair_queue import FairQueue
+from faunadb.node.workers.jobs import WorkerDied
+from faunadb.node.workers.spillover import Spillover
 from faunadb.raft.messages import Heartbeat, HeartbeatResponse
 from faunadb.store.transaction import QueryView
 from support.node import Cluster
@@ -281,6 +284,7 @@ def spilled(world: World, text: str, clients: int, **options: Any) -> int:
     """Send `text` in a closed loop for 30 ticks, and count the reads that spill over."""
     leader = world.leader
     leader.workers.spare_count = 2
+    leader.member.reads.spillover = Spillover(leader.state.run_queue, leader.workers, leader.clock)
     expected = leader.data(text, **options)
     for _ in range(30):
         sent = leader.submit_all([query(text, **options) for _ in range(clients)])
@@ -310,6 +314,15 @@ def test_read_stays_on_the_loop(world: World, text: str, clients: int, share: fl
     assert 0 == spilled(world, text, clients)
 
 
+def spill_everything(world: World, monkeypatch: pytest.MonkeyPatch) -> Spillover:
+    spillover = world.leader.member.reads.spillover
+    monkeypatch.setattr(spillover, "_qualifies", lambda _: True)
+    monkeypatch.setattr(spillover, "measure", lambda: None)
+    spillover.is_saturated = True
+    world.leader.workers.spare_count = 1
+    return spillover
+
+
 def test_read_that_begins_to_write_does_not_spill(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -318,9 +331,7 @@ def test_read_that_begins_to_write_does_not_spill(
     leader.data('Function.create({name: "f", body: "() => 1"}).name')
     leader.data("f()")
     leader.data('f.definition.update({body: "() => Line.create({}).id"}).name')
-    spillover = leader.member.reads.spillover
-    monkeypatch.setattr(spillover, "has_room_for", lambda _: True)
-    spillover.is_saturated = True
+    spillover = spill_everything(world, monkeypatch)
     sent = leader.submit(query("f()"))
     world.cluster.pump()
     run_workers(leader)
@@ -328,3 +339,31 @@ def test_read_that_begins_to_write_does_not_spill(
 
     assert [200] == statuses(sent)
     assert 1 == leader.data("Line.all().count()")
+    assert not spillover._reads
+
+
+@pytest.mark.parametrize("end", ["result", "refusal", "cancel", "timeout", "crash", "suspension"])
+def test_spilled_read_is_released_however_it_ends(
+    world: World, monkeypatch: pytest.MonkeyPatch, end: str
+) -> None:
+    leader = world.leader
+    spillover = spill_everything(world, monkeypatch)
+    if end == "refusal":
+        monkeypatch.setattr(leader.workers, "refusal", lambda _: Overloaded("overloaded"))
+    outcomes: list[Outcome] = []
+    call = Call(query(PAGE), outcomes.append)
+    leader.member.submit(call)
+    world.cluster.pump()
+    if end == "cancel":
+        call.cancel()
+        world.cluster.tick(10)
+    elif end in ("timeout", "crash"):
+        _, done = leader.workers.jobs.popleft()
+        done(DeadlineExceeded("late") if end == "timeout" else WorkerDied("died"))
+    elif end == "suspension":
+        leader.member.reads.suspend()
+    run_workers(leader)
+
+    assert 1 == len(outcomes)
+    assert 1 == spillover.reads_total
+    assert not spillover._reads

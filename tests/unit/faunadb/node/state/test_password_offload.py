@@ -12,11 +12,13 @@ from faunadb.api.auth.header import Authenticator
 from faunadb.errors import DeadlineExceeded
 from faunadb.fql.auth import passwords
 from faunadb.fql.catalog import system_collections
+from faunadb.fql.runtime.budget import OverBudget
 from faunadb.fql.stdlib import schema
 from faunadb.model.codec import HashResult, PasswordCheck
 from faunadb.node.call import Call
 from faunadb.node.leader import forwarded_writes
 from faunadb.node.leader.guess_limit import BURST_S, FAILURES_PER_SECOND
+from faunadb.node.overload.loop_guard import EvaluationLimit
 from faunadb.node.requests import Caller, Query
 from faunadb.node.routing.messages import Forward, Forwarded, encode_node_message
 from faunadb.node.state.password_offload import PAUSE_S
@@ -36,14 +38,14 @@ FUNCTIONS = {
 class Site:
     """A cluster with the credential 1 and a public key.
 
-    `hashes` has the member whose worker computed each hash, or None for an event loop.
+    `hashes` has the member whose worker computed each hash. A hash on an event loop fails the test.
     """
 
     def __init__(self, patch: pytest.MonkeyPatch, size: int = 3) -> None:
         self.cluster = Cluster(size)
         self.leader = self.cluster.elect()
         self.follower = self.cluster.others(self.leader)[0]
-        self.hashes: list[Host | None] = []
+        self.hashes: list[Host] = []
         self.new_hashes: list[str] = []
         self._working: Host | None = None
         patch.setattr(passwords, "_MEMORY_KIB", 8)
@@ -62,6 +64,7 @@ class Site:
         self.cluster.tick(20)
         self.hashes.clear()
         for host in self.cluster.hosts:
+            host.state.run_queue.guard.memory_bytes = lambda: 0  # for the reserve of steps
             host.workers.has_started = True
 
     def key(self, role: str) -> Caller:
@@ -96,12 +99,16 @@ class Site:
             self.evaluate(busy[0])()
             self.cluster.pump()
 
-    def _matches(self, password: str, stored: object) -> bool:
+    def _record_hash(self) -> None:
+        assert self._working is not None, "a password was hashed on an event loop"
         self.hashes.append(self._working)
+
+    def _matches(self, password: str, stored: object) -> bool:
+        self._record_hash()
         return passwords.password_matches(password, stored)
 
     def _hash(self, password: str, salt: bytes) -> str:
-        self.hashes.append(self._working)
+        self._record_hash()
         self.new_hashes.append(passwords.password_hash(password, salt))
         return self.new_hashes[-1]
 
@@ -204,6 +211,54 @@ def test_work_of_a_follower_does_not_depend_on_the_outcome(site: Site) -> None:
     site.evaluate(site.follower)
 
     assert [site.follower] == site.hashes
+
+
+@pytest.mark.parametrize("receiver", ["leader", "follower"])
+@pytest.mark.parametrize("place", ["read", "second check", "membership", "privilege"])
+def test_password_that_was_not_supplied_is_checked_in_a_worker(
+    site: Site, receiver: str, place: str
+) -> None:
+    check = "Credential.byId(1)!.verify('other')"
+    predicate = json.dumps(f"_ => !{check}")
+    membership = predicate if place == "membership" else "null"
+    site.change(f"""Role.create({{ name: 'user',
+        membership: {{ resource: 'User', predicate: {membership} }},
+        privileges: {{ resource: 'User', actions: {{ create: {predicate} }} }} }})""")
+    secret = site.change("logIn('sesame')")
+    user = Authenticator("root").caller(f"Bearer {secret}")
+    sent = {
+        "read": query(check),
+        "second check": query(f"logIn('sesame')\n{check}"),
+        "membership": query("1", caller=user),
+        "privilege": query("User.create({})\n1", caller=user),
+    }
+    outcome = site.run(getattr(site, receiver), sent[place])
+
+    assert 200 == outcome.http_status
+    assert 1 == outcome.password_checks.count(PasswordCheck("/", 1, matched=False))
+
+
+@pytest.mark.parametrize("next_attempt", ["in a worker", "after a cooldown"])
+def test_abandoned_evaluation_reports_its_wrong_password_once(
+    site: Site, monkeypatch: pytest.MonkeyPatch, next_attempt: str
+) -> None:
+    add_secret = system_collections.add_secret
+    failures = [OverBudget("time")]
+
+    def fail_once(*arguments: Any) -> Any:
+        if failures:
+            raise failures.pop()
+        return add_secret(*arguments)
+
+    monkeypatch.setattr(system_collections, "add_secret", fail_once)
+    monkeypatch.setattr(EvaluationLimit, "may_wait", lambda *_: next_attempt != "in a worker")
+    text = "Credential(1)!.verify('wrong')\nKey.create({ role: 'server' })"
+    outcome = site.run(site.follower, query(text))
+    later = site.run(site.follower, query("User.create({})"))
+
+    assert not failures
+    assert (PasswordCheck("/", 1, matched=False),) == outcome.password_checks
+    assert () == later.password_checks
 
 
 def test_outdated_hash_is_left_to_the_leader(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
