@@ -680,7 +680,10 @@ spec:
                       keys that each member caches for event feeds and streams. Its default
                       is 100000, which takes about 12 MB. `auditKiBPerMinute` is the rate at
                       which the audit budgets of each top-level database refill. Its default
-                      is 256, and 0 means no limit.
+                      is 256, and 0 means no limit. `passwordOffloadFailureRate` is the number
+                      of wrong passwords per second in one database up to which the member that
+                      receives a login hashes its password. Its default is 5, and with 0 the
+                      leader hashes all passwords.
                     type: object
                     additionalProperties:
                       type: integer
@@ -689,9 +692,11 @@ spec:
                     maxProperties: 16
                     x-kubernetes-validations:
                     - rule: >-
-                        self.all(key, key in ['queryCacheEntries', 'changeCacheKeys', 'auditKiBPerMinute'])
+                        self.all(key, key in ['queryCacheEntries', 'changeCacheKeys', 'auditKiBPerMinute',
+                        'passwordOffloadFailureRate'])
                       message: >-
                         the keys of tuning must be queryCacheEntries or changeCacheKeys or auditKiBPerMinute
+                        or passwordOffloadFailureRate
                 default: {}
               services:
                 description: >-
