@@ -104,6 +104,7 @@ class _Task(Scheduled, eq=False):
     done: JobDone
     is_pinned: bool
     known_dead: DeadRanges | None
+    is_speculative: bool
     cost_key: JobKey
     timer: asyncio.TimerHandle | None = None  # fires at the deadline; None once `done` was called
     timeout: asyncio.Timeout | None = None  # ends the job while a worker runs it
@@ -134,6 +135,7 @@ class WorkerPool(Workers):
         crashed: Callable[[], None],
         memory: MemoryBudget,
         totals: ShapeTotals,
+        spare_cpus_count: int = 0,
     ) -> None:
         """Create a pool that starts up to `workers_max` workers with `command`.
 
@@ -141,6 +143,7 @@ class WorkerPool(Workers):
         processes. `job_context` returns the state directory and the member's worker number. `act`
         runs a callback in the member's current batch. `ended` frees the resources of a worker that
         has exited. `crashed` is called as well if a signal other than SIGKILL ended it.
+        `spare_cpus_count` is the number of whole CPUs that the member has beside its event loop.
         """
         self._command, self._job_context, self._clock, self._act = command, job_context, clock, act
         self._cursor_key, self._on_worker_exit = cursor_key, ended
@@ -154,6 +157,7 @@ class WorkerPool(Workers):
         self.preemptions_total = self.cancellations_total = self.exhaustions_total = 0
         self._totals = totals  # counts each job, even if its worker is killed
         self.cpu_time_s: Callable[[int], float] = lambda _pid: 0.0
+        self._spare_cpus_count = spare_cpus_count
         self._workers_count = 0
         self._ready_pids: set[int] = set()
         self.busy_count = 0  # workers that run a job
@@ -168,13 +172,30 @@ class WorkerPool(Workers):
     def refusal(self, query: Query) -> TooManyPending | None:
         return self._scheduler.refusal(self._costs.lane(query), query, self._clock.monotonic_s())
 
-    def suits(self, query: Query) -> bool:
-        """Return whether a started worker has no long job, unless the read has become short."""
+    def is_available(self) -> bool:
         self.warm_up()
         now_s = self._clock.monotonic_s()
         long_count = sum(now_s - each.since_s >= LONG_S for each in self._scheduler.running)
+        return len(self._ready_pids) > long_count
+
+    def has_spare(self, spilled_count: int) -> bool:
+        """Spilled reads may share a core with each other, so that it works during transfers."""
+        jobs_count = max(len(self._tasks), spilled_count)
+        if jobs_count > spilled_count:
+            jobs_max = self._spare_cpus_count
+        else:
+            jobs_max = 2 * self._spare_cpus_count
+        if jobs_count >= min(jobs_max, self._workers_max) or self._workers_max < 2:
+            return False
+        if jobs_count >= self._workers_count:
+            self._wants_spare = True
+            self._changed.set()
+        return jobs_count < len(self._ready_pids)
+
+    def suits(self, query: Query) -> bool:
+        """Return `is_available`, unless the read has become short."""
         is_short = 0 < self._costs.expected_s(self._costs.key(query)) < OFFLOADED_S_MIN
-        return len(self._ready_pids) > long_count and not is_short
+        return self.is_available() and not is_short
 
     def submit(
         self,
@@ -186,6 +207,7 @@ class WorkerPool(Workers):
         *,
         is_pinned: bool = False,
         known_dead: DeadRanges | None = None,
+        is_speculative: bool = False,
     ) -> None:
         now_s = self._clock.monotonic_s()
         remaining_s = deadline_s - now_s
@@ -197,6 +219,7 @@ class WorkerPool(Workers):
             done,
             is_pinned,
             known_dead,
+            is_speculative,
             self._costs.key(query),
             tenant=query.tenant.path,
             since_s=now_s,
@@ -411,7 +434,14 @@ class WorkerPool(Workers):
         remaining_s = task.deadline_s - self._clock.monotonic_s()
         query = msgspec.structs.replace(task.query, timeout_ms=max(1, int(remaining_s * 1000)))
         job = Job(
-            query, task.ts, task.term, *self._job_context(), share, task.is_pinned, task.known_dead
+            query,
+            task.ts,
+            task.term,
+            *self._job_context(),
+            share,
+            task.is_pinned,
+            task.known_dead,
+            task.is_speculative,
         )
         cpu_s, keys = self.cpu_time_s(worker.process.pid), 0
         self._totals.begin_job(query)
