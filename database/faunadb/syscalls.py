@@ -171,6 +171,17 @@ def cpu_time_s(pid: int) -> float:
         return 0.0
 
 
+def runnable_time_s() -> float:
+    """Return the time for which this thread has run or waited for a CPU, as under a CPU quota.
+
+    The wait is left out on a system that does not report it.
+    """
+    waited_ns = 0
+    with suppress(OSError):
+        waited_ns = int(Path("/proc/thread-self/schedstat").read_bytes().split()[1])
+    return time.thread_time() + waited_ns / 1e9
+
+
 def uptime_us() -> int:
     """Return the time since the machine started, including any suspension if that is known."""
     return time.clock_gettime_ns(getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)) // 1000
