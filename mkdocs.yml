@@ -98,6 +98,7 @@ nav:
           - how-to/production-checklist.md
           - how-to/size-volumes.md
           - how-to/size-memory.md
+          - how-to/size-cpu.md
           - how-to/workload.md
           - how-to/scale.md
           - how-to/upgrade.md
@@ -210,6 +211,7 @@ nav:
       - explanation/authorization.md
       - explanation/failure-handling.md
       - explanation/overload.md
+      - explanation/load-balancing.md
       - explanation/fencing.md
       - explanation/consent.md
       - explanation/threat-model.md

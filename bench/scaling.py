@@ -3,15 +3,20 @@
     make bench NAME=scaling ARGS="[WORKLOAD ...] [--members 1 3 5] [--baseline DIRECTORY]"
 
     teams         the issue tracker of `faunadb workload`, without its live queries
-    logins        a login with a password, and one query with the new token
+    logins        a login with a password, and one query with the new token, at 3/4 of the quota
     pages         a user's page of 20 issues with their authors
     orders-low    order entry with a warehouse for each client
     orders-high   order entry with one warehouse for all clients
     cores         `pages` on one member, with a quota of one core and of two
+    read-points   `pages` on the followers only, for the part of a read that the leader must do
+    replication   small writes of one client on the leader, for the cost of each further follower
 
 Each member has a CPU quota of its own, which needs root. The load generator is outside the quotas,
 and chooses the members as `faunadb workload` does. All clusters stay up, and one has clients at a
-time. The baseline is another checkout, which runs only in the last size.
+time. The baseline is another checkout, which runs only in the last size. To update the manual:
+
+    make bench NAME=scaling ARGS="--baseline DIRECTORY --output bench/results/scaling.json"
+    make bench NAME=sizing_report
 
 Note: the quota has a period of 10 ms, so a member behaves like one with a slow core. With the
 period of Kubernetes, 100 ms, the pauses of a small quota would dominate the results.
@@ -22,14 +27,13 @@ import asyncio
 import json
 import os
 import time
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, contextmanager
 from copy import copy
 from itertools import cycle
 from pathlib import Path
 from random import Random
-from statistics import fmean
 from typing import NamedTuple
 
 import uvloop
@@ -38,6 +42,7 @@ from bench.compare.measure import Row, cpu_s
 from bench.compare.orders.terminals import WAREHOUSES, Terminal
 from bench.compare.other_load import recording_other_load
 from bench.compare.systems import environment_of, verify_checkout
+from bench.scaling_report import Side, means
 
 from devcluster.providers.local import cgroups
 from faunadb.cli.connection import Connection
@@ -50,14 +55,22 @@ from support.process.memory_limit import cpu_limit, own_cpu_weight
 
 CPU_WEIGHT = 8  # against other programs on the machine
 PAGE_ROWS = 20
+WARM_UP_S = 1.5
 
 
 class Tracker(Teams):
-    """The application `teams` with one more transaction, and without live queries."""
+    """The application `teams` with two more transactions, and without live queries."""
 
     @classmethod
     def source(cls, file: str) -> str:
         return Teams.source(file)
+
+    async def load(self) -> None:
+        await self.client.query('Collection.create({ name: "Event" }).name', {}, None)
+        await super().load()
+
+    async def small_write(self) -> None:
+        await self.client.query("Event.create({}).id", {}, None)
 
     async def page(self) -> None:
         _, token, team = self._session()
@@ -69,31 +82,31 @@ class Tracker(Teams):
 
 
 class Workload(NamedTuple):
-    """The transactions with their weights. The clients of `orders` share `homes` warehouses."""
+    """The transactions with their weights. The clients of `orders` share `homes` warehouses.
+
+    `targets` selects the members that the clients know, from a list that begins with the leader.
+    """
 
     application: type[Application]
     weights: Mapping[str, int]
     clients: int
     homes: int = 0
+    targets: slice = slice(None)
+    quota_share: float = 1.0
 
 
 WORKLOADS = {
     "teams": Workload(Tracker, Teams.weights, 32),
-    "logins": Workload(Tracker, {"log_in": 1}, 10),
+    # The workers of all members avoid one core of the machine, and must fit on the others.
+    "logins": Workload(Tracker, {"log_in": 1}, 20, quota_share=0.75),
     "pages": Workload(Tracker, {"page": 1}, 32),
     "orders-low": Workload(Terminal, Terminal.weights, WAREHOUSES, homes=WAREHOUSES),
     "orders-high": Workload(Terminal, Terminal.weights, WAREHOUSES, homes=1),
     "cores": Workload(Tracker, {"page": 1}, 16),
+    "read-points": Workload(Tracker, {"page": 1}, 32, targets=slice(1, None)),
+    "replication": Workload(Tracker, {"small_write": 1}, 1, targets=slice(1)),
 }
 SCALES = {Tracker: 1, Terminal: WAREHOUSES}
-
-
-class Side(NamedTuple):
-    """The size of one cluster in a comparison, and whether it runs the baseline."""
-
-    members: int
-    millicores: int
-    is_baseline: bool = False
 
 
 class Deployment:
@@ -132,8 +145,7 @@ async def loaded(members: Cluster, kind: type[Application]) -> AsyncIterator[App
     root = Connection(members.leader().address.endpoint, SECRET)
     schema = {f"{kind.name}.fsl": kind.source("schema.fsl")}
     secret = await asyncio.to_thread(prepare_database, root, kind.name, schema)
-    async with open_client(root, secret, discover=True) as client:
-        assert len(client.endpoints) == len(members.members), client.endpoints
+    async with open_client(root, secret) as client:
         application = kind(client, SCALES[kind], Random(0))
         await application.start()
         yield application
@@ -173,17 +185,22 @@ async def running(application: Application, workload: Workload) -> AsyncIterator
         stopped.set()
 
 
-async def measure(deployment: Deployment, name: str, warm_up_s: float, seconds: float) -> Row:
+async def measure(deployment: Deployment, name: str, settle_s: float, seconds: float) -> Row:
     """Run a workload once. `member_cores` begins with the leader, and includes the workers."""
     workload = WORKLOADS[name]
     members = deployment.members
     leader = members.leader()
     term = leader.status()["term"]
-    pids = [member.pid for member in (leader, *members.followers())]
+    ordered = [leader, *members.followers()]
+    pids = [member.pid for member in ordered]
+    application = deployment.applications[workload.application]
+    endpoints = deque(member.address.endpoint for member in ordered[workload.targets])
+    application.client.endpoints = endpoints
+    is_balanced = len(endpoints) == len(ordered) > 1 and not deployment.side.is_baseline
     row: Row = {"workload": name, **deployment.side._asdict()}
-    async with running(deployment.applications[workload.application], workload) as outcomes:
-        deployment.limit(deployment.side.millicores)
-        await asyncio.sleep(warm_up_s)
+    async with running(application, workload) as outcomes:
+        deployment.limit(round(workload.quota_share * deployment.side.millicores))
+        await asyncio.sleep(WARM_UP_S + (settle_s if is_balanced else 0))
         with recording_other_load(row):
             before_s = [time.process_time(), *map(cpu_s, pids)]
             earlier = outcomes[""]
@@ -203,10 +220,14 @@ async def measure(deployment: Deployment, name: str, warm_up_s: float, seconds: 
 
 
 def sides_of(name: str, options: argparse.Namespace) -> list[Side]:
-    if name == "cores":
-        sides = [Side(1, 1000), Side(1, 2000)]
-    else:
-        sides = [Side(count, options.millicores) for count in options.members]
+    sides = [Side(count, options.millicores) for count in options.members]
+    match name:
+        case "cores":
+            sides = [Side(1, 1000), Side(1, 2000)]
+        case "read-points":
+            return [side for side in sides[-1:] if side.members > 1]
+        case "replication":
+            return sides[-2:]
     return [*sides, sides[-1]._replace(is_baseline=True)] if options.baseline else sides
 
 
@@ -234,28 +255,20 @@ async def measure_all(options: argparse.Namespace) -> list[Row]:
         await asyncio.gather(*map(prepare, deployments.values()))
         for number in range(options.rounds):
             for name, side in plan[:: -1 if number % 2 else 1]:
-                rows.append(
-                    await measure(deployments[side], name, options.warm_up, options.seconds)
-                )
+                rows.append(await measure(deployments[side], name, options.settle, options.seconds))
                 print(json.dumps(rows[-1]), flush=True)
     return rows
 
 
 def summary(rows: Sequence[Row]) -> Iterator[str]:
     """Yield the means of each side, and its throughput relative to the first of its workload."""
-    groups: dict[tuple[str, Side], list[Row]] = {}
-    for row in rows:
-        side = Side(row["members"], row["millicores"], row["is_baseline"])
-        groups.setdefault((row["workload"], side), []).append(row)
     first: dict[str, float] = {}
-    for (name, side), runs in groups.items():
-        rate = fmean(run["per_second"] for run in runs)
-        cores = map(fmean, zip(*(run["member_cores"] for run in runs), strict=True))
+    for (name, side), mean in means(rows).items():
+        ratio = mean.per_second / first.setdefault(name, mean.per_second)
         yield (
             f"{name:12}{side.members} x {side.millicores}m {'baseline' * side.is_baseline:9}"
-            f"{rate:7.1f}/s {rate / first.setdefault(name, rate):5.2f}  CPU ms: "
-            + " ".join(f"{1000 * each / rate:.2f}" for each in cores)
-            + f"  generator: {fmean(run['generator_cores'] for run in runs):.2f} cores"
+            f"{mean.per_second:7.1f}/s {ratio:5.2f}  generator: {mean.generator_cores:.2f} cores"
+            f"  CPU ms: {' '.join(f'{each:.2f}' for each in mean.member_cpu_ms)}"
         )
 
 
@@ -269,8 +282,8 @@ def main() -> None:
     add("--millicores", type=int, default=250, help="the quota of each member")
     add("--baseline", type=lambda text: Path(text).resolve(), help="another checkout")
     add("--rounds", type=int, default=2)
-    add("--warm-up", type=float, default=3, help="the seconds before each measurement")
-    add("--seconds", type=float, default=5, help="the length of each measurement")
+    add("--settle", type=float, default=3.5, help="the seconds for clients to leave a busy leader")
+    add("--seconds", type=float, default=4, help="the length of each measurement")
     add("--output", type=Path, help="a file for the results")
     options = parser.parse_args()
     if unknown := set(options.workloads) - WORKLOADS.keys():

@@ -1,10 +1,10 @@
-"""The tables of the sizing guide and the storage design in the manual.
+"""The tables of the sizing guides and the storage design in the manual.
 
     make bench NAME=sizing_report
 
-They are written from the results of `bench.sizing`, `bench.scrub` and `bench.large_member`. A table
-replaces the one that has the same first heading. The data limits are computed by the code that
-enforces them.
+They are written from the results of `bench.sizing`, `bench.scrub`, `bench.large_member` and
+`bench.scaling`. A table replaces the one that has the same first heading. The data limits are
+computed by the code that enforces them.
 """
 
 import json
@@ -13,12 +13,14 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
+from bench import scaling_report
 from bench.compare import results
 
 from faunadb.disk.space import MIB, data_limit_bytes
 
 RESULTS = Path(__file__).parent / "results"
 GUIDE = results.ROOT / "docs" / "how-to" / "size-volumes.md"
+CPU_GUIDE = GUIDE.with_name("size-cpu.md")
 DESIGN = results.ROOT / "docs" / "internals" / "storage-design.md"
 VOLUMES_MIB = (128, 256, 1024, 2048, 20 * 1024, 100 * 1024)
 FILE_SYSTEM_SHARE = 0.89  # about what ext4 leaves of a 2 GiB volume with default options
@@ -53,6 +55,7 @@ def pages() -> dict[Path, str]:
             list(_load(large)),
             list(_verification(sizing)),
         ],
+        CPU_GUIDE: [list(table) for table in scaling_report.tables(_read("scaling.json"))],
         DESIGN: [[row for row in _measurements(sizing, large) if row[1]]],
     }
     return {page: _with_tables(page.read_text(), each) for page, each in tables.items()}

@@ -1,6 +1,7 @@
 # Adds members while the read load is high. It requires metrics-server. Set maxVoters: 3 in the
 # FaunaCluster so that the new members are read replicas, because more voters slow down writes.
-# Also set server.maxConnectionAge: 5m, so that busy clients move to the new members.
+# Request one core for each member. More members do not help a leader that is busy with writes, so
+# the target is an average that the leader's one core cannot reach alone.
 # A new member must copy all the data, so this autoscaler scales slowly.
 apiVersion: autoscaling/v2
 kind: HorizontalPodAutoscaler
@@ -12,7 +13,7 @@ spec:
   maxReplicas: 9
   metrics:
     - type: Resource
-      resource: {name: cpu, target: {type: Utilization, averageUtilization: 70}}
+      resource: {name: cpu, target: {type: AverageValue, averageValue: 750m}}
   behavior:
     scaleUp:
       policies: [{type: Pods, value: 1, periodSeconds: 300}]

@@ -5,6 +5,7 @@ import time
 from collections.abc import Callable, Iterator
 
 import pytest
+from kubernetes.utils import parse_quantity
 
 from devcluster import deploy
 from devcluster.api import Json
@@ -24,9 +25,8 @@ pytestmark = [pytest.mark.e2e, pytest.mark.extended, pytest.mark.alone, local_pr
 
 SPEC: Json = {
     "maxVoters": 3,
-    # On an overloaded host an idle member uses up to 75m. Scaling down needs less than 52%.
+    # On an overloaded host an idle member uses up to 75m. Scaling down needs less than 78m.
     "resources": {"requests": {"cpu": "150m", "memory": "256Mi"}},
-    "server": {"maxConnectionAge": "5s"},
     "services": {"read": {"type": "NodePort"}},
 }
 LIGHT_READ = 'Item.byId("1")!.price'
@@ -43,10 +43,11 @@ def metrics_server(kubernetes: Cluster) -> Iterator[None]:
 
 
 def autoscaler(namespace: str, stabilization_s: int) -> Json:
-    """Return the example with short windows, and with no more members than there are nodes."""
+    """Return the example with short windows, for small members and as many as there are nodes."""
     example: Json = load_yaml((REPOSITORY / "examples/autoscale.yaml").read_text())
     example["metadata"]["namespace"] = namespace
     example["spec"]["maxReplicas"] = 5
+    example["spec"]["metrics"][0]["resource"]["target"]["averageValue"] = "105m"
     behavior = example["spec"]["behavior"]
     behavior["scaleDown"]["stabilizationWindowSeconds"] = stabilization_s
     for direction in behavior.values():
@@ -66,19 +67,17 @@ def test_read_load_adds_read_replicas_that_are_removed_afterwards(installed: Dat
         client.query('Collection.create({ name: "Item" })')
         client.query('Item.create({ id: "1", price: 7 })')
 
-    def utilization() -> int | None:
+    def millicores() -> int:
         path = f"/apis/autoscaling/v2/namespaces/{installed.namespace}/horizontalpodautoscalers"
         metrics = cluster.api.get(f"{path}/orders").get("status", {}).get("currentMetrics") or [{}]
-        percent: int | None = (
-            metrics[0].get("resource", {}).get("current", {}).get("averageUtilization")
-        )
-        return percent
+        average = metrics[0].get("resource", {}).get("current", {}).get("averageValue", "0")
+        return round(1000 * parse_quantity(average))
 
     def await_step(what: str, reached: Callable[[], bool]) -> None:
         try:
             wait_for(what, reached, seconds_max=TIMEOUT_S, every=1)
         finally:
-            print(f"{time.time() - began:3.0f} s: {what}, CPU utilization {utilization()}%")
+            print(f"{time.time() - began:3.0f} s: {what}, CPU usage {millicores()}m")
 
     def has_members(count: int) -> bool:
         return count == installed.resource()["spec"]["replicas"] == len(installed.pods())
@@ -92,7 +91,7 @@ def test_read_load_adds_read_replicas_that_are_removed_afterwards(installed: Dat
     with driver_load(url, secret, LIGHT_READ, pauses_ms=(150,), ca_file=ca_file) as light:
         # On a busy host the load fluctuates, so scaling down is delayed until the load has ended.
         cluster.apply(autoscaler(installed.namespace, stabilization_s=600))
-        await_step("a light load", lambda: 0 < (utilization() or 0) < 50 and has_members(3))
+        await_step("a light load", lambda: 0 < millicores() < 75 and has_members(3))
         with driver_load(url, secret, HEAVY_READ, pauses_ms=(100,), ca_file=ca_file) as heavy:
             await_step("reads on the read replicas", replicas_serve_reads)
         cluster.apply(autoscaler(installed.namespace, stabilization_s=10))

@@ -6,12 +6,14 @@ import re
 import subprocess
 from collections.abc import Callable
 from pathlib import Path
+from statistics import fmean
 from types import ModuleType
 from typing import Any
 
 import pytest
 
 from extended_suite import RECORD
+from support.yaml_text import load_yaml
 
 ROOT = Path(__file__).parents[2]
 FIGURE = re.compile(r"\d\s*(times|x\b|×|[mµ]s\b|MB/s|(\w+ )?(per|a) second)|(twice|times) as")  # noqa: RUF001
@@ -220,3 +222,21 @@ def test_only_a_change_to_the_sources_marks_a_commit_as_modified(
     (tmp_path / path).write_text("")
 
     assert is_modified == report.results.commit_of(tmp_path).endswith("(modified)")
+
+
+def test_example_autoscaler_adds_members_for_reads_and_not_for_writes(report: ModuleType) -> None:
+    """Each recorded run is scaled so that its busiest member uses one core."""
+    example = load_yaml((ROOT / "examples/autoscale.yaml").read_text())["spec"]
+    target = example["metrics"][0]["resource"]["target"]["averageValue"]
+    threshold_cores = 1.1 * int(target.removesuffix("m")) / 1000  # with Kubernetes' tolerance
+    scaling = json.loads((ROOT / "bench/results/scaling.json").read_text())["runs"]
+    basic = report.results.read(report.results.RESULTS)["basic"]["runs"]
+    usages = [(run["workload"], run["member_cores"]) for run in scaling if run["members"] > 1]
+    usages += [
+        (run["workload"], run["member_cpu_us"]) for run in basic if run["system"] == "faunadb"
+    ]
+
+    scaled = {name for name, used in usages if fmean(used) / max(used) > threshold_cores}
+
+    assert "pages" in scaled
+    assert set() == scaled & {"create", "orders-high", "replication"}

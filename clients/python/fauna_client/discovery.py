@@ -57,6 +57,8 @@ def discover(
         if cluster is None or _is_foreign(directory, endpoint, cluster, result):
             directory.record_failure(endpoint, now(), since=started)
             continue
+        assert isinstance(outcome, Responded)
+        directory.record_weight(endpoint, now(), outcome.leader_weight)
         directory.record_cluster_time(cluster.time_us)
         if not cluster.has_leader:
             without_leader.append(endpoint)

@@ -7,6 +7,10 @@ name may not resolve outside Kubernetes.
 Endpoints with low latency come first. Those with similar latency are ordered randomly to spread the
 load of many clients. A failed endpoint comes last until it responds again.
 
+A saturated leader sends a weight, which is the share of its clients that it wants to keep. Each
+client has a random threshold, so that they leave one at a time as the weight falls. A client that
+has left returns only if the leader is nearer than the other members.
+
 All threads of a client share one `EndpointDirectory`, whose lock is held only briefly.
 """
 
@@ -20,6 +24,7 @@ from fauna_client.retry_budget import budgets_by_secret
 
 # Latencies of up to twice the lowest latency plus 1 ms rank equally.
 NEAR_FACTOR, NEAR_S = 2.0, 0.001
+BUSY_S = 60.0  # for which a saturated leader is avoided
 
 
 @dataclass(frozen=True)
@@ -61,6 +66,7 @@ class _EndpointState:
     latency_s: float | None = None  # of the last successful discovery probe
     responded_at: float | None = None
     failed_at: float | None = None  # None while the endpoint is healthy
+    busy_at: float | None = None  # None unless the endpoint is avoided for its weight
 
     @property
     def is_usable(self) -> bool:
@@ -75,6 +81,7 @@ class EndpointDirectory:
         self._endpoints = {endpoint: self._new_state(configured=True) for endpoint in configured}
         is_encrypted = any(endpoint.startswith("https:") for endpoint in self._endpoints)
         self._scheme = "https:" if is_encrypted else "http:"
+        self._weight_threshold = random.random()  # noqa: S311 - not used for security
         self.cluster: Cluster | None = None
         self.retry_budget_of = budgets_by_secret()
         self.clock_offset_us = 0  # the cluster's time minus the local time
@@ -143,6 +150,18 @@ class EndpointDirectory:
                 state.responded_at, state.failed_at = now, None
                 state.latency_s = latency_s if latency_s is not None else state.latency_s
 
+    def record_weight(self, endpoint: str, now: float, weight: float) -> None:
+        """Record the weight in a response, which is 1 if it has none."""
+        with self._lock:
+            state = self._endpoints.get(endpoint)
+            if state is None:
+                return
+            if weight <= self._weight_threshold:
+                state.busy_at = now
+                state.tiebreaker += 1
+            elif state.busy_at is not None and now - state.busy_at > BUSY_S:
+                state.busy_at = None
+
     def record_failure(self, endpoint: str, now: float, since: float | None = None) -> None:
         """Mark `endpoint` as failed, unless it responded to another request after `since`."""
         with self._lock:
@@ -159,13 +178,14 @@ class EndpointDirectory:
         ]
         near_s = min(latencies, default=0.0) * NEAR_FACTOR + NEAR_S
 
-        def rank(endpoint: str) -> tuple[float, bool, float, bool, float]:
+        def rank(endpoint: str) -> tuple[float, bool, bool, float, bool, float]:
             state = self._endpoints[endpoint]
             latency_s = state.latency_s if state.latency_s is not None else near_s + 1
             failed_at = state.failed_at if state.failed_at is not None else 0.0
             return (
                 failed_at,
                 state.responded_at is None,
+                state.busy_at is not None,
                 max(latency_s, near_s),
                 state.configured,
                 state.tiebreaker,

@@ -133,6 +133,7 @@ def _execute(
         match outcome:
             case Responded():
                 directory.record_success(endpoint, now())
+                directory.record_weight(endpoint, now(), outcome.leader_weight)
                 if outcome.status == 200:
                     budget.record_success(now())
                     return outcome.body, state

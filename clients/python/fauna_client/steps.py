@@ -51,11 +51,12 @@ class Wait:
 
 @dataclass(frozen=True)
 class Responded:
-    """A complete response was received."""
+    """A complete response was received. A saturated leader sends a `leader_weight` below 1."""
 
     status: int
     body: bytes
     retry_after_s: float = 0.0
+    leader_weight: float = 1.0
 
 
 @dataclass(frozen=True)

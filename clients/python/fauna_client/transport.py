@@ -76,7 +76,10 @@ def classify_outcome(response: httpx.Response | Exception) -> Outcome:
 
 def _read_response(response: httpx.Response) -> Outcome:
     if response.status_code != DELAYED_STATUS:
-        return Responded(response.status_code, response.content, retry_after_s(response.headers))
+        headers = response.headers
+        return Responded(
+            response.status_code, response.content, retry_after_s(headers), _leader_weight(headers)
+        )
     status, _, body = response.content.partition(b"\n")
     if len(status) == 3 and status.isdigit():
         return Responded(int(status), body)
@@ -98,3 +101,10 @@ def retry_after_s(headers: httpx.Headers) -> float:
     """Return the delay that a response requests, or 0 if it has none in seconds."""
     text = headers.get("retry-after", "")
     return float(text) if text.isdecimal() else 0.0
+
+
+def _leader_weight(headers: httpx.Headers) -> float:
+    try:
+        return float(headers.get("x-fauna-leader-weight", "1"))
+    except ValueError:
+        return 1.0

@@ -109,6 +109,7 @@ export class Discovery {
         throw errorOf(reply.status, parseErrorBody(text), this.#settings.codec);
       }
       this.#adopt(endpoint, JSON.parse(text), performance.now() - sentAt);
+      this.directory.recordWeight(endpoint, reply.leaderWeight);
       return true;
     } catch (error) {
       const isRefused = error instanceof Unauthorized;

@@ -6,17 +6,23 @@
 //
 // Endpoints with low latency come first. Those with similar latency are ordered randomly to spread
 // the load of many clients. A failed endpoint comes last until it responds again.
+//
+// A saturated leader sends a weight, which is the share of its clients that it wants to keep. Each
+// client has a random threshold, so that they leave one at a time as the weight falls. A client that
+// has left returns only if the leader is nearer than the other members.
 
 // Latencies of up to twice the lowest latency plus 1 ms rank equally.
 const NEAR_FACTOR = 2;
 const NEAR_MS = 1;
+const BUSY_MS = 60_000; // The time for which a saturated leader is avoided.
 
 /** The state of one endpoint. Times are those of `performance.now()`, and 0 means never. */
 class State {
-  readonly tiebreaker = Math.random();
+  tiebreaker = Math.random();
   latencyMs = Number.MAX_VALUE;
   respondedAt = 0;
   failedAt = 0;
+  busyAt = 0;
 
   constructor(readonly isConfigured: boolean) {}
 }
@@ -24,6 +30,7 @@ class State {
 export class EndpointDirectory {
   readonly #states: Map<string, State>;
   readonly #scheme: string;
+  readonly #weightThreshold = Math.random();
 
   constructor(configured: string[]) {
     this.#states = new Map(configured.map((endpoint) => [endpoint, new State(true)]));
@@ -43,6 +50,7 @@ export class EndpointDirectory {
     usable.sort(
       ([, a], [, b]) =>
         a.failedAt - b.failedAt ||
+        Math.sign(a.busyAt) - Math.sign(b.busyAt) ||
         Math.max(a.latencyMs, nearMs) - Math.max(b.latencyMs, nearMs) ||
         Number(a.isConfigured) - Number(b.isConfigured) ||
         a.tiebreaker - b.tiebreaker,
@@ -73,6 +81,18 @@ export class EndpointDirectory {
     state.respondedAt = performance.now();
     state.failedAt = 0;
     state.latencyMs = latencyMs ?? state.latencyMs;
+  }
+
+  /** Record the weight in a response, which is 1 if it has none. */
+  recordWeight(endpoint: string, weight: number): void {
+    const state = this.#states.get(endpoint);
+    if (!state) return;
+    if (weight <= this.#weightThreshold) {
+      state.busyAt = performance.now();
+      state.tiebreaker += 1;
+    } else if (performance.now() - state.busyAt > BUSY_MS) {
+      state.busyAt = 0;
+    }
   }
 
   /** Mark `endpoint` as failed, unless it responded to another request after the time `since`. */

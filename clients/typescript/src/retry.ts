@@ -208,6 +208,7 @@ class Execution<T> {
       if (!this.#abandoned.has(scope)) scope.release();
     }
     this.#session.discovery.directory.recordSuccess(endpoint);
+    this.#session.discovery.directory.recordWeight(endpoint, reply.leaderWeight);
     if (isSuccess(reply)) return this.#success(text);
     this.#retryAfterMs = Math.max(reply.retryAfterMs, this.#retryAfterMs);
     this.#handleError(endpoint, reply.status, text);

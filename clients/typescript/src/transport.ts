@@ -23,6 +23,8 @@ export interface Message {
 export interface Reply {
   status: number;
   retryAfterMs: number;
+  /** Below 1 if the member is a saturated leader. */
+  leaderWeight: number;
   chunks: AsyncIterable<Uint8Array>;
 }
 
@@ -72,8 +74,12 @@ function methodOf({ body }: Message): string {
   return body === undefined ? "GET" : "POST";
 }
 
-function retryAfterMs(header: string | null | undefined): number {
-  return 1000 * Number(header) || 0;
+/** Return the fields of a `Reply` that come from its headers. */
+function adviceOf(header: (name: string) => string | null | undefined) {
+  return {
+    retryAfterMs: 1000 * Number(header("retry-after")) || 0,
+    leaderWeight: Number(header("x-fauna-leader-weight") || 1),
+  };
 }
 
 class FetchTransport implements Transport {
@@ -105,7 +111,7 @@ class FetchTransport implements Transport {
       });
       return {
         status: response.status,
-        retryAfterMs: retryAfterMs(response.headers.get("retry-after")),
+        ...adviceOf((name) => response.headers.get(name)),
         chunks: chunksOf(response, onEnd),
       };
     } catch (error) {
@@ -167,8 +173,8 @@ class NodeTransport implements Transport {
         reject(isConnected ? error : new NotSent(reasonOf(error)));
       });
       request.on("response", (response: IncomingMessage) => {
-        const wait = retryAfterMs(response.headers["retry-after"]);
-        resolve({ status: response.statusCode, retryAfterMs: wait, chunks: response });
+        const advice = adviceOf((header) => response.headers[header]);
+        resolve({ status: response.statusCode, ...advice, chunks: response });
       });
       request.end(message.body);
     });

@@ -322,3 +322,25 @@ test("a secret function without a result never falls back to another secret", as
   await assert.rejects(client.withSecret(lost).query(fql`x`), { name: "Unavailable" });
   assert.deepEqual(requests, []);
 });
+
+for (const [weight, leaves] of [
+  ["0", true],
+  ["1", false],
+  ["invalid", false],
+]) {
+  test(`a client ${leaves ? "leaves" : "keeps"} a leader with the weight ${weight}`, async (t) => {
+    const weighted = () => {
+      const response = success(1);
+      response.headers.set("x-fauna-leader-weight", weight);
+      return response;
+    };
+    const { client, requests } = scripted(t, [() => success(1), weighted, () => success(1)]);
+    await inVirtualTime(t, async () => {
+      for (let count = 0; count < 4; count += 1) await client.run(fql`x`);
+    });
+
+    const [, leader, next, last] = requests.map((request) => request.origin);
+    assert.equal(next !== leader, leaves);
+    assert.equal(last, next);
+  });
+}

@@ -61,7 +61,7 @@ class BrowserPolicy:
             )
             return protocol_error(403, "forbidden", text)
         if self.is_development:
-            host = _PORT.sub("", _authority(headers))
+            host = _PORT.sub("", authority_of(headers))
             if not self._allows_host(host):
                 text = f"Requests for the host {host} are not allowed. Add it with --allow-host."
                 return protocol_error(403, "forbidden", text)
@@ -121,7 +121,8 @@ class BrowserPolicy:
         return True
 
 
-def _authority(headers: dict[str, str]) -> str:
+def authority_of(headers: dict[str, str]) -> str:
+    """Return the host and the port that a request names, in either version of HTTP."""
     return headers.get(":authority", headers.get("host", ""))[:300].lower()
 
 
@@ -133,7 +134,7 @@ def _is_same_origin(origin: str, headers: dict[str, str]) -> bool:
     """
     if (site := headers.get("sec-fetch-site")) is not None:
         return site == "same-origin"
-    return origin in (f"http://{_authority(headers)}", f"https://{_authority(headers)}")
+    return origin in (f"http://{authority_of(headers)}", f"https://{authority_of(headers)}")
 
 
 def parse_origin(text: str) -> str:

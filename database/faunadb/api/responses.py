@@ -32,6 +32,7 @@ Headers = tuple[tuple[str, str], ...]
 JSON_TYPE = ("content-type", "application/json;charset=utf-8")
 _UNBUFFERED = ("x-accel-buffering", "no")  # Otherwise nginx holds back the events of a stream.
 JSON: Headers = (JSON_TYPE,)
+LEADER_WEIGHT_HEADER = "x-fauna-leader-weight"  # see `node/overload/balancing.py`
 _encode = msgspec.json.Encoder().encode
 AGGRESSIVE_MS = 1000  # Fauna calls a shorter timeout an "aggressive deadline"
 _UNTIMED = b'"query_time_ms":0'

@@ -245,8 +245,13 @@ JWKS_ALLOW_OPTION = click.option(
     "max_connection_age_s",
     type=click.IntRange(min=1),
     metavar="SECONDS",
-    help="Time after which a client is asked to use a new connection, so that a load balancer can "
-    "move it to a new member. By default there is no limit.",
+    help="Time after which a client is asked to use a new connection, whatever the load. "
+    "By default there is no limit.",
+)
+@click.option(
+    "--no-load-balancing",
+    is_flag=True,
+    help="Never ask clients to use another member because this one has more load.",
 )
 @click.option(
     "--shutdown-delay",

@@ -277,4 +277,6 @@ class TlsTransport(asyncio.BufferedProtocol):
         self._tcp.set_write_buffer_limits(high)
 
     def get_extra_info(self, name: str, default: object = None) -> Any:
+        if name == "ssl_object":
+            return self._tls
         return self._certificate if name == "peercert" else self._tcp.get_extra_info(name, default)

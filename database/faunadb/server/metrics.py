@@ -124,6 +124,7 @@ class _Collector:
             yield _damage_metric(self._running)
             yield from _copy_metrics(self._running)
             yield from _queue_metrics(self._running)
+            yield from _load_metrics(http_state)
             yield from _tenant_metrics(self._running)
             yield from _background_metrics(self._running)
             yield from _memory_metrics(self._running)
@@ -162,6 +163,11 @@ def _connection_metrics(http_state: ServerState) -> Iterator[Metric]:
         "connections_refused",
         "Client connections that were closed because the limit was reached.",
         http_state.connections_refused_total,
+    )
+    yield _counter(
+        "connections_moved",
+        "Client connections that were chosen to reconnect, because another member had less load.",
+        http_state.connections_moved_total,
     )
     yield _gauge(
         "anonymous_buffered_bytes",
@@ -391,6 +397,19 @@ def _queue_metrics(running: RunningMember) -> Iterator[Metric]:
         "event_loop_cooldown_seconds",
         "Time that was kept free for short queries after costly queries.",
         run_queue.guard.cooldown_s_total,
+    )
+
+
+def _load_metrics(http_state: ServerState) -> Iterator[Metric]:
+    yield _counter(
+        "event_loop_busy_seconds",
+        "Time in which the event loop ran or waited for a CPU. A rate near 1 means saturation.",
+        http_state.loop_busy_s_total,
+    )
+    yield _gauge(
+        "leader_weight",
+        "Share of its clients that this member wants to keep. Below 1 only on a busy leader.",
+        http_state.leader_weight,
     )
 
 

@@ -13,6 +13,7 @@ from faunadb.node.driver import MemberDriver
 from faunadb.raft.entries import MemberId, SnapshotMeta, Term
 from faunadb.raft.messages import InstallSnapshot, Message
 from faunadb.server.context import MemberContext
+from faunadb.server.load_sharing import LOAD_MESSAGE_KIND, LoadSharing
 from faunadb.server.monitoring.activity import ACTIVITY_MESSAGE_KIND, ActivityCollector
 from faunadb.server.monitoring.cluster_status import STATUS_MESSAGE_KIND, StatusCollector
 from faunadb.server.process.exit_codes import IDENTITY_OR_CORRUPTION, halt
@@ -28,6 +29,7 @@ class PeerInbox:
         self._context, self._log, self._on_removed = context, logger, on_removed
         self.collector: StatusCollector | None = None  # set once the member runs
         self.activity_collector: ActivityCollector | None = None
+        self.load_sharing: LoadSharing | None = None
 
     @property
     def _node(self) -> MemberDriver | None:
@@ -44,6 +46,8 @@ class PeerInbox:
             self.collector.received(sender, body)
         elif kind == ACTIVITY_MESSAGE_KIND and self.activity_collector is not None:
             self.activity_collector.received(sender, body)
+        elif kind == LOAD_MESSAGE_KIND and self.load_sharing is not None:
+            self.load_sharing.received(sender, body)
         elif (node := self._node) is not None:
             node.act(node.member.received_node_message, sender, kind, body)
 

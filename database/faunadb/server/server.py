@@ -36,6 +36,7 @@ from faunadb.server.context import MemberContext
 from faunadb.server.database import MemberDatabase
 from faunadb.server.drainer import Drainer
 from faunadb.server.fencing import FencingService
+from faunadb.server.load_sharing import LoadSharing
 from faunadb.server.monitoring.watchers import (
     log_disk_changes,
     log_mismatches,
@@ -242,22 +243,32 @@ class MemberServer:
         self._database.attach(running, self._http_server.state.queries)
         inbox.collector = self._database.collector
         inbox.activity_collector = self._database.activity_collector
+        inbox.load_sharing = LoadSharing(
+            running.node,
+            running.workers,
+            network,
+            self._http_server.state,
+            self._http_server.intakes,
+            name=self._settings.name,
+            is_enabled=not self._settings.tuning.no_load_balancing,
+        )
         self._admin_service.recovering = False
         await network.start(peer_listen.host, peer_listen.port)
         network_task = group.create_task(network.run())
         member_task = group.create_task(running.run())
         node, compactor = running.node, running.snapshots.policy.compactor
-        log_tasks = [
+        polling_tasks = [
             group.create_task(log_raft_changes(node, self._log)),
             group.create_task(log_mismatches(node, self._log)),
             group.create_task(log_disk_changes(node, compactor, self._log)),
             group.create_task(log_stalls(node, running.wal, self._log)),
+            group.create_task(inbox.load_sharing.run()),
         ]
         fencing = self._fencing
         fencing_task = group.create_task(fencing.run(node, running.files)) if fencing else None
         await self._stopped.wait()
         self._log.event("server_stopping")
-        for task in log_tasks:
+        for task in polling_tasks:
             task.cancel()
         await self._hand_over(running)
         network.close()

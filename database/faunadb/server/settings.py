@@ -63,6 +63,7 @@ class Tuning:
     election_timeout_ms: int = 500  # the minimum
     idle_timeout_s: int = 75
     max_connection_age_s: int | None = None  # None: a client may keep its connection for ever
+    no_load_balancing: bool = False
     shutdown_delay_s: int = 0
     shutdown_timeout_s: int = 3  # keeps a shutdown without a delay within 5 s
     query_cache_entries: int = 1_000_000

@@ -182,6 +182,7 @@ def _container(desired: Desired, member_id: int, cluster_id: str, incarnation: i
             *(f"--cors-origin={origin}" for origin in desired.spec.server.cors_origins),
             *(() if desired.spec.server.console.enabled else ("--no-console",)),
             *(() if desired.spec.server.http2.enabled else ("--no-http2",)),
+            *(() if desired.spec.server.load_balancing.enabled else ("--no-load-balancing",)),
             *(() if desired.spec.server.typechecked else ("--no-typecheck",)),
             *(("--pause-background-work",) if desired.spec.server.background_work.paused else ()),
             *_fencing(desired).arguments,

@@ -1,13 +1,10 @@
 """Tests that a stopping member hands its clients over, and that members work over IPv6."""
 
-import asyncio
 import contextlib
 import http.client
 import json
 import signal
 import socket
-import threading
-from collections.abc import Iterator
 from functools import partial
 
 import pytest
@@ -23,52 +20,11 @@ from support.process.cluster import (
     wait_until,
 )
 from support.process.driver_load import driver_load
+from support.process.service import service
 
 pytestmark = pytest.mark.process
 
 SETTINGS = ("--shutdown-delay=4", "--shutdown-timeout=15", "--log-format=json")
-
-
-class Service:
-    """A TCP proxy that sends new connections to `target` and, like kube-proxy, keeps old ones."""
-
-    def __init__(self, target: MemberProcess) -> None:
-        self.target, self.port = target, 0
-        self.busy: set[int] = set()  # the IDs of the members that have sent a response
-        self.stopped = threading.Event()
-
-    async def run(self) -> None:
-        server = await asyncio.start_server(self._connect, "127.0.0.1", 0)
-        self.port = server.sockets[0].getsockname()[1]
-        await asyncio.to_thread(self.stopped.wait)
-        server.close()
-
-    async def _connect(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        address = self.target.address
-
-        async def copy(source: asyncio.StreamReader, sink: asyncio.StreamWriter) -> None:
-            with contextlib.suppress(OSError), contextlib.closing(sink):
-                while data := await source.read(65536):
-                    sink.write(data)
-                    if sink is writer:
-                        self.busy.add(address.id)
-
-        with contextlib.suppress(OSError, asyncio.CancelledError), contextlib.closing(writer):
-            responses, requests = await asyncio.open_connection(address.host, address.client_port)
-            await asyncio.gather(copy(reader, requests), copy(responses, writer))
-
-
-@contextlib.contextmanager
-def service(target: MemberProcess) -> Iterator[Service]:
-    proxy = Service(target)
-    thread = threading.Thread(target=lambda: asyncio.run(proxy.run()))
-    thread.start()
-    try:
-        wait_until(lambda: proxy.port, "the proxy")
-        yield proxy
-    finally:
-        proxy.stopped.set()
-        thread.join()
 
 
 def is_ready(member: MemberProcess) -> bool:
@@ -98,7 +54,9 @@ def test_official_drivers_lose_no_query_when_members_stop_or_are_removed() -> No
             driver_load(f"http://127.0.0.1:{proxy.port}", SECRET, "T.create({}).id") as results,
         ):
             await_writes(members)
-            proxy.target = second  # first, so that the test does not race with the shutdown delay
+            proxy.targets = [
+                second
+            ]  # first, so that the test does not race with the shutdown delay
             leader.signal(signal.SIGTERM)
             wait_until(lambda: not is_ready(leader), "the readiness probe to fail")
             assert 0 == leader.exit_code()
@@ -107,7 +65,7 @@ def test_official_drivers_lose_no_query_when_members_stop_or_are_removed() -> No
             wait_until(lambda: is_ready(leader), "the restarted member")
             if members.leader() is second:
                 second.admin("/cluster/transfer", {"to": third.address.id})
-            proxy.target = third
+            proxy.targets = [third]
             second.admin("/cluster/drain", {})
             assert not is_ready(second)
             wait_until(lambda: second.status()["drain"] == "drained", "the drain")

@@ -49,7 +49,7 @@ def driver_load(
     results: dict[str, DriverResult] = {}
     with tempfile.TemporaryDirectory() as folder, ThreadPoolExecutor(2) as pool:
         stop = Path(folder, "stop")
-        pause_s = max(PAUSE_MS_MIN, min(pauses_ms)) / 1000
+        pause_s = max(PAUSE_MS_MIN, min(pauses_ms, default=0)) / 1000
         python = pool.submit(_python, endpoint, secret, query, stop, pause_s, ca_file=ca_file)
         arguments = (endpoint, secret, query, str(stop), *map(str, pauses_ms))
         javascript = pool.submit(

@@ -14,6 +14,7 @@ OPTIONAL_FORMATS = {
     "FINDINGS": "the file only feeds an alert",
     "fencing seals": "the record is still encrypted with the key in its header",
     "peer activity message": "a member that does not respond is reported as missing",
+    "peer load message": "no client is moved to a member that does not respond",
 }
 
 

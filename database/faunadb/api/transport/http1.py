@@ -459,6 +459,7 @@ class Http1:
         is_large = len(body) > PIECE_BYTES  # then it is not copied to join the head
         keep = keep_alive and not response.close and not self._intake.must_reconnect
         keep = keep and not self._state.wants_reconnect(self._connected_s)
+        keep = keep and not self._intake.should_move
         keep = keep and not (self._eof_received and not self._queue)
         self._transport.write(
             b"%bcontent-length: %d\r\n%b%b\r\n%b"

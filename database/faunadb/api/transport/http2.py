@@ -48,6 +48,7 @@ _BODY_PART_BYTES = 1024 * 1024  # the library frees a response body in parts of 
 _STREAM_ID_MAX = 2**31 - 1
 _HOLD_S = 0.25  # time for which output is held back before GOAWAY; see `_ask_to_reconnect`
 _HOLDS_MAX = 8  # for a client that has not acknowledged the raised limit of concurrent requests
+_OPTIONAL_HOLDS_MAX = 2  # if the client is only moved to balance the load
 
 _Fields = tuple[tuple[bytes, bytes], ...]
 # Replaces a request once its response has begun. The client decides how long the stream then stays
@@ -377,7 +378,12 @@ class Http2:
 
     def _respond(self, stream_id: int, stream: _Stream, response: Response) -> None:
         request, stream.request = stream.request, _NO_REQUEST
-        if self._state.wants_reconnect(self._connected_s) or self._intake.must_reconnect:
+        intake = self._intake
+        if (
+            self._state.wants_reconnect(self._connected_s)
+            or intake.must_reconnect
+            or intake.should_move
+        ):
             self._ask_to_reconnect()
         if self._closed:
             return
@@ -535,13 +541,30 @@ class Http2:
             self._write()
             self._holding = not self._closed
             self._schedule_flush()
-            self._loop.call_later(_HOLD_S, self._end_hold, 1)
+            self._loop.call_later(_HOLD_S, self._end_hold, 1, None)
         if self._state.draining:  # the process is about to exit
             self._send_goaway()
 
-    def _end_hold(self, holds: int) -> None:
-        if self._settings_unacknowledged and holds < _HOLDS_MAX and self._holding:
-            self._loop.call_later(_HOLD_S, self._end_hold, holds + 1)
+    def _end_hold(self, holds: int, earlier_stream_id: int | None) -> None:
+        """Extend the hold or end it. `earlier_stream_id` was the last one at the previous call.
+
+        A move is optional, so it is abandoned if GOAWAY could fail a request. Without TLS, that is
+        the case unless the client has stopped sending for a whole hold (see `_send_goaway`).
+        """
+        if not self._holding:
+            return
+        is_required = self._state.wants_reconnect(self._connected_s) or self._intake.must_reconnect
+        is_optional = self._intake.should_move and not is_required
+        is_cleartext = self._transport.get_extra_info("ssl_object") is None
+        may_send = is_optional and is_cleartext and earlier_stream_id != self._last_stream_id
+        is_unsafe = may_send or self._settings_unacknowledged
+        if is_unsafe and holds < (_OPTIONAL_HOLDS_MAX if is_optional else _HOLDS_MAX):
+            self._loop.call_later(_HOLD_S, self._end_hold, holds + 1, self._last_stream_id)
+        elif is_unsafe and is_optional:
+            self._intake.can_move = False
+            self._intake.should_move = False
+            self._holding = False
+            self._write()
         else:
             self._send_goaway()
 

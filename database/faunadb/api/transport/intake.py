@@ -75,6 +75,7 @@ class Intake:
 
     `request_bytes` is the memory of the requests that began while the connection was anonymous.
     `must_reconnect` means that the connection should close, to leave its place to another.
+    `should_move` means that its client should reconnect, so that it may reach an idler member.
     """
 
     def __init__(
@@ -100,6 +101,11 @@ class Intake:
         self._after_input: Callable[[], None] | None = None
         self._is_queued = self._is_paused = self._is_closed = False
         self._is_subscriber = self.must_reconnect = False
+        self.local_address = ("", 0)
+        self.authority = ""  # the Host header of the first request
+        self.recent_requests = 0.0  # a count that decays
+        self.can_move = True  # until an attempt has shown that it could fail a request
+        self.should_move = False
 
     def authenticate(self, tenant: TenantPath = ()) -> None:
         """Record that a request on this connection had a valid secret of `tenant`."""

@@ -88,6 +88,10 @@ class HttpServer:
         """Fetch JWKS in the background until cancelled."""
         await self._keys.run()
 
+    def intakes(self) -> list[Intake]:
+        """Return the `Intake` of each open connection."""
+        return [connection.intake for connection in self._connections]
+
     def _accept(self, on_authenticated: OnAuthenticated) -> "_Connection":
         return _Connection(self.state, self._connections, on_authenticated)
 
@@ -175,6 +179,10 @@ class _Connection(asyncio.Protocol):
         self._began_s = state.now_s()
         self._closing_since_s: float | None = None  # reset whenever the client reads its backlog
 
+    @property
+    def intake(self) -> Intake:
+        return self._intake
+
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         # uvloop transports implement the interface of asyncio.Transport without subclassing it.
         transport = cast("asyncio.Transport", transport)
@@ -183,6 +191,7 @@ class _Connection(asyncio.Protocol):
         transport = cast("asyncio.Transport", self._paced)
         self._intake = Intake(self._state.input, transport, self._on_authenticated)
         self._intake.source = (transport.get_extra_info("peername") or ("",))[0]
+        self._intake.local_address = (transport.get_extra_info("sockname") or ("", 0))[:2]
         if self._state.draining:
             transport.abort()
             return

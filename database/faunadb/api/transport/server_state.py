@@ -33,6 +33,11 @@ class ServerState:
         self.known_heads = KnownHeads(limits.header_bytes_max)
         self.connections = 0
         self.connections_refused_total = 0
+        # `server/load_sharing.py` sets the next four.
+        self.connections_moved_total = 0
+        self.loop_busy_s_total = 0.0
+        self.leader_weight = 1.0
+        self.weight_header: tuple[str, str] | None = None  # None while the weight is 1
         self.in_flight: set[Request] = set()  # from `Upload.dispatch` to the response
         routes.authenticator.on_change.append(self._cancel_revoked)
         self.bodies_bytes = 0  # reserved by `Upload`

@@ -8,6 +8,9 @@ is verified, and a request with an invalid secret is answered without the rest o
 import asyncio
 from collections.abc import Callable
 
+import msgspec
+
+from faunadb.api.cors import authority_of
 from faunadb.api.endpoints import activity
 from faunadb.api.limits import RESERVED_PATHS
 from faunadb.api.request import Request
@@ -137,6 +140,9 @@ class Upload(Request, kw_only=True):
         """
         state = self.state
         state.requests_total += 1
+        intake = self.intake
+        intake.recent_requests += 1
+        intake.authority = intake.authority or authority_of(self.headers)
         is_full = len(state.in_flight) - state.gate.pending >= state.limits.requests_in_flight_max
         state.in_flight.add(self)
         self._send, self._dispatched_s = send, state.now_s()
@@ -190,6 +196,9 @@ class Upload(Request, kw_only=True):
                 self.state.internal_errors_total += 1
             elif response.status == 429:
                 response = refusal_for(self.headers, response)
+            elif self.state.weight_header is not None and isinstance(self.caller, Caller):
+                headers = (*response.headers, self.state.weight_header)
+                response = msgspec.structs.replace(response, headers=headers)
             if "origin" in self.headers and self.method != "OPTIONS":
                 response = self.state.browsers.with_headers(response, self.headers)
             send(self, response)

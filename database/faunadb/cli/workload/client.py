@@ -18,6 +18,7 @@ from typing import Any, NamedTuple
 import aiohttp
 import msgspec
 
+from faunadb.api.responses import LEADER_WEIGHT_HEADER
 from faunadb.cli.connection import Connection
 from faunadb.cli.workload.connector import PacedConnector
 from faunadb.cli.workload.retries import TOKENS_PER_SUCCESS, Attempts, RetryBudget
@@ -25,6 +26,7 @@ from faunadb.cli.workload.retries import TOKENS_PER_SUCCESS, Attempts, RetryBudg
 CONNECT_S = 3.0
 GRACE_S = 1.0  # for a member to report a timeout itself
 AVOID_S = 5.0  # for which an endpoint that did not respond is passed over
+WEIGHT_S = 2.0  # for which the weight of a saturated leader applies
 SILENCE_S = 15.0  # three heartbeats of a live query
 BUDGETS_MAX = 1024
 RETRY_WINDOW_S = 100.0  # The cluster deduplicates request IDs for 120 s.
@@ -83,6 +85,7 @@ class Client:
         self.endpoints = deque([endpoint])
         self._session, self._secret = session, secret
         self._avoided_until_s: dict[str, float] = {}
+        self._weights: dict[str, tuple[float, float]] = {}  # each with the time of its expiry
         self._clock_offset_us = 0
         self._jitter = Random().random
         self._budget_of = lru_cache(BUDGETS_MAX)(lambda _secret: RetryBudget())
@@ -171,6 +174,9 @@ class Client:
             status, code = (_NOT_SENT, "unreachable") if unsent else (_NO_RESPONSE, "no_response")
             message = f"{type(error).__name__}. {endpoint}: {str(error) or 'timed out'}"
             raise QueryFailed(status, {"error": {"code": code, "message": message}}) from None
+        with suppress(KeyError, ValueError):
+            weight = float(response.headers[LEADER_WEIGHT_HEADER])
+            self._weights[endpoint] = weight, time.monotonic() + WEIGHT_S
         if "data" not in content:
             raise QueryFailed(response.status, content, response.headers.get("retry-after", ""))
         return content["data"]
@@ -192,8 +198,14 @@ class Client:
         }
 
     def _next_endpoint(self, tried: Collection[str] = ()) -> str:
-        """Take the untried endpoints in turn. If all are avoided, they are used nevertheless."""
+        """Take the untried endpoints in turn. If all are avoided, they are used nevertheless.
+
+        A saturated leader takes its turn only with the probability of its weight.
+        """
         now_s = time.monotonic()
+        weight, expiry_s = self._weights.get(self.endpoints[0], (1.0, 0.0))
+        if now_s < expiry_s and self._jitter() >= weight:
+            self.endpoints.rotate(-1)
         untried = (each for each in self.endpoints if each not in tried)
         endpoint = min(untried, key=lambda each: self._avoided_until_s.get(each, 0.0) > now_s)
         self.endpoints.remove(endpoint)

@@ -213,6 +213,14 @@ class Http2(msgspec.Struct, frozen=True):
     """Serve HTTP/2. The JavaScript driver on Node.js and the streams of the JVM driver need it."""
 
 
+class LoadBalancing(msgspec.Struct, frozen=True):
+    """The movement of clients to members with less load."""
+
+    enabled: bool = True
+    """Ask some clients of a Service to reconnect while the load is uneven, and ask cluster-aware
+    clients to avoid a saturated leader."""
+
+
 class BackgroundWork(msgspec.Struct, frozen=True):
     """The work that a leader does without a request."""
 
@@ -257,8 +265,8 @@ class Server(msgspec.Struct, frozen=True, rename="camel"):
     `75s`."""
 
     max_connection_age: Annotated[Duration, duration_range("1s", "24h")] | None = None
-    """The time after which a client is asked to use a new connection, so that new members receive
-    their share of the load: `1s` to `24h`. If omitted, there is no limit."""
+    """The time after which a client is asked to use a new connection, whatever the load: `1s` to
+    `24h`. If omitted, there is no limit."""
 
     shutdown_delay: Annotated[Duration, duration_range("0s", "10m")] = "5s"
     """How long a terminating member keeps serving while it is removed from the Services and its
@@ -314,6 +322,9 @@ class Server(msgspec.Struct, frozen=True, rename="camel"):
 
     http2: Http2 = Http2()
     """HTTP/2 on the client port, in addition to HTTP/1.1."""
+
+    load_balancing: LoadBalancing = LoadBalancing()
+    """The movement of clients to new or idle members."""
 
     typechecked: bool = True
     """Whether queries and schema changes in the root database are type checked. A child database

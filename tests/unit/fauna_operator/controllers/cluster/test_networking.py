@@ -173,6 +173,7 @@ def test_server_accepts_the_settings_of_the_manual() -> None:
         ("election_timeout_ms", 2000),
         ("no_console", True),
         ("no_http2", True),
+        ("no_load_balancing", True),
         ("no_typecheck", True),
         ("pause_background_work", True),
         ("idle_timeout_s", 600),

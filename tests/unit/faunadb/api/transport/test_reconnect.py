@@ -31,7 +31,11 @@ class Connection:
         self.now_s, self.output, self.closed = 0.0, b"", False
         self.writes: list[bytes] = []
         self.state = ServerState(routes, limits, MemoryBudget(), lambda: self.now_s)
-        self.server = http2.Http2(self.state, fake, Mock(request_bytes=0, must_reconnect=False))
+        self.has_tls = False
+        self.intake = Mock(
+            request_bytes=0, recent_requests=0, must_reconnect=False, should_move=False
+        )
+        self.server = http2.Http2(self.state, fake, self.intake)
         self.client = h2.connection.H2Connection()
         self.client.initiate_connection()
 
@@ -47,6 +51,9 @@ class Connection:
 
     def get_write_buffer_size(self) -> int:
         return 0
+
+    def get_extra_info(self, name: str) -> object:
+        return self if self.has_tls and name == "ssl_object" else None
 
     def is_closing(self) -> bool:
         return self.closed
@@ -159,5 +166,36 @@ def test_goaway_is_split_between_two_writes() -> None:
 
         first, rest = connection.writes[-2:]
         assert hyperframe.frame.GoAwayFrame(last_stream_id=2**31 - 1).serialize() == first + rest
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize("is_required", [False, True])
+@pytest.mark.parametrize("acknowledges", [False, True])
+@pytest.mark.parametrize("keeps_sending", [False, True])
+@pytest.mark.parametrize("has_tls", [False, True])
+def test_move_is_abandoned_if_goaway_could_fail_a_request(
+    *, has_tls: bool, keeps_sending: bool, acknowledges: bool, is_required: bool
+) -> None:
+    async def main() -> None:
+        connection = Connection()
+        connection.has_tls = has_tls
+        connection.intake.should_move = True
+        connection.request()
+        connection.state.closing = is_required
+        if acknowledges:
+            connection.client.receive_data(connection.output)
+            connection.server.feed(connection.client.data_to_send())
+        for _ in range(10):
+            if keeps_sending:
+                connection.request()
+            await holds(1)
+        await holds(20)
+
+        is_safe = acknowledges and (has_tls or not keeps_sending)
+        frames = connection.frames()
+        assert (is_safe or is_required) == ("GoAway" in frames)
+        assert (is_safe or is_required) == bool(connection.intake.can_move)
+        assert (11 if keeps_sending else 1) == frames.count("Headers")
 
     asyncio.run(main())
