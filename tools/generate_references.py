@@ -252,8 +252,8 @@ def _metric_table(scrape: bytes, labels: dict[str, tuple[str, ...]]) -> str:
 def metrics() -> Iterator[str]:
     """Yield the metrics of a member, the operator and the archiver, from a scrape of each."""
     member = MagicMock()  # only the names and help texts are used, not the values
-    member.durations = member.wal.syncs = member.node.delays = Histogram()
-    member.workers.backlog = member.node.member.state.run_queue.backlog = Backlog("")
+    member.durations = member.wal.syncs = member.driver.delays = Histogram()
+    member.workers.backlog = member.driver.member.state.run_queue.backlog = Backlog("")
     yield "## Member metrics"
     member_labels: dict[str, tuple[str, ...]] = {
         "faunadb_audit_budget_exceeded": ("budget",),

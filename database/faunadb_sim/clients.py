@@ -125,7 +125,7 @@ class ClientRequest:
             if host.generation != generation:
                 self._handle_lost_member(attempt)
             else:
-                host.do(lambda: host.member.submit(Call(self._query, on_outcome)))
+                host.do(lambda: host.member.router.submit(Call(self._query, on_outcome)))
 
         self._scheduler.after(delay_us, "request", submit)
         self._poll_later(attempt, host, generation)

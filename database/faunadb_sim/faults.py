@@ -489,4 +489,6 @@ def _rebuild_index(scheduler: Scheduler, host: Host, items: int) -> None:
 
 def _submit(host: Host, text: str, **arguments: int) -> None:
     if host.is_up:
-        host.do(lambda: host.member.submit(Call(make_query(text, arguments), lambda _: None)))
+        host.do(
+            lambda: host.member.router.submit(Call(make_query(text, arguments), lambda _: None))
+        )

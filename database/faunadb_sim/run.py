@@ -89,7 +89,7 @@ def _check_progress(scheduler: Scheduler, hosts: list[Host], within_s: float) ->
     while scheduler.now_us < end_us:
         host = scheduler.rng.choice([host for host in hosts if host.is_up])
         outcomes, generation = list[Outcome](), host.generation
-        host.do(partial(host.member.submit, Call(query, outcomes.append)))
+        host.do(partial(host.member.router.submit, Call(query, outcomes.append)))
         scheduler.run(scheduler.now_us + POLL_US)
         while not outcomes and host.generation == generation and scheduler.now_us < end_us:
             scheduler.run(scheduler.now_us + POLL_US)
@@ -503,7 +503,7 @@ class Simulation:
         if host is None:
             return None
         responses, generation = list[Outcome](), host.generation
-        host.do(partial(host.member.submit, Call(make_query(text, {}), responses.append)))
+        host.do(partial(host.member.router.submit, Call(make_query(text, {}), responses.append)))
         self._run_until(
             lambda: bool(responses) or host.generation != generation,
             RECOVERY_S,

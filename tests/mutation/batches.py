@@ -30,7 +30,7 @@ MUTATIONS = (
     Mutation(
         name="batch is admitted without disk space",
         file="node/leader/proposals.py",
-        old=" and self._admission.has_room(SHARED_COST_MAX)",
+        old=" and self._disk_admission.has_room(SHARED_COST_MAX)",
         new="",
         test=f"{BATCHES}::test_writes_are_admitted_one_by_one_when_space_is_short",
     ),

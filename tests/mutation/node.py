@@ -482,7 +482,7 @@ MUTATIONS = (
     ),
     Mutation(
         name="refused retry is reported as not applied",
-        file="api/transport/upload.py",
+        file="api/transport/http_request.py",
         old="response = refusal_for(self.headers, response)",
         new="pass",
         test="tests/unit/faunadb/api/transport/test_server.py"

@@ -179,7 +179,7 @@ MUTATIONS = (
     Mutation(
         name="index build does not claim its disk space",
         file="node/leader/proposals.py",
-        old="            self._admission.claim(self._open.index, self._cost)\n",
+        old="            self._disk_admission.claim(self._open.index, self._cost)\n",
         new="",
         test="tests/unit/faunadb/node/test_background_work.py"
         "::test_index_build_claims_disk_space_for_each_step",

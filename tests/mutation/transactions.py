@@ -31,8 +31,8 @@ MUTATIONS = (
     Mutation(
         name="response without a log entry skips leadership confirmation",
         file="node/leader/leader.py",
-        old="self.read_index.join(reply)",
-        new="reply(True)",
+        old="self.read_index.join(on_confirmed)",
+        new="on_confirmed(True)",
         test=f"{NODE}/leader/test_leader.py::test_response_without_log_entry_waits_for_leadership_confirmation",
     ),
     Mutation(
@@ -88,8 +88,8 @@ MUTATIONS = (
     Mutation(
         name="client writes are accepted while writes are disabled",
         file="node/leader/leader.py",
-        old=" or not self._tip.is_open:\n            done(",
-        new=":\n            done(",
+        old=" or not self._tip.is_open:\n            write.done(",
+        new=":\n            write.done(",
         test=f"{NODE}/test_member.py::test_cluster_serves_only_reads_until_writes_are_enabled",
     ),
     Mutation(
@@ -144,7 +144,7 @@ MUTATIONS = (
     Mutation(
         name="worker result is accepted after the leader has resigned",
         file="node/leader/leader.py",
-        old="if self._resigned:\n            done(NotLeader())\n        elif not isinstance",
+        old="if self._resigned:\n            write.done(NotLeader())\n        elif not isinstance",
         new="if not isinstance",
         test=f"{NODE}/leader/test_leader.py::test_long_write_is_not_proposed_after_deadline_or_resignation",
     ),

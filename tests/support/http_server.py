@@ -95,7 +95,7 @@ class FakeDatabase:
             self._held_calls.append(call)
             self.held.append(call.finish)
         else:
-            call.finish(self.outcome if self.outcome is not None else self.evaluate(call.query))
+            call.done(self.outcome if self.outcome is not None else self.evaluate(call.query))
 
     def accepts(self, caller: Caller) -> bool:
         return self.knows_keys

@@ -29,7 +29,7 @@ from faunadb.api.endpoints.exports import (
     PAGE_PATH,
     START_PATH,
     ExportEndpoints,
-    refusal_reply,
+    encode_export_refusal,
     refuse_export,
 )
 from faunadb.api.endpoints.feeds import feed_response, page_query
@@ -41,7 +41,7 @@ from faunadb.api.endpoints.legacy import (
 )
 from faunadb.api.endpoints.live import LiveEndpoint
 from faunadb.api.endpoints.query import QueryEndpoint
-from faunadb.api.endpoints.schema import schema_error_response, schema_query, schema_reply
+from faunadb.api.endpoints.schema import encode_schema, schema_error_response, schema_query
 from faunadb.api.endpoints.streams import Streams
 from faunadb.api.limits import Limits
 from faunadb.api.live.scheduler import LiveQueries
@@ -77,12 +77,12 @@ class Endpoint:
 
     `handle` returns a response, a query to submit, or None if it responds by itself. It may raise
     `FaunaError` instead. `on_error` returns the response to that error, and to a rejected secret.
-    The outcome of the query goes to `count` at once, and to `reply` when the client may have it.
+    The outcome of the query goes to `count` at once, and to `encode` when the client may have it.
     """
 
     methods: tuple[str, ...]
     handle: Callable[[Request, Caller], Query | Response | None]
-    reply: Step[Outcome] | None = None
+    encode: Step[Outcome] | None = None
     on_error: Callable[[FaunaError], AnyResponse] = error_response
     count: Callable[[Request, Outcome], None] | None = None
 
@@ -138,12 +138,12 @@ class Routes:
         query = QueryEndpoint(self.queries, timeout_ms_max)
         stream = partial(streams.handle, authenticator)
         live = LiveEndpoint(self.live, authenticator, self.failures, timeout_ms_max)
-        schema = Endpoint(_ANY_METHOD, schema_query, schema_reply, schema_error_response)
+        schema = Endpoint(_ANY_METHOD, schema_query, encode_schema, schema_error_response)
         cluster = ClusterEndpoints(database)
         console = Console(is_enabled=self.browsers.has_console)
         # A path that ends with "*" is a prefix. It applies if no other path is an exact match.
         self._endpoints: dict[str, Endpoint | PublicEndpoint] = {
-            "/query/1": Endpoint(_POST, query.handle, query.reply, count=query.count),
+            "/query/1": Endpoint(_POST, query.handle, query.encode, count=query.count),
             "/feed/1": _plain(_POST, page_query, feed_response),
             "/stream/1": Endpoint(_POST, stream, on_error=streams.rejection),
             "/live/1": Endpoint(_POST, live.handle),
@@ -151,12 +151,12 @@ class Routes:
             "/schema/1": schema,
             "/schema/1/*": schema,
             "/environment/1": _plain(_GET, environment_query, environment_response),
-            START_PATH: Endpoint(_POST, export.handle, export.reply),
-            PAGE_PATH: Endpoint(_POST, export.handle, export.reply),
-            "/export/1*": Endpoint(_ANY_METHOD, refuse_export, refusal_reply),
-            "/import/1": Endpoint(_POST, partial(imports.handle, Import), imports.reply),
-            "/bulk/1": Endpoint(_POST, partial(imports.handle, Bulk), imports.reply),
-            "/cluster/1": Endpoint(_GET, cluster.members, cluster.members_reply),
+            START_PATH: Endpoint(_POST, export.handle, export.encode),
+            PAGE_PATH: Endpoint(_POST, export.handle, export.encode),
+            "/export/1*": Endpoint(_ANY_METHOD, refuse_export, encode_export_refusal),
+            "/import/1": Endpoint(_POST, partial(imports.handle, Import), imports.encode),
+            "/bulk/1": Endpoint(_POST, partial(imports.handle, Bulk), imports.encode),
+            "/cluster/1": Endpoint(_GET, cluster.members, cluster.encode_members),
             "/cluster/1/status": Endpoint(_GET, cluster.status),
             "/activity/1": Endpoint(_POST, ActivityEndpoint(database, audit).handle),
             "/ping": PublicEndpoint(("GET", "HEAD"), cluster.ping),
@@ -198,11 +198,12 @@ class Routes:
             return endpoint.on_error(error)
         if not isinstance(result, Query):
             return result
-        request.query, request.reply = result, partial(self._add_outcome, request, endpoint)
+        request.query, request.reply = result, partial(self._reply, request, endpoint)
         self._database.submit(request)
         return None
 
-    def _add_outcome(self, request: Request, endpoint: Endpoint, outcome: Outcome) -> None:
+    def _reply(self, request: Request, endpoint: Endpoint, outcome: Outcome) -> None:
+        """Queue an outcome for the respond stage. This is the `reply` of the request's call."""
         if not self._outcomes:
             self.pipeline.respond(self._respond)
         self._outcomes.append((request, endpoint, outcome))
@@ -214,24 +215,27 @@ class Routes:
     def _respond(self) -> None:
         """Encode all waiting outcomes before the first system call sends one."""
         outcomes, self._outcomes, self._is_responding = self._outcomes, [], True
-        responses = [each.attempt(self._reply, endpoint, end) for each, endpoint, end in outcomes]
+        responses = [
+            request.attempt(self._encode, endpoint, outcome)
+            for request, endpoint, outcome in outcomes
+        ]
         for (request, _, _), response in zip(outcomes, responses, strict=True):
             if response is not None:
                 request.respond(response)
         self._is_responding = False
 
-    def _reply(self, request: Request, endpoint: Endpoint, outcome: Outcome) -> AnyResponse | None:
+    def _encode(self, request: Request, endpoint: Endpoint, outcome: Outcome) -> AnyResponse | None:
         """Audit a denial, and delay the response to a query that has checked a password."""
-        assert endpoint.reply is not None, "an endpoint that returns a query needs `reply`"
+        assert endpoint.encode is not None, "an endpoint that returns a query needs `encode`"
         if endpoint.count is not None:
             endpoint.count(request, outcome)
         if outcome.http_status != 200:
             self.failures.count_denial(outcome, request.source)
         if isinstance(outcome, QueryResponse) and outcome.password_checks:
-            if self.failures.throttle(outcome, request.source, request.then(endpoint.reply)):
+            if self.failures.throttle(outcome, request.source, request.then(endpoint.encode)):
                 request.announce_delay()
             return None
-        return endpoint.reply(request, outcome)
+        return endpoint.encode(request, outcome)
 
     def _on_authenticated(
         self, endpoint: Endpoint | None, request: Request, caller: Caller | FaunaError

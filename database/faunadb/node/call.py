@@ -22,12 +22,19 @@ _reply = attrgetter("reply")
 _NO_QUERY = Query(Fql(b""))
 
 
-def _finish(call: "Call", outcome: Outcome) -> None:
-    call.finish(outcome)
+def _reply_once(call: "Call", outcome: Outcome) -> None:
+    """End a call that has not reached the router, unless it has already ended."""
+    reply, call.reply = call.reply, None
+    if reply is not None:
+        reply(outcome)
 
 
 class Call(msgspec.Struct, eq=False):
-    """A query in progress. `on_done` gets the call with its `Result`. Times are monotonic.
+    """A query in progress. Times are monotonic.
+
+    Every stage ends a call with `done`, which passes the result to `on_done`. That is
+    `Router._on_done`, or `ForwardedWrites._on_done` for a write from another member. The router
+    routes the call again, or passes the outcome to `reply`, which belongs to the submitter.
 
     Note: a former leader can still hold a write that is sent again. Each attempt is therefore a
     copy with the same `id`, and the result of an earlier one is ignored.
@@ -36,7 +43,7 @@ class Call(msgspec.Struct, eq=False):
     query: Query = _NO_QUERY
     reply: Reply | None = None  # to the client; None once it has been called
     deadline_s: float = 0.0
-    on_done: "Callable[[Call, Any], None]" = _finish
+    on_done: "Callable[[Call, Any], None]" = _reply_once  # or `Router._on_done`
     id: int = 0
     began_s: float = 0.0
     successor: "Call | None" = None  # continues the work of this call, and is cancelled with it
@@ -69,12 +76,6 @@ class Call(msgspec.Struct, eq=False):
     def done(self, result: Result) -> None:
         """End the evaluation. After `NotLeader` or `NotReadOnly`, the query is routed again."""
         self.on_done(self, result)
-
-    def finish(self, outcome: Outcome) -> None:
-        """Pass the outcome to `reply`, unless this call has already ended."""
-        reply, self.reply = self.reply, None
-        if reply is not None:
-            reply(outcome)
 
     def cancel(self) -> None:
         """Ask the router to stop the query when it is routed, or on a tick. It still replies."""

@@ -74,9 +74,9 @@ class MemberDriver:
 
     def submit(self, call: Call) -> None:
         if self._stopped:
-            call.finish(TooManyPending(_STOPPED_MESSAGE, retry_after_s=1))
+            call.done(TooManyPending(_STOPPED_MESSAGE, retry_after_s=1))
         else:
-            self.act(self.member.submit, call)
+            self.act(self.member.router.submit, call)
 
     def act(self, event: Callable[[*Arguments], T], *arguments: *Arguments) -> T | None:
         """Call `event` as part of the current batch. Every change to the member must use this.
@@ -118,7 +118,7 @@ class MemberDriver:
             self._timer.cancel()
         self._begin_poll()
         self.member.router.close()
-        self._pipeline.finish()
+        self._pipeline.send_output()
         try:
             self.member.state.flush()  # for the last checkpoint, and to end an open transaction
         except Exception as error:  # noqa: BLE001 - every exception is fatal
@@ -171,7 +171,7 @@ class MemberDriver:
     def _schedule_flush(self) -> None:
         if not self._flush_scheduled:
             self._flush_scheduled = True
-            self._pipeline.process(self._flush_batch)
+            self._pipeline.evaluate(self._flush_batch)
 
     def _flush_batch(self) -> None:
         self._flush_scheduled = False
@@ -180,7 +180,7 @@ class MemberDriver:
         self._is_flushing = True
         try:
             self.member.flush_batch()
-            self._pipeline.finish()  # Peers and clients need not wait for the timer to be set.
+            self._pipeline.send_output()  # Peers and clients need not wait for the timer to be set.
             self._is_flushing = False
             self._set_timer()
             if self.member.has_backlog:

@@ -124,7 +124,7 @@ class Member:
             workers=workers,
             clock=clock,
             cluster_clock=cluster_clock,
-            admission=self.disk_admission,
+            disk_admission=self.disk_admission,
             memory=memory,
             verify=snapshots.verify_first,
             permit=WritePermit(identity.incarnation_salt.hex(), clock),
@@ -142,7 +142,7 @@ class Member:
             random=random,
             run_queue=state.run_queue,
         )
-        self.submit, totals.in_use = self.router.submit, self.router.shapes_in_use
+        totals.in_use = self.router.shapes_in_use
         self.running = RunningQueries(totals, self.router.admitted, clock.monotonic_s)
         self._effects = EffectRunner(core, log, peers, self.leadership, self)
         state.run_queue.costs.suits_worker = workers.suits

@@ -1,7 +1,7 @@
 """The order in which one iteration of the event loop runs the stages of its batch.
 
     receive    parse the input of every client connection that was readable
-    process    admit, route, evaluate and propose its queries (`Member.flush_batch`)
+    evaluate   admit, route, evaluate and propose its queries (`Member.flush_batch`)
     respond    encode the outcomes that are ready, and then send them
     replicate  write once to each peer, and hand the new entries to the WAL thread
 
@@ -12,7 +12,6 @@ in the processor's caches, and a batch of one request needs no further iteration
 import asyncio
 from collections import deque
 from collections.abc import Callable
-from functools import partial
 
 Work = Callable[[], None]
 
@@ -21,15 +20,30 @@ class Pipeline:
     """Queues work for a stage. Work that a stage adds for itself waits for its next run."""
 
     def __init__(self) -> None:
-        self._loop, self._is_scheduled = asyncio.get_running_loop(), False
-        self._inputs, self._flushes = deque[Work](), deque[Work]()
-        self._responses, self._writes = deque[Work](), deque[Work]()
-        self.receive = partial(self._add, self._inputs)
-        self.process = partial(self._add, self._flushes)
-        self.respond = partial(self._add, self._responses)
-        self.replicate = partial(self._add, self._writes)
+        self._loop = asyncio.get_running_loop()
+        self._is_scheduled = False
+        self._inputs = deque[Work]()
+        self._flushes = deque[Work]()
+        self._responses = deque[Work]()
+        self._writes = deque[Work]()
 
-    def finish(self) -> None:
+    def receive(self, work: Work) -> None:
+        """Queue the parsing of the input of client connections."""
+        self._add(self._inputs, work)
+
+    def evaluate(self, work: Work) -> None:
+        """Queue the end of a member's batch."""
+        self._add(self._flushes, work)
+
+    def respond(self, work: Work) -> None:
+        """Queue the encoding or the sending of responses."""
+        self._add(self._responses, work)
+
+    def replicate(self, work: Work) -> None:
+        """Queue a write to a peer or to the WAL thread."""
+        self._add(self._writes, work)
+
+    def send_output(self) -> None:
         """Run the last two stages now."""
         if self._responses:
             self._run_stage(self._responses)
@@ -62,7 +76,7 @@ class Pipeline:
             if self._flushes:  # A member has at most one.
                 self._flushes.popleft()()
             if self._responses or self._writes:
-                self.finish()
+                self.send_output()
         finally:
             if self._inputs or self._flushes or self._responses or self._writes:
                 self._loop.call_soon(self._run)

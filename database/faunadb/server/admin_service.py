@@ -100,7 +100,7 @@ class AdminService(MemberAdmin):
         running = self._context.running
         if running is None:
             raise AdminError("waiting", "the data directory is empty; there is no snapshot")
-        if not running.node.member.core.storage.has_state:
+        if not running.driver.member.core.storage.has_state:
             raise AdminError("unavailable", "this member has no state; use another member")
         backoff = running.snapshots.block_reader.backoffs[Purpose.BACKUP]
         if wait_s := backoff.remaining_s:
@@ -114,7 +114,7 @@ class AdminService(MemberAdmin):
         if not running.directory.has_state:
             raise AdminError("unavailable", "this member is being repaired; use another member")
         snapshots, identity = running.snapshots, running.directory.identity
-        running.node.act(running.state.start_flush)  # A snapshot has only the stored entries.
+        running.driver.act(running.state.start_flush)  # A snapshot has only the stored entries.
         index_min = running.state.applied if fresh else 0
         try:
             transfer = snapshots.policy.outgoing.open(Purpose.BACKUP, after, index_min)
@@ -138,7 +138,9 @@ class AdminService(MemberAdmin):
         running = self._context.running
         shortcut = None if running is None else running.directory.log_shortcut
         watch = None if running is None else running.directory.log_damage
-        return await open_wal_stream(self.node, self._context.opener.files, start, shortcut, watch)
+        return await open_wal_stream(
+            self.driver, self._context.opener.files, start, shortcut, watch
+        )
 
     def record_archived(self, incarnation_salt: str, index: int) -> None:
         """Keep the log after `index` for the archiver, or all of it if the salt differs."""
@@ -154,5 +156,5 @@ class AdminService(MemberAdmin):
             self._context.disk(),
             self._credentials,
             self._root_secrets,
-            standby=self.standby.report(self.node.member) if self.node else None,
+            standby=self.standby.report(self.driver.member) if self.driver else None,
         )

@@ -50,7 +50,7 @@ class MemberContext:
             log_bytes=running.directory.wal.total_bytes() if running else 0,
             total_bytes=files.total_bytes(),
             available_bytes=volume_bytes(available_data_bytes),
-            writes=running.node.member.disk_admission.local_level().label if running else "all",
+            writes=running.driver.member.disk_admission.local_level().label if running else "all",
             snapshot_lacking_bytes=policy.replacement.lacking_bytes if policy else 0,
         )
 

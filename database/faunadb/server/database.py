@@ -39,34 +39,38 @@ class MemberDatabase:
     def attach(self, running: RunningMember, queries: QueryStatistics) -> None:
         """Start serving from `running`. `queries` are the statistics of the client port."""
         self.running = running
-        self.collector = StatusCollector(running.node.member, running.peers, running.files, queries)
-        self.activity_collector = ActivityCollector(running.node, running.peers)
+        self.collector = StatusCollector(
+            running.driver.member, running.peers, running.files, queries
+        )
+        self.activity_collector = ActivityCollector(running.driver, running.peers)
         queries.slow_s = running.settings.tuning.slow_query_ms / 1000 or math.inf
         log = SlowQueryLog(running.logger.slow_query, running.database_of, time.monotonic)
         queries.on_slow = log.add
 
     def submit(self, call: Call) -> None:
         if self.running is None:
-            call.finish(TooManyPending(_NOT_JOINED, retry_after_s=1))
+            call.done(TooManyPending(_NOT_JOINED, retry_after_s=1))
         else:
-            self.running.node.submit(call)
+            self.running.driver.submit(call)
 
     def accepts(self, caller: Caller) -> bool:
         if self.running is None:
             return False
-        node = self.running.node
-        return bool(node.act(node.member.callers.accepts, caller, node.member.leadership.now_us()))
+        driver = self.running.driver
+        return bool(
+            driver.act(driver.member.callers.accepts, caller, driver.member.leadership.now_us())
+        )
 
     def tenant(self, caller: Caller) -> TenantPath:
         running = self.running
-        found = running and running.node.act(running.node.member.callers.tenant_of, caller)
+        found = running and running.driver.act(running.driver.member.callers.tenant_of, caller)
         return (found or UNVERIFIED).path
 
     def read_here(self, query: Query, reply: Reply) -> Cancel | None:
         running = self.running
         assert running is not None, "a stream is opened by a query, which needs a running member"
-        cancel = running.node.act(running.node.member.reads.read_here, query, reply)
-        return cancel and partial(running.node.act, cancel)
+        cancel = running.driver.act(running.driver.member.reads.read_here, query, reply)
+        return cancel and partial(running.driver.act, cancel)
 
     def applied_ts(self) -> int:
         return self.running.state.notified_ts if self.running is not None else 0
@@ -81,7 +85,7 @@ class MemberDatabase:
 
     def now_us(self) -> int:
         assert self.running is not None, "only open live queries need the time"
-        return self.running.node.member.callers.now_us()
+        return self.running.driver.member.callers.now_us()
 
     def members(self) -> ClientCluster | None:
         """Return the members for client discovery."""
@@ -89,7 +93,7 @@ class MemberDatabase:
         configuration = running.state.configuration if running is not None else None
         if running is None or configuration is None:
             return None
-        leader, own = running.node.member.leadership.leader_id, running.settings.name
+        leader, own = running.driver.member.leadership.leader_id, running.settings.name
         members = tuple(
             ClientMember(
                 id=peer.id,
@@ -100,7 +104,7 @@ class MemberDatabase:
             )
             for peer in configuration.all_peers()
         )
-        voters, member = len(configuration.voters), running.node.member
+        voters, member = len(configuration.voters), running.driver.member
         cluster_id = member.identity.cluster_id.hex()
         return ClientCluster(
             cluster_id, voters, len(members) - voters, members, member.leadership.now_us()
@@ -109,8 +113,10 @@ class MemberDatabase:
     def is_root_admin_key(self, caller: Caller) -> bool:
         if (running := self.running) is None:
             return False
-        now_us = running.node.member.leadership.now_us()
-        return bool(running.node.act(running.node.member.callers.is_root_admin_key, caller, now_us))
+        now_us = running.driver.member.leadership.now_us()
+        return bool(
+            running.driver.act(running.driver.member.callers.is_root_admin_key, caller, now_us)
+        )
 
     def activity(
         self, caller: Caller, request: ActivityRequest, done: Callable[[Activity], None]
@@ -130,7 +136,7 @@ class MemberDatabase:
             return True
         if self.running is None:
             return False
-        member = self.running.node.member
+        member = self.running.driver.member
         if scope == "read":
             return member.core.commit > 0 and member.core.storage.has_state
         return bool(member.leadership.leader_id)

@@ -162,10 +162,10 @@ async def run_dev(settings: MemberSettings, secret: str, on_ready: Callable[[str
 
 async def _elect_and_enable_writes(running: RunningMember) -> None:
     """Elect the only member and enable client writes."""
-    node = running.node
-    while node.member.leadership.leader is None:  # noqa: ASYNC110 - runs only at startup
+    driver = running.driver
+    while driver.member.leadership.leader is None:  # noqa: ASYNC110 - runs only at startup
         await asyncio.sleep(POLL_S)
     if not running.state.is_open:
-        node.act(node.member.leadership.enable_writes)
-    while not (running.state.is_open and node.member.leadership.leader is not None):  # noqa: ASYNC110
+        driver.act(driver.member.leadership.enable_writes)
+    while not (running.state.is_open and driver.member.leadership.leader is not None):  # noqa: ASYNC110
         await asyncio.sleep(POLL_S)

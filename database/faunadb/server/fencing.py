@@ -84,21 +84,21 @@ class FencingService:
         except (ValueError, OSError) as error:
             fail(USAGE, "usage", f"--fencing-store: {error}")
 
-    async def run(self, node: MemberDriver, files: Files) -> None:
+    async def run(self, driver: MemberDriver, files: Files) -> None:
         """Restore and save the member's lease, and log its status, until cancelled."""
-        enforcer, boot_id = node.member.fencing, current_boot_id()
-        enforcer.connect(ThreadedRecordStore(self._objects, node.act), self._site)
+        enforcer, boot_id = driver.member.fencing, current_boot_id()
+        enforcer.connect(ThreadedRecordStore(self._objects, driver.act), self._site)
         permit, salt = enforcer.permit, enforcer.own.salt
         saved = read_volatile(files, LEASE_FILE, _MAGIC, _SavedLease)
         if saved is not None and (saved.boot_id, saved.salt) == (boot_id, salt):
             permit.renew(saved.lease)
         lease = permit.lease
         while True:
-            await node.next_poll()
+            await driver.next_poll()
             if lease != permit.lease:
                 saved = _SavedLease(boot_id, salt, lease := permit.lease)
                 await asyncio.to_thread(overwrite_volatile, files, LEASE_FILE, _MAGIC, saved)
-            self._log_change(fencing_report(node.member))
+            self._log_change(fencing_report(driver.member))
 
     def _log_change(self, report: FencingReport | None) -> None:
         if report is None:

@@ -45,7 +45,7 @@ class LoadSharing:
 
     def __init__(
         self,
-        node: MemberDriver,
+        driver: MemberDriver,
         workers: WorkerPool,
         peers: Peers,
         http_state: ServerState,
@@ -54,7 +54,7 @@ class LoadSharing:
         name: str,
         is_enabled: bool,
     ) -> None:
-        self._node = node
+        self._driver = node
         self._workers = workers
         self._peers = peers
         self._http_state = http_state
@@ -74,7 +74,7 @@ class LoadSharing:
             began_s = self._now_s()
             busy_workers = []
             while (elapsed_s := self._now_s() - began_s) < ROUND_S:
-                await self._node.next_poll()
+                await self._driver.next_poll()
                 busy_workers.append(self._workers.busy_count)
             movable = self._measure(elapsed_s, fmean(busy_workers) / self._workers.workers_max)
             if self._is_enabled:
@@ -111,7 +111,7 @@ class LoadSharing:
         oldest_s = self._now_s() - REPORT_AGE_S_MAX
         self._reports = {peer: each for peer, each in self._reports.items() if each[1] >= oldest_s}
         peers = {peer: load for peer, (load, _) in self._reports.items()}
-        is_leader = self._node.member.leadership.leader is not None
+        is_leader = self._driver.member.leadership.leader is not None
         state = self._http_state
         for intake in self._balancer.run_round(self._load, peers, movable, is_leader=is_leader):
             intake.should_move = True
@@ -122,13 +122,13 @@ class LoadSharing:
     def _report(self) -> None:
         self._has_reported = self._balancer.needs_peers(self._load)
         if self._has_reported:
-            member = self._node.member
+            member = self._driver.member
             everyone = member.core.configuration.value.all_peers()
             self._send([each.id for each in everyone if each.id != member.own_id], wants_reply=True)
 
     def _send(self, receivers: Iterable[MemberId], *, wants_reply: bool) -> None:
         """Report the load, unless this member should not receive more clients."""
-        if self._node.member.readiness.state == "serving" and not self._http_state.closing:
+        if self._driver.member.readiness.state == "serving" and not self._http_state.closing:
             body = msgspec.msgpack.encode(LoadReport(self._load, wants_reply))
             for receiver in receivers:
                 self._peers.send_node(receiver, LOAD_MESSAGE_KIND, body)

@@ -66,7 +66,7 @@ class _Collector:
     def _audit_budgets(self) -> Metric:
         totals = self._http_state.routes.exports.audit_budget.exceeded_totals
         if self._running is not None:
-            totals = totals + self._running.node.member.leadership.audit_budget.exceeded_totals
+            totals = totals + self._running.driver.member.leadership.audit_budget.exceeded_totals
         exceeded = CounterMetricFamily(
             "faunadb_audit_budget_exceeded",
             "Requests beyond an audit budget of their database. Only revocations are not refused.",
@@ -331,7 +331,7 @@ def _copy_metrics(running: RunningMember) -> Iterator[Metric]:
 
 
 def _memory_metrics(running: RunningMember) -> Iterator[Metric]:
-    budget = running.node.member.memory
+    budget = running.driver.member.memory
     shares = GaugeMetricFamily(
         "faunadb_memory_share_bytes",
         "The parts into which the member divides its memory limit.",
@@ -363,7 +363,7 @@ def _memory_metrics(running: RunningMember) -> Iterator[Metric]:
 
 
 def _queue_metrics(running: RunningMember) -> Iterator[Metric]:
-    run_queue, workers = running.node.member.state.run_queue, running.workers
+    run_queue, workers = running.driver.member.state.run_queue, running.workers
     lengths = GaugeMetricFamily(
         "faunadb_queue_length",
         "Requests that wait for the event loop or a worker.",
@@ -401,7 +401,7 @@ def _queue_metrics(running: RunningMember) -> Iterator[Metric]:
     yield _counter(
         "reads_spilled",
         "Reads that ran in an idle worker, because the event loop was saturated.",
-        running.node.member.reads.spillover.reads_total,
+        running.driver.member.reads.spillover.reads_total,
     )
     yield _password_offloads(running)
 
@@ -412,7 +412,7 @@ def _password_offloads(running: RunningMember) -> Metric:
         "Passwords that this member hashed for the leader, which accepted or ignored the result.",
         labels=["result"],
     )
-    for result, count in running.node.member.password_offload.totals.items():
+    for result, count in running.driver.member.password_offload.totals.items():
         offloads.add_metric([result], float(count))
     return offloads
 
@@ -431,8 +431,8 @@ def _load_metrics(http_state: ServerState) -> Iterator[Metric]:
 
 
 def _tenant_metrics(running: RunningMember) -> Iterator[Metric]:
-    admission, workers = running.node.member.admission, running.workers
-    reservations = running.node.member.leadership.reservation_counts
+    admission, workers = running.driver.member.admission, running.workers
+    reservations = running.driver.member.leadership.reservation_counts
     for name, help_text, value in (
         (
             "requests_over_rate",
@@ -487,13 +487,15 @@ def _tenant_metrics(running: RunningMember) -> Iterator[Metric]:
         "A path of more than 256 characters is cut off and ends with a hash.",
         labels=["database"],
     )
-    for path, size_bytes in running.node.act(running.node.member.reads.storage_by_database) or ():
+    for path, size_bytes in (
+        running.driver.act(running.driver.member.reads.storage_by_database) or ()
+    ):
         storage.add_metric([path], float(size_bytes))
     yield storage
 
 
 def _background_metrics(running: RunningMember) -> Iterator[Metric]:
-    leadership = running.node.member.leadership
+    leadership = running.driver.member.leadership
     yield _gauge(
         "background_work_paused",
         "1 if this member was started with --pause-background-work.",
@@ -567,9 +569,9 @@ def _mismatch_metrics(mismatches: RecentMismatches) -> Iterator[Metric]:
 
 
 def _member_metrics(running: RunningMember) -> Iterator[Metric]:
-    member = running.node.member
+    member = running.driver.member
     core = member.core
-    running.node.act(running.state.start_flush)  # Transactions are counted when they are stored.
+    running.driver.act(running.state.start_flush)  # Transactions are counted when they are stored.
     yield _gauge("term", "Current Raft term.", core.term)
     yield _gauge("is_leader", "1 if this member is the leader.", core.role is Role.LEADER)
     yield _gauge("has_leader", "1 if this member knows the leader.", core.leader != 0)
@@ -624,7 +626,7 @@ def _member_metrics(running: RunningMember) -> Iterator[Metric]:
 
 
 def _readiness_metrics(running: RunningMember) -> Iterator[Metric]:
-    core, readiness = running.node.member.core, running.node.member.readiness
+    core, readiness = running.driver.member.core, running.driver.member.readiness
     yield _gauge(
         "leader_commit_index",
         "The leader's commit index, as last reported to this member.",
@@ -646,23 +648,23 @@ def _latency_metrics(running: RunningMember) -> Iterator[Metric]:
     yield _gauge(
         "election_timeout_seconds",
         "Current election timeout, which grows with slow disks, slow links and failed elections.",
-        running.node.member.core.election_timeout_ticks * TICK_S,
+        running.driver.member.core.election_timeout_ticks * TICK_S,
     )
     yield _histogram(
         "wal_fsync_duration", "Time to write and fsync one WAL batch.", running.wal.syncs
     )
     yield _histogram(
-        "event_loop_delay", "Delay of Raft ticks past their scheduled time.", running.node.delays
+        "event_loop_delay", "Delay of Raft ticks past their scheduled time.", running.driver.delays
     )
     yield _gauge(
         "event_loop_delay_max_seconds",
         "Longest delay of a Raft tick in the last 5 minutes.",
-        running.node.longest_delay.value,
+        running.driver.longest_delay.value,
     )
     yield _gauge(
         "event_loop_cpu_max_seconds",
         "Most CPU time that the event loop used while a Raft tick waited, in the last 5 minutes.",
-        running.node.longest_cpu_time.value,
+        running.driver.longest_cpu_time.value,
     )
 
 
@@ -703,7 +705,7 @@ def _histogram(name: str, help_text: str, histogram: Histogram) -> Metric:
 
 
 def _fencing_metrics(running: RunningMember) -> Iterator[Metric]:
-    member = running.node.member
+    member = running.driver.member
     report, role = fencing_report(member), member.state.record.role
     fencing = role.fencing if role.is_primary else None
     is_required = report is not None and report.is_required

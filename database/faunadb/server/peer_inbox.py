@@ -32,14 +32,14 @@ class PeerInbox:
         self.load_sharing: LoadSharing | None = None
 
     @property
-    def _node(self) -> MemberDriver | None:
+    def _driver(self) -> MemberDriver | None:
         running = self._context.running
-        return running.node if running is not None else None
+        return running.driver if running is not None else None
 
     def on_message(self, sender: MemberId, nonce: bytes, message: Message) -> None:  # noqa: ARG002
         # Only `on_snapshot` knows that a snapshot is on disk, so a peer cannot announce one.
-        if (node := self._node) is not None and not isinstance(message, InstallSnapshot):
-            node.act(node.member.received, nonce, message)
+        if (driver := self._driver) is not None and not isinstance(message, InstallSnapshot):
+            driver.act(driver.member.received, nonce, message)
 
     def on_node_message(self, sender: MemberId, kind: int, body: memoryview) -> None:
         if kind == STATUS_MESSAGE_KIND and self.collector is not None:
@@ -48,16 +48,16 @@ class PeerInbox:
             self.activity_collector.received(sender, body)
         elif kind == LOAD_MESSAGE_KIND and self.load_sharing is not None:
             self.load_sharing.received(sender, body)
-        elif (node := self._node) is not None:
-            node.act(node.member.received_node_message, sender, kind, body)
+        elif (driver := self._driver) is not None:
+            driver.act(driver.member.received_node_message, sender, kind, body)
 
     def on_lost(self, member: MemberId) -> None:
-        if self._node is not None:
-            self._node.act(self._node.member.peer_lost, member)
+        if self._driver is not None:
+            self._driver.act(self._driver.member.peer_lost, member)
 
     def on_disconnected(self, member: MemberId) -> None:
-        if self._node is not None:
-            self._node.act(self._node.member.disconnected, member)
+        if self._driver is not None:
+            self._driver.act(self._driver.member.disconnected, member)
 
     def on_rejected(self, member: MemberId, rejection: Rejection) -> None:
         self._log.event(
@@ -85,11 +85,13 @@ class PeerInbox:
 
     def on_snapshot(self, sender: MemberId, meta: SnapshotMeta) -> bool:
         """Pass a received, durable snapshot to Raft, and return whether Raft will install it."""
-        node, network = self._node, self._context.network
-        assert node is not None
+        driver, network = self._driver, self._context.network
+        assert driver is not None
         assert network is not None
         if (hello := network.last_hello(sender)) is not None:
-            node.act(
-                node.member.received, hello.nonce, InstallSnapshot(sender, Term(meta.id.term), meta)
+            driver.act(
+                driver.member.received,
+                hello.nonce,
+                InstallSnapshot(sender, Term(meta.id.term), meta),
             )
-        return node.member.core.installing is meta
+        return driver.member.core.installing is meta

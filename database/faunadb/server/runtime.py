@@ -146,7 +146,7 @@ class RunningMember:
         member.on_audited = self._audit_writer.committed
         self.state.run_queue.guard.memory_bytes = anonymous_bytes
         check = GrowthCollector().check
-        self.node = MemberDriver(
+        self.driver = MemberDriver(
             member, clock, self.fatal, time.thread_time, pipeline, check_memory=check
         )
 
@@ -191,7 +191,7 @@ class RunningMember:
             )
             self.logger.event("memory_limit_too_low", level="warning", message=message)
         async with asyncio.TaskGroup() as group:
-            self.node.start()
+            self.driver.start()
             group.create_task(self.workers.run())
             group.create_task(self._keep_worker_ready())
             group.create_task(self._check_collation())
@@ -199,31 +199,31 @@ class RunningMember:
             group.create_task(self._checkpoints.run())
             group.create_task(self._keep_time())
             group.create_task(
-                self.findings.track(self.node, self.directory.log_damage.segments, self.logger)
+                self.findings.track(self.driver, self.directory.log_damage.segments, self.logger)
             )
             try:
                 await asyncio.Event().wait()
             except asyncio.CancelledError:
                 # The snapshot manager joins its thread, which may be waiting for the lock of an
-                # open write transaction. Stopping the node first ends that transaction.
-                self.node.stop()
+                # open write transaction. Stopping the driver first ends that transaction.
+                self.driver.stop()
                 raise
 
     async def _keep_time(self) -> None:
         while True:
-            await self._time_keeper.record(self.node.member.cluster_clock.estimate())
-            await self.node.next_poll()
+            await self._time_keeper.record(self.driver.member.cluster_clock.estimate())
+            await self.driver.next_poll()
 
     async def _keep_worker_ready(self) -> None:
         """Keep a worker running on the leader, which evaluates all logins and schema changes."""
         while True:
             await asyncio.sleep(WARM_UP_INTERVAL_S)
-            if self.node.member.leadership.leader is not None:
+            if self.driver.member.leadership.leader is not None:
                 self.workers.warm_up()
 
     async def _check_collation(self) -> None:
         """Find the indexes that another collation has sorted, and repeat until they are rebuilt."""
-        core = self.node.member.core
+        core = self.driver.member.core
         last = max(1, core.last.index)
         while self.state.applied < max(last, core.commit):  # noqa: ASYNC110 - only at startup
             await asyncio.sleep(REPLAY_POLL_S)
@@ -238,10 +238,10 @@ class RunningMember:
 
     async def transfer_leadership(self) -> None:
         """If this member leads other voters, transfer leadership and wait briefly for it."""
-        member = self.node.member
+        member = self.driver.member
         if member.leadership.leader is None or len(member.core.configuration.value.voters) < 2:
             return
-        self.node.act(member.transfer_leadership)
+        self.driver.act(member.transfer_leadership)
         deadline = self._loop.time() + TRANSFER_TIMEOUT_S
         while member.core.role is Role.LEADER and self._loop.time() < deadline:  # noqa: ASYNC110
             await asyncio.sleep(POLL_S)
@@ -253,12 +253,12 @@ class RunningMember:
 
     def database_of(self, caller: Caller) -> str | None:
         """Return the path of the caller's database, or None if this member does not know it."""
-        found = self.node.act(self.node.member.callers.locate, caller)
+        found = self.driver.act(self.driver.member.callers.locate, caller)
         return None if found is None else found[0]
 
     def close(self) -> None:
         """Close the WAL and the data directory, and record a clean shutdown. Raises OSError."""
-        self.node.stop()
+        self.driver.stop()
         self._audit_writer.close()
         self._stored_log.close()
         self.wal.close()
@@ -297,7 +297,7 @@ class RunningMember:
             return math.inf  # the disk has failed, so do not report it as full
 
     def _act(self, event: Callable[[], None]) -> None:
-        self.node.act(event)
+        self.driver.act(event)
 
     def _on_persisted(self, tokens: Sequence[Token]) -> None:
         written = [token for token in tokens if token.sequence > 0 or token.term == 0]
@@ -305,7 +305,9 @@ class RunningMember:
             if token.sequence < 0:
                 self._act(self.snapshots.end_install)
         if written:
-            self.node.act(self.node.member.persisted, written[-1])  # It implies the earlier ones.
+            self.driver.act(
+                self.driver.member.persisted, written[-1]
+            )  # It implies the earlier ones.
 
     def _release_stale_readers(self) -> None:
         self.directory.engine.reader_check()

@@ -238,13 +238,13 @@ class MemberServer:
         network.sink = IncomingSnapshots(
             directory, running.snapshots, self._context.transfer_log, inbox.on_snapshot
         )
-        running.node.member.readiness.on_change = self._on_serving_changed
-        self._admin_service.node = running.node
+        running.driver.member.readiness.on_change = self._on_serving_changed
+        self._admin_service.driver = running.driver
         self._database.attach(running, self._http_server.state.queries)
         inbox.collector = self._database.collector
         inbox.activity_collector = self._database.activity_collector
         inbox.load_sharing = LoadSharing(
-            running.node,
+            running.driver,
             running.workers,
             network,
             self._http_server.state,
@@ -256,16 +256,16 @@ class MemberServer:
         await network.start(peer_listen.host, peer_listen.port)
         network_task = group.create_task(network.run())
         member_task = group.create_task(running.run())
-        node, compactor = running.node, running.snapshots.policy.compactor
+        driver, compactor = running.driver, running.snapshots.policy.compactor
         polling_tasks = [
-            group.create_task(log_raft_changes(node, self._log)),
-            group.create_task(log_mismatches(node, self._log)),
-            group.create_task(log_disk_changes(node, compactor, self._log)),
-            group.create_task(log_stalls(node, running.wal, self._log)),
+            group.create_task(log_raft_changes(driver, self._log)),
+            group.create_task(log_mismatches(driver, self._log)),
+            group.create_task(log_disk_changes(driver, compactor, self._log)),
+            group.create_task(log_stalls(driver, running.wal, self._log)),
             group.create_task(inbox.load_sharing.run()),
         ]
         fencing = self._fencing
-        fencing_task = group.create_task(fencing.run(node, running.files)) if fencing else None
+        fencing_task = group.create_task(fencing.run(driver, running.files)) if fencing else None
         await self._stopped.wait()
         self._log.event("server_stopping")
         for task in polling_tasks:
@@ -282,7 +282,7 @@ class MemberServer:
         await running.transfer_leadership()
         tuning, peers = (
             self._settings.tuning,
-            running.node.member.core.configuration.value.all_peers(),
+            running.driver.member.core.configuration.value.all_peers(),
         )
         if tuning.shutdown_delay_s and len(peers) > 1 and not self._admin_service.removed:
             await self._drainer.before_stop()
@@ -320,7 +320,7 @@ class MemberServer:
         self._admin_service.removed = True
         self._database.collector = self._database.activity_collector = None
         if self._context.running is not None:
-            self._context.running.node.stop()
+            self._context.running.driver.stop()
         self._http_server.state.streams.abort_all()
         self._http_server.state.live.close_all()
 

@@ -113,7 +113,7 @@ class RoleChanges:
         hosts = list(self._hosts.values())
         host = rng.choice(hosts)
         query = make_query(WRITE, {"id": "0", "value": scheduler.now_us}, timeout_ms=60_000)
-        host.do(lambda: host.member.submit(Call(query, self._responded)))
+        host.do(lambda: host.member.router.submit(Call(query, self._responded)))
         if scheduler.occurs(OUTAGES_PER_S * STEP_US / US_PER_S):
             self._cut(rng.sample(hosts, rng.randint(1, len(hosts))))
 

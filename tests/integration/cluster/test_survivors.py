@@ -44,7 +44,7 @@ OF_A_TERM = {"Leader", "LeaderTip", "Proposals", "Reservations", "IndexBuilder"}
 SHORT_LIVED = {
     *OF_A_TERM,
     *("Call", "Runtime", "QueryView", "LmdbReader"),
-    *("Http1", "Http2", "PacedTransport", "Upload", "Stream", "LiveRequest"),
+    *("Http1", "Http2", "PacedTransport", "HttpRequest", "Stream", "LiveRequest"),
     *("Transfer", "BlockRead", "Block", "Receiver", "OutgoingSnapshot"),
 }
 # These hold no buffers. The errors of a peer connection keep its link, and a type check its limit.

@@ -105,7 +105,7 @@ class FaultyApiServer:
             raise Crash
         self.faults.crash_after -= self.faults.crash_after > 0
 
-    def _finish_write(self) -> None:
+    def _check_and_propose(self) -> None:
         if self.faults.lose_response:
             self.faults.lose_response = False
             raise Unreachable("the response was lost")

@@ -88,7 +88,7 @@ class ClusterEnvironment(FaultyApiServer):
             member_id = int(manifest["metadata"]["labels"][names.MEMBER_ID])
             self._check_invariant(member_id not in self.voters, f"new volume for voter {member_id}")
         stored = self.put(manifest)
-        self._finish_write()
+        self._check_and_propose()
         return stored
 
     async def patch(self, manifest: Manifest, *, apply: bool, status: bool = False) -> Manifest:
@@ -111,7 +111,7 @@ class ClusterEnvironment(FaultyApiServer):
                     not configured, f"volume of configured member {member_id} quarantined"
                 )
             stored = self._bump_version(_merged(live, manifest))
-        self._finish_write()
+        self._check_and_propose()
         return deep_copy(stored)
 
     async def replace_status(self, resource: Manifest) -> Manifest:
@@ -123,7 +123,7 @@ class ClusterEnvironment(FaultyApiServer):
         self._check_preconditions(live, resource["metadata"])
         live["status"] = deep_copy(resource["status"])
         stored = deep_copy(self._bump_version(live))
-        self._finish_write()
+        self._check_and_propose()
         return stored
 
     async def delete(
@@ -146,7 +146,7 @@ class ClusterEnvironment(FaultyApiServer):
             enough = member_id not in self.voters or 2 * len(remaining) > len(self.voters) or single
             self._check_invariant(enough, f"majority lost by deleting pod {member_id}")
         del self.objects[kind, name]
-        self._finish_write()
+        self._check_and_propose()
 
     # -- Admin API -----------------------------------------------------------------------------
 
@@ -191,7 +191,7 @@ class ClusterEnvironment(FaultyApiServer):
             self.preferred_leader = body["to"]
         elif path == "/cluster/membership":
             self._change_membership(body)
-        self._finish_write()
+        self._check_and_propose()
 
     def trust(self, authority: KeyPair, cluster_id: str, now: float, bundle: bytes = b"") -> None:
         pass

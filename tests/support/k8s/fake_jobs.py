@@ -55,7 +55,7 @@ class BackupEnvironment(FaultyApiServer):
         if key[0] == "Job" and names.BACKUP in manifest["metadata"]["labels"]:
             self._check_job(manifest)
         stored = self.put(manifest)
-        self._finish_write()
+        self._check_and_propose()
         return stored
 
     async def patch(self, manifest: Manifest, *, apply: bool, status: bool = False) -> Manifest:
@@ -64,7 +64,7 @@ class BackupEnvironment(FaultyApiServer):
         live = self.objects.get(key)
         if live is None and apply:
             stored = self.put(manifest)
-            self._finish_write()
+            self._check_and_propose()
             return stored
         if live is None:
             raise Stale(f"{key} is gone")
@@ -77,7 +77,7 @@ class BackupEnvironment(FaultyApiServer):
         self._bump_version(live)
         stored = deep_copy(live)
         self._collect_garbage()
-        self._finish_write()
+        self._check_and_propose()
         return stored
 
     async def replace_status(self, resource: Manifest) -> Manifest:
@@ -95,7 +95,7 @@ class BackupEnvironment(FaultyApiServer):
             )
         live["status"] = deep_copy(new)
         self._bump_version(live)
-        self._finish_write()
+        self._check_and_propose()
         return deep_copy(live)
 
     async def delete(
@@ -107,7 +107,7 @@ class BackupEnvironment(FaultyApiServer):
             raise Stale(f"{name} is gone")
         self._check_preconditions(live, preconditions)
         self.remove(kind, name)
-        self._finish_write()
+        self._check_and_propose()
 
     # -- Actions of users and Kubernetes controllers -------------------------------------------
 

@@ -164,7 +164,7 @@ class RestoreEnvironment(ClusterEnvironment):
                 f"pod {name} force-deleted while it may be running",
             )
             del self.objects[kind, name]
-        self._finish_write()
+        self._check_and_propose()
 
     async def patch(self, manifest: Manifest, *, apply: bool, status: bool = False) -> Manifest:
         if manifest["metadata"].get("labels", {}).get(names.QUARANTINED):
@@ -201,7 +201,7 @@ class RestoreEnvironment(ClusterEnvironment):
             raise Unreachable("no response within 2 s")
         if path == "/root-secrets":
             self.root_secrets(member_id, body["generation"])
-            self._finish_write()
+            self._check_and_propose()
             return
         if path == "/cluster/init":
             self._check_invariant(not self.groups, "the cluster was bootstrapped twice")
@@ -209,7 +209,7 @@ class RestoreEnvironment(ClusterEnvironment):
                 {member_id: disk.nonce}, highest_member_id=member_id, index=1, last=1
             )
             disk.incarnation, disk.last, disk.term = 1, 1, 1
-            self._finish_write()
+            self._check_and_propose()
             return
         group = self.groups[disk.incarnation]
         if self.leader_of(disk.incarnation) != member_id:
@@ -220,7 +220,7 @@ class RestoreEnvironment(ClusterEnvironment):
             group.open = True
         elif path == "/cluster/membership":
             self._change_group(group, disk.incarnation, body)
-        self._finish_write()
+        self._check_and_propose()
 
     # -- Model state ---------------------------------------------------------------------------
 

@@ -189,7 +189,7 @@ class Site(StandbyEnvironment):
             if "deletionTimestamp" in stored["metadata"]:
                 self.remove(*key)
         self.faults.lose_response = loses_response
-        self._finish_write()
+        self._check_and_propose()
         return stored
 
     async def delete(
@@ -203,7 +203,7 @@ class Site(StandbyEnvironment):
             raise Stale(f"{name} is gone")
         self._check_preconditions(self.objects[kind, name], preconditions)
         self.remove(kind, name)
-        self._finish_write()
+        self._check_and_propose()
 
     def remove(self, kind: str, name: str) -> None:
         """Delete an object and those that it owns. One with a finalizer is only marked."""
@@ -233,7 +233,7 @@ class Site(StandbyEnvironment):
         if path in REQUESTS:
             await self._members(self._disk(address.member_id).incarnation).administer(path, body)
         self.faults.lose_response = loses_response
-        self._finish_write()
+        self._check_and_propose()
 
     async def query(self, _connection: object, _database: str, fql: str, **_: object) -> Manifest:
         """Stand for the client API, as the controller of FaunaDatabases uses it."""
@@ -244,7 +244,7 @@ class Site(StandbyEnvironment):
             if not members.is_writable:
                 raise Refused("the cluster is read-only", code="400")
             members.write("create" if fql == CREATE_DATABASE else "drop")
-            self._finish_write()
+            self._check_and_propose()
         if fql == SETTINGS_QUERY:
             return {"data": {} if members.data.has_database else None}
         return {"data": {"roles": [], "keys": []}, "schema_version": 1}

@@ -124,7 +124,7 @@ class StandbyEnvironment(RestoreEnvironment):
             change = self._demote if path == "/cluster/demote" else self._promote
             change(incarnation, body)
         self.faults.lose_response = loses_response
-        self._finish_write()
+        self._check_and_propose()
 
     def _settle(self, incarnation: int, role: ClusterRole) -> None:
         if role.is_later_than(self._role(incarnation)):

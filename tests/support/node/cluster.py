@@ -364,7 +364,7 @@ class Host:
         """Submit queries that arrive together, and return a list for the outcome of each."""
         outcomes: list[list[Outcome]] = [[] for _ in queries]
         for each, received in zip(queries, outcomes, strict=True):
-            self.member.submit(Call(each, received.append))
+            self.member.router.submit(Call(each, received.append))
         self.member.router.route()
         return outcomes
 
@@ -406,7 +406,7 @@ class HostDatabase:
     """The part of `api.ports.Database` that authentication, queries and live queries need."""
 
     def __init__(self, host: Host) -> None:
-        self._member, self.submit = host.member, host.member.submit
+        self._member, self.submit = host.member, host.member.router.submit
 
     def accepts(self, caller: Caller) -> bool:
         return self._member.callers.accepts(caller, self._member.leadership.now_us())

@@ -62,7 +62,7 @@ def _save_queries(queue: Path) -> None:
     from faunadb.api.endpoints.query import QueryEndpoint  # noqa: PLC0415
     from faunadb.node.leader.leader import Leader  # noqa: PLC0415
 
-    reply, propose = QueryEndpoint.reply, Leader._propose_write
+    reply, propose = QueryEndpoint.encode, Leader._propose_write
     written = set[bytes]()  # The statistics of a user omit the writes of functions with a role.
 
     def propose_and_note(self: Leader, write: Any, *arguments: Any, **options: Any) -> Any:
@@ -82,7 +82,7 @@ def _save_queries(queue: Path) -> None:
         return response
 
     Leader._propose_write = propose_and_note  # type: ignore[method-assign]
-    QueryEndpoint.reply = reply_and_save  # type: ignore[method-assign]
+    QueryEndpoint.encode = reply_and_save  # type: ignore[method-assign]
 
 
 def is_repeatable(query: str, response: dict[str, Any]) -> bool:

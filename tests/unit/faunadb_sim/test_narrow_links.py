@@ -31,7 +31,7 @@ def write_over_narrow_links(role: Role) -> tuple[list[Outcome], int]:
         simulation.network.limit_bandwidth(host.id, BYTES_PER_S)
     host = next(host for host in hosts if host.member.core.role is role)
     term, query = host.member.core.term, make_query(WRITE, {"text": TEXT}, timeout_ms=15_000)
-    host.do(partial(host.member.submit, Call(query, outcomes.append)))
+    host.do(partial(host.member.router.submit, Call(query, outcomes.append)))
     while not outcomes:
         simulation.scheduler.run(simulation.scheduler.now_us + US_PER_S)
     return outcomes, max(host.member.core.term for host in hosts) - term
@@ -70,7 +70,7 @@ def test_writes_wait_for_a_learner_on_a_narrow_link_only_if_it_restores_redundan
     lags, sent_count = [], 0
     for _ in range(100):
         if len(outcomes) == sent_count:
-            leader.do(partial(leader.member.submit, Call(query, outcomes.append)))
+            leader.do(partial(leader.member.router.submit, Call(query, outcomes.append)))
             arguments, sent_count = {"text": rng.randbytes(1500).hex()}, sent_count + 1
             query = make_query("Big.create({ text: text }).id", arguments, timeout_ms=15_000)
         simulation.scheduler.run(simulation.scheduler.now_us + US_PER_S // 10)

@@ -143,7 +143,7 @@ class World:
         arguments = {"n": self.scheduler.event_count}
         query = make_query(call.prefix + text, arguments, timeout_ms=call.timeout_ms)
         query = msgspec.structs.replace(query, tenant=Tenant(call.tenant))
-        self.follower.do(partial(self.follower.member.submit, Call(query, reply)))
+        self.follower.do(partial(self.follower.member.router.submit, Call(query, reply)))
 
     def offer(
         self, text: str, share: float, at_s: float, end_s: float, tries: int = 1

@@ -191,11 +191,11 @@ class _ProbeQueue:
     def _start(self, call: Call, deadline_s: float) -> None:
         def on_outcome(outcome: Outcome) -> None:
             self._running -= 1
-            call.finish(outcome)
+            call.done(outcome)
             self._start_waiting()
 
         if self._now_s() >= deadline_s:
-            call.finish(TooManyPending(_BUSY, retry_after_s=1))
+            call.done(TooManyPending(_BUSY, retry_after_s=1))
         else:
             self._running += 1
             self._database.submit(Call(call.query, on_outcome))

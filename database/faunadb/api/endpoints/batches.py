@@ -30,7 +30,7 @@ class BatchEndpoint:
     def handle(self, kind: type[Import | Bulk], request: Request, caller: Caller) -> Query:
         return Query(kind(request.body), caller, self._timeout_ms, source=request.source)
 
-    def reply(self, _request: Request, outcome: Outcome) -> Response:
+    def encode(self, _request: Request, outcome: Outcome) -> Response:
         """Return the result as the whole body, or an error in the format of `/query/1`."""
         if not isinstance(outcome, QueryResponse) or outcome.http_status >= 300:
             return query_response(outcome, Format.SIMPLE, "")

@@ -49,7 +49,7 @@ class ClusterEndpoints:
             return self._members_response(listed=True)
         return Query(SchemaCall(SchemaRequest("cluster")), caller=caller)
 
-    def members_reply(self, _request: Request, outcome: Outcome) -> Response:
+    def encode_members(self, _request: Request, outcome: Outcome) -> Response:
         if isinstance(outcome, QueryResponse) and outcome.http_status == 200:
             return self._members_response(listed=msgspec.json.decode(outcome.data)["listed"])
         return query_response(outcome, Format.TAGGED, "")

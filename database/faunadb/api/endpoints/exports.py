@@ -42,7 +42,7 @@ def refuse_export(_request: Request, caller: Caller) -> Query | Response:
     return Query(Fql(b'{"query":"null"}'), caller=caller)
 
 
-def refusal_reply(_request: Request, outcome: Outcome) -> Response:
+def encode_export_refusal(_request: Request, outcome: Outcome) -> Response:
     is_valid = outcome.http_status == HTTPStatus.OK
     return _UNSUPPORTED if is_valid else query_response(outcome, Format.TAGGED, "")
 
@@ -75,7 +75,7 @@ class ExportEndpoints:
         export = Export(parse_export_request(request.path, request.body))
         return Query(export, caller, self._timeout_ms, source=request.source)
 
-    def reply(self, request: Request, outcome: Outcome) -> Response:
+    def encode(self, request: Request, outcome: Outcome) -> Response:
         assert isinstance(request.query.kind, Export)
         return self.response(request.query.kind.request, outcome)
 

@@ -27,7 +27,7 @@ class QueryEndpoint:
         request.submitted_s = monotonic()
         if options.timeout_ms < TIMEOUT_MS_MIN:
             self.count(request, error := DeadlineExceeded("The query was not started."))
-            return self.reply(request, error)
+            return self.encode(request, error)
         return Query(
             Fql(request.body, options.format, options.typecheck, options.hints, options.explain),
             caller=caller,
@@ -50,6 +50,6 @@ class QueryEndpoint:
             tags, trace = request.options.tags, request.headers.get("traceparent", "")
             statistics.add_slow(SlowQuery(took_s, caller, request.body, outcome, tags, trace))
 
-    def reply(self, request: Request, outcome: Outcome) -> Response:
+    def encode(self, request: Request, outcome: Outcome) -> Response:
         options = request.options
         return query_response(outcome, options.format, options.tags, request.took_ms)

@@ -64,7 +64,7 @@ def schema_query(request: Request, caller: Caller) -> Query | Response:
     return Query(SchemaCall(schema_request), caller=caller, source=request.source)
 
 
-def schema_reply(request: Request, outcome: Outcome) -> Response:
+def encode_schema(request: Request, outcome: Outcome) -> Response:
     kind = request.query.kind
     assert isinstance(kind, SchemaCall)
     return schema_response(kind.request, outcome, colors=wants_colors(request.query_string))

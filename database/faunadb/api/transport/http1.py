@@ -31,12 +31,12 @@ from faunadb.api.responses import (
     channel_error,
 )
 from faunadb.api.transport.http2 import Http2, InvalidUpgradeSettings
+from faunadb.api.transport.http_request import HEADER_OVERHEAD_BYTES, HttpRequest
 from faunadb.api.transport.intake import Intake
 from faunadb.api.transport.known_heads import Head, Shape
 from faunadb.api.transport.paced_transport import PIECE_BYTES
 from faunadb.api.transport.server_state import ServerState
 from faunadb.api.transport.tracing import response_traceparent
-from faunadb.api.transport.upload import HEADER_OVERHEAD_BYTES, Upload
 
 _REASONS = {
     200: b"OK",
@@ -100,7 +100,7 @@ class Http1:
         self._next_h2c_settings: str | None = None  # h2c offer of the request about to be reparsed
         self._h2c_settings: str | None = None  # h2c offer of the most recent request
         self._parser = httptools.HttpRequestParser(self)
-        self._queue: deque[Upload | Response] = deque()
+        self._queue: deque[HttpRequest | Response] = deque()
         self._responding = False  # a request has been dispatched and has no response yet
         self._pumping = False
         self._paused = self._throttled = self._reading_paused = False
@@ -114,7 +114,7 @@ class Http1:
         self._unsent_bytes = 0
         self._dispatched: Request | None = None  # the request whose query is in progress
         self._probed_bytes = 0  # of its response, which `_probe` has already sent
-        self._upload: Upload | None = None  # the request whose body is being received
+        self._receiving: HttpRequest | None = None  # the request whose body is being received
         self._body_bytes_left = 0  # of that request, if it has bypassed the parser
         self._new_shape: Shape | None = None  # of the head that the parser is reading
         self._start_message()
@@ -173,8 +173,8 @@ class Http1:
             rest = self._read_head(data)
         if self._rejection is not None:
             self._fail(self._rejection)
-        elif self._upload is not None and self._upload.must_verify:
-            self._upload.verify(self._on_verified)
+        elif self._receiving is not None and self._receiving.must_verify:
+            self._receiving.verify(self._on_verified)
         elif self._wants_continue:
             self._send_continue()
         return rest
@@ -189,7 +189,7 @@ class Http1:
             return rest
         self._h2c_settings, self._next_h2c_settings = self._next_h2c_settings, None
         self._request_began_s = self._state.now_s()
-        self._body_bytes_left = self._begin_upload(known, self._request_began_s).declared_bytes
+        self._body_bytes_left = self._begin_request(known, self._request_began_s).declared_bytes
         return self._read_body(data[head_bytes:])
 
     def _read_body(self, data: bytes) -> bytes:
@@ -217,8 +217,8 @@ class Http1:
             self._rejection = self._rejection or self._state.limit_responses.headers_too_large
         return rest
 
-    def _begin_upload(self, head: Head, began_s: float) -> Upload:
-        upload = self._upload = Upload(
+    def _begin_request(self, head: Head, began_s: float) -> HttpRequest:
+        request = self._receiving = HttpRequest(
             method=head.method,
             target=head.target,
             headers=head.headers,
@@ -226,19 +226,19 @@ class Http1:
             intake=self._intake,
             opened_s=began_s,
         )
-        if upload.declared_bytes > self._limits.request_bytes_max:
+        if request.declared_bytes > self._limits.request_bytes_max:
             self._rejection = self._state.limit_responses.too_large
-        elif self._queue or self._responding or not upload.is_trusted:
-            self._rejection = upload.reserve_headers()  # the connection limit bounds the others
-        return upload
+        elif self._queue or self._responding or not request.is_trusted:
+            self._rejection = request.reserve_headers()  # the connection limit bounds the others
+        return request
 
     def _end_upload(self, *, keep_alive: bool) -> None:
         self._request_began_s = None
-        if self._rejection is None and self._upload is not None:
-            self._upload.complete()
-            self._upload.keep_alive = keep_alive
-            self._queue.append(self._upload)
-            self._upload, self._wants_continue = None, False
+        if self._rejection is None and self._receiving is not None:
+            self._receiving.complete()
+            self._receiving.keep_alive = keep_alive
+            self._queue.append(self._receiving)
+            self._receiving, self._wants_continue = None, False
 
     def _send_continue(self) -> None:
         if self._wants_continue:
@@ -247,11 +247,11 @@ class Http1:
                 self._transport.write(b"HTTP/1.1 100 Continue\r\n\r\n")
 
     def _on_verified(self, is_accepted: bool) -> None:  # noqa: FBT001 - a callback
-        assert self._upload is not None
+        assert self._receiving is not None
         if is_accepted:
             self._send_continue()
         else:
-            self._fail(self._upload)
+            self._fail(self._receiving)
             self._pump()
 
     def _progress(self) -> tuple[int, bool, int]:
@@ -267,7 +267,7 @@ class Http1:
             self._fail(_BAD_REQUEST)
             return b""
         request = self._queue.pop()
-        assert isinstance(request, Upload)
+        assert isinstance(request, HttpRequest)
         request.release()
         if self._limits.allows_http2 and request.headers.get("upgrade", "").lower() == "h2c":
             self._next_h2c_settings = request.headers.get("http2-settings")
@@ -280,19 +280,19 @@ class Http1:
         lines = [f"{request.method} {request.target} HTTP/1.1", *(f"{k}: {v}" for k, v in kept)]
         return "\r\n".join([*lines, "", ""]).encode("latin-1")
 
-    def _fail(self, last: Response | Upload) -> None:
+    def _fail(self, last: Response | HttpRequest) -> None:
         """Queue an error or a rejected request after the pending ones, and stop parsing input."""
         if not self._finished:
-            if isinstance(last, Response) and self._upload is not None:
-                last = self._state.browsers.with_headers(last, self._upload.headers)
+            if isinstance(last, Response) and self._receiving is not None:
+                last = self._state.browsers.with_headers(last, self._receiving.headers)
             self._abandon_upload()
             self._queue.append(last)
             self._finished = True
 
     def _abandon_upload(self) -> None:
-        if self._upload is not None:
-            self._upload.release()
-        self._upload = self._request_began_s = None
+        if self._receiving is not None:
+            self._receiving.release()
+        self._receiving = self._request_began_s = None
 
     # ------------------------------------------------------------ parser callbacks
 
@@ -328,15 +328,15 @@ class Http1:
         if target[:1] != "/":
             target = _ABSOLUTE.sub("/", target)
         assert self._request_began_s is not None
-        upload = self._begin_upload(Head(method, target, self._headers), self._request_began_s)
+        request = self._begin_request(Head(method, target, self._headers), self._request_began_s)
         shape, self._new_shape = self._new_shape, None
-        if shape is not None and upload.is_trusted and self._parser.should_keep_alive():
-            self._state.known_heads.remember(shape, upload)
+        if shape is not None and request.is_trusted and self._parser.should_keep_alive():
+            self._state.known_heads.remember(shape, request)
         self._wants_continue = self._headers.get("expect", "").lower() == "100-continue"
 
     def on_body(self, body: bytes) -> None:
-        if self._rejection is None and self._upload is not None:
-            self._rejection = self._upload.add(body)
+        if self._rejection is None and self._receiving is not None:
+            self._rejection = self._receiving.add(body)
             self._body_bytes += len(body)
             self._unfinished_bytes = 0
 
@@ -368,7 +368,7 @@ class Http1:
                 self._schedule_probe()
         self._pumping = False
 
-    def _on_response(self, request: Upload, response: Response | StreamingResponse) -> None:
+    def _on_response(self, request: HttpRequest, response: Response | StreamingResponse) -> None:
         self._dispatched = None
         trace = response_traceparent(request.headers.get("traceparent"))
         if isinstance(response, Response):
@@ -515,7 +515,7 @@ class Http1:
         self._abandon_upload()
         while self._queue:
             dropped = self._queue.pop()
-            if isinstance(dropped, Upload):
+            if isinstance(dropped, HttpRequest):
                 dropped.release()
 
     # ------------------------------------------------------------ backpressure, timeouts, closing
@@ -557,7 +557,7 @@ class Http1:
     def expire(self, now_s: float) -> None:
         """Enforce the write, request and idle timeouts. Called once a second."""
         self._count_unsent()
-        began = self._request_began_s if self._upload is None else self._upload.opened_s
+        began = self._request_began_s if self._receiving is None else self._receiving.opened_s
         limits, is_moving = self._limits, self._state.unable_since_s is not None
         idle_s_max = _UNABLE_IDLE_S if is_moving and not self._finished else limits.idle_s
         is_idle = now_s - self._idle_since_s > idle_s_max

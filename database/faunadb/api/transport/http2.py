@@ -35,10 +35,10 @@ from faunadb.api.responses import (
     protocol_error,
 )
 from faunadb.api.transport.frame_scanner import FRAME_BYTES_MAX, FrameScanner
+from faunadb.api.transport.http_request import HttpRequest
 from faunadb.api.transport.intake import Intake
 from faunadb.api.transport.server_state import ServerState
 from faunadb.api.transport.tracing import response_traceparent
-from faunadb.api.transport.upload import Upload
 
 _PIECE_FRAMES = 8  # on an authenticated connection; an anonymous one gets one frame at a time
 _CONTINUATIONS_MAX = 64
@@ -70,10 +70,10 @@ class InvalidUpgradeSettings(Exception):
 
 
 class _Stream(msgspec.Struct):
-    """An open stream. `upload` is None once its request has been dispatched or refused."""
+    """An open stream. `receiving` is None once its request has been dispatched or refused."""
 
     request: Request
-    upload: Upload | None = None
+    receiving: HttpRequest | None = None
     is_answered: bool = False
     answered_early_s: float | None = None  # set while the rest of the request is being discarded
 
@@ -253,7 +253,7 @@ class Http2:
             return
         fields = {name.decode(): value.decode("latin-1") for name, value in event.headers}
         method, target, state = fields[":method"], fields.get(":path", ""), self._state
-        upload = Upload(
+        request = HttpRequest(
             method=method,
             target=target,
             headers=fields,
@@ -262,22 +262,22 @@ class Http2:
             opened_s=state.now_s(),
             stream_id=stream_id,
         )
-        stream = self._streams[stream_id] = _Stream(upload, upload)
+        stream = self._streams[stream_id] = _Stream(request, request)
         rejection = None
-        if upload.declared_bytes > self._limits.request_bytes_max:
+        if request.declared_bytes > self._limits.request_bytes_max:
             rejection = self._state.limit_responses.too_large
-        elif self._is_upgraded and upload.path not in _PATHS_AFTER_UPGRADE:
+        elif self._is_upgraded and request.path not in _PATHS_AFTER_UPGRADE:
             rejection = _MISDIRECTED
-        elif len(self._streams) > 1 or self._in_flight or not upload.is_trusted:
-            rejection = upload.reserve_headers()  # the connection limit bounds the others
-        if rejection is not None or event.end_stream or not upload.is_trusted:
+        elif len(self._streams) > 1 or self._in_flight or not request.is_trusted:
+            rejection = request.reserve_headers()  # the connection limit bounds the others
+        if rejection is not None or event.end_stream or not request.is_trusted:
             self._advance(stream_id, stream, rejection, is_complete=event.end_stream)
 
     def _on_data(self, event: ngh2.DataReceived) -> None:
         stream = self._streams.get(event.stream_id)
         if stream is not None:
-            data, upload = event.data, stream.upload
-            rejection = upload.add(data) if upload is not None and data else None
+            data, request = event.data, stream.receiving
+            rejection = request.add(data) if request is not None and data else None
             self._advance(event.stream_id, stream, rejection, is_complete=event.end_stream)
 
     def _on_trailers(self, event: ngh2.TrailersReceived) -> None:
@@ -291,40 +291,40 @@ class Http2:
         self, stream_id: int, stream: _Stream, rejection: Response | None, *, is_complete: bool
     ) -> None:
         """Refuse, dispatch or verify a request of which another part has arrived."""
-        upload = stream.upload
-        if upload is None:
+        request = stream.receiving
+        if request is None:
             if is_complete:
                 stream.answered_early_s = None
         elif rejection is not None:
-            upload.release()
-            stream.upload = None
+            request.release()
+            stream.receiving = None
             stream.answered_early_s = None if is_complete else self._state.now_s()
             rejection = self._state.browsers.with_headers(rejection, stream.request.headers)
             self._respond(stream_id, stream, rejection)
         elif is_complete:
-            self._dispatch(stream, upload)
-        elif upload.must_verify:
-            upload.verify(partial(self._on_verified, stream_id))
+            self._dispatch(stream, request)
+        elif request.must_verify:
+            request.verify(partial(self._on_verified, stream_id))
 
     def _on_verified(self, stream_id: int, is_accepted: bool) -> None:  # noqa: FBT001 - a callback
         stream = self._streams.get(stream_id)
-        if not is_accepted and stream is not None and stream.upload is not None:
+        if not is_accepted and stream is not None and stream.receiving is not None:
             stream.answered_early_s = self._state.now_s()
-            self._dispatch(stream, stream.upload)
+            self._dispatch(stream, stream.receiving)
 
-    def _dispatch(self, stream: _Stream, upload: Upload) -> None:
+    def _dispatch(self, stream: _Stream, request: HttpRequest) -> None:
         """Dispatch a request that is complete, or whose secret was rejected."""
-        stream.upload = None
-        upload.complete()
+        stream.receiving = None
+        request.complete()
         self._in_flight += 1
-        upload.dispatch(self._on_response)
+        request.dispatch(self._on_response)
 
-    def _on_response(self, upload: Upload, response: Response | StreamingResponse) -> None:
+    def _on_response(self, request: HttpRequest, response: Response | StreamingResponse) -> None:
         self._in_flight -= 1
         if isinstance(response, StreamingResponse):
-            self._begin_streaming(upload.stream_id, response)
-        elif (stream := self._streams.get(upload.stream_id)) is not None:
-            self._respond(upload.stream_id, stream, response)
+            self._begin_streaming(request.stream_id, response)
+        elif (stream := self._streams.get(request.stream_id)) is not None:
+            self._respond(request.stream_id, stream, response)
 
     def _on_stream_closed(self, event: ngh2.StreamClosed) -> None:
         stream = self._streams.get(event.stream_id)
@@ -364,8 +364,8 @@ class Http2:
     def _remove_stream(self, stream_id: int) -> None:
         """Cancel whatever is still in progress for a stream."""
         stream = self._streams.pop(stream_id, None)
-        if stream is not None and stream.upload is not None:
-            stream.upload.release()
+        if stream is not None and stream.receiving is not None:
+            stream.receiving.release()
         if stream is not None and not stream.is_answered:
             stream.request.cancel()
         self._blocked.discard(stream_id)
@@ -630,7 +630,9 @@ class Http2:
             if self._open_block[1] < late_s:
                 self._close(ErrorCode.ENHANCE_YOUR_CALM)
         for stream_id, stream in list(self._streams.items()):
-            began_s = stream.answered_early_s if stream.upload is None else stream.upload.opened_s
+            began_s = (
+                stream.answered_early_s if stream.receiving is None else stream.receiving.opened_s
+            )
             if began_s is not None and began_s < late_s:
                 self._reset(stream_id, ErrorCode.CANCEL)
         if self._state.wants_reconnect(self._connected_s) or self._intake.must_reconnect:

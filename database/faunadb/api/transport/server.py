@@ -114,7 +114,7 @@ class HttpServer:
 
     async def close(self) -> None:
         """Send the responses that are ready, and abort all connections."""
-        self.pipeline.finish()
+        self.pipeline.send_output()
         self.state.failures.report()
         if self._sweeper is not None:
             self._sweeper.cancel()

@@ -38,9 +38,9 @@ class ServerState:
         self.loop_busy_s_total = 0.0
         self.leader_weight = 1.0
         self.weight_header: tuple[str, str] | None = None  # None while the weight is 1
-        self.in_flight: set[Request] = set()  # from `Upload.dispatch` to the response
+        self.in_flight: set[Request] = set()  # from `HttpRequest.dispatch` to the response
         routes.authenticator.on_change.append(self._cancel_revoked)
-        self.bodies_bytes = 0  # reserved by `Upload`
+        self.bodies_bytes = 0  # reserved by `HttpRequest`
         # Every sweep clears it.
         self.tenants = LookupTable(routes.tenant, caller_bytes, TENANTS_CACHED_BYTES_MAX)
         self.requests_total = 0

@@ -45,7 +45,7 @@ class ForwardedWrites:
         size_bytes = REQUEST_BYTES + 2 * query_bytes  # with the copy for a worker
         for forward in forwards:
             query, deadline_s = forward.query, now_s + forward.query.timeout_ms / 1000
-            write = Call(query, deadline_s=deadline_s, on_done=self._respond, id=forward.call)
+            write = Call(query, deadline_s=deadline_s, on_done=self._on_done, id=forward.call)
             write.peer, write.shape = sender, self._totals.find(query)
             write.is_read_only = False
             write.hashed = forward.hashed
@@ -79,7 +79,7 @@ class ForwardedWrites:
             for response in responses[self._messenger.send_all(to, responses) :]:
                 self._messenger.replies.reply(to, response)
 
-    def _respond(self, write: Call, outcome: Outcome | NotLeader) -> None:
+    def _on_done(self, write: Call, outcome: Outcome | NotLeader) -> None:
         sender, call = write.peer, write.id
         self._queries.pop((sender, call), None)
         self._memory.clients.release(write.query.tenant.path, write.charged_bytes)

@@ -185,7 +185,7 @@ class Leader:
         tip: LeaderTip,
         clock: Clock,
         cluster_clock: ClusterClock,
-        admission: DiskAdmission,
+        disk_admission: DiskAdmission,
         memory: MemoryBudget,
         reservation_counts: ReservationCounts,
         permit: WritePermit,
@@ -196,9 +196,8 @@ class Leader:
         self.read_index = ReadIndexBatcher()
         self.feature_levels = FeatureLevels()
         self.timestamps, self._tip, self._clock = timestamps, tip, clock
-        self._cluster_clock, self._admission = cluster_clock, admission
-        self.proposals = Proposals(core, run_queue, admission, memory.backlog)
-        self.end_view = tip.end_view
+        self._cluster_clock, self._disk_admission = cluster_clock, disk_admission
+        self.proposals = Proposals(core, run_queue, disk_admission, memory.backlog)
         self.reservations = Reservations(reservation_counts)
         self._step_parts = StepParts(tip, clock, memory.backlog)
         self._held: list[Work] = []  # waits for the worker number, or for the staged transaction
@@ -271,36 +270,36 @@ class Leader:
                 self.advance_reservations()
             else:
                 evaluated = _with_retry_count(evaluated, query.attempts_max - attempts_left)
-                self._finish_write(write, evaluated, ts)
+                self._check_and_propose(write, evaluated, ts)
 
-    def _finish_write(self, write: Call, evaluated: Evaluated, ts: int) -> None:
-        query, done, writes = write.query, write.done, evaluated.writes
+    def _check_and_propose(self, write: Call, evaluated: Evaluated, ts: int) -> None:
+        query, writes = write.query, evaluated.writes
         if evaluated.response.http_status == Unauthorized.http_status:
             # It reveals no timestamp, and must not cause a log entry (safety rule 10).
-            self._reply_when_confirmed(evaluated.response, done)
+            self._done_when_confirmed(evaluated.response, write.done)
         elif error := response_error(self._memory, query, evaluated.response):
-            done(error)
+            write.done(error)
         elif write.is_recorded or not (writes or _needs_idempotency_record(query, evaluated)):
             if ceiling := self.timestamps.raise_ceiling_above(ts):
                 self.propose(ceiling)
             response = _NOW_WRITES if writes else evaluated.response
-            self._reply_when_confirmed(fill_txn_time(response, ts), done)
+            self._done_when_confirmed(fill_txn_time(response, ts), write.done)
         elif (obstacle := self._permit.obstacle(self.role)) or not self._tip.is_open:
-            done(_not_writable(obstacle))
+            write.done(_not_writable(obstacle))
         elif self._clock.monotonic_s() >= write.deadline_s:
-            done(DeadlineExceeded("The deadline passed before the write was proposed."))
+            write.done(DeadlineExceeded("The deadline passed before the write was proposed."))
         elif refusal := _check_backlog(
             self._memory,
             self._core.uncommitted_bytes + self.proposals.payload_bytes,
             share := _share(query, evaluated),
         ):
-            done(refusal)
+            write.done(refusal)
         elif (
             writes
             and evaluated.effects.quotas
             and (over := self._tip.check_quotas(evaluated.effects))
         ):
-            done(over)
+            write.done(over)
         else:
             self._propose_admitted(write, evaluated, ts, share)
 
@@ -382,6 +381,10 @@ class Leader:
 
     # -------------------------------------------------------------- called by `Leadership`
 
+    def end_view(self) -> None:
+        """Release the tip's store reader."""
+        self._tip.end_view()
+
     def propose(self, command: Command) -> None:
         """Add a command to the current batch and to the tip."""
         self._tip.append(self.proposals.append(command), command)
@@ -414,7 +417,7 @@ class Leader:
         waiting, self._waiting_for_space = self._waiting_for_space, []
         for each in waiting:
             if (
-                self._admission.check(each.cost, only_deletes=each.only_deletes)
+                self._disk_admission.check(each.cost, only_deletes=each.only_deletes)
                 is SpaceVerdict.WAIT
             ):
                 self._wait_for_space(each)
@@ -452,7 +455,7 @@ class Leader:
         if self._permit.obstacle(self.role):
             return False
         self.proposals.close_entry()  # so that its disk space is claimed
-        return self._admission.check(WriteCost(), only_deletes=False) is SpaceVerdict.FITS
+        return self._disk_admission.check(WriteCost(), only_deletes=False) is SpaceVerdict.FITS
 
     def run_removal_step(self) -> None:
         """Propose one step that removes expired history or idempotency records, if one is due."""
@@ -498,7 +501,7 @@ class Leader:
 
         Return False if the request must be evaluated, because it is new or has written nothing.
         """
-        query, done = write.query, write.done
+        query = write.query
         if query.request is None:
             return False
         time_us = max(now_us or 0, self.timestamps.last_us)  # see `LeaderTimestamps.time_us`
@@ -507,14 +510,14 @@ class Leader:
         ):
             if now_us is None and query.request.created_us > time_us:
                 # The ID may be current. The router retries once the cluster time is known.
-                done(NotLeader())
+                write.done(NotLeader())
                 return True
             if query.attempt > 1 and query.request.created_us < time_us:
-                done(OutcomeUnknown(_RETRY_TOO_OLD))
+                write.done(OutcomeUnknown(_RETRY_TOO_OLD))
             elif self._cluster_clock.has_just_stepped():
-                done(TooManyPending(_TIME_STEPPED, retry_after_s=1))
+                write.done(TooManyPending(_TIME_STEPPED, retry_after_s=1))
             else:
-                done(_request_id_out_of_range(query.request, time_us))
+                write.done(_request_id_out_of_range(query.request, time_us))
             return True
         known = self._tip.find(query)
         return known is not None and self._replay(write, known)
@@ -535,7 +538,7 @@ class Leader:
                 lambda is_confirmed: done(applied if is_confirmed else NotLeader())
             )
         else:
-            self._reply_when_confirmed(response, done)
+            self._done_when_confirmed(response, done)
         return True
 
     def _acknowledge(self, done: Done, outcome: Outcome | NotLeader) -> None:
@@ -573,14 +576,14 @@ class Leader:
         if self._is_staging:
             self._held.append(partial(self._on_worker_result, attempt, outcome))
             return
-        done = attempt.write.done
-        self.reservations.release(attempt.write)
+        write = attempt.write
+        self.reservations.release(write)
         if self._resigned:
-            done(NotLeader())
+            write.done(NotLeader())
         elif not isinstance(outcome, Evaluated):
-            done(outcome)
-        elif self._clock.monotonic_s() >= attempt.write.deadline_s:
-            done(DeadlineExceeded("The deadline passed before the query finished."))
+            write.done(outcome)
+        elif self._clock.monotonic_s() >= write.deadline_s:
+            write.done(DeadlineExceeded("The deadline passed before the query finished."))
         else:
             self._validate(attempt, outcome)
         self.advance_reservations()
@@ -597,7 +600,7 @@ class Leader:
         elif self._handle_retry(write, now_us):
             return  # another attempt with this request ID finished first
         elif attempt.is_pinned and not outcome.writes:
-            self._finish_write(
+            self._check_and_propose(
                 write, _with_retry_count(outcome, retries), outcome.effects.snapshot_ts
             )
         elif self.reservations.blocks(write, outcome, ts):
@@ -607,7 +610,7 @@ class Leader:
                 outcome = self._tip.without_overwritten(outcome)
             if outcome.effects.later_parts:
                 write, outcome = self._step_parts.split(write, outcome, self._on_worker_result)
-            self._finish_write(write, _with_retry_count(outcome, retries), ts)
+            self._check_and_propose(write, _with_retry_count(outcome, retries), ts)
         elif attempts_left > 1:
             self._evaluate(write, now_us, attempts_left - 1, conflict)
         elif self._tip.expired(outcome, ts):
@@ -618,14 +621,14 @@ class Leader:
     def _propose_alone(self, write: Call, evaluated: Evaluated, ts: int, cost: WriteCost) -> None:
         """Propose a write in an entry of its own, or hold it back or refuse it (safety rule 21)."""
         self.proposals.close_entry()
-        only_deletes, done = evaluated.effects.only_deletes or not evaluated.writes, write.done
+        only_deletes = evaluated.effects.only_deletes or not evaluated.writes
         charge = evaluated.effects.audit_charge
         if refusal := self._audit_budget.refusal(
             charge, self._clock.monotonic_s(), write.query.tenant.path
         ):
-            done(refusal)
+            write.done(refusal)
             return
-        verdict = self._admission.check(cost, only_deletes=only_deletes)
+        verdict = self._disk_admission.check(cost, only_deletes=only_deletes)
 
         def propose(writes: Writes) -> None:
             share = _share(write.query, evaluated)
@@ -640,23 +643,23 @@ class Leader:
 
         needs_steps = cost.pairs > PART_PAIRS_MAX or evaluated.effects.increments
         if verdict is SpaceVerdict.FITS and evaluated.writes and needs_steps:
-            self._stage(parts(), propose, done, _share(write.query, evaluated))
+            self._stage(parts(), propose, write, _share(write.query, evaluated))
         elif verdict is SpaceVerdict.FITS:
             propose(self._tip.seal(evaluated, ts) if evaluated.writes else ())
         elif verdict is SpaceVerdict.WAIT:
             self._wait_for_space(_WriteWaitingForSpace(write, cost, only_deletes))
         elif verdict is SpaceVerdict.TOO_LARGE:
-            done(_too_large_for_disk(cost))
+            write.done(_too_large_for_disk(cost))
         elif verdict is SpaceVerdict.THROTTLED:
-            done(TooManyPending(THROTTLED, retry_after_s=1))
+            write.done(TooManyPending(THROTTLED, retry_after_s=1))
         else:
-            done(TooManyPending(NO_SPACE_LEFT if only_deletes else NO_SPACE))
+            write.done(TooManyPending(NO_SPACE_LEFT if only_deletes else NO_SPACE))
 
     def _stage(
         self,
         parts: Iterator[Writes],
         propose: Callable[[Writes], None],
-        done: Done,
+        write: Call,
         share: Share,
     ) -> None:
         """Add a large transaction to the tip, one part in each step, and then propose it."""
@@ -664,7 +667,7 @@ class Leader:
         def finish(writes: Writes) -> None:
             self._memory.backlog.release(*share)
             if self._resigned:
-                done(NotLeader())
+                write.done(NotLeader())
             else:
                 self._is_staging = False
                 propose(writes)
@@ -693,19 +696,19 @@ class Leader:
         else:
             self._waiting_for_space.append(waiting)
 
-    def _reply_when_confirmed(self, response: QueryResponse, done: Done) -> None:
-        """Send a response that has no log entry of its own (safety rule 4).
+    def _done_when_confirmed(self, response: QueryResponse, done: Done) -> None:
+        """End a write whose response has no log entry of its own (safety rule 4).
 
         It is delayed until leadership is confirmed and every entry that it could see is applied.
         """
         clients, size_bytes = self._memory.clients, len(response.data)
 
-        def reply(is_confirmed: bool) -> None:  # noqa: FBT001 - a callback
+        def on_confirmed(is_confirmed: bool) -> None:  # noqa: FBT001 - a callback
             clients.release((), size_bytes)
             done(response if is_confirmed else NotLeader())
 
         clients.take((), size_bytes)
-        self.read_index.join(reply)
+        self.read_index.join(on_confirmed)
 
 
 def response_error(

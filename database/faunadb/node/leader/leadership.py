@@ -56,7 +56,7 @@ class Leadership:
         workers: Workers,
         clock: Clock,
         cluster_clock: ClusterClock,
-        admission: DiskAdmission,
+        disk_admission: DiskAdmission,
         memory: MemoryBudget,
         verify: Verify,
         permit: WritePermit,
@@ -71,7 +71,11 @@ class Leadership:
         self.is_background_paused = False
         self._builder: IndexBuilder | None = None
         self._core, self._state, self._engine, self._workers = core, state, engine, workers
-        self._clock, self._cluster_clock, self._admission = clock, cluster_clock, admission
+        self._clock, self._cluster_clock, self._disk_admission = (
+            clock,
+            cluster_clock,
+            disk_admission,
+        )
         self._ids: IdSource | None = None
         self._read_tokens = 0
 
@@ -182,7 +186,7 @@ class Leadership:
             tip=tip,
             clock=self._clock,
             cluster_clock=self._cluster_clock,
-            admission=self._admission,
+            disk_admission=self._disk_admission,
             memory=self._memory,
             reservation_counts=self.reservation_counts,
             permit=self.permit,

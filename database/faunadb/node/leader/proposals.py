@@ -25,7 +25,7 @@ from faunadb.model.codec import (
 )
 from faunadb.node.call import Call
 from faunadb.node.cluster.disk_admission import DiskAdmission
-from faunadb.node.requests import Done, NotLeader
+from faunadb.node.requests import NotLeader
 from faunadb.node.run_queue import RunQueue
 from faunadb.node.tenants.shares import Shares
 from faunadb.node.tenants.tenant import TenantPath
@@ -50,7 +50,7 @@ class _Proposal(msgspec.Struct):
 
     request: RequestId | None
     response: QueryResponse
-    waiting: list[Done]
+    waiting: list[Call]
     deadline_s: float
 
 
@@ -66,10 +66,10 @@ class Proposals:
     """The uncommitted proposals of one term, which count against `backlog`."""
 
     def __init__(
-        self, core: Core, run_queue: RunQueue, admission: DiskAdmission, backlog: Shares
+        self, core: Core, run_queue: RunQueue, disk_admission: DiskAdmission, backlog: Shares
     ) -> None:
         self._core, self._term, self._backlog = core, core.term, backlog
-        self._run_queue, self._admission = run_queue, admission
+        self._run_queue, self._disk_admission = run_queue, disk_admission
         self._payloads: list[bytes] = []
         self.payload_bytes = 0  # of the closed entries of the current batch
         self._open: _Entry | None = None
@@ -99,7 +99,7 @@ class Proposals:
             if len(self._transactions) < SHARED_TRANSACTIONS_MAX and _is_small(self._cost + cost):
                 return True
             self.close_entry()
-        return _is_small(cost) and self._admission.has_room(SHARED_COST_MAX)
+        return _is_small(cost) and self._disk_admission.has_room(SHARED_COST_MAX)
 
     def add(
         self,
@@ -119,7 +119,7 @@ class Proposals:
             self._entries[entry.index] = entry
         self._transactions.append(transaction)
         self._cost += cost
-        proposal = _Proposal(transaction.request, response, [write.done], write.deadline_s)
+        proposal = _Proposal(transaction.request, response, [write], write.deadline_s)
         entry.proposals.append(proposal)
         entry.shares[share[0]] += share[1]
         self._backlog.take(*share)
@@ -132,7 +132,7 @@ class Proposals:
         """Encode the open entry, if there is one, and claim its disk space."""
         if self._open is not None:
             self._encode(payload_of(self._transactions))
-            self._admission.claim(self._open.index, self._cost)
+            self._disk_admission.claim(self._open.index, self._cost)
             self._open, self._transactions, self._cost = None, [], WriteCost()
 
     def take_payloads(self) -> list[bytes]:
@@ -145,7 +145,7 @@ class Proposals:
         """Let a retry wait for the proposal with its request ID. Return False if there is none."""
         proposal = self._requests.get(write.query.request) if write.query.request else None
         if proposal is not None:
-            proposal.waiting.append(write.done)
+            proposal.waiting.append(write)
             proposal.deadline_s = max(proposal.deadline_s, write.deadline_s)
         return proposal is not None
 
@@ -165,7 +165,7 @@ class Proposals:
                 committed += entry.proposals
             else:
                 _fail(entry.proposals)
-        self._respond(committed, error)
+        self._acknowledge(committed, error)
 
     def expire(self, now_s: float) -> None:
         """Fail the writes that are past their deadline with `OutcomeUnknown`."""
@@ -173,8 +173,8 @@ class Proposals:
             for proposal in entry.proposals:
                 if proposal.waiting and now_s >= proposal.deadline_s:
                     waiting, proposal.waiting = proposal.waiting, []
-                    for done in waiting:
-                        done(OutcomeUnknown(_COMMIT_TIMED_OUT))
+                    for write in waiting:
+                        write.done(OutcomeUnknown(_COMMIT_TIMED_OUT))
 
     def resign(self) -> None:
         """Fail all waiting writes with `NotLeader`."""
@@ -196,13 +196,13 @@ class Proposals:
             if proposal.request is not None:
                 del self._requests[proposal.request]
 
-    def _respond(self, committed: Sequence[_Proposal], error: OutcomeUnknown | None) -> None:
-        """Send responses, in steps if there are many (safety rule 29)."""
+    def _acknowledge(self, committed: Sequence[_Proposal], error: OutcomeUnknown | None) -> None:
+        """End committed writes, in steps if there are many (safety rule 29)."""
         for proposal in committed[:STEP_RESPONSES_MAX]:
-            for done in proposal.waiting:
-                done(error or proposal.response)
+            for write in proposal.waiting:
+                write.done(error or proposal.response)
         if len(committed) > STEP_RESPONSES_MAX:
-            self._run_queue.defer(partial(self._respond, committed[STEP_RESPONSES_MAX:], error))
+            self._run_queue.defer(partial(self._acknowledge, committed[STEP_RESPONSES_MAX:], error))
 
 
 def _is_small(cost: WriteCost) -> bool:
@@ -216,5 +216,5 @@ def _is_small(cost: WriteCost) -> bool:
 
 def _fail(proposals: Iterable[_Proposal]) -> None:
     for proposal in proposals:
-        for done in proposal.waiting:
-            done(NotLeader())
+        for write in proposal.waiting:
+            write.done(NotLeader())

@@ -60,9 +60,9 @@ class StandbyLeader(Leader):
         assert not self.final_index, "nothing may be replayed after a promotion"
         pairs = sum([len(each.writes) for each in transactions_in(replay)])
         cost = WriteCost(size_bytes, pairs)
-        verdict = self._admission.check(cost, only_deletes=not pairs)
+        verdict = self._disk_admission.check(cost, only_deletes=not pairs)
         if verdict is SpaceVerdict.FITS:
-            self._admission.claim(self.proposals.append(replay), cost)
+            self._disk_admission.claim(self.proposals.append(replay), cost)
             self.standby = replay.standby
             self.timestamps.last_us = max(self.timestamps.last_us, replay.ceiling)
         return verdict

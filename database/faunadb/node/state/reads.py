@@ -64,7 +64,6 @@ class LocalReads:
         self._state, self._callers, self._clock, self._core = state, callers, clock, core
         self._engine, self._workers, self._memory = engine, workers, memory
         self.pending = list[tuple[int, Call]]()  # with the index that each one waits for
-        self.cancel = workers.cancel  # Only a read in a worker, or waiting for one, can be stopped.
         self.spillover = Spillover(state.run_queue, workers, clock)
         self.is_suspended = False
         self._suspensions = 0
@@ -111,6 +110,10 @@ class LocalReads:
             # Do not compile for an invalid secret. `read_at` makes the authoritative check.
             return True
         return self._is_read_only_in(schema, call)
+
+    def cancel(self, query: Query) -> None:
+        """Stop a read if it is in a worker or waits for one. Any other read cannot be stopped."""
+        self._workers.cancel(query)
 
     def read_at(self, index: int, reads: Sequence[Call]) -> None:
         """Evaluate one or more read-only queries once the log entry `index` is applied."""

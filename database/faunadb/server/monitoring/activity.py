@@ -71,8 +71,8 @@ class _Round:
 class ActivityCollector:
     """Carries out a request on all members, and responds to the collectors of the others."""
 
-    def __init__(self, node: MemberDriver, peers: Peers) -> None:
-        self._node, self._member, self._peers = node, node.member, peers
+    def __init__(self, driver: MemberDriver, peers: Peers) -> None:
+        self._driver, self._member, self._peers = driver, driver.member, peers
         self._loop = asyncio.get_running_loop()
         self._rounds: dict[int, _Round] = {}
         self._used = Counter[Scope]()
@@ -80,7 +80,7 @@ class ActivityCollector:
     def collect(self, caller: Caller, request: ActivityRequest, done: Done) -> None:
         """Call `done` once, or raise `Forbidden` or `TooManyPending`."""
         member = self._member
-        scope = self._node.act(member.callers.administered, caller)
+        scope = self._driver.act(member.callers.administered, caller)
         if scope is None:
             raise Forbidden("Query activity requires an admin secret of the database.")
         if self._used[scope[:1]] >= ROUNDS_MAX:
@@ -116,9 +116,9 @@ class ActivityCollector:
         running, scope = self._member.running, message.scope
         match message.request:
             case ListRequest(limit):
-                done(self._node.act(running.oldest, scope, limit) or Activity())
+                done(self._driver.act(running.oldest, scope, limit) or Activity())
             case CancelRequest(target):
-                done(self._node.act(running.cancel, scope, target) or Activity())
+                done(self._driver.act(running.cancel, scope, target) or Activity())
             case TopRequest(sort=sort, interval_s=interval_s):
                 earlier = running.totals.snapshot(scope) if interval_s else {}
                 self._loop.call_later(
@@ -141,7 +141,7 @@ class ActivityCollector:
         result.missing_members = sorted(set(round_.names.values()) - round_.reports.keys())
         rows: list[Shape | RunningQuery] = [*result.shapes, *result.queries]
         paths = {
-            database: self._node.act(self._member.callers.path_of, int(database), len(scope))
+            database: self._driver.act(self._member.callers.path_of, int(database), len(scope))
             for database in {row.database for row in rows}
         }
         for row in rows:

@@ -61,9 +61,9 @@ class Findings:
         message = f"the {damage.part} was damaged; {effect}"
         logger.event("damage_found", level="warning", message=message)
 
-    async def track(self, node: MemberDriver, damaged_segments: Sized, logger: Logger) -> None:
+    async def track(self, driver: MemberDriver, damaged_segments: Sized, logger: Logger) -> None:
         """Record the start and the end of each leadership, and new damage, until cancelled."""
-        leadership, recorded, segments_count = node.member.leadership, None, 0
+        leadership, recorded, segments_count = driver.member.leadership, None, 0
         while True:
             is_leading = leadership.leader is not None
             if recorded != (current := (leadership.started_count, is_leading)):
@@ -77,7 +77,7 @@ class Findings:
             if segments_count < len(damaged_segments):
                 segments_count = len(damaged_segments)
                 await asyncio.to_thread(self.record, logger, Damage("log"))
-            await node.next_poll()
+            await driver.next_poll()
 
     def _save(self) -> None:
         """Overwrite the file in place, which also works on a full volume."""

@@ -14,9 +14,9 @@ STALL_THRESHOLD_S = 0.1  # one heartbeat interval; a leader can lose leadership 
 STALL_LOG_INTERVAL_S = 5.0
 
 
-async def log_raft_changes(node: MemberDriver, logger: Logger) -> None:
+async def log_raft_changes(driver: MemberDriver, logger: Logger) -> None:
     """Log changes of role, term, leader and membership, and state hash mismatches."""
-    member = node.member
+    member = driver.member
     previous: tuple[object, ...] = ()
     diverged: set[MemberId] = set()
     while True:
@@ -42,12 +42,12 @@ async def log_raft_changes(node: MemberDriver, logger: Logger) -> None:
                 voters=[peer.id for peer in configuration.voters],
                 learners=[peer.id for peer in configuration.learners],
             )
-        await node.next_poll()
+        await driver.next_poll()
 
 
-async def log_mismatches(node: MemberDriver, logger: Logger) -> None:
+async def log_mismatches(driver: MemberDriver, logger: Logger) -> None:
     """Log the transactions that did not fit this member's state."""
-    mismatches, logged_count = node.member.state.mismatches, 0
+    mismatches, logged_count = driver.member.state.mismatches, 0
     while True:
         for each in mismatches.since(logged_count):
             logger.event(
@@ -57,15 +57,15 @@ async def log_mismatches(node: MemberDriver, logger: Logger) -> None:
                 message="the leader evaluated the transaction on other data than this member has",
             )
         logged_count = mismatches.total
-        await node.next_poll()
+        await driver.next_poll()
 
 
-async def log_disk_changes(node: MemberDriver, compactor: Compactor, logger: Logger) -> None:
+async def log_disk_changes(driver: MemberDriver, compactor: Compactor, logger: Logger) -> None:
     """Log which writes this member's volume has space for, and the result of each compaction."""
     writes, completed, error = "all", 0, ""
     while True:
-        await node.next_poll()
-        before, writes = writes, node.member.disk_admission.local_level().label
+        await driver.next_poll()
+        before, writes = writes, driver.member.disk_admission.local_level().label
         if writes == "all" != before:
             logger.event("disk_space_recovered", writes=writes)
         elif writes != before:
@@ -82,12 +82,12 @@ async def log_disk_changes(node: MemberDriver, compactor: Compactor, logger: Log
         completed, error = compactor.completed, compactor.error
 
 
-async def log_stalls(node: MemberDriver, wal: WalThread, logger: Logger) -> None:
+async def log_stalls(driver: MemberDriver, wal: WalThread, logger: Logger) -> None:
     """Log slow WAL fsyncs and event loop delays, which are the usual causes of elections."""
     while True:
-        await node.next_poll()
+        await driver.next_poll()
         sync_s = max(wal.syncs.take_max_s(), wal.oldest_sync_age_s())
-        delay_s = node.delays.take_max_s()
+        delay_s = driver.delays.take_max_s()
         if max(sync_s, delay_s) >= STALL_THRESHOLD_S:
             logger.event(
                 "stall_detected",

@@ -24,7 +24,7 @@ BATCH_BYTES_MAX = 256 * 1024
 
 
 async def open_wal_stream(
-    node: MemberDriver | None,
+    driver: MemberDriver | None,
     files: Files,
     start: int,
     shortcut: Shortcut | None = None,
@@ -34,11 +34,11 @@ async def open_wal_stream(
 
     Raises `AdminError` if the member has not joined a cluster or the entry has been compacted.
     """
-    if node is None:
+    if driver is None:
         raise AdminError(
             "waiting", "the data directory is empty; initialize this member or add it as a learner"
         )
-    core, identity = node.member.core, node.member.identity
+    core, identity = driver.member.core, driver.member.identity
     through = core.commit
     chunks = _from_memory(core, Index(start - 1), through)
     if start <= core.base.index:

@@ -181,7 +181,7 @@ def test_errors_include_refusals_and_timeouts(hosts):
 def test_cancelled_write_reports_whether_it_was_applied(hosts, is_forwarded, moment):
     cluster, leader, follower = hosts
     host, outcomes = follower if is_forwarded else leader, []
-    host.member.submit(Call(query(LONG_WRITE), outcomes.append))
+    host.member.router.submit(Call(query(LONG_WRITE), outcomes.append))
     steps = [host.member.flush_batch, cluster.tick, lambda: deliver_job(leader)]
     for step in steps[:moment]:
         step()
@@ -199,7 +199,7 @@ def test_cancelled_retry_of_a_committed_write_does_not_look_unapplied(hosts):
     cluster, leader, follower = hosts
     request_id, outcomes = request(leader), []
     leader.data("T.create({}).id", request=request_id)
-    follower.member.submit(
+    follower.member.router.submit(
         Call(query("T.create({}).id", request=request_id, attempt=2), outcomes.append)
     )
     cancel_all(follower)

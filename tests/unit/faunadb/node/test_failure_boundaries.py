@@ -54,7 +54,7 @@ def test_failed_lookup_rejects_the_caller(one: Host) -> None:
 
 
 def test_failed_reply_does_not_affect_its_batch(one: Host) -> None:
-    one.member.submit(Call(query("A.create({})"), Mock(side_effect=Injected)))
+    one.member.router.submit(Call(query("A.create({})"), Mock(side_effect=Injected)))
 
     assert 2 == one.data("A.create({}); A.all().count()")
 

@@ -39,12 +39,12 @@ def test_write_submitted_from_callback_is_tracked_by_its_own_index(
     def on_response(number: int) -> None:
         callback = responses.append if number == count - 100 else lambda _: None
         if number in (count - 100, count - 1000):
-            member.submit(Call(query(f"A.create({{id: {9000 + number}}})"), callback))
+            member.router.submit(Call(query(f"A.create({{id: {9000 + number}}})"), callback))
             member.router.route()
 
     for number in range(count):
         text = f"A.create({{id: {1000 + number}}})"
-        member.submit(Call(query(text), lambda _, n=number: on_response(n)))  # type: ignore[misc]
+        member.router.submit(Call(query(text), lambda _, n=number: on_response(n)))  # type: ignore[misc]
     member.flush_batch()
     leader.sync()
     for other in others:

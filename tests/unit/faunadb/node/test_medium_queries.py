@@ -352,7 +352,7 @@ def test_spilled_read_is_released_however_it_ends(
         monkeypatch.setattr(leader.workers, "refusal", lambda _: Overloaded("overloaded"))
     outcomes: list[Outcome] = []
     call = Call(query(PAGE), outcomes.append)
-    leader.member.submit(call)
+    leader.member.router.submit(call)
     world.cluster.pump()
     if end == "cancel":
         call.cancel()

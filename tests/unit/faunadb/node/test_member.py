@@ -33,7 +33,7 @@ def test_writes_succeed_two_election_timeouts_after_partition_heals(three: Clust
     three.tick(2 * CoreConfig().election_ticks)
     responses: list[object] = []
     for host in three.hosts:
-        host.member.submit(Call(query("A.create({}).id"), responses.append))
+        host.member.router.submit(Call(query("A.create({}).id"), responses.append))
     three.pump()
 
     assert [200] * 3 == statuses(responses)

@@ -84,7 +84,7 @@ def test_query_releases_everything(name: str, ending: str, *, is_leader: bool) -
 
     with releases_everything(cluster):
         request = query(QUERIES[name], caller=caller_of(token), timeout_ms=100)
-        host.member.submit(call := Call(request, reply))
+        host.member.router.submit(call := Call(request, reply))
         cancel = call.cancel
         assert cancel is not None
         ENDINGS[ending](host, cancel)

@@ -32,7 +32,9 @@ def run_queries(cluster: Cluster, hosts: Sequence[Host], rounds: int) -> list[ob
     outcomes: list[object] = []
     for _ in range(rounds):
         for host, text in product(hosts, (WRITE, READ)):
-            host.member.submit(Call(query(text, timeout_ms=DRIVER_TIMEOUT_MS), outcomes.append))
+            host.member.router.submit(
+                Call(query(text, timeout_ms=DRIVER_TIMEOUT_MS), outcomes.append)
+            )
         cluster.tick(70)
     ticks_until(cluster, lambda: len(outcomes) == 2 * rounds * len(hosts), 6 * SECONDS)
     return statuses(outcomes)
@@ -45,7 +47,7 @@ def ticks_until_write(cluster: Cluster, host: Host, ticks_max: int) -> int:
     def has_succeeded() -> bool:
         if outcomes and statuses(outcomes) != [200]:
             outcomes.clear()
-            host.member.submit(Call(query(WRITE), outcomes.append))
+            host.member.router.submit(Call(query(WRITE), outcomes.append))
             cluster.pump()
         return bool(outcomes) and statuses(outcomes) == [200]
 

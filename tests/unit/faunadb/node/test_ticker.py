@@ -90,7 +90,7 @@ def test_single_request_leaves_no_timer_behind(three: Cluster, text: str) -> Non
         three.pump()
     outcomes: list[object] = []
 
-    leader.member.submit(Call(query(text), outcomes.append))
+    leader.member.router.submit(Call(query(text), outcomes.append))
     leader.member.flush_batch()
     assert leader.member.ticks_until_due > 1
     three.pump()

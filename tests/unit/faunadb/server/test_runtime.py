@@ -35,7 +35,7 @@ def test_node_stops_before_the_snapshot_thread_is_joined(
             pipeline=Pipeline(),
         )
         with monkeypatch.context() as patch:
-            patch.setattr(running.node, "stop", lambda: stopped.append("node"))
+            patch.setattr(running.driver, "stop", lambda: stopped.append("driver"))
             patch.setattr(
                 running.snapshots.block_reader, "close", lambda: stopped.append("snapshots")
             )
@@ -47,4 +47,4 @@ def test_node_stops_before_the_snapshot_thread_is_joined(
 
     asyncio.run(start_and_cancel())
 
-    assert ["node", "snapshots"] == stopped
+    assert ["driver", "snapshots"] == stopped

@@ -220,7 +220,7 @@ def test_request_takes_effect_once_if_the_operator_dies_or_loses_the_response_af
             if next(writes) == faulty_write:
                 raise fault("injected")
 
-        vars(env)["_finish_write"] = finish_write
+        vars(env)["_check_and_propose"] = finish_write
         while phase(env) not in ("Completed", "Failed") and env.seconds < until_s:
             try:
                 await operator.tick()

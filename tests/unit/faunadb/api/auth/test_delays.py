@@ -8,7 +8,7 @@ import pytest
 from fauna_client.connections import lanes
 from fauna_client.steps import Send
 from faunadb.api.auth.header import GENERATED_SECRET, Authenticator
-from faunadb.api.transport import upload
+from faunadb.api.transport import http_request
 from faunadb.model.codec import PasswordCheck, QueryResponse
 from support.http_server import query_body, running_server
 from support.process.cluster import ROOT, TIMEOUT_S
@@ -58,7 +58,7 @@ def test_secret_that_is_no_guess_is_rejected_without_a_delay(secret):
 
 
 def test_invalid_request_of_a_shared_client_is_not_delayed(monkeypatch):
-    monkeypatch.setattr(upload, "THROTTLE_S", FOREVER_S)
+    monkeypatch.setattr(http_request, "THROTTLE_S", FOREVER_S)
     with running_server() as server, post(server, body=b"", **SHARED) as response:
         assert 400 == response.status_code
 

@@ -66,7 +66,7 @@ def create_schema(host: Host, caller: Caller) -> None:
 
 def authenticate(host: Host, secret: str) -> Caller | FaunaError:
     outcomes: list[Caller | FaunaError] = []
-    JwtAuthenticator(host.member.submit, FakeKeySets()).authenticate(secret, outcomes.append)
+    JwtAuthenticator(host.member.router.submit, FakeKeySets()).authenticate(secret, outcomes.append)
     host.cluster.pump()
     (outcome,) = outcomes
     return outcome

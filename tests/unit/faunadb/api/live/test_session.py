@@ -245,7 +245,7 @@ def test_expired_jwt_ends_the_response(world: World, monkeypatch: pytest.MonkeyP
         find=lambda _, kid, done, *__, **___: done(dict(parse_keys(published("k1")))[kid])
     )
     callers: list[Any] = []
-    JwtAuthenticator(world.leader.member.submit, keys).authenticate(
+    JwtAuthenticator(world.leader.member.router.submit, keys).authenticate(
         token(claims | {"sub": "s"}), callers.append
     )
     world.run()

@@ -16,7 +16,7 @@ from faunadb.api.limits import MIB, Limits
 from faunadb.api.transport import intake
 from faunadb.api.transport.http1 import Http1
 from faunadb.api.transport.http2 import Http2
-from faunadb.api.transport.upload import Upload
+from faunadb.api.transport.http_request import HttpRequest
 from faunadb.model.codec import QueryResponse
 from faunadb.net import turn_queue
 from faunadb.node.tenants.budget import MemoryBudget
@@ -152,7 +152,7 @@ def test_buffers_of_a_closed_connection_are_freed_without_the_garbage_collector(
     """A member collects its oldest generation very rarely."""
 
     def count() -> int:
-        return sum(type(each) in (Http1, Http2, Upload) for each in gc.get_objects())
+        return sum(type(each) in (Http1, Http2, HttpRequest) for each in gc.get_objects())
 
     gc.collect()
     gc.disable()

@@ -11,8 +11,8 @@ import pytest
 from hyperframe.frame import SettingsFrame
 
 from faunadb.api.limits import MIB
+from faunadb.api.transport.http_request import THROTTLE_S
 from faunadb.api.transport.server import HttpServer
-from faunadb.api.transport.upload import THROTTLE_S
 from faunadb.node.tenants.budget import MemoryBudget
 from support.http_client import (
     H2Client,

@@ -12,8 +12,8 @@ from hyperframe import frame
 
 from faunadb.api.limits import Limits
 from faunadb.api.transport.frame_scanner import PREFACE, FrameScanner
+from faunadb.api.transport.http_request import THROTTLE_S
 from faunadb.api.transport.server import HttpServer
-from faunadb.api.transport.upload import THROTTLE_S
 from faunadb.node.tenants.budget import MemoryBudget
 from support.http_server import FakeDatabase, query_body
 from support.memory_connection import MemoryConnection, memory_server

@@ -316,7 +316,7 @@ def test_reservation_ends_when_its_holder_fails(leader: Host) -> None:
 
 def test_reservation_ends_when_its_holder_is_cancelled(leader: Host) -> None:
     long: list[Outcome] = []
-    leader.member.submit(call := Call(query(UPDATE_ALL), long.append))
+    leader.member.router.submit(call := Call(query(UPDATE_ALL), long.append))
     cancel = call.cancel
     leader.cluster.pump()
     finish_job(leader, lambda: leader.data(HOT))
@@ -335,7 +335,7 @@ def test_cancelled_write_stops_waiting_and_is_not_applied() -> None:
     outcomes: list[Outcome] = []
     cancels = []
     for host in cluster.hosts:
-        host.member.submit(call := Call(query(HOT), outcomes.append))
+        host.member.router.submit(call := Call(query(HOT), outcomes.append))
         cancels.append(call.cancel)
     cluster.pump()
     for cancel in cancels:

@@ -353,7 +353,7 @@ def test_write_is_evaluated_only_for_the_stream_of_its_owner(predicate: str, sou
 
     def submit(call: Call) -> None:
         finish(host, outcomes := host.submit(call.query))
-        call.finish(outcomes[0])
+        call.done(outcomes[0])
 
     database: Any = SimpleNamespace(
         tenant=lambda _: (), submit=submit, read_here=read_here, subscriptions=index,

@@ -82,6 +82,6 @@ def test_repeated_write_with_a_read_only_shape_gets_its_stored_response(
 
 def test_end_of_a_batch_has_few_queries_left_to_admit(follower: Host) -> None:
     for _ in range(10 * ARRIVED_MAX - 1):
-        follower.member.submit(Call(query("1"), lambda _: None))
+        follower.member.router.submit(Call(query("1"), lambda _: None))
 
     assert 9 * ARRIVED_MAX == follower.member.admission._in_flight.used

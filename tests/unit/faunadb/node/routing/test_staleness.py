@@ -148,7 +148,7 @@ def test_no_read_misses_a_write_older_than_its_bound_despite_partitions(seed: in
                 assert int(outcome.data) >= required
                 stale.append(int(outcome.data) < newest)
 
-        host.member.submit(Call(query(READ, max_staleness_ms=bound_ms), on_read))
+        host.member.router.submit(Call(query(READ, max_staleness_ms=bound_ms), on_read))
 
     for step in range(240):
         if step % 40 == 0:
@@ -156,7 +156,7 @@ def test_no_read_misses_a_write_older_than_its_bound_despite_partitions(seed: in
         if step % 40 == 10:
             cluster.isolate(rng.choice(cluster.hosts))
         increment = query(f"Counter.byId(1)!.update({{n: {READ} + 1}}).n")
-        rng.choice(cluster.hosts).member.submit(Call(increment, on_write))
+        rng.choice(cluster.hosts).member.router.submit(Call(increment, on_write))
         for host in cluster.hosts:
             read(host, rng.choice([100, 300, 1000]))
         cluster.tick(7)

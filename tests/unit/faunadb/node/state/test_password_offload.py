@@ -358,7 +358,7 @@ def test_failed_worker_leaves_the_hash_to_the_leader(site: Site) -> None:
 def test_cancelled_login_is_not_forwarded(site: Site) -> None:
     outcomes: list[Any] = []
     call = Call(site.login("sesame"), outcomes.append)
-    site.follower.member.submit(call)
+    site.follower.member.router.submit(call)
     site.cluster.pump()
     call.cancel()
     site.cluster.tick(10)

@@ -249,7 +249,7 @@ def test_tenant_cannot_take_all_requests_in_flight(one: Host) -> None:
 def test_cancelled_query_leaves_its_worker(three: Cluster, text: str, *, on_leader: bool) -> None:
     leader = three.leaders()[-1]
     host, outcomes = leader if on_leader else three.others(leader)[0], list[Any]()
-    host.member.submit(call := Call(query(text), outcomes.append))
+    host.member.router.submit(call := Call(query(text), outcomes.append))
     cancel = call.cancel
     three.pump()
     assert cancel is not None

@@ -33,10 +33,10 @@ from faunadb.node.tenants.tenant import ROLE_KEYS, UNVERIFIED, TenantPath, datab
 
 HEADER_OVERHEAD_BYTES = 128  # the memory of a parsed header, apart from its text
 THROTTLE_S = 0.01  # delay of a throttled response, which slows down tight retry loops
-Send = Callable[["Upload", AnyResponse], None]
+Send = Callable[["HttpRequest", AnyResponse], None]
 
 
-class Upload(Request, kw_only=True):
+class HttpRequest(Request, kw_only=True):
     """A request on a connection of either HTTP version. It must get `dispatch` or `release`.
 
     The request times out `Limits.request_s` after `opened_s`, which advances while an authenticated
@@ -169,7 +169,7 @@ class Upload(Request, kw_only=True):
             return
         announced = AnnouncedResponse()
 
-        def finish(_: Upload, response: AnyResponse) -> None:
+        def finish(_: HttpRequest, response: AnyResponse) -> None:
             assert isinstance(response, Response), "a stream delays its own messages"
             announced.finish(response)
 
