@@ -34,6 +34,7 @@ from faunadb.node.member import Member
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.state.applied import AppliedState
 from faunadb.node.ticker import Ticker
+from faunadb.node.wiring import create_member
 from faunadb.ports import CURSOR_KEY_BYTES, Identity
 from faunadb.raft.core import Core, force_new_cluster, restore
 from faunadb.raft.entries import (
@@ -181,7 +182,7 @@ class Process:
             later=host.later,
             act=host.act,
         )
-        self.member = Member(
+        self.member = create_member(
             identity=directory.identity,
             core=self.core,
             state=self.state,

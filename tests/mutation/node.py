@@ -519,7 +519,7 @@ MUTATIONS = (
     Mutation(
         name="expired reads are kept while the WAL is stalled",
         file="node/member.py",
-        old="            self.reads.drop_expired(self._clock.monotonic_s())\n",
+        old="            self.reads.drop_expired(self.clock.monotonic_s())\n",
         new="",
         test=f"{TESTS}/state/test_pending_reads.py::test_pending_reads_expire_at_deadline",
     ),

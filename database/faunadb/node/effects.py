@@ -72,11 +72,11 @@ class EffectHandler(Protocol):
 class EffectRunner:
     """Feeds events to the Raft core and carries out the resulting updates."""
 
-    def __init__(
-        self, core: Core, log: Log, peers: Peers, proposer: Proposer, handler: EffectHandler
-    ) -> None:
+    handler: EffectHandler  # the `Member`, which must be set before the first event
+
+    def __init__(self, core: Core, log: Log, peers: Peers, proposer: Proposer) -> None:
         self._core, self._log, self._peers = core, log, peers
-        self._proposer, self._handler = proposer, handler
+        self._proposer = proposer
         self._events: deque[Event] = deque()
         self._running = False
         self._submitted: Token | None = None  # the latest log write, until it is synced
@@ -148,7 +148,7 @@ class EffectRunner:
         self._write_and_send(update)
         if update.role is not None:
             self._heartbeats.clear()
-        handler = self._handler
+        handler = self.handler
         if update.committed:
             handler.apply(update.committed)
             self._applied = Applied(update.committed[-1].index)
@@ -175,7 +175,7 @@ class EffectRunner:
                 self._awaiting_sync.append((self._submitted, update.messages_after_sync))
 
     def _notify(self, update: Update) -> None:
-        handler = self._handler
+        handler = self.handler
         if update.role is not None:
             handler.role_changed(update.role)
         if update.configuration is not None:

@@ -14,6 +14,7 @@ Otherwise they would not get the log indexes that the tip has already assigned t
 """
 
 from collections.abc import Callable
+from dataclasses import dataclass
 from functools import partial
 
 from faunadb.errors import Corrupt, Malformed
@@ -22,14 +23,11 @@ from faunadb.node.audit import audited
 from faunadb.node.cluster.clock import ClusterClock
 from faunadb.node.cluster.disk_admission import DiskAdmission, append_cost
 from faunadb.node.cluster.readiness import Readiness, Sample
-from faunadb.node.cluster.steady_time import SteadyTime
-from faunadb.node.cluster.write_permit import WritePermit
 from faunadb.node.coordinator import Coordinator, ElapsedTicks, StorageService
 from faunadb.node.effects import EffectRunner
 from faunadb.node.fencing.enforcer import Enforcer
 from faunadb.node.leader.forwarded_writes import ForwardedWrites
 from faunadb.node.leader.leadership import Leadership
-from faunadb.node.query.engine import QueryEngine
 from faunadb.node.routing.messages import (
     NODE_MESSAGE_KIND,
     CancelForward,
@@ -49,8 +47,7 @@ from faunadb.node.state.callers import Callers
 from faunadb.node.state.password_offload import PasswordOffload
 from faunadb.node.state.reads import LocalReads
 from faunadb.node.tenants.budget import SMALL_BYTES, MemoryBudget, Refusal
-from faunadb.node.workers.jobs import Workers
-from faunadb.ports import Clock, Identity, Log, Peers, Random, StoredLog
+from faunadb.ports import Clock, Identity, Log, Random, StoredLog
 from faunadb.raft.core import Core
 from faunadb.raft.entries import Entry, MemberId, SnapshotMeta
 from faunadb.raft.events import (
@@ -81,93 +78,50 @@ FLUSH_AFTER_TICKS = 50  # the longest time for which an applied entry waits for 
 TIMEOUT_CHECK_EVERY_TICKS = 10
 
 
+@dataclass(kw_only=True, eq=False)
 class Member:
-    """A cluster member, driven by events.
+    """A cluster member, driven by events. `wiring.create_member` creates and connects its parts."""
 
-    `saved_time` is the present cluster time according to the member's previous process, if that ran
-    since the machine booted.
-    """
+    identity: Identity
+    own_id: MemberId
+    core: Core
+    state: AppliedState
+    memory: MemoryBudget
+    cluster_clock: ClusterClock
 
-    def __init__(
-        self,
-        *,
-        identity: Identity,
-        core: Core,
-        state: AppliedState,
-        engine: QueryEngine,
-        workers: Workers,
-        log: Log,
-        stored_log: StoredLog,
-        peers: Peers,
-        snapshots: StorageService,
-        clock: Clock,
-        random: Random,
-        saved_time: SteadyTime | None = None,
-        memory: MemoryBudget | None = None,
-    ) -> None:
-        self.memory = memory = memory or MemoryBudget()
+    # The ports
+    log: Log
+    stored_log: StoredLog
+    snapshots: StorageService
+    clock: Clock
+    random: Random
+
+    # The path of a query
+    router: Router
+    callers: Callers
+    admission: Admission
+    reads: LocalReads
+    password_offload: PasswordOffload
+    messenger: Messenger
+    forwarded: ForwardedWrites
+    leadership: Leadership
+    disk_admission: DiskAdmission
+    effects: EffectRunner
+
+    # Policies and reports
+    coordinator: Coordinator
+    fencing: Enforcer
+    running: RunningQueries
+
+    def __post_init__(self) -> None:
+        self.readiness = Readiness()
         self.on_audited: Callable[[Entry], None] = lambda _: None  # see `node/audit.py`
-        self.identity, self.own_id, self.core, self.state = identity, core.member, core, state
-        self._log, self._stored_log, self._snapshots = log, stored_log, snapshots
-        self._clock, self._random, self.readiness = clock, random, Readiness()
-        cluster_clock, totals = ClusterClock(core, clock, saved_time), engine.totals
-        self.cluster_clock = cluster_clock
-        self.disk_admission = DiskAdmission(self.own_id, core, snapshots)
-        self.callers = callers = Callers(state, engine, clock, cluster_clock)
-        self.admission = admission = Admission(core, callers, state.run_queue, workers, memory)
-        self.reads = LocalReads(state, callers, engine, workers, clock, core=core, memory=memory)
-        self.password_offload = PasswordOffload(core, state, callers, workers, clock)
-        self.leadership = leadership = Leadership(
-            core=core,
-            state=state,
-            engine=engine,
-            workers=workers,
-            clock=clock,
-            cluster_clock=cluster_clock,
-            disk_admission=self.disk_admission,
-            memory=memory,
-            verify=snapshots.verify_first,
-            permit=WritePermit(identity.incarnation_salt.hex(), clock),
-        )
-        self.fencing = Enforcer(identity, state, self.leadership, clock, random)
-        self._messenger = messenger = Messenger(core, peers, clock)
-        self._forwarded = ForwardedWrites(leadership, messenger, memory, totals, admission.overload)
-        self.router = Router(
-            admission=self.admission,
-            leadership=self.leadership,
-            reads=self.reads,
-            passwords=self.password_offload,
-            messenger=self._messenger,
-            clock=clock,
-            random=random,
-            run_queue=state.run_queue,
-        )
-        totals.in_use = self.router.shapes_in_use
-        self.running = RunningQueries(totals, self.router.admitted, clock.monotonic_s)
-        self._effects = EffectRunner(core, log, peers, self.leadership, self)
-        state.run_queue.costs.suits_worker = workers.suits
-        state.run_queue.guard.repeat_heartbeats = self._effects.repeat_heartbeats
-        self.coordinator = self._make_coordinator()
-        self._ticks = self._flush_at_tick = self._stall_ticks = self._change_tokens = 0
+        self._ticks = 0
+        self._flush_at_tick = 0
+        self._stall_ticks = 0
         self._is_apply_paused = False
+        self._change_tokens = 0
         self._changes: dict[int, Callable[[ChangeResult], None]] = {}
-        peers.set_peers(core.configuration.value)
-
-    def _make_coordinator(self) -> Coordinator:
-        return Coordinator(
-            core=self.core,
-            state=self.state,
-            leadership=self.leadership,
-            router=self.router,
-            effects=self._effects,
-            messenger=self._messenger,
-            clock=self._clock,
-            cluster_clock=self.cluster_clock,
-            disk_admission=self.disk_admission,
-            snapshots=self._snapshots,
-            rates=self.admission.rates,
-            fencing=self.fencing,
-        )
 
     # ------------------------------------------------------------ events from the driver
 
@@ -184,11 +138,11 @@ class Member:
         self.router.admit()  # against the queue that the queries met on arrival
         self.state.run_queue.next_slice()
         self.router.flush_batch()
-        self._effects.flush()
+        self.effects.flush()
         if (read_round := self.leadership.begin_read_round()) is not None:
-            self._effects.step(read_round)
+            self.effects.step(read_round)
         self.leadership.end_view()
-        self._forwarded.flush()
+        self.forwarded.flush()
 
     @property
     def has_backlog(self) -> bool:
@@ -224,20 +178,20 @@ class Member:
             self.state.start_flush()
         if self._is_starting_to_lead and self.leadership.start():
             self.router.leader_changed()
-        stall_ticks = int(self._log.oldest_sync_age_s() / TICK_S)
+        stall_ticks = int(self.log.oldest_sync_age_s() / TICK_S)
         if self.core.role is Role.LEADER:
             # A pause of this process also stops the WAL thread, but is no reason to step down.
             stall_ticks = min(stall_ticks, self._stall_ticks + count)
         if stall_ticks != self._stall_ticks:
             self._stall_ticks = stall_ticks
-            self._effects.step(DiskState(stall_ticks=stall_ticks))
-        self._effects.step(Tick(self._random.random(), count))
+            self.effects.step(DiskState(stall_ticks=stall_ticks))
+        self.effects.step(Tick(self.random.random(), count))
         self.coordinator.tick(elapsed)
         if elapsed.ends(TIMEOUT_CHECK_EVERY_TICKS):
-            self._messenger.replies.tick()
+            self.messenger.replies.tick()
             self._update_readiness()
             self.router.tick(is_behind=self.readiness.is_behind)
-            self.reads.drop_expired(self._clock.monotonic_s())
+            self.reads.drop_expired(self.clock.monotonic_s())
             self.reads.probe()
             self.reads.spillover.measure()
             self.state.run_queue.costs.forget_old()
@@ -246,12 +200,12 @@ class Member:
     def received(self, nonce: bytes, message: Message) -> None:
         """Handle a Raft message from an authenticated peer, whose data directory has `nonce`."""
         if not (isinstance(message, AppendEntries) and message.block):
-            self._effects.step(Received(message, nonce))
+            self.effects.step(Received(message, nonce))
         elif len(message.block) > SMALL_BYTES and self._is_store_behind():
             self.memory.refusals[Refusal.APPEND] += 1
         elif self.disk_admission.may_append(cost := append_cost(message.block)):
             # Otherwise the entries count as lost, and the leader sends them again.
-            self._effects.step(Received(message, nonce))
+            self.effects.step(Received(message, nonce))
             self.disk_admission.claim(self.core.last.index, cost)
 
     def received_node_message(self, sender: MemberId, kind: int, body: bytes | memoryview) -> None:
@@ -268,14 +222,14 @@ class Member:
         match message:
             case Forward() | ForwardBatch():
                 forwards = [message] if isinstance(message, Forward) else message.messages
-                self._forwarded.received(sender, forwards, len(body), self._clock.monotonic_s())
+                self.forwarded.received(sender, forwards, len(body), self.clock.monotonic_s())
             case CancelForward(call):
-                self._forwarded.cancel(sender, call)
+                self.forwarded.cancel(sender, call)
             case Forwarded() | ForwardedBatch():
                 for response in [message] if isinstance(message, Forwarded) else message.messages:
                     self.router.on_forwarded(response)
             case ReadPointRequest():
-                self.leadership.read_point(message, partial(self._messenger.replies.reply, sender))
+                self.leadership.read_point(message, partial(self.messenger.replies.reply, sender))
             case ReadPoint():
                 self.router.read_points.received(message)
             case _:
@@ -283,16 +237,16 @@ class Member:
 
     def peer_lost(self, member: MemberId) -> None:
         """Handle a peer that is down: its connection was reset and reconnecting was refused."""
-        self._effects.step(PeerLost(member, self._random.random()))
+        self.effects.step(PeerLost(member, self.random.random()))
 
     def disconnected(self, member: MemberId) -> None:
         """Handle a broken connection to or from `member`. Messages in flight may be lost."""
-        self._forwarded.disconnected(member)
+        self.forwarded.disconnected(member)
         self.router.disconnected(member)
 
     def persisted(self, token: Token) -> None:
         """Handle the fsync of the log write `token` and of all earlier writes."""
-        self._effects.persisted(token)
+        self.effects.persisted(token)
 
     def change_membership(
         self, make_request: Callable[[int], ChangeRequested], done: Callable[[ChangeResult], None]
@@ -300,11 +254,11 @@ class Member:
         """Propose a membership change. `make_request` builds the request for a given token."""
         self._change_tokens += 1
         self._changes[self._change_tokens] = done
-        self._effects.step(make_request(self._change_tokens))
+        self.effects.step(make_request(self._change_tokens))
 
     def transfer_leadership(self, to: MemberId = NO_MEMBER) -> None:
         """Transfer leadership to `to`, or by default to the most up-to-date voter."""
-        self._effects.step(TransferRequested(to))
+        self.effects.step(TransferRequested(to))
 
     # ------------------------------------------------------------ Raft events (`EffectHandler`)
 
@@ -329,7 +283,7 @@ class Member:
     def install_snapshot(self, meta: SnapshotMeta) -> None:
         self.state.flush()
         self.coordinator.checks.state_replaced()
-        self._snapshots.install(
+        self.snapshots.install(
             meta,
             lambda: self._on_snapshot_installed(meta),
             keeps_log=meta.id.index <= self.core.commit,
@@ -339,13 +293,13 @@ class Member:
         self.state.flush()
         self.coordinator.checks.state_replaced()
         self.reads.suspend()
-        self._snapshots.discard()
+        self.snapshots.discard()
 
     def send_snapshot(self, request: SendSnapshot) -> None:
         self.coordinator.copies.request(request)
 
     def read_log(self, request: ReadLog) -> None:
-        self._stored_log.read(request, self._on_log_read)
+        self.stored_log.read(request, self._on_log_read)
 
     def change_finished(self, result: ChangeResult) -> None:
         done = self._changes.pop(result.token, None)
@@ -366,14 +320,14 @@ class Member:
             commit=core.commit,
             leader_commit=core.leader_commit,
             majority_applied=core.majority_applied,
-            sync_s=self._log.oldest_sync_age_s(),
+            sync_s=self.log.oldest_sync_age_s(),
             leader_silent_s=core.leader_silent_ticks * TICK_S,
             leader_unreached_s=core.leader_unreached_ticks * TICK_S,
             knows_leader=bool(self.leadership.leader_id),
             is_leading=self.leadership.leader is not None,
             has_state=core.storage.has_state,
         )
-        self.readiness.update(sample, self._clock.monotonic_s())
+        self.readiness.update(sample, self.clock.monotonic_s())
 
     def _is_store_behind(self) -> bool:
         """Return whether the committed entries that wait for the store exceed the backlog.
@@ -394,14 +348,14 @@ class Member:
         self.memory.count_unstored(unstored.held_bytes if unstored.is_due else 0)
         if unstored.is_backlogged != self._is_apply_paused:
             self._is_apply_paused = not self._is_apply_paused
-            self._effects.step(ApplyPaused(self._is_apply_paused))
+            self.effects.step(ApplyPaused(self._is_apply_paused))
 
     def _on_log_read(self, read: LogRead) -> None:
         if read.to == self.own_id and not read.entries:
             raise Corrupt("log", f"entry {read.after + 1} existed at startup but is now missing")
-        self._effects.step(read)
+        self.effects.step(read)
 
     def _on_snapshot_installed(self, meta: SnapshotMeta) -> None:
         self.reads.is_suspended = False
-        self._effects.step(SnapshotPersisted(meta))
+        self.effects.step(SnapshotPersisted(meta))
         self.reads.resume()

@@ -35,6 +35,7 @@ from faunadb.node.query.engine import QueryEngine
 from faunadb.node.requests import Caller
 from faunadb.node.state.applied import AppliedState
 from faunadb.node.tenants.budget import MemoryBudget
+from faunadb.node.wiring import create_member
 from faunadb.node.workers.pool import WorkerPool
 from faunadb.ports import Identity, Peers
 from faunadb.raft.core import Core
@@ -125,7 +126,7 @@ class RunningMember:
         core = Core(_core_config(settings), identity.member_id, identity.nonce, restored)
         self.snapshots = self._create_storage_manager(core, transfer)
         self._time_keeper = TimeKeeper(opener.files, current_boot_id(), clock, logger)
-        member = Member(
+        member = create_member(
             identity=identity,
             core=core,
             state=self.state,

@@ -17,13 +17,14 @@ from faunadb.errors import DeadlineExceeded
 from faunadb.model.codec import QueryResponse, RequestId
 from faunadb.node.call import Call
 from faunadb.node.cluster.compaction_scheduler import CompactionStage
-from faunadb.node.member import TICK_S, Member
+from faunadb.node.member import TICK_S
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.requests import CANCELLED, Caller, IndexBuild, Outcome, Query
 from faunadb.node.state.applied import AppliedState
 from faunadb.node.state.read_watches import ReadWatches
 from faunadb.node.tenants.budget import MemoryBudget
 from faunadb.node.tenants.tenant import TenantPath
+from faunadb.node.wiring import create_member
 from faunadb.node.workers.jobs import JobDone, Workers, evaluate_job
 from faunadb.node.workers.protocol import Job
 from faunadb.ports import NO_HOLD, Identity, LogHold, LogRestart, SpaceVerdict, WriteCost
@@ -312,7 +313,7 @@ class Host:
             joined=True,
             has_state=peer.id not in cluster.without_state,
         )
-        self.member = Member(
+        self.member = create_member(
             identity=Identity(b"c" * 16, peer.id, nonce, *cluster.incarnation, b"k" * 32),
             core=Core(CoreConfig(), peer.id, nonce, restored),
             state=self.state,

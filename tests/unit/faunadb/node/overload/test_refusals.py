@@ -16,7 +16,7 @@ def test_refused_write_has_a_retry_delay(monkeypatch: pytest.MonkeyPatch, place:
     leader = Cluster(3).elect()
     follower = leader.cluster.others(leader)[0]
     if place == "leader":
-        monkeypatch.setattr(leader.member._forwarded, "_overload", lambda _: REFUSAL)
+        monkeypatch.setattr(leader.member.forwarded, "_overload", lambda _: REFUSAL)
     else:
         monkeypatch.setattr(follower.member.admission, "overload", lambda _: REFUSAL)
     write = 'Collection.create({ name: "A" })'
