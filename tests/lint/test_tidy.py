@@ -1,6 +1,6 @@
-"""Checks of the source tree that no linter provides: size limits and banned calls.
+"""Checks of the source tree that no linter provides: size limits, banned calls and assignments.
 
-The idea comes from TigerBeetle's tidy.zig.
+The idea comes from TigerBeetle's tidy.zig. Ruff limits the statements of a function.
 """
 
 import ast
@@ -14,7 +14,6 @@ import pytest
 ROOT = Path(__file__).parents[2]
 FOLDERS = ("operator", "database", "clients/python")
 SOURCES = sorted(path for folder in FOLDERS for path in (ROOT / folder).rglob("*.py"))
-FUNCTION_LINES_MAX = 70
 MODULE_LINES_MAX = 800
 FOLDER_MODULES_MAX = 16  # not counting `__init__.py`
 # Each exception has its present size as its limit, so it may shrink but not grow.
@@ -45,7 +44,31 @@ def test_module_is_within_size_limits_and_uses_no_banned_call(path: Path) -> Non
 
     assert text.count("\n") <= MODULE_LINES_MAX
     assert [] == list(banned(text))
-    assert [] == [name for name, lines in functions(text) if lines > FUNCTION_LINES_MAX]
+
+
+@pytest.mark.parametrize("package", ["api", "node", "server"])
+def test_request_path_has_one_assignment_on_each_line(package: str) -> None:
+    found = [
+        f"{path.relative_to(ROOT)}:{line}"
+        for path in (ROOT / "database/faunadb" / package).rglob("*.py")
+        for line in packed_assignments(path.read_text())
+    ]
+
+    assert [] == found
+
+
+@pytest.mark.parametrize(
+    ("statement", "is_packed"),
+    [
+        ("a, b = 1, 2", True),
+        ("a = b = 0", True),
+        ("a, b = pair", False),
+        ("a, b = b, a", False),
+        ("taken, self.queue = self.queue, []", False),
+    ],
+)
+def test_packed_assignment_is_detected(statement: str, is_packed: bool) -> None:
+    assert is_packed == any(packed_assignments(statement))
 
 
 def test_only_the_named_folders_exceed_the_module_limit() -> None:
@@ -87,8 +110,12 @@ def banned(text: str) -> Iterator[tuple[str, str]]:
                 yield line.strip(), f"use {use}"
 
 
-def functions(text: str) -> Iterator[tuple[str, int]]:
+def packed_assignments(text: str) -> Iterator[int]:
+    """Yield the lines that assign several values, unless they swap or take over a value."""
     for node in ast.walk(ast.parse(text)):
-        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
-            assert node.end_lineno is not None
-            yield node.name, node.end_lineno - node.lineno + 1
+        match node:
+            case ast.Assign([ast.Tuple([_, replaced])], ast.Tuple([taken, _])):
+                if ast.unparse(replaced) != ast.unparse(taken):
+                    yield node.lineno
+            case ast.Assign([ast.Tuple()], ast.Tuple()) | ast.Assign([_, _, *_]):
+                yield node.lineno

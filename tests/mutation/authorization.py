@@ -98,8 +98,8 @@ MUTATIONS = (
     Mutation(
         name="reads do not repeat the lookups of a cached caller after a write",
         file="node/state/applied.py",
-        old="        self.revision = object()\n",
-        new="",
+        old="        self.revision = object()\n        self.tenants",
+        new="        self.tenants",
         test=f"{CALLERS}::test_reads_repeat_the_lookups_only_after_a_write",
     ),
     Mutation(

@@ -11,7 +11,7 @@ MUTATIONS = (
     Mutation(
         name="leader goes on writing after it has proposed a demotion",
         file="node/leader/leader.py",
-        old="self.final_index, self._is_staging = self.proposals.last, True",
+        old="self.final_index = self.proposals.last\n        self._is_staging = True",
         new="self.final_index = self.proposals.last",
         test=f"{ROLES}::test_writes_around_a_demotion_are_acknowledged_and_kept_or_plainly_refused",
     ),

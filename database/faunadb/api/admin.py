@@ -94,7 +94,8 @@ class AdminServer:
     ) -> None:
         self._write_audit = audit
         self._audited_s: dict[str, float] = {}  # when each recent `_REPEATED` entry was written
-        self._administration, self._cluster_id = administration, cluster_id
+        self._administration = administration
+        self._cluster_id = cluster_id
         self._limits = HttpLimits(connections_max, authenticated_bytes_max=REPLAY_BYTES_MAX)
         self._listener: HttpListener | None = None
         self._scraping = asyncio.Lock()
@@ -176,7 +177,8 @@ class AdminServer:
         """Return a function that audits an action. Call this before the client can disconnect."""
         certificate = request.get_extra_info("peercert") or {}
         subject = dict(pair for part in certificate.get("subject", ()) for pair in part)
-        name, serial = subject.get("commonName"), certificate.get("serialNumber")
+        name = subject.get("commonName")
+        serial = certificate.get("serialNumber")
         actor = {"type": "certificate", "name": name, "serial": serial}
         origin: dict[str, object] = {"actor": actor, "source": request.remote}
 
@@ -273,7 +275,8 @@ class AdminServer:
         body_type: type[_Body],
         change: Callable[[_Body, Callable[[], None]], Awaitable[RoleReport]],
     ) -> web.Response:
-        audit, body = self._auditor(request), await _read_body(request, body_type)
+        audit = self._auditor(request)
+        body = await _read_body(request, body_type)
         return _json_response(
             await change(body, lambda: audit(action, **msgspec.to_builtins(body)))
         )
@@ -298,7 +301,8 @@ class AdminServer:
         return _json_response(report)
 
     async def _snapshot(self, request: web.Request) -> web.StreamResponse:
-        audit, after = self._auditor(request), _parse_position(request)
+        audit = self._auditor(request)
+        after = _parse_position(request)
         stream = await self._administration.snapshot(after, fresh=_parse_fresh(request))
         response = web.StreamResponse(headers=_snapshot_headers(stream))
         try:
@@ -317,7 +321,8 @@ class AdminServer:
         return web.json_response({})
 
     async def _log(self, request: web.Request) -> web.StreamResponse:
-        audit, start = self._auditor(request), _parse_start_index(request)
+        audit = self._auditor(request)
+        start = _parse_start_index(request)
         stream = await self._administration.log(start)
         audit("log.download", index=start)
         headers = {

@@ -21,7 +21,10 @@ TIMEOUT_MS_MAX = 600_000
 STALENESS_MS_MAX = 60_000  # also the longest that a revoked secret can go on reading
 CONTENTION_RETRIES_MAX = 7
 ATTEMPT_MAX = 1_000_000
-_TAGS_BYTES_MAX, _TAGS_MAX, _TAG_KEY_MAX, _TAG_VALUE_MAX = 3000, 25, 40, 80
+_TAGS_BYTES_MAX = 3000
+_TAGS_MAX = 25
+_TAG_KEY_MAX = 40
+_TAG_VALUE_MAX = 80
 _INTEGER = re.compile(r"[+-]?\d{1,19}", re.ASCII)
 _TAG_TOKEN = re.compile(r"[A-Za-z0-9_]+", re.ASCII)
 _REQUEST_ID = re.compile(r"(\d{1,16})-([0-9a-f]{32})", re.ASCII)
@@ -59,7 +62,8 @@ class Options(msgspec.Struct, frozen=True):
 def read_options(headers: Mapping[str, str]) -> Options:
     """Parse headers with lower-case names. Raises `InvalidRequest` for the first invalid one."""
     fixed = _parse_cacheable(*map(headers.get, _CACHEABLE_HEADERS))
-    last_txn_ts, request = headers.get("x-last-txn-ts"), headers.get("x-fauna-request-id")
+    last_txn_ts = headers.get("x-last-txn-ts")
+    request = headers.get("x-fauna-request-id")
     if last_txn_ts is None and request is None:
         return fixed
     return msgspec.structs.replace(

@@ -67,7 +67,8 @@ _TARGET_TOO_LONG = protocol_error(
 # Responding has no time slice and no memory budget of its own. With this many outcomes, a large one
 # or a refusal, it runs at once, within those of the stage that produced them (safety rule 29).
 OUTCOMES_MAX = 32
-_GET, _POST = ("GET",), ("POST",)
+_GET = ("GET",)
+_POST = ("POST",)
 _ANY_METHOD = ()  # the handler checks the method, if it matters
 
 
@@ -120,7 +121,8 @@ class Routes:
         memory: MemoryBudget | None = None,
     ) -> None:
         self.failures = FailedAuthentications(audit)
-        self._database, self.pipeline = database, Pipeline()
+        self._database = database
+        self.pipeline = Pipeline()
         self._outcomes: list[tuple[Request, Endpoint, Outcome]] = []
         self._is_responding = False
         self.browsers = browsers or BrowserPolicy()
@@ -132,8 +134,10 @@ class Routes:
         authenticator.on_change.append(self.live.wake_all)
         self.queries = QueryStatistics()
         timeout_ms_max = round(query_s * 1000)
-        self.exports = export = ExportEndpoints(audit, timeout_ms_max)
-        self.imports = imports = BatchEndpoint(timeout_ms_max)
+        export = ExportEndpoints(audit, timeout_ms_max)
+        self.exports = export
+        imports = BatchEndpoint(timeout_ms_max)
+        self.imports = imports
 
         query = QueryEndpoint(self.queries, timeout_ms_max)
         stream = partial(streams.handle, authenticator)
@@ -198,7 +202,8 @@ class Routes:
             return endpoint.on_error(error)
         if not isinstance(result, Query):
             return result
-        request.query, request.reply = result, partial(self._reply, request, endpoint)
+        request.query = result
+        request.reply = partial(self._reply, request, endpoint)
         self._database.submit(request)
         return None
 
@@ -214,7 +219,9 @@ class Routes:
 
     def _respond(self) -> None:
         """Encode all waiting outcomes before the first system call sends one."""
-        outcomes, self._outcomes, self._is_responding = self._outcomes, [], True
+        outcomes = self._outcomes
+        self._outcomes = []
+        self._is_responding = True
         responses = [
             request.attempt(self._encode, endpoint, outcome)
             for request, endpoint, outcome in outcomes

@@ -31,11 +31,15 @@ class Admission:
         workers: Workers,
         budget: MemoryBudget,
     ) -> None:
-        self._core, self._callers = core, callers
-        self._run_queue, self._workers = run_queue, workers
+        self._core = core
+        self._callers = callers
+        self._run_queue = run_queue
+        self._workers = workers
         self.rates = RateLimiter()
-        self._budget, self._in_flight = budget, Shares(REQUESTS_IN_FLIGHT_MAX)
-        self.over_rate_total = self.over_share_total = 0
+        self._budget = budget
+        self._in_flight = Shares(REQUESTS_IN_FLIGHT_MAX)
+        self.over_rate_total = 0
+        self.over_share_total = 0
 
     def admit(self, calls: Sequence[Call]) -> None:
         """Charge each call to its tenant until `release`, or end it with a refusal."""
@@ -67,8 +71,10 @@ class Admission:
         return None
 
     def _charge(self, call: Call) -> TooManyPending | None:
-        tenant, body_bytes = call.query.tenant, len(call.query.kind.body)
-        path, size_bytes = tenant.path, REQUEST_BYTES + body_bytes  # with a copy for a worker
+        tenant = call.query.tenant
+        body_bytes = len(call.query.kind.body)
+        path = tenant.path
+        size_bytes = REQUEST_BYTES + body_bytes  # with a copy for a worker
         if not self._in_flight.allows(path, 1):
             self.over_share_total += 1
             return TooManyPending(_OVER_SHARE, retry_after_s=1)

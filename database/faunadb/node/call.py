@@ -88,9 +88,13 @@ class Call(msgspec.Struct, eq=False):
         """End this attempt, whose late result may no longer be true once the next is applied."""
         retry = Call(*_fields(self))
         retry.query = replace(self.query, attempt=self.query.attempt + 1)
-        retry.peer, retry.has_waited, retry.is_recorded = NO_MEMBER, False, False
-        first = retry.first = self.first or self  # A chain would keep every attempt in memory.
-        self.reply, first.successor = None, retry
+        retry.peer = NO_MEMBER
+        retry.has_waited = False
+        retry.is_recorded = False
+        first = self.first or self
+        retry.first = first  # A chain would keep every attempt in memory.
+        self.reply = None
+        first.successor = retry
         return retry
 
 

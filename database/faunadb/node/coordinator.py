@@ -105,11 +105,19 @@ class Coordinator:
         rates: RateLimiter,
         fencing: Enforcer,
     ) -> None:
-        self._own_id, self._core, self._state = core.member, core, state
-        self._leadership, self._router, self._fencing = leadership, router, fencing
-        self._effects, self._messenger = effects, messenger
-        self._clock, self._cluster_clock = clock, cluster_clock
-        self._disk_admission, self._snapshots, self._rates = disk_admission, snapshots, rates
+        self._own_id = core.member
+        self._core = core
+        self._state = state
+        self._leadership = leadership
+        self._router = router
+        self._fencing = fencing
+        self._effects = effects
+        self._messenger = messenger
+        self._clock = clock
+        self._cluster_clock = cluster_clock
+        self._disk_admission = disk_admission
+        self._snapshots = snapshots
+        self._rates = rates
         self._scheduler = CompactionScheduler(core.member)
         self._discard_reports = 0  # status intervals for which a discard has been wanted
         self._discard_request = int.from_bytes(state.process[:7], "big")  # the latest one
@@ -191,7 +199,8 @@ class Coordinator:
 
         The leader records its own status directly.
         """
-        wall_us, level = self._clock.wall_us(), self._state.supported_feature_level
+        wall_us = self._clock.wall_us()
+        level = self._state.supported_feature_level
         time = self._cluster_clock.estimate()
         if self._leadership.leader is not None:
             self._disk_admission.refresh()
@@ -222,7 +231,8 @@ class Coordinator:
         leader = self._leadership.leader
         assert leader is not None
         leader.feature_levels.record(member, supported)
-        configuration, current = self._core.configuration.value, self._state.record.feature_level
+        configuration = self._core.configuration.value
+        current = self._state.record.feature_level
         level = leader.feature_levels.next_level(self._own_id, configuration, current)
         if level is not None:
             leader.propose(RaiseFeatureLevel(level))
@@ -322,7 +332,8 @@ class Coordinator:
         through = self._snapshots.tick(self._state.stored, may_start=ticket == GRANTED)
         measured = self._state.stored
         if not self._core.storage.has_state:  # The entries wait in the WAL, not in memory.
-            through, measured = self._core.commit, self._core.synced
+            through = self._core.commit
+            measured = self._core.synced
         self._disk_admission.measured(measured)
         if scheduler.advance_eviction(through):
             self._effects.step(EvictionAllowed(through))

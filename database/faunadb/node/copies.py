@@ -87,8 +87,12 @@ class Copies:
         suspects: Callable[[], Collection[MemberId]],
         on_sent: Callable[[SnapshotSent], None],
     ) -> None:
-        self._core, self._sender, self._messenger = core, sender, messenger
-        self._now_s, self._suspects, self._on_sent = clock.monotonic_s, suspects, on_sent
+        self._core = core
+        self._sender = sender
+        self._messenger = messenger
+        self._now_s = clock.monotonic_s
+        self._suspects = suspects
+        self._on_sent = on_sent
         self._sending: set[MemberId] = set()  # the receivers of this member's snapshots
         self._hold = NO_HOLD  # as last reported
         self._reported: dict[tuple[MemberId, MemberId], float] = {}  # by source and receiver
@@ -108,7 +112,8 @@ class Copies:
 
     def request(self, request: SendSnapshot) -> None:
         """Have a snapshot sent, unless one is being sent to that member already."""
-        to, now_s = request.to, self._now_s()
+        to = request.to
+        now_s = self._now_s()
         if to in self._assignments:
             return
         unwanted = {*self._suspects(), *self._failed_sources.get(to, ())}
@@ -146,7 +151,9 @@ class Copies:
 
     def resign(self) -> None:
         """Forget Raft's requests, because this member does not lead. Their transfers continue."""
-        self._assignments, self._failed_sources, self._catch_ups = {}, {}, CatchUps()
+        self._assignments = {}
+        self._failed_sources = {}
+        self._catch_ups = CatchUps()
         self._sender.outgoing.brakes.pace({})
 
     # ------------------------------------------------------------ as a source
@@ -163,7 +170,8 @@ class Copies:
 
     def _report(self, results: dict[MemberId, bool]) -> None:
         outgoing = self._sender.outgoing
-        work_bytes, self._hold = outgoing.take_work(), outgoing.log_hold()
+        work_bytes = outgoing.take_work()
+        self._hold = outgoing.log_hold()
         sending = {to: work_bytes.get(to, 0) for to in sorted(self._sending)}
         self._messenger.broadcast(status := CopyStatus(sending, self._hold, results))
         self._record(self._core.member, status)
@@ -194,7 +202,8 @@ class Copies:
 
     def _choose_source(self, to: MemberId) -> MemberId:
         """Return the least busy follower that has not failed, and the leader after all of them."""
-        configuration, excluded = self._core.configuration.value, {to, *self._suspects()}
+        configuration = self._core.configuration.value
+        excluded = {to, *self._suspects()}
         followers = [
             peer.member
             for peer in self._core.progress()
@@ -213,7 +222,9 @@ class Copies:
 
     def _send_order(self, assignment: _Assignment) -> None:
         """Ask the source once it has the latest configuration, which names the receiver."""
-        core, source, order = self._core, assignment.source, assignment.order
+        core = self._core
+        source = assignment.source
+        order = assignment.order
         if order is None:
             return
         if source == core.member:
@@ -233,7 +244,8 @@ class Copies:
         self._on_sent(SnapshotSent(to, ok))
 
     def _pace_writes(self) -> None:
-        configuration, work_bytes = self._core.configuration.value, {}
+        configuration = self._core.configuration.value
+        work_bytes = {}
         if self._assignments or self._catch_ups or configuration.learners:
             snapshot_bytes = {to: each.work_bytes for to, each in self._assignments.items()}
             for assignment in self._assignments.values():

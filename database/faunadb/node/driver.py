@@ -52,20 +52,26 @@ class MemberDriver:
         *,
         check_memory: Callable[[], None] = lambda: None,
     ) -> None:
-        self._check_memory, self._checked_cpu_s = check_memory, 0.0
-        self._cpu_time_s, self._pipeline = cpu_time_s, pipeline or Pipeline()
+        self._check_memory = check_memory
+        self._checked_cpu_s = 0.0
+        self._cpu_time_s = cpu_time_s
+        self._pipeline = pipeline or Pipeline()
         self.member = member
         member.state.run_queue.guard.send_queued = self._pipeline.send_writes
-        self._clock, self._fatal = clock, fatal
+        self._clock = clock
+        self._fatal = fatal
         self._loop = asyncio.get_running_loop()
-        self._flush_scheduled = self._is_flushing = self._stopped = False
+        self._flush_scheduled = False
+        self._is_flushing = False
+        self._stopped = False
         self._ticker: Ticker | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._deadline_s = 0.0  # of the timer
         self._tick_cpu_s = 0.0  # the CPU time at the last tick
         self._was_busy = False  # between the last two ticks
         self._batches = 0  # since the last tick
-        self._poll, self._polled_s = asyncio.Event(), 0.0
+        self._poll = asyncio.Event()
+        self._polled_s = 0.0
         self.delays = Histogram()  # how late each deadline was met, in seconds
         self.longest_delay = RecentMaximum()
         self.longest_cpu_time = RecentMaximum()  # used by the event loop while a tick was due
@@ -99,7 +105,8 @@ class MemberDriver:
 
     def start(self) -> None:
         """Start the member's timers, which run until the driver stops."""
-        self._deadline_s, self._tick_cpu_s = self._clock.monotonic_s(), self._cpu_time_s()
+        self._deadline_s = self._clock.monotonic_s()
+        self._tick_cpu_s = self._cpu_time_s()
         self._ticker = Ticker(self.member, self._deadline_s)
         self._set_timer()
 
@@ -130,8 +137,10 @@ class MemberDriver:
         if self._ticker is None or not self._ticker.catch_up(now_s):
             return
         before_s, self._tick_cpu_s = self._tick_cpu_s, self._cpu_time_s()
-        cpu_s, delay_s = self._tick_cpu_s - before_s, max(0.0, now_s - self._deadline_s)
-        self._was_busy, self._batches = cpu_s >= BUSY_CPU_S or self._batches >= BUSY_BATCHES, 0
+        cpu_s = self._tick_cpu_s - before_s
+        delay_s = max(0.0, now_s - self._deadline_s)
+        self._was_busy = cpu_s >= BUSY_CPU_S or self._batches >= BUSY_BATCHES
+        self._batches = 0
         self._deadline_s = max(self._deadline_s, now_s)
         self.delays.add(delay_s)
         self.longest_delay.add(now_s, delay_s)

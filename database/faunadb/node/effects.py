@@ -75,7 +75,9 @@ class EffectRunner:
     handler: EffectHandler  # the `Member`, which must be set before the first event
 
     def __init__(self, core: Core, log: Log, peers: Peers, proposer: Proposer) -> None:
-        self._core, self._log, self._peers = core, log, peers
+        self._core = core
+        self._log = log
+        self._peers = peers
         self._proposer = proposer
         self._events: deque[Event] = deque()
         self._running = False

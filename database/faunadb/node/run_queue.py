@@ -35,7 +35,9 @@ class _Turn(list[Call]):
 
     def __init__(self, lane: Lane, tenant: TenantPath, since_s: float, *, may_refuse: bool) -> None:
         self.may_refuse = may_refuse
-        self.lane, self.tenant, self.since_s = lane, tenant, since_s
+        self.lane = lane
+        self.tenant = tenant
+        self.since_s = since_s
         self.path = tenant if lane is Lane.CHEAP else (lane, *tenant)  # in the `FairQueue`
         self.rest: Sequence[Call] = ()  # those that did not fit into the turn
 
@@ -86,11 +88,15 @@ class RunQueue:
         The others wait in one group for each lane and tenant, which `resume` gets in its turn.
         With `may_refuse`, a call can be refused instead, through its `done` in a later slice.
         """
-        now_s, outer_until_s, count = self._now_s, self._until_s, 0
+        now_s = self._now_s
+        outer_until_s = self._until_s
+        count = 0
         is_continuation = outer_until_s is not None and (len(calls) == 1 or type(calls) is _Turn)
         if is_continuation or not self._waiting.count:
-            started_s = at_s = now_s()
-            until_s = self._until_s = outer_until_s or started_s + self._left_s
+            started_s = now_s()
+            at_s = started_s
+            until_s = outer_until_s or started_s + self._left_s
+            self._until_s = until_s
             if is_continuation:
                 until_s = min(until_s, started_s + QUANTUM_S)
             try:
@@ -101,7 +107,8 @@ class RunQueue:
                         self.enqueue([call], resume)
                     else:
                         yield call
-                    count, at_s = count + 1, now_s()
+                    count = count + 1
+                    at_s = now_s()
             finally:
                 self._until_s = outer_until_s
             if outer_until_s is None:
@@ -151,15 +158,18 @@ class RunQueue:
                     self.defer(partial(call.done, refusal), (Lane.RESERVED,))
                     continue
             else:
-                lane, tenant = lane_of_kind(query), query.tenant.path
+                lane = lane_of_kind(query)
+                tenant = query.tenant.path
             if (turn := turns.get((lane, tenant))) is None:
-                turn = turns[lane, tenant] = _Turn(lane, tenant, now_s, may_refuse=may_refuse)
+                turn = _Turn(lane, tenant, now_s, may_refuse=may_refuse)
+                turns[lane, tenant] = turn
             turn.append(call)
             self.backlog.enter(lane, tenant, now_s)
         return list(turns.values())
 
     def _take_turn(self, turn: _Turn, resume: Stage) -> None:
-        count, waited_s = len(turn), self._now_s() - turn.since_s
+        count = len(turn)
+        waited_s = self._now_s() - turn.since_s
         if turn.may_refuse and waited_s > TARGET_S and self._refuse_first_if_late(turn, waited_s):
             turn.rest = turn[1:]
         else:
@@ -180,7 +190,8 @@ class RunQueue:
         return refusal is not None
 
     def _run(self, work: Work) -> None:
-        until_s = self._until_s = self._now_s() + self._left_s
+        until_s = self._now_s() + self._left_s
+        self._until_s = until_s
         try:
             work()
         finally:

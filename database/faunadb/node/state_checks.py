@@ -57,10 +57,15 @@ class StateChecks:
         messenger: Messenger,
         clock: Clock,
     ) -> None:
-        self._core, self._state, self._stored = core, state, stored
-        self._leadership, self._messenger, self._clock = leadership, messenger, clock
+        self._core = core
+        self._state = state
+        self._stored = stored
+        self._leadership = leadership
+        self._messenger = messenger
+        self._clock = clock
         self._comparison = HashComparison(core.member, stored.confirm)
-        self._wants_hash_point, self._next_hash_point_s = False, 0.0
+        self._wants_hash_point = False
+        self._next_hash_point_s = 0.0
 
     @property
     def differing(self) -> set[MemberId]:
@@ -93,7 +98,8 @@ class StateChecks:
 
     def received(self, sender: MemberId, message: HashReport | CheckRequest) -> None:
         if isinstance(message, HashReport):
-            index, is_confirmed = Index(message.index), message.is_confirmed
+            index = Index(message.index)
+            is_confirmed = message.is_confirmed
             self._comparison.add(sender, index, message.state_hash, is_confirmed=is_confirmed)
             return
         if message.prefixes:
@@ -121,7 +127,8 @@ class StateChecks:
     def _report_hashes(self) -> None:
         hashed, self._state.new_hashes = self._state.new_hashes, []
         for each in hashed:
-            index, is_confirmed = Index(each.index), self._stored.is_confirmed
+            index = Index(each.index)
+            is_confirmed = self._stored.is_confirmed
             self._messenger.broadcast(HashReport(index, each.state_hash, is_confirmed))
             configuration = decode_configuration(each.configuration)
             self._comparison.add_own(index, each.state_hash, configuration)

@@ -21,7 +21,8 @@ class Ticker:
     """
 
     def __init__(self, member: Member, now_s: float) -> None:
-        self._member, self.ticked_s = member, now_s
+        self._member = member
+        self.ticked_s = now_s
 
     @property
     def deadline_s(self) -> float:
@@ -38,6 +39,7 @@ class Ticker:
         remaining = min(elapsed, due - 1 + OVERDUE_TICKS_MAX)
         while remaining > due:
             self._member.tick(due)
-            remaining, due = remaining - due, self._member.ticks_until_due
+            remaining = remaining - due
+            due = self._member.ticks_until_due
         self._member.tick(remaining)
         return True

@@ -43,12 +43,15 @@ class AdminService(MemberAdmin):
     ) -> None:
         super().__init__(startup, context)
         self._credentials = credentials
-        self._context, self._http_state = context, http_state
-        self._drainer, self._root_secrets = drainer, root_secrets
+        self._context = context
+        self._http_state = http_state
+        self._drainer = drainer
+        self._root_secrets = root_secrets
 
     async def cluster(self) -> ClusterReport:
         """Return this member's status, including the progress of a drain."""
-        loaded, running = self._credentials, self._context.running
+        loaded = self._credentials
+        running = self._context.running
         trusted = tuple(each.fingerprint for each in loaded.trusted)
         return msgspec.structs.replace(
             await super().cluster(),
@@ -113,7 +116,8 @@ class AdminService(MemberAdmin):
             await self.catch_up()
         if not running.directory.has_state:
             raise AdminError("unavailable", "this member is being repaired; use another member")
-        snapshots, identity = running.snapshots, running.directory.identity
+        snapshots = running.snapshots
+        identity = running.directory.identity
         running.driver.act(running.state.start_flush)  # A snapshot has only the stored entries.
         index_min = running.state.applied if fresh else 0
         try:

@@ -124,7 +124,8 @@ class DirectoryOpener:
     def _begin_incarnation(
         self, hard_state: HardState, last: Index, highest: MemberId
     ) -> tuple[HardState, tuple[Entry, ...]]:
-        settings, identity = self._settings, read_identity(self.files)
+        settings = self._settings
+        identity = read_identity(self.files)
         assert identity is not None
         payloads: list[Payload] = [DisableWrites()]
         if settings.recovery is not None and settings.recovery.min_timestamp_us:

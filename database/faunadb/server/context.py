@@ -27,7 +27,8 @@ class MemberContext:
     """The data directory, peer network and running member. Implements `ServerContext`."""
 
     def __init__(self, opener: DirectoryOpener, transfer_log: TransferLog) -> None:
-        self.opener, self.transfer_log = opener, transfer_log
+        self.opener = opener
+        self.transfer_log = transfer_log
         # Set when `POST /cluster/init` has bootstrapped a cluster in the empty directory.
         self.bootstrapped: tuple[DataDirectory, Restored] | None = None
         # Both are None during recovery and while the data directory is empty.
@@ -39,7 +40,8 @@ class MemberContext:
         return PeerInfo(hello.nonce, hello.version, hello.feature_level) if hello else None
 
     def disk(self) -> DiskReport:
-        files, running = self.opener.files, self.running
+        files = self.opener.files
+        running = self.running
         free_bytes = files.free_bytes()
         policy = running.snapshots.policy if running else None
         admission = policy.admission if policy else None
@@ -78,7 +80,8 @@ class MemberContext:
         """Send a snapshot to a peer and return whether the peer stored it."""
         assert self.network is not None
         assert self.running is not None
-        manager, log = self.running.snapshots, self.transfer_log
+        manager = self.running.snapshots
+        log = self.transfer_log
         offer = self.running.directory.offer(manager.policy.compactor.packed_bytes())
         step = log.start(request.to, offer.size_bytes)
         on_failed = partial(log.failed, "snapshot_send_failed", step)

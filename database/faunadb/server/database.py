@@ -31,7 +31,8 @@ class MemberDatabase:
     """The implementation of `api.ports.Database`. `running` is None until the member starts."""
 
     def __init__(self, scheme: str, client_port: int) -> None:
-        self._scheme, self._client_port = scheme, client_port
+        self._scheme = scheme
+        self._client_port = client_port
         self.running: RunningMember | None = None
         self.collector: StatusCollector | None = None
         self.activity_collector: ActivityCollector | None = None
@@ -93,7 +94,8 @@ class MemberDatabase:
         configuration = running.state.configuration if running is not None else None
         if running is None or configuration is None:
             return None
-        leader, own = running.driver.member.leadership.leader_id, running.settings.name
+        leader = running.driver.member.leadership.leader_id
+        own = running.settings.name
         members = tuple(
             ClientMember(
                 id=peer.id,
@@ -104,7 +106,8 @@ class MemberDatabase:
             )
             for peer in configuration.all_peers()
         )
-        voters, member = len(configuration.voters), running.driver.member
+        voters = len(configuration.voters)
+        member = running.driver.member
         cluster_id = member.identity.cluster_id.hex()
         return ClientCluster(
             cluster_id, voters, len(members) - voters, members, member.leadership.now_us()

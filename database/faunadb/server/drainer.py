@@ -22,7 +22,9 @@ class Drainer:
     """Drains the client port in `delay_s`, and gives requests another `timeout_s` to finish."""
 
     def __init__(self, http_state: ServerState, delay_s: float, timeout_s: float) -> None:
-        self._http_state, self._delay_s, self._timeout_s = http_state, delay_s, timeout_s
+        self._http_state = http_state
+        self._delay_s = delay_s
+        self._timeout_s = timeout_s
         self._loop = asyncio.get_running_loop()
         self._ends_at_s: float | None = None  # None unless a drain has begun
         self._resume_timer: asyncio.TimerHandle | None = None
@@ -63,4 +65,5 @@ class Drainer:
         self._http_state.closing = True
 
     def _resume(self) -> None:
-        self._ends_at_s, self._http_state.closing = None, False
+        self._ends_at_s = None
+        self._http_state.closing = False

@@ -46,7 +46,8 @@ class ThreadedRecordStore:
     def __init__(
         self, objects: "RecordObjects", act: Callable[[Callable[[], None]], object]
     ) -> None:
-        self._objects, self._act = objects, act
+        self._objects = objects
+        self._act = act
 
     def read(self, group: str, done: Callable[[RecordRead], None]) -> None:
         self._start(partial(self._objects.read, group), done)
@@ -75,7 +76,8 @@ class FencingService:
         # The client library takes memory that members without fencing do not need.
         from faunadb.backup.stores.record_store import open_record_store  # noqa: PLC0415
 
-        self._site, self._logger = settings.site, logger
+        self._site = settings.site
+        self._logger = logger
         self._logged: tuple[str, bool, str, str] | None = None
         try:
             self._objects = open_record_store(
@@ -86,9 +88,11 @@ class FencingService:
 
     async def run(self, driver: MemberDriver, files: Files) -> None:
         """Restore and save the member's lease, and log its status, until cancelled."""
-        enforcer, boot_id = driver.member.fencing, current_boot_id()
+        enforcer = driver.member.fencing
+        boot_id = current_boot_id()
         enforcer.connect(ThreadedRecordStore(self._objects, driver.act), self._site)
-        permit, salt = enforcer.permit, enforcer.own.salt
+        permit = enforcer.permit
+        salt = enforcer.own.salt
         saved = read_volatile(files, LEASE_FILE, _MAGIC, _SavedLease)
         if saved is not None and (saved.boot_id, saved.salt) == (boot_id, salt):
             permit.renew(saved.lease)

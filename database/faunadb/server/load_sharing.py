@@ -116,7 +116,8 @@ class LoadSharing:
         for intake in self._balancer.run_round(self._load, peers, movable, is_leader=is_leader):
             intake.should_move = True
             state.connections_moved_total += 1
-        weight = state.leader_weight = round(self._balancer.weight, 2)
+        weight = round(self._balancer.weight, 2)
+        state.leader_weight = weight
         state.weight_header = (LEADER_WEIGHT_HEADER, str(weight)) if weight < 1 else None
 
     def _report(self) -> None:

@@ -61,7 +61,9 @@ class _Collector:
     def __init__(
         self, running: RunningMember | None, http_state: ServerState, disk: DiskReport
     ) -> None:
-        self._running, self._http_state, self._disk = running, http_state, disk
+        self._running = running
+        self._http_state = http_state
+        self._disk = disk
 
     def _audit_budgets(self) -> Metric:
         totals = self._http_state.routes.exports.audit_budget.exceeded_totals
@@ -77,7 +79,8 @@ class _Collector:
         return exceeded
 
     def collect(self) -> Iterator[Metric]:
-        http_state, disk = self._http_state, self._disk
+        http_state = self._http_state
+        disk = self._disk
         yield from _connection_metrics(http_state)
         failures = CounterMetricFamily(
             "faunadb_authentication_failures",
@@ -363,7 +366,8 @@ def _memory_metrics(running: RunningMember) -> Iterator[Metric]:
 
 
 def _queue_metrics(running: RunningMember) -> Iterator[Metric]:
-    run_queue, workers = running.driver.member.state.run_queue, running.workers
+    run_queue = running.driver.member.state.run_queue
+    workers = running.workers
     lengths = GaugeMetricFamily(
         "faunadb_queue_length",
         "Requests that wait for the event loop or a worker.",
@@ -431,7 +435,8 @@ def _load_metrics(http_state: ServerState) -> Iterator[Metric]:
 
 
 def _tenant_metrics(running: RunningMember) -> Iterator[Metric]:
-    admission, workers = running.driver.member.admission, running.workers
+    admission = running.driver.member.admission
+    workers = running.workers
     reservations = running.driver.member.leadership.reservation_counts
     for name, help_text, value in (
         (
@@ -514,7 +519,8 @@ def _background_metrics(running: RunningMember) -> Iterator[Metric]:
 
 
 def _cache_metrics(running: RunningMember) -> Iterator[Metric]:
-    programs, callers = running.engine.programs, running.engine.callers
+    programs = running.engine.programs
+    callers = running.engine.callers
     yield _gauge(
         "code_cache_bytes",
         "Estimated memory of the cached queries and stored code.",
@@ -626,7 +632,8 @@ def _member_metrics(running: RunningMember) -> Iterator[Metric]:
 
 
 def _readiness_metrics(running: RunningMember) -> Iterator[Metric]:
-    core, readiness = running.driver.member.core, running.driver.member.readiness
+    core = running.driver.member.core
+    readiness = running.driver.member.readiness
     yield _gauge(
         "leader_commit_index",
         "The leader's commit index, as last reported to this member.",
@@ -706,7 +713,8 @@ def _histogram(name: str, help_text: str, histogram: Histogram) -> Metric:
 
 def _fencing_metrics(running: RunningMember) -> Iterator[Metric]:
     member = running.driver.member
-    report, role = fencing_report(member), member.state.record.role
+    report = fencing_report(member)
+    role = member.state.record.role
     fencing = role.fencing if role.is_primary else None
     is_required = report is not None and report.is_required
     yield _gauge(

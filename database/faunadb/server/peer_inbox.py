@@ -26,7 +26,9 @@ class PeerInbox:
     def __init__(
         self, context: MemberContext, logger: Logger, on_removed: Callable[[], None]
     ) -> None:
-        self._context, self._log, self._on_removed = context, logger, on_removed
+        self._context = context
+        self._log = logger
+        self._on_removed = on_removed
         self.collector: StatusCollector | None = None  # set once the member runs
         self.activity_collector: ActivityCollector | None = None
         self.load_sharing: LoadSharing | None = None
@@ -85,7 +87,8 @@ class PeerInbox:
 
     def on_snapshot(self, sender: MemberId, meta: SnapshotMeta) -> bool:
         """Pass a received, durable snapshot to Raft, and return whether Raft will install it."""
-        driver, network = self._driver, self._context.network
+        driver = self._driver
+        network = self._context.network
         assert driver is not None
         assert network is not None
         if (hello := network.last_hello(sender)) is not None:

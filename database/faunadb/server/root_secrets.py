@@ -108,12 +108,18 @@ class RootSecrets:
         *,
         allow_weak: bool = False,
     ) -> None:
-        self._path, self._files, self._authenticator = path, files, authenticator
+        self._path = path
+        self._files = files
+        self._authenticator = authenticator
         self._allow_weak = allow_weak
-        self._logger, self._now = logger, now
-        self._recorded = self._required = _read_generation(files)
-        self._may_record, self._recording = False, asyncio.Lock()
-        self._loaded = self._in_file = read_root_secrets(path, allow_weak=allow_weak)
+        self._logger = logger
+        self._now = now
+        self._recorded = _read_generation(files)
+        self._required = self._recorded
+        self._may_record = False
+        self._recording = asyncio.Lock()
+        self._loaded = read_root_secrets(path, allow_weak=allow_weak)
+        self._in_file = self._loaded
         self._accepted: tuple[str, ...] = ()
         self.file_error = ""
         self._load(self._in_file)
@@ -171,7 +177,8 @@ class RootSecrets:
         else:
             if found != self._in_file and (not found.generation or self._is_newer(found)):
                 self._load(found)
-            self._in_file, self.file_error = found, ""
+            self._in_file = found
+            self.file_error = ""
         await self._record()
 
     async def replace(self, given: RootSecretSet) -> None:
@@ -200,7 +207,8 @@ class RootSecrets:
 
     def _load(self, found: RootSecretSet) -> None:
         """Make `found` the loaded set. Expired secrets are forgotten, as the clock may go back."""
-        now, before = self._now(), self.generation
+        now = self._now()
+        before = self.generation
         valid = tuple(s for s in found.secrets if s.expires_at is None or now < s.expires_at)
         self._loaded = RootSecretSet(found.generation, valid)
         self._required = max(self._required, found.generation)

@@ -93,14 +93,21 @@ class RunningMember:
         memory: MemoryBudget,
         pipeline: Pipeline,
     ) -> None:
-        self._loop, self.files, self.peers = asyncio.get_running_loop(), opener.files, peers
-        self.settings, (self.directory, restored) = settings, opened
+        self._loop = asyncio.get_running_loop()
+        self.files = opener.files
+        self.peers = peers
+        self.settings = settings
+        (self.directory, restored) = opened
         self.findings = opener.findings
         identity = self.directory.identity
-        plan = self.memory_plan = current_plan()
-        clock, random = SystemClock(), SystemRandom()
-        logger = self.logger = Logger(settings.log_format, settings.name, settings.log_level)
-        key, incarnation = identity.cursor_key, incarnation_bytes(identity)
+        plan = current_plan()
+        self.memory_plan = plan
+        clock = SystemClock()
+        random = SystemRandom()
+        logger = Logger(settings.log_format, settings.name, settings.log_level)
+        self.logger = logger
+        key = identity.cursor_key
+        incarnation = incarnation_bytes(identity)
         assert len(key) == KEY_BYTES, "`DirectoryOpener.open` ensures a cursor key"
         self.engine = _create_engine(settings, key, incarnation, plan)
         self.workers = WorkerPool(
@@ -117,7 +124,8 @@ class RunningMember:
             spare_cpus_count=plan.spare_cpus_count,
         )
         self.state = self._create_state(clock, random)
-        on_loop, wal = self._loop.call_soon_threadsafe, self.directory.wal
+        on_loop = self._loop.call_soon_threadsafe
+        wal = self.directory.wal
         self.wal = WalThread(wal, on_loop, self._on_persisted, self.fatal, pipeline.replicate)
         self._stored_log = WalReaderThread(
             self.directory.log_reader(), on_loop, self._act, self.fatal
@@ -142,8 +150,10 @@ class RunningMember:
             memory=memory,
         )
         _apply_settings(member, settings)
-        self.retention = self.snapshots.policy.retention = self._create_retention(core)
-        self._audit_writer, self.collation = AuditWriter(logger.audit), CollationCheck(logger)
+        self.retention = self._create_retention(core)
+        self.snapshots.policy.retention = self.retention
+        self._audit_writer = AuditWriter(logger.audit)
+        self.collation = CollationCheck(logger)
         member.on_audited = self._audit_writer.committed
         self.state.run_queue.guard.memory_bytes = anonymous_bytes
         check = GrowthCollector().check
@@ -273,9 +283,13 @@ class RunningMember:
         """
         if not isinstance(error, Corrupt):
             sys.stderr.write("".join(traceback.format_exception(error)))
-        code, reason, detail = IO_ERROR, type(error).__name__.lower(), str(error)
+        code = IO_ERROR
+        reason = type(error).__name__.lower()
+        detail = str(error)
         if isinstance(error, Corrupt):
-            code, reason, detail = IDENTITY_OR_CORRUPTION, error.reason, error.detail
+            code = IDENTITY_OR_CORRUPTION
+            reason = error.reason
+            detail = error.detail
             if error.reason == "state":
                 self.directory.invalidate_state()
                 detail += ". The next start verifies the state, and repairs it if necessary"
@@ -342,7 +356,8 @@ def _create_engine(
     settings: MemberSettings, key: bytes, incarnation: bytes, plan: MemoryPlan
 ) -> QueryEngine:
     """Return the member's query engine, and size the caches."""
-    CACHES.bytes_max, MEMO.bytes_max = plan.shares["caches"], plan.cache_bytes_max
+    CACHES.bytes_max = plan.shares["caches"]
+    MEMO.bytes_max = plan.cache_bytes_max
     return QueryEngine(
         key,
         incarnation,

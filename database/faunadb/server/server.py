@@ -74,7 +74,9 @@ class MemberServer:
             settings.name,
             version("faunadb-kubernetes"),
         )
-        self._settings, self._credentials, self._version = settings, credentials, startup.version
+        self._settings = settings
+        self._credentials = credentials
+        self._version = startup.version
         self._log = Logger(settings.log_format, settings.name, settings.log_level)
         self._fencing = FencingService(settings.fencing, self._log) if settings.fencing else None
         authenticator = Authenticator()
@@ -111,7 +113,8 @@ class MemberServer:
             self._log.audit,
             memory=plan.budget(),
         )
-        http_state, tuning = self._http_server.state, settings.tuning
+        http_state = self._http_server.state
+        tuning = settings.tuning
         if credentials.api_server is not None:
             http_state.memory.watch(lambda: plan.borrowed_bytes(http_state.input.connections.used))
         self._drainer = Drainer(http_state, tuning.shutdown_delay_s, tuning.shutdown_timeout_s)
@@ -137,7 +140,8 @@ class MemberServer:
         loop = asyncio.get_running_loop()
         for signal_number in (signal.SIGTERM, signal.SIGINT):
             loop.add_signal_handler(signal_number, self._stopped.set)
-        listen, admin = self._settings.client_listen, self._settings.admin_listen
+        listen = self._settings.client_listen
+        admin = self._settings.admin_listen
         assert admin is not None
         self._log.event(
             "server_starting", version=self._version, data_dir=str(self._settings.data_dir)
@@ -188,7 +192,8 @@ class MemberServer:
 
     async def _wait_for_cluster(self) -> tuple[DataDirectory, Restored] | None:
         """Wait until this member is bootstrapped or added. Return None if it is stopped first."""
-        settings, peer_listen = self._settings, self._settings.peer_listen
+        settings = self._settings
+        peer_listen = self._settings.peer_listen
         assert peer_listen is not None
         listener = JoinListener(
             settings.cluster_id,
@@ -214,7 +219,7 @@ class MemberServer:
         peer_listen = self._settings.peer_listen
         assert peer_listen is not None
         inbox = PeerInbox(self._context, self._log, self._on_removed)
-        network = self._context.network = PeerNetwork(
+        network = PeerNetwork(
             identity=directory.identity,
             name=self._settings.name,
             version=self._version,
@@ -223,10 +228,11 @@ class MemberServer:
             defer=self._http_server.pipeline.replicate,
             settings=PeerSettings(inbound_max=self._internal_connections_max),
         )
+        self._context.network = network
         memory = self._http_server.state.memory
         memory.watch(network.queued_node_bytes)
         await self._root_secrets.start_recording()
-        running = self._context.running = RunningMember(
+        running = RunningMember(
             self._settings,
             self._context.opener,
             opened,
@@ -235,6 +241,7 @@ class MemberServer:
             memory=memory,
             pipeline=self._http_server.pipeline,
         )
+        self._context.running = running
         network.sink = IncomingSnapshots(
             directory, running.snapshots, self._context.transfer_log, inbox.on_snapshot
         )
@@ -256,7 +263,8 @@ class MemberServer:
         await network.start(peer_listen.host, peer_listen.port)
         network_task = group.create_task(network.run())
         member_task = group.create_task(running.run())
-        driver, compactor = running.driver, running.snapshots.policy.compactor
+        driver = running.driver
+        compactor = running.snapshots.policy.compactor
         polling_tasks = [
             group.create_task(log_raft_changes(driver, self._log)),
             group.create_task(log_mismatches(driver, self._log)),
@@ -280,10 +288,8 @@ class MemberServer:
     async def _hand_over(self, running: RunningMember) -> None:
         """Move leadership and the clients to other members, and finish the remaining requests."""
         await running.transfer_leadership()
-        tuning, peers = (
-            self._settings.tuning,
-            running.driver.member.core.configuration.value.all_peers(),
-        )
+        tuning = self._settings.tuning
+        peers = running.driver.member.core.configuration.value.all_peers()
         if tuning.shutdown_delay_s and len(peers) > 1 and not self._admin_service.removed:
             await self._drainer.before_stop()
             await running.transfer_leadership()  # it may have been elected in the meantime
@@ -293,7 +299,8 @@ class MemberServer:
         """Pick up renewed certificates periodically. A failed reload is retried the next time."""
         while True:
             await asyncio.sleep(CERTIFICATE_RELOAD_INTERVAL_S)
-            credentials, previous_error = self._credentials, self._credentials.error
+            credentials = self._credentials
+            previous_error = self._credentials.error
             try:
                 if credentials.reload():
                     self._log.event(
@@ -318,7 +325,8 @@ class MemberServer:
     def _on_removed(self) -> None:
         """Stop the member and its event streams, and leave the admin API running."""
         self._admin_service.removed = True
-        self._database.collector = self._database.activity_collector = None
+        self._database.collector = None
+        self._database.activity_collector = None
         if self._context.running is not None:
             self._context.running.driver.stop()
         self._http_server.state.streams.abort_all()

@@ -8,7 +8,8 @@ from faunadb.node.tenants.audit_budget import KIB_PER_MINUTE
 from faunadb.raft.entries import MemberId
 from faunadb.server.process.log import Level
 
-CLIENT_PORT, ADMIN_PORT = 8443, 8444
+CLIENT_PORT = 8443
+ADMIN_PORT = 8444
 
 
 @dataclass(frozen=True)

@@ -61,7 +61,10 @@ class TimeKeeper:
     """Saves and restores a member's cluster time, and logs when it differs from the wall clocks."""
 
     def __init__(self, files: Files, boot_id: str, clock: Clock, logger: Logger) -> None:
-        self._files, self._boot_id, self._clock, self._logger = files, boot_id, clock, logger
+        self._files = files
+        self._boot_id = boot_id
+        self._clock = clock
+        self._logger = logger
         self._saved: _SavedTime | None = None
         self._event = "cluster_time_in_sync"
 
@@ -103,7 +106,8 @@ class TimeKeeper:
 
 def _is_outdated(saved: _SavedTime, current: _SavedTime) -> bool:
     """Return whether a restart from `saved` would differ noticeably from `current`."""
-    old, new = saved.time.after(current.uptime_us - saved.uptime_us), current.time
+    old = saved.time.after(current.uptime_us - saved.uptime_us)
+    new = current.time
     differences = (
         old.now_us - new.now_us,
         old.jump_us - new.jump_us,

@@ -108,20 +108,24 @@ def sleep_time_s(worker_cpu_s: float, member_cpu_s: float) -> float:
 def _supervise(worker: "_Worker", thread: threading.Thread, parent: int) -> None:
     """Prevent a long query from holding a read transaction or a shared CPU for too long."""
     usleep = ctypes.PyDLL(None).usleep  # PyDLL holds the GIL, so all threads pause
-    own_s, member_s = time.process_time(), cpu_time_s(parent)
+    own_s = time.process_time()
+    member_s = cpu_time_s(parent)
     while thread.is_alive():
         worker.needs_supervision.wait()
         thread.join(_RUN_SLICE_S)
         worker.check_job()
         if worker.is_evaluating and len(allowed_cpus()) == 1:
-            last_own_s, last_member_s = own_s, member_s
-            own_s, member_s = time.process_time(), cpu_time_s(parent)
+            last_own_s = own_s
+            last_member_s = member_s
+            own_s = time.process_time()
+            member_s = cpu_time_s(parent)
             usleep(round(sleep_time_s(own_s - last_own_s, member_s - last_member_s) * 1e6))
 
 
 class _Worker:
     def __init__(self, data_dir: Path, engine: QueryEngine, bytes_max: int) -> None:
-        self._data_dir, self._engine = data_dir, engine
+        self._data_dir = data_dir
+        self._engine = engine
         self._out_of_memory = InvalidRequest(
             f"The query exceeded the memory limit of {bytes_max // MIB} MiB. Process less data per "
             "query, or ask an administrator to give the members more memory."
@@ -151,7 +155,8 @@ class _Worker:
             self.needs_supervision.set()
 
     def _serve_jobs(self) -> None:
-        source, sink = sys.stdin.buffer, sys.stdout.buffer
+        source = sys.stdin.buffer
+        sink = sys.stdout.buffer
         sink.write(READY)
         sink.flush()
         while len(header := source.read(LENGTH.size)) == LENGTH.size:
@@ -195,8 +200,10 @@ class _Worker:
         return encode(done)
 
     def _evaluate(self, job: Job) -> JobResult:
-        kv, clock = self._open(job.state), SystemClock()
-        reader = self._reader = SlicedReader(kv, clock)
+        kv = self._open(job.state)
+        clock = SystemClock()
+        reader = SlicedReader(kv, clock)
+        self._reader = reader
         ids = self._ids.setdefault(job.worker, IdSource(job.worker, job.share))
         try:
             outcome = evaluate_job(

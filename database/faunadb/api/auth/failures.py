@@ -27,15 +27,20 @@ from faunadb.model.codec import PasswordCheck, QueryResponse
 from faunadb.node.requests import Outcome, Reply
 
 TRACKED_MAX = 16_384  # addresses, and separately credentials
-SECRETS_FREE, SECRET_STEP_S, SECRET_DELAY_S_MAX = 20, 0.001, 0.5
-PASSWORDS_FREE, PASSWORD_STEP_S, PASSWORD_DELAY_S_MAX = 5, 0.2, 1.0
+SECRETS_FREE = 20
+SECRET_STEP_S = 0.001
+SECRET_DELAY_S_MAX = 0.5
+PASSWORDS_FREE = 5
+PASSWORD_STEP_S = 0.2
+PASSWORD_DELAY_S_MAX = 1.0
 QUEUE_S_MAX = 8.0  # below the time after which the official drivers give up
 SMALL_RESPONSE_BYTES = 4096
 HELD_BYTES_MAX = 16 * 1024 * 1024  # of larger responses that are being delayed
 REPORT_INTERVAL_S = 10.0
 # The entries in one report, for invalid secrets and for each top-level database. Further failures
 # are summed up by action.
-REPORTED_MAX, DATABASE_REPORTED_MAX = 50, 10
+REPORTED_MAX = 50
+DATABASE_REPORTED_MAX = 10
 _DISCARDED = (
     "The query ran, but its response was discarded because too many responses to password checks "
     "are being delayed. Check whether it was applied, and return less data from logins."
@@ -59,7 +64,8 @@ class _RecentFailures:
     """Failure counts of at most `count_max`, each of which drops by one every `forget_s`."""
 
     def __init__(self, forget_s: float, count_max: int) -> None:
-        self._forget_s, self._count_max = forget_s, count_max
+        self._forget_s = forget_s
+        self._count_max = count_max
         self._records: OrderedDict[Hashable, _Record] = OrderedDict()
 
     def count(self, key: Hashable, now_s: float) -> float:
@@ -70,8 +76,10 @@ class _RecentFailures:
 
     def add(self, key: Hashable, now_s: float) -> _Record:
         failures = min(self.count(key, now_s) + 1, self._count_max)
-        record = self._records[key] = self._records.pop(key, _Record())
-        record.failures, record.updated_s = failures, now_s
+        record = self._records.pop(key, _Record())
+        self._records[key] = record
+        record.failures = failures
+        record.updated_s = now_s
         if len(self._records) > TRACKED_MAX:
             self._records.popitem(last=False)
         return record
@@ -81,7 +89,8 @@ class FailedAuthentications:
     """The failures of one member. `totals` counts them by kind, "secret" or "password"."""
 
     def __init__(self, audit: Audit, now_s: Callable[[], float] = monotonic) -> None:
-        self._audit, self._now_s = audit, now_s
+        self._audit = audit
+        self._now_s = now_s
         self.totals = {"secret": 0, "password": 0}
         self._by_source = _RecentFailures(forget_s=1.0, count_max=600)
         self._by_credential = _RecentFailures(forget_s=60.0, count_max=20)
@@ -99,7 +108,8 @@ class FailedAuthentications:
 
     def password_delay_s(self, response: QueryResponse, source: str) -> float:
         """Count the wrong passwords of a query, and return its response's delay."""
-        now_s, delay_s = self._now_s(), 0.0
+        now_s = self._now_s()
+        delay_s = 0.0
         for check in response.password_checks:
             key = check.database, check.credential
             excess = self._by_credential.count(key, now_s) + 1 - PASSWORDS_FREE

@@ -63,7 +63,9 @@ class Gate:
         keys: KeyProvider,
         now_s: Callable[[], float] = monotonic,
     ) -> None:
-        self._database, self._authenticator, self._now_s = database, authenticator, now_s
+        self._database = database
+        self._authenticator = authenticator
+        self._now_s = now_s
         self._keys = keys
         self._probes = _ProbeQueue(database, now_s)
         self._accepted_s: OrderedDict[bytes, float] = OrderedDict()  # by digest, oldest first
@@ -169,7 +171,8 @@ class _ProbeQueue:
     """Submits queries in order, at most `PROBES_MAX` at once."""
 
     def __init__(self, database: Database, now_s: Callable[[], float]) -> None:
-        self._database, self._now_s = database, now_s
+        self._database = database
+        self._now_s = now_s
         self._waiting: deque[tuple[Call, float]] = deque()
         self._running = 0
         self._is_starting = False

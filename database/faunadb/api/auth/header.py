@@ -35,7 +35,8 @@ GENERATED_SECRET = re.compile(r"fn[\w-]{38,}|ey[\w-]{16,}\.[\w-]*\.[\w-]*", re.A
 ROOT_KEY_FORMAT = (
     "the root secret must be printable ASCII, without `:` and without leading or trailing spaces"
 )
-ROOT_SECRET_CHARACTERS_MIN, ROOT_SECRET_DISTINCT_MIN = 16, 6
+ROOT_SECRET_CHARACTERS_MIN = 16
+ROOT_SECRET_DISTINCT_MIN = 6
 UNLIMITED_SCOPE = "@unlimited"  # for the root secret: admin, without the limits of the database
 HEADERS_CACHED_BYTES_MAX = 4 * 1024 * 1024  # for each cache; about 5,000 keys or tokens
 _SECRET_CHARACTERS_MAX = 16 * 1024  # a JWT may list many groups
@@ -60,7 +61,8 @@ class Authenticator:
         # Claims are only parsed here, and verified on every query. Root secrets are verified here.
         self._jwts = LookupTable(self._jwt, header_bytes, HEADERS_CACHED_BYTES_MAX)
         self._callers = LookupTable(self._caller, header_bytes, HEADERS_CACHED_BYTES_MAX)
-        self.jwt, self.caller = self._jwts.__getitem__, self._callers.__getitem__
+        self.jwt = self._jwts.__getitem__
+        self.caller = self._callers.__getitem__
         self.set_root_secrets(root_secrets)
 
     def set_root_secrets(self, secrets: Sequence[str]) -> None:

@@ -148,7 +148,8 @@ class KeySets:
         tls: ssl.SSLContext | None = None,
         allowed: tuple[str, ...] = (),
     ) -> None:
-        self._now_s, self._tls = now_s, tls
+        self._now_s = now_s
+        self._tls = tls
         self._destinations = Destinations(allowed)
         self._shares = Shares(WAITING_MAX)
         self._sets: dict[str, KeySet] = {}
@@ -170,7 +171,8 @@ class KeySets:
 
     def find(self, uri: str, kid: str | None, done: KeyCallback, tenant: TenantPath = ()) -> None:
         """Call `done` once with the key or an error, either immediately or later."""
-        key_set, now_s = self._sets.get(uri), self._now_s()
+        key_set = self._sets.get(uri)
+        now_s = self._now_s()
         is_cached = key_set is not None and (
             now_s - key_set.tried_s < REFETCH_INTERVAL_S
             or (now_s - key_set.fetched_s < CACHE_TTL_S and key_set.find(kid) is not None)
@@ -232,7 +234,8 @@ class KeySets:
         import aiohttp  # noqa: PLC0415 - `faunadb dev` starts without it
         from yarl import URL  # noqa: PLC0415
 
-        url, body = URL(uri), b""
+        url = URL(uri)
+        body = b""
         if not url.raw_host or url.user is not None or url.password is not None:
             raise ValueError("the URI has no host, or contains credentials")
         addresses = await self._destinations.resolve(url.raw_host)

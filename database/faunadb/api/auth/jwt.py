@@ -118,7 +118,8 @@ class JwtAuthenticator:
     """Verifies JWT signatures and converts the tokens to callers. `submit` runs a query."""
 
     def __init__(self, submit: Callable[[Call], None], keys: KeyProvider) -> None:
-        self._submit, self._keys = submit, keys
+        self._submit = submit
+        self._keys = keys
 
     def authenticate(self, text: str, done: AuthCallback) -> None:
         """Verify the token `text`, and call `done` once with the caller or an error."""

@@ -32,10 +32,12 @@ class ActivityEndpoint:
     """Decodes a request, and writes a cancellation that found a query to the audit log."""
 
     def __init__(self, database: Database, audit: Audit) -> None:
-        self._database, self._audit = database, audit
+        self._database = database
+        self._audit = audit
 
     def handle(self, request: Request, caller: Caller) -> None:
-        action, source = parse_activity_request(request.body), request.source
+        action = parse_activity_request(request.body)
+        source = request.source
 
         def reply(_: Request, activity: Activity) -> Response:
             if isinstance(action, CancelRequest) and (count := activity.count):

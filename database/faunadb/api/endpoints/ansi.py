@@ -12,7 +12,9 @@ from collections.abc import Iterator
 
 _TITLE = re.compile(r"\* (?:Adding|Removing|Modifying) [a-z ]+ `[^`]*`")
 _CASE = re.compile(r" *- (?:else )?if the value ")  # describes a case of a split; not a removal
-_BLUE, _BOLD, _CYAN = "1;34", "1", "36"
+_BLUE = "1;34"
+_BOLD = "1"
+_CYAN = "36"
 _SIGN_COLORS = {"+": "32", "-": "31", "~": "33"}  # green, red, yellow
 _BACKFILLED = re.compile(r" *\+ backfill ")  # part of a split, which is yellow
 

@@ -75,7 +75,8 @@ class Console:
     """Answers the requests for `ROOT` and the paths under it. The first one loads the files."""
 
     def __init__(self, *, is_enabled: bool, folder: Path = FOLDER) -> None:
-        self._is_enabled, self._folder = is_enabled, folder
+        self._is_enabled = is_enabled
+        self._folder = folder
 
     def handle(self, request: Request) -> Response:
         return self.response(request.method, request.path, request.headers)
@@ -104,7 +105,8 @@ def _load(path: Path) -> _File:
     Browsers revalidate each file, because the names do not change from one version to the next.
     During a rolling update, every member therefore has every file that a page can request.
     """
-    body, compressed = path.read_bytes(), path.with_name(f"{path.name}.gz").read_bytes()
+    body = path.read_bytes()
+    compressed = path.with_name(f"{path.name}.gz").read_bytes()
     etag = f'"{hashlib.sha256(body).hexdigest()[:32]}"'
     caching = (("etag", f"W/{etag}"), ("cache-control", "no-cache"), ("vary", "accept-encoding"))
     headers: Headers = (("content-type", _CONTENT_TYPES[path.suffix]), *caching, *_SECURITY_HEADERS)

@@ -23,7 +23,8 @@ from faunadb.fql.wire.tagged import Format
 from faunadb.node.requests import Caller, Export, Fql, Outcome, Query
 from faunadb.node.tenants.audit_budget import AuditBudget
 
-START_PATH, PAGE_PATH = "/export/1/start", "/export/1/page"
+START_PATH = "/export/1/start"
+PAGE_PATH = "/export/1/page"
 AFTER_HEADER = "x-export-after"
 _BODY_BYTES_MAX = 1024
 _LINES_TYPE = ("content-type", "application/x-ndjson")
@@ -68,7 +69,8 @@ class ExportEndpoints:
 
     def __init__(self, audit: Audit, timeout_ms_max: int = TIMEOUT_MS_DEFAULT) -> None:
         self._timeout_ms = min(TIMEOUT_MS_DEFAULT, timeout_ms_max)
-        self._audit, self.audit_budget = audit, AuditBudget()
+        self._audit = audit
+        self.audit_budget = AuditBudget()
         self.documents_total = 0
 
     def handle(self, request: Request, caller: Caller) -> Query:

@@ -18,7 +18,8 @@ from faunadb.model.codec import QueryResponse
 from faunadb.node.requests import Caller, FeedRequest, Outcome, Query
 from faunadb.store.history.changes import ORDINAL_MAX
 
-PAGE_SIZE, PAGE_SIZE_MAX = 16, 16_000
+PAGE_SIZE = 16
+PAGE_SIZE_MAX = 16_000
 _TIME_MAX = 2**63 - 1
 
 

@@ -32,11 +32,15 @@ class LiveEndpoint:
         failures: FailedAuthentications,
         timeout_ms_max: int,
     ) -> None:
-        self._live, self._authenticator, self._failures = live, authenticator, failures
+        self._live = live
+        self._authenticator = authenticator
+        self._failures = failures
         self._timeout_ms_max = min(timeout_ms_max, TIMEOUT_MS_DEFAULT)  # see `ROUND_S_MAX`
 
     def handle(self, request: Request, caller: Caller) -> None:
-        options, source, failures = read_options(request.headers), request.source, self._failures
+        options = read_options(request.headers)
+        source = request.source
+        failures = self._failures
         opening = parse(request.body, Opening)
         timeout_ms = min(options.timeout_ms, self._timeout_ms_max)
         live_request = LiveRequest(

@@ -18,10 +18,12 @@ class QueryEndpoint:
     """Builds a `Query` from a request, and records its outcome in `statistics`."""
 
     def __init__(self, statistics: QueryStatistics, timeout_ms_max: int) -> None:
-        self._statistics, self._timeout_ms_max = statistics, timeout_ms_max
+        self._statistics = statistics
+        self._timeout_ms_max = timeout_ms_max
 
     def handle(self, request: Request, caller: Caller) -> Query | Response:
-        options = request.options = read_options(request.headers)
+        options = read_options(request.headers)
+        request.options = options
         if not request.body:
             raise InvalidRequest("No request body provided")
         request.submitted_s = monotonic()
@@ -41,13 +43,15 @@ class QueryEndpoint:
         )
 
     def count(self, request: Request, outcome: Outcome) -> None:
-        statistics, took_s = self._statistics, monotonic() - request.submitted_s
+        statistics = self._statistics
+        took_s = monotonic() - request.submitted_s
         request.took_ms = ceil(took_s * 1000)
         statistics.durations.add(took_s)
         if outcome.http_status != 200:
             statistics.failures[outcome.http_status] += 1
         if took_s >= statistics.slow_s and isinstance(caller := request.caller, Caller):
-            tags, trace = request.options.tags, request.headers.get("traceparent", "")
+            tags = request.options.tags
+            trace = request.headers.get("traceparent", "")
             statistics.add_slow(SlowQuery(took_s, caller, request.body, outcome, tags, trace))
 
     def encode(self, request: Request, outcome: Outcome) -> Response:

@@ -94,7 +94,8 @@ def parse_schema_request(
     version = _version(options, writes=method == "POST")
     if staged_action:
         return SchemaRequest(staged_action[2], version=version)
-    style, details = _style(options), options.get("details", "").lower() == "true"
+    style = _style(options)
+    details = options.get("details", "").lower() == "true"
     if endpoint in _STATUS:
         return SchemaRequest("status", version=version, diff=style, details=details)
     if endpoint not in _POSTS:
@@ -127,10 +128,12 @@ def _parse_item_request(
         raise SchemaRequestError(404, "Not found")
     if method not in _ITEM_ACTIONS:
         raise SchemaRequestError(405, "Method not allowed")
-    action, style = _ITEM_ACTIONS[method], ""
+    action = _ITEM_ACTIONS[method]
+    style = ""
     files: tuple[tuple[str, str], ...] = ()
     if method != "GET" and options.get("validate", "").lower() == "true":
-        action, style = _ITEM_CHECKS[method], _style(options) or "semantic"
+        action = _ITEM_CHECKS[method]
+        style = _style(options) or "semantic"
     if method == "POST":
         try:
             files = (("", body.decode()),)

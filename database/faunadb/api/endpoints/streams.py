@@ -103,7 +103,8 @@ class Streams:
     """The registry and scheduler of all event streams of a member."""
 
     def __init__(self, database: Database, limits: Limits) -> None:
-        self.database, self.limits = database, limits
+        self.database = database
+        self.limits = limits
         self._loop = asyncio.get_running_loop()
         self.now_s = self._loop.time
         self._open: dict[Stream, tuple[TenantPath, int]] = {}  # with its tenant and its weight
@@ -113,7 +114,8 @@ class Streams:
         self._packed: dict[bool, bytes] = {}  # its results, by `by_id`
         self._ready: set[Stream] = set()
         self._turns = FairQueue[Stream]()  # the ready streams, and some that have been removed
-        self._scheduled = self._stopping = False
+        self._scheduled = False
+        self._stopping = False
         self._page_cache = SizedCache[object, QueryResponse](PAGE_CACHE_BYTES_MAX, PAGE_CACHE_MAX)
         self._page_cache_ts = 0
 
@@ -166,7 +168,8 @@ class Streams:
     def pack(self, changes: Sequence[Change], *, by_id: bool) -> bytes:
         """Encode a notification for a backlog, once for all the streams that receive it."""
         if changes is not self._notified:
-            self._notified, self._packed = changes, {}
+            self._notified = changes
+            self._packed = {}
         if by_id not in self._packed:
             self._packed[by_id] = packed(ordered_by_id(changes) if by_id else changes)
         return self._packed[by_id]
@@ -232,7 +235,8 @@ class Streams:
         self._scheduled = False
         until_s = self._loop.time() + SLICE_S
         while self._turns and self._loop.time() < until_s:
-            (tenant, stream), began_s = self._turns.pop(), monotonic()
+            (tenant, stream) = self._turns.pop()
+            began_s = monotonic()
             self._ready.discard(stream)
             stream.contain(stream.advance)
             self._turns.charge(tenant, monotonic() - began_s)
@@ -245,9 +249,11 @@ class _Backlog:
     """The changes that one stream has yet to process, charged to its tenant's share."""
 
     def __init__(self, shares: Shares, tenant: TenantPath) -> None:
-        self._shares, self._tenant = shares, tenant
+        self._shares = shares
+        self._tenant = tenant
         self._packed = bytearray()
-        self._reserved = self._charged = 0
+        self._reserved = 0
+        self._charged = 0
 
     def __len__(self) -> int:
         return len(self._packed) // PACKED_CHANGE.size
@@ -299,12 +305,16 @@ class Stream:
         tenant: TenantPath,
     ) -> None:
         assert isinstance(query.kind, FeedRequest)
-        self._is_revoked, self.changes_max = is_revoked, streams.limits.stream_changes_max
-        self._streams, self._query, self._feed_request = streams, query, query.kind
+        self._is_revoked = is_revoked
+        self.changes_max = streams.limits.stream_changes_max
+        self._streams = streams
+        self._query = query
+        self._feed_request = query.kind
         self.id = secrets.token_hex(8)
         self.key_range = KeyRange(opened.start, opened.end)
         self._position = EventPosition(*opened.position)
-        self._by_id, self._opened_us = opened.by_id, opened.opened_us
+        self._by_id = opened.by_id
+        self._opened_us = opened.opened_us
         self._backlog = _Backlog(streams.backlogs, tenant)
         self._is_behind = False  # changes after those in the backlog have been dropped
         self._unread_transactions = 0  # those that arrived since the client last read
@@ -312,7 +322,9 @@ class Stream:
         self._replayed = 0
         self._is_route_due = opened.is_routable
         self._has_route_ended = False
-        self._busy = self._ended = self._status_due = False
+        self._busy = False
+        self._ended = False
+        self._status_due = False
         self._sink: Sink | None = None
         self._cancel: Cancel | None = None  # of the last read
         self._last_write_s = streams.now_s()
@@ -346,7 +358,8 @@ class Stream:
         if self._ended:
             return
         self._unread_transactions += self._sink is not None and self._sink.full
-        backlog, count = self._backlog, len(changes)
+        backlog = self._backlog
+        count = len(changes)
         if self._is_behind or len(backlog) + count > self.changes_max or not backlog.allows(count):
             self._fall_behind()
         else:

@@ -90,11 +90,13 @@ def error_line(error: FaunaError) -> bytes:
 def entry(name: str, result: LiveResult | Outcome, *, recovers: bool) -> bytes:
     """Return the part of an update for one subscription, which has its data or its error."""
     if isinstance(result, FaunaError):
-        error, summary = _error(result), ""
+        error = _error(result)
+        summary = ""
     elif result.http_status == 200:
         return b'{"id":%b,"data":%b}' % (_encode(name), result.data)
     else:
-        error, summary = result.data, result.summary
+        error = result.data
+        summary = result.summary
     more = b',"recovers":true' if recovers else b""
     fields = _encode(name), result.http_status, error, _encode(summary), more
     return b'{"id":%b,"status":%d,"error":%b,"summary":%b%b}' % fields

@@ -40,7 +40,8 @@ class _ReadPoints:
     """Requests for a read point, of which one is in flight. A probe gets no usable timestamp."""
 
     def __init__(self, database: Database, loop: Loop, *, is_probe: bool) -> None:
-        self._database, self._loop = database, loop
+        self._database = database
+        self._loop = loop
         self._query = Query(NULL_QUERY, timeout_ms=round(HEARTBEAT_S * 1000), is_probe=is_probe)
         self._waiting: list[Reply] = []
         self._is_busy = False
@@ -70,8 +71,11 @@ class LiveQueries:
     """All sessions of a member. Together they can hold half of the memory for large requests."""
 
     def __init__(self, database: Database, memory: MemoryBudget, loop: Loop) -> None:
-        self.database, self._memory, self._loop = database, memory, loop
-        self.now_s, self.call_later = loop.time, loop.call_later
+        self.database = database
+        self._memory = memory
+        self._loop = loop
+        self.now_s = loop.time
+        self.call_later = loop.call_later
         self.statistics = LiveStatistics()
         self._shares = Shares(memory.large_bytes // 2)
         self._read_points = _ReadPoints(database, loop, is_probe=False)
@@ -79,7 +83,8 @@ class LiveQueries:
         self._sessions: dict[Session, bool] = {}  # with whether each is in `_turns`
         self._by_id: dict[str, Session] = {}
         self._turns = FairQueue[Session]()
-        self._is_scheduled = self._is_stopping = False
+        self._is_scheduled = False
+        self._is_stopping = False
 
     def start(self, request: LiveRequest, done: Callable[[Session | Outcome], None]) -> Call | None:
         """Call `done` once with a session that needs a sink, or with the reason for a refusal."""
@@ -101,7 +106,8 @@ class LiveQueries:
     def sweep(self) -> None:
         """Start the heartbeats and handle the expiries that are due. Called once a second."""
         if self._sessions:
-            now_s, now_us = self.now_s(), self.database.now_us()
+            now_s = self.now_s()
+            now_us = self.database.now_us()
             for session in list(self._sessions):
                 session.contain(session.tick, now_s, now_us)
 

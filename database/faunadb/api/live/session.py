@@ -55,13 +55,18 @@ from faunadb.node.workers.jobs import WorkerDied
 from faunadb.store.writes.effects import ReadSet
 
 HEARTBEAT_S = 5.0
-REST_S_MIN, REST_S_MAX = 0.01, 1.0
+REST_S_MIN = 0.01
+REST_S_MAX = 1.0
 ROUND_S_MAX = 300.0  # with the last evaluation, this is less than `mvcc_gc.QUERY_US_MAX`
 ALARM_AHEAD_US = 2_000_000  # An expiry gets a timer once it is this near. Ticks are 1 s apart.
 RETRIES_MAX = 5  # for consecutive evaluations that the member had no room for
-BACKOFF_S_MIN, BACKOFF_S_MAX = 1.0, 30.0  # before a failed evaluation is repeated
+BACKOFF_S_MIN = 1.0  # before a failed evaluation is repeated
+BACKOFF_S_MAX = 30.0
 # The memory of objects and index entries, apart from queries and keys.
-SESSION_BYTES, SUBSCRIPTION_BYTES, POINT_BYTES, RANGE_BYTES = 2048, 768, 352, 704
+SESSION_BYTES = 2048
+SUBSCRIPTION_BYTES = 768
+POINT_BYTES = 352
+RANGE_BYTES = 704
 _decode_result = msgspec.msgpack.Decoder(LiveResult).decode
 
 
@@ -142,8 +147,10 @@ class _Subscription:
         """Become outdated only after a delay, which grows with each failure and its duration."""
         self.backoff_s = min(max(2 * self.backoff_s, took_s, BACKOFF_S_MIN), BACKOFF_S_MAX)
         jitter = random.uniform(0.5, 1)  # noqa: S311 - not used for security
-        self.expires_us, self.is_expiring = now_us + self.backoff_s * jitter * 1_000_000, False
-        self.written_us = self.clock_us = 0
+        self.expires_us = now_us + self.backoff_s * jitter * 1_000_000
+        self.is_expiring = False
+        self.written_us = 0
+        self.clock_us = 0
 
     def is_outdated(self, ts: int) -> bool:
         return self.written_us > self.evaluated_us or self.expires_us <= ts or self.is_expiring
@@ -171,12 +178,16 @@ class Session:
     """The subscriptions of one request. Implements `StreamProducer` and `WatchClient`."""
 
     def __init__(self, scheduler: Scheduler, watches: ReadWatches, request: LiveRequest) -> None:
-        self.id, self.tenant = secrets.token_hex(8), scheduler.database.tenant(request.query.caller)
-        self._scheduler, self._watches, self._request = scheduler, watches, request
+        self.id = secrets.token_hex(8)
+        self.tenant = scheduler.database.tenant(request.query.caller)
+        self._scheduler = scheduler
+        self._watches = watches
+        self._request = request
         self.caller = request.query.caller
         self._subscriptions: list[_Subscription] = []
         self._change: tuple[dict[str, Fql], set[str]] | None = None  # added, removed
-        self._revision = self._sent_revision = 0  # the numbers of changes applied and confirmed
+        self._revision = 0  # the number of changes that are applied
+        self._sent_revision = 0  # the number of changes that are confirmed
         self._ts = request.query.last_txn_ts  # no update may have a lower one
         self._sink: Sink | None = None
         self._round: _Round | None = None
@@ -186,7 +197,10 @@ class Session:
         self._heartbeat_s = scheduler.now_s() + HEARTBEAT_S
         self._alarm_us = math.inf  # the last expiry that got a timer
         self._held_bytes = 0
-        self._is_waiting = self._has_ended = self._is_heartbeat_due = self._is_clock_due = False
+        self._is_waiting = False
+        self._has_ended = False
+        self._is_heartbeat_due = False
+        self._is_clock_due = False
 
     def open(self, done: Callable[[Outcome | None], None]) -> Call | None:
         """Check the secret and get the first read point. Call `done` with a failure, or None."""
@@ -242,7 +256,9 @@ class Session:
         """Release everything that the session holds."""
         if self._has_ended:
             return
-        self._has_ended, self._round, self._outcome = True, None, None
+        self._has_ended = True
+        self._round = None
+        self._outcome = None
         for subscription in list(self._subscriptions):
             self._remove(subscription)
         self._hold(-self._held_bytes)
@@ -313,7 +329,8 @@ class Session:
             self._resume(outcome)
 
     def _resume(self, outcome: Outcome | None = None) -> None:
-        self._is_waiting, self._outcome = False, outcome
+        self._is_waiting = False
+        self._outcome = outcome
         self.wake()
 
     # ------------------------------------------------------------ rounds
@@ -355,7 +372,8 @@ class Session:
             if subscription.name in removed or subscription.name in added:
                 self._remove(subscription)
         self._add(added)
-        self._change, self._revision = None, self._revision + 1
+        self._change = None
+        self._revision = self._revision + 1
 
     def _send_heartbeat(self, sink: Sink) -> None:
         self._is_heartbeat_due = False
@@ -368,7 +386,8 @@ class Session:
             self._error = _unconfirmed(failure)
             return
         assert isinstance(point, QueryResponse)
-        ts = self._ts = point.txn_ts
+        ts = point.txn_ts
+        self._ts = ts
         uses_real_time = self._is_clock_due or self._revision > self._sent_revision
         self._round = _Round(
             ts, self._scheduler.now_s(), _outdated(self._subscriptions, ts), uses_real_time
@@ -396,7 +415,8 @@ class Session:
 
     def _record(self, round_: _Round, outcome: Outcome) -> None:
         """Handle the outcome for the first subscription in the queue."""
-        self._cancel, subscription = None, round_.queue[0]
+        self._cancel = None
+        subscription = round_.queue[0]
         failure: Outcome | None = outcome
         if isinstance(outcome, QueryResponse) and outcome.http_status == HTTPStatus.OK:
             failure = self._accept(round_, subscription, _decode_result(outcome.data))
@@ -424,16 +444,20 @@ class Session:
         self, round_: _Round, subscription: _Subscription, result: LiveResult
     ) -> TooManyPending | None:
         """Watch a result and add it to the update if it is new, or return why it does not fit."""
-        frozen_us, reads_bytes = round_.frozen_us(subscription), _size_bytes(result.reads)
+        frozen_us = round_.frozen_us(subscription)
+        reads_bytes = _size_bytes(result.reads)
         if frozen_us and result.data:
             round_.uses_real_time = True
             return None
-        recovers, has_failed = self._request.recovers, result.http_status != HTTPStatus.OK
+        recovers = self._request.recovers
+        has_failed = result.http_status != HTTPStatus.OK
         entry = messages.entry(subscription.name, result, recovers=recovers) if result.data else b""
         if refusal := self._hold(len(entry) + reads_bytes - subscription.reads_bytes):
             return refusal
-        subscription.digest, subscription.reads_bytes = result.digest, reads_bytes
-        subscription.evaluated_us, subscription.is_expiring = round_.ts, False
+        subscription.digest = result.digest
+        subscription.reads_bytes = reads_bytes
+        subscription.evaluated_us = round_.ts
+        subscription.is_expiring = False
         subscription.expires_us = result.valid_before or math.inf
         subscription.clock_us = frozen_us or (round_.ts if result.has_read_clock else 0)
         subscription.backoff_s = 0.0

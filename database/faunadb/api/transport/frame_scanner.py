@@ -10,7 +10,9 @@ import struct
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 FRAME_BYTES_MAX = 16_384  # the protocol's default maximum frame size
 _HEAD_BYTES = 9
-_HEADERS, _CONTINUATION, _END_HEADERS = 1, 9, 4  # two frame types and their flag
+_HEADERS = 1  # a frame type
+_CONTINUATION = 9  # a frame type
+_END_HEADERS = 4  # a flag of both
 _unpack_head = struct.Struct(">IB").unpack_from  # the length with the type, and the flags
 
 
@@ -45,7 +47,8 @@ class FrameScanner:
         A piece also ends with a frame that takes it past `FRAME_BYTES_MAX`, and with each
         CONTINUATION frame. The caller therefore sees every excessive frame or block.
         """
-        size, at = len(data), start + self._bytes_left
+        size = len(data)
+        at = start + self._bytes_left
         limit = min(size, start + FRAME_BYTES_MAX)
         frames = 0
         while at < limit and frames < frames_max:
@@ -55,17 +58,22 @@ class FrameScanner:
                 if end > size:
                     at = size
                     break
-                (word, flags), self._head, at = _unpack_head(self._head), b"", end
+                (word, flags) = _unpack_head(self._head)
+                self._head = b""
+                at = end
             else:
                 word, flags = _unpack_head(data, at)
                 at += _HEAD_BYTES
-            length, kind = word >> 8, word & 0xFF
+            length = word >> 8
+            kind = word & 0xFF
             at += length
             frames += 1
-            self.frame_bytes, self._is_block_frame = length, kind in (_HEADERS, _CONTINUATION)
+            self.frame_bytes = length
+            self._is_block_frame = kind in (_HEADERS, _CONTINUATION)
             if kind == _HEADERS:
                 self.blocks_total += 1
-                self.block_bytes, self._ends_block = length, flags & _END_HEADERS != 0
+                self.block_bytes = length
+                self._ends_block = flags & _END_HEADERS != 0
             elif kind == _CONTINUATION:
                 self.block_bytes += length
                 self._ends_block = flags & _END_HEADERS != 0

@@ -95,19 +95,25 @@ class Http1:
         intake: Intake,
         switch: Callable[[Http2], None],
     ) -> None:
-        self._state, self._limits, self._transport = state, state.limits, transport
-        self._intake, self._switch = intake, switch
+        self._state = state
+        self._limits = state.limits
+        self._transport = transport
+        self._intake = intake
+        self._switch = switch
         self._next_h2c_settings: str | None = None  # h2c offer of the request about to be reparsed
         self._h2c_settings: str | None = None  # h2c offer of the most recent request
         self._parser = httptools.HttpRequestParser(self)
         self._queue: deque[HttpRequest | Response] = deque()
         self._responding = False  # a request has been dispatched and has no response yet
         self._pumping = False
-        self._paused = self._throttled = self._reading_paused = False
+        self._paused = False
+        self._throttled = False
+        self._reading_paused = False
         self._finished = False  # no further input is parsed
         self._eof_received = False  # close after the last response
         self._request_began_s: float | None = None
-        self._connected_s = self._idle_since_s = state.now_s()
+        self._connected_s = state.now_s()
+        self._idle_since_s = self._connected_s
         self._messages = 0
         self._stalled_since_s: float | None = None
         self._stream: StreamProducer | None = None  # the streaming response in progress
@@ -122,7 +128,9 @@ class Http1:
     def _start_message(self) -> None:
         self._target = b""
         self._headers: dict[str, str] = {}
-        self._header_bytes = self._body_bytes = self._unfinished_bytes = 0
+        self._header_bytes = 0
+        self._body_bytes = 0
+        self._unfinished_bytes = 0
         self._in_headers = True
         self._wants_continue = False
         self._rejection: Response | None = None
@@ -203,7 +211,8 @@ class Http1:
 
     def _parse(self, data: bytes) -> bytes:
         """Parse `data`. After an upgrade request, return the bytes that must be parsed again."""
-        rest, before = b"", self._progress()
+        rest = b""
+        before = self._progress()
         try:
             self._parser.feed_data(data)
         except httptools.HttpParserUpgrade as upgrade:
@@ -218,7 +227,7 @@ class Http1:
         return rest
 
     def _begin_request(self, head: Head, began_s: float) -> HttpRequest:
-        request = self._receiving = HttpRequest(
+        request = HttpRequest(
             method=head.method,
             target=head.target,
             headers=head.headers,
@@ -226,6 +235,7 @@ class Http1:
             intake=self._intake,
             opened_s=began_s,
         )
+        self._receiving = request
         if request.declared_bytes > self._limits.request_bytes_max:
             self._rejection = self._state.limit_responses.too_large
         elif self._queue or self._responding or not request.is_trusted:
@@ -238,7 +248,8 @@ class Http1:
             self._receiving.complete()
             self._receiving.keep_alive = keep_alive
             self._queue.append(self._receiving)
-            self._receiving, self._wants_continue = None, False
+            self._receiving = None
+            self._wants_continue = False
 
     def _send_continue(self) -> None:
         if self._wants_continue:
@@ -292,7 +303,8 @@ class Http1:
     def _abandon_upload(self) -> None:
         if self._receiving is not None:
             self._receiving.release()
-        self._receiving = self._request_began_s = None
+        self._receiving = None
+        self._request_began_s = None
 
     # ------------------------------------------------------------ parser callbacks
 
@@ -318,7 +330,8 @@ class Http1:
             self._headers[_header_name(name)] = value.decode("latin-1")
 
     def on_headers_complete(self) -> None:
-        self._in_headers, self._unfinished_bytes = False, 0
+        self._in_headers = False
+        self._unfinished_bytes = 0
         if self._header_bytes > self._limits.header_bytes_max:
             self._rejection = self._state.limit_responses.headers_too_large
         if self._rejection is not None or self._finished:
@@ -346,8 +359,11 @@ class Http1:
             "transfer-encoding" in self._headers and self._parser.get_http_version() != "1.1"
         )
         self._end_upload(keep_alive=self._parser.should_keep_alive() and not is_ambiguous)
-        self._in_headers, self._header_bytes = True, 0
-        self._target, self._headers, self._body_bytes = b"", {}, 0
+        self._in_headers = True
+        self._header_bytes = 0
+        self._target = b""
+        self._headers = {}
+        self._body_bytes = 0
 
     # ------------------------------------------------------------ request dispatch
 
@@ -549,7 +565,8 @@ class Http1:
     def eof(self) -> None:
         """Handle the client's half-close. The connection closes after the pending responses."""
         self._abandon_upload()
-        self._finished = self._eof_received = True
+        self._finished = True
+        self._eof_received = True
         if self._stream is not None or not (self._responding or self._queue):
             self._transport.close()
         self._schedule_probe()
@@ -558,7 +575,8 @@ class Http1:
         """Enforce the write, request and idle timeouts. Called once a second."""
         self._count_unsent()
         began = self._request_began_s if self._receiving is None else self._receiving.opened_s
-        limits, is_moving = self._limits, self._state.unable_since_s is not None
+        limits = self._limits
+        is_moving = self._state.unable_since_s is not None
         idle_s_max = _UNABLE_IDLE_S if is_moving and not self._finished else limits.idle_s
         is_idle = now_s - self._idle_since_s > idle_s_max
         if self._stalled_since_s is not None and now_s - self._stalled_since_s > limits.write_s:

@@ -82,7 +82,8 @@ class _StreamSink:
     """The output of one event stream on an HTTP/2 connection. Implements `streams.Sink`."""
 
     def __init__(self, connection: "Http2", stream_id: int) -> None:
-        self._connection, self._stream_id = connection, stream_id
+        self._connection = connection
+        self._stream_id = stream_id
 
     @property
     def full(self) -> bool:
@@ -133,8 +134,11 @@ class Http2:
         intake: Intake,
         h2c_settings: str | None = None,
     ) -> None:
-        self._state, self._limits, self._transport = state, state.limits, transport
-        self._intake, self._is_upgraded = intake, h2c_settings is not None
+        self._state = state
+        self._limits = state.limits
+        self._transport = transport
+        self._intake = intake
+        self._is_upgraded = h2c_settings is not None
         self._scanner = FrameScanner()
         self._streams: dict[int, _Stream] = {}
         self._producers: dict[int, StreamProducer] = {}  # streaming responses by stream ID
@@ -145,15 +149,21 @@ class Http2:
         self._body_bytes: dict[int, int] = {}
         self._unsent_bytes = 0  # their sum, as of the last `_serialize`
         self._backlog_bytes = 0  # of frames that wait for the socket, as of the last `_write`
-        self._in_flight = self._resets = self._last_stream_id = self._blocks_reported = 0
+        self._in_flight = 0
+        self._resets = 0
+        self._last_stream_id = 0
+        self._blocks_reported = 0
         self._open_block: tuple[int, float] = (0, 0.0)  # its number, and when `expire` first saw it
-        self._closed = self._goaway_sent = False
+        self._closed = False
+        self._goaway_sent = False
         self._holding = False  # no output is written until GOAWAY has been sent
         self._requests_max = self._limits.requests_per_connection_max
         self._settings_unacknowledged = 1
         self._paused = False
         self._flush_scheduled = False
-        self._connected_s = self._idle_since_s = self._progress_s = state.now_s()
+        self._connected_s = state.now_s()
+        self._idle_since_s = self._connected_s
+        self._progress_s = self._connected_s
         self._loop = asyncio.get_running_loop()
         self._session = self._start_session(h2c_settings)
         self._schedule_flush()
@@ -186,7 +196,8 @@ class Http2:
 
     def start_upgraded_stream(self, request: Request, streaming: StreamingResponse) -> None:
         """Start the response to the request that carried the upgrade, which becomes stream 1."""
-        self._streams[1], self._last_stream_id = _Stream(request), 1
+        self._streams[1] = _Stream(request)
+        self._last_stream_id = 1
         self._begin_streaming(1, streaming)
 
     # ------------------------------------------------------------ input
@@ -201,11 +212,9 @@ class Http2:
         """Return the end of the next few frames, or of `data`. Close if a frame is refused."""
         if self._closed:
             return len(data)
-        scanner, limits, is_anonymous = (
-            self._scanner,
-            self._limits,
-            not self._intake.is_authenticated,
-        )
+        scanner = self._scanner
+        limits = self._limits
+        is_anonymous = not self._intake.is_authenticated
         end = scanner.piece_end(data, start, 1 if is_anonymous else _PIECE_FRAMES)
         if scanner.frame_bytes > FRAME_BYTES_MAX:
             self._close(ErrorCode.FRAME_SIZE_ERROR)
@@ -245,14 +254,17 @@ class Http2:
                     handler(self, event)
 
     def _on_headers(self, event: ngh2.RequestReceived) -> None:
-        stream_id = self._last_stream_id = event.stream_id
+        stream_id = event.stream_id
+        self._last_stream_id = stream_id
         self._blocks_reported += 1
         if self._in_flight >= self._requests_max:
             self._reset(stream_id, ErrorCode.REFUSED_STREAM)
             self._count_reset()
             return
         fields = {name.decode(): value.decode("latin-1") for name, value in event.headers}
-        method, target, state = fields[":method"], fields.get(":path", ""), self._state
+        method = fields[":method"]
+        target = fields.get(":path", "")
+        state = self._state
         request = HttpRequest(
             method=method,
             target=target,
@@ -262,7 +274,8 @@ class Http2:
             opened_s=state.now_s(),
             stream_id=stream_id,
         )
-        stream = self._streams[stream_id] = _Stream(request, request)
+        stream = _Stream(request, request)
+        self._streams[stream_id] = stream
         rejection = None
         if request.declared_bytes > self._limits.request_bytes_max:
             rejection = self._state.limit_responses.too_large
@@ -276,7 +289,8 @@ class Http2:
     def _on_data(self, event: ngh2.DataReceived) -> None:
         stream = self._streams.get(event.stream_id)
         if stream is not None:
-            data, request = event.data, stream.receiving
+            data = event.data
+            request = stream.receiving
             rejection = request.add(data) if request is not None and data else None
             self._advance(event.stream_id, stream, rejection, is_complete=event.end_stream)
 
@@ -510,7 +524,8 @@ class Http2:
     def _write(self) -> None:
         """Write the output unless it is held, and account for what the socket has not accepted."""
         if self._output and not self._holding:
-            data, self._output = b"".join(self._output), []
+            data = b"".join(self._output)
+            self._output = []
             if not self._transport.is_closing():
                 self._transport.write(data)
         backlog_bytes = self._transport.get_write_buffer_size() + sum(map(len, self._output))
@@ -583,7 +598,8 @@ class Http2:
             self._serialize()  # the first frame must be SETTINGS
             self._write()
             self._schedule_flush()
-        self._holding, self._goaway_sent = False, True
+        self._holding = False
+        self._goaway_sent = True
         frame = _goaway(_STREAM_ID_MAX, ErrorCode.NO_ERROR)
         if not self._transport.is_closing():
             self._transport.write(frame[:1])
@@ -594,7 +610,8 @@ class Http2:
         """Write the pending output and close the connection. With `code`, send GOAWAY last."""
         if self._closed:
             return
-        self._closed, self._holding = True, False
+        self._closed = True
+        self._holding = False
         with suppress(ngh2.NGH2Error):
             self._output.append(self._session.data_to_send())
         if code is not None:

@@ -60,11 +60,14 @@ class HttpRequest(Request, kw_only=True):
     _send: Send | None = None  # from `dispatch` to the response
 
     def __post_init__(self) -> None:
-        state, intake, self.source = self.state, self.intake, self.intake.source
+        state = self.state
+        intake = self.intake
+        self.source = self.intake.source
         length = self.headers.get("content-length", "")
         self.declared_bytes = int(length[:20]) if length.isdecimal() else 0
         authorization = self.headers.get("authorization")
-        caller = self.caller = state.gate.recognize(authorization)
+        caller = state.gate.recognize(authorization)
+        self.caller = caller
         self.is_trusted = caller is not None or state.gate.is_familiar(authorization)
         self._tenant = UNVERIFIED.path if caller is None else state.tenants[caller]
         if self.is_trusted and not intake.is_authenticated:
@@ -131,7 +134,9 @@ class HttpRequest(Request, kw_only=True):
 
     def complete(self) -> None:
         """Move the complete body into `body`. Its memory stays reserved."""
-        self.body, self._body, self._is_open = bytes(self._body), b"", False
+        self.body = bytes(self._body)
+        self._body = b""
+        self._is_open = False
 
     def dispatch(self, send: Send) -> None:
         """Route the request, or reject it if too many are in flight. Call `send` once.
@@ -145,14 +150,17 @@ class HttpRequest(Request, kw_only=True):
         intake.authority = intake.authority or authority_of(self.headers)
         is_full = len(state.in_flight) - state.gate.pending >= state.limits.requests_in_flight_max
         state.in_flight.add(self)
-        self._send, self._dispatched_s = send, state.now_s()
+        self._send = send
+        self._dispatched_s = state.now_s()
         if is_full and self.path not in RESERVED_PATHS:
             self.respond(state.limit_responses.too_many)
         else:
             state.routes.handle(self)
 
     def respond(self, response: AnyResponse) -> None:
-        state, send, self._send = self.state, self._send, None
+        state = self.state
+        send = self._send
+        self._send = None
         if send is None:
             return
         state.in_flight.remove(self)
@@ -218,7 +226,9 @@ class HttpRequest(Request, kw_only=True):
         state = self.state
         state.bodies_bytes -= self._reserved_bytes
         state.memory.clients.release(self._tenant, self._reserved_bytes)
-        self._reserved_bytes, self._body, self._is_open = 0, b"", False
+        self._reserved_bytes = 0
+        self._body = b""
+        self._is_open = False
         if self._anonymous_bytes:
             self.intake.request_bytes -= self._anonymous_bytes
             self._anonymous_bytes = 0
@@ -248,7 +258,8 @@ class HttpRequest(Request, kw_only=True):
         return self.path in RESERVED_PATHS and is_small and not is_visitor
 
     def _fits(self, size_bytes: int) -> bool:
-        state, tenant = self.state, self._tenant
+        state = self.state
+        tenant = self._tenant
         body_bytes = max(self.declared_bytes, len(self._body) + size_bytes)
         is_small = body_bytes <= state.limits.small_request_bytes
         if not self.is_trusted:  # a proxy sends anonymous requests on authenticated connections

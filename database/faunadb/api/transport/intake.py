@@ -45,7 +45,8 @@ class InputBudgets:
     """The parsing time of all connections, the memory of anonymous ones, and tenants' shares."""
 
     def __init__(self, limits: Limits, memory: MemoryBudget, pipeline: Pipeline) -> None:
-        self.connections, self.memory = Shares(limits.connections_max), memory
+        self.connections = Shares(limits.connections_max)
+        self.memory = memory
         self.authenticated_max = limits.authenticated_max
         self.subscribers = Shares(limits.subscribers_max)
         self.subscriptions_refused_total = 0
@@ -84,7 +85,8 @@ class Intake:
         transport: asyncio.Transport,
         on_authenticated: Callable[[], None],
     ) -> None:
-        self._budgets, self._transport = budgets, transport
+        self._budgets = budgets
+        self._transport = transport
         self._on_authenticated = on_authenticated
         self._queue = budgets.anonymous_queue
         # Anonymous connections are grouped by whether they have needed a whole turn, and the others
@@ -96,11 +98,15 @@ class Intake:
         self.tenant: TenantPath = ()
         self._unsent_bytes = 0
         self.request_bytes = 0
-        self._data, self._at = b"", 0
+        self._data = b""
+        self._at = 0
         self._holds: set[object] = set()
         self._after_input: Callable[[], None] | None = None
-        self._is_queued = self._is_paused = self._is_closed = False
-        self._is_subscriber = self.must_reconnect = False
+        self._is_queued = False
+        self._is_paused = False
+        self._is_closed = False
+        self._is_subscriber = False
+        self.must_reconnect = False
         self.local_address = ("", 0)
         self.authority = ""  # the Host header of the first request
         self.recent_requests = 0.0  # a count that decays
@@ -118,7 +124,8 @@ class Intake:
         has_room = budgets.connections.used < budgets.authenticated_max
         if has_room and budgets.connections.allows(tenant, 1):
             budgets.connections.take(tenant, 1)
-            self.is_authenticated, self._queue = True, budgets.authenticated_queue
+            self.is_authenticated = True
+            self._queue = budgets.authenticated_queue
             self._on_authenticated()
             self._group = tenant[:1]
             self.measure()
@@ -157,7 +164,8 @@ class Intake:
         """
         if self._is_closed:
             return
-        self._data, self._at = self._data[self._at :] + data, 0
+        self._data = self._data[self._at :] + data
+        self._at = 0
         self._enqueue()
         if not self.is_authenticated or len(self._data) > BACKLOG_BYTES_MAX:
             self._queue.run()
@@ -203,7 +211,8 @@ class Intake:
     def _parse(self, until_s: float) -> None:
         while self._data and not self._holds:
             assert self.parser is not None
-            data, start = self._data, self._at
+            data = self._data
+            start = self._at
             end = self.parser.piece_end(data, start)
             self._data, self._at = (data, end) if end < len(data) else (b"", 0)
             self.parser.feed(data[start:end])
@@ -231,7 +240,9 @@ class Intake:
         if self.is_authenticated and not self._is_closed:
             self._budgets.connections.release(self.tenant, 1)
             self._budgets.subscribers.release(self.tenant, self._is_subscriber)
-        self._is_closed, self._data, self._after_input = True, b"", None
+        self._is_closed = True
+        self._data = b""
+        self._after_input = None
         self.parser = None
         self._holds.clear()
         self._budgets.record(self, 0)

@@ -65,7 +65,8 @@ class KnownHeads:
     def remember(self, shape: Shape, request: Request) -> None:
         """Record that the parser made `request` from a head that keeps its connection open."""
         varying = tuple(name.lower() for name in shape[1::2])
-        text, headers = "".join(shape), request.headers
+        text = "".join(shape)
+        headers = request.headers
         # A repeated header, a folded one or an empty first line would make the counts differ.
         is_plain = text.count("\n") == text.count("\r\n") == 1 + len(headers) - len(varying)
         is_plain = is_plain and text.startswith(request.method)  # not blank lines before the head

@@ -25,12 +25,18 @@ class PacedTransport:
     """
 
     def __init__(self, transport: asyncio.Transport, on_room: Callable[[bool], None]) -> None:
-        self._transport, self._on_room = transport, on_room
-        self.pause_reading, self.resume_reading = transport.pause_reading, transport.resume_reading
-        self.can_write_eof, self.get_extra_info = transport.can_write_eof, transport.get_extra_info
+        self._transport = transport
+        self._on_room = on_room
+        self.pause_reading = transport.pause_reading
+        self.resume_reading = transport.resume_reading
+        self.can_write_eof = transport.can_write_eof
+        self.get_extra_info = transport.get_extra_info
         self._queue: deque[bytes] = deque()  # empty while `_has_room`
-        self._queued_bytes = self._offset = 0  # the offset of the next piece in `_queue[0]`
-        self._is_paused = self._is_resuming = self._is_closing = False
+        self._queued_bytes = 0
+        self._offset = 0  # the offset of the next piece in `_queue[0]`
+        self._is_paused = False
+        self._is_resuming = False
+        self._is_closing = False
         self._next_step: asyncio.Handle | None = None
         self._after_queue: Callable[[], None] | None = None
 
@@ -65,7 +71,8 @@ class PacedTransport:
         return not self._is_paused and self._next_step is None
 
     def _step(self) -> None:
-        self._next_step, self._is_resuming = None, True
+        self._next_step = None
+        self._is_resuming = True
         self._pass_on()
         self._is_resuming = False
         self._on_room(self._has_room)
@@ -85,7 +92,8 @@ class PacedTransport:
                 callback()
 
     def _take_piece(self) -> bytes:
-        data, start = self._queue[0], self._offset
+        data = self._queue[0]
+        start = self._offset
         self._offset += PIECE_BYTES
         if self._offset >= len(data):
             self._queue.popleft()
@@ -106,7 +114,8 @@ class PacedTransport:
         """Stop reading, and close after the pending output."""
         if self._queue and not self.is_closing():
             self._transport.pause_reading()
-        self._is_closing, self._after_queue = True, self._transport.close
+        self._is_closing = True
+        self._after_queue = self._transport.close
         self._pass_on()
 
     def abort(self) -> None:
@@ -117,5 +126,6 @@ class PacedTransport:
     def discard(self) -> None:
         """Free the pending output of a closed connection."""
         self._queue.clear()
-        self._queued_bytes = self._offset = 0
+        self._queued_bytes = 0
+        self._offset = 0
         self._on_room = lambda _: None  # ends the reference cycle

@@ -52,7 +52,8 @@ class HttpServer:
         memory: MemoryBudget | None = None,
     ) -> None:
         self._loop = asyncio.get_running_loop()
-        limits, memory = limits or Limits(), memory or MemoryBudget()
+        limits = limits or Limits()
+        memory = memory or MemoryBudget()
         self._keys = KeySets(self._loop.time, allowed=limits.jwks_allowed)
         routes = Routes(
             database,
@@ -103,7 +104,8 @@ class HttpServer:
         """
         assert self._server is not None
         self._server.close()
-        self.state.closing = self.state.draining = True
+        self.state.closing = True
+        self.state.draining = True
         self.state.streams.abort_all()
         self.state.live.close_all()
         self._sweep_once()
@@ -171,7 +173,8 @@ class _Connection(asyncio.Protocol):
         self._on_authenticated = on_authenticated
         self._intake: Intake  # set by `connection_made`
         self._paced: PacedTransport  # likewise
-        self._state, self._connections = state, connections
+        self._state = state
+        self._connections = connections
         self._protocol: Http1 | Http2 | None = None
         self._first_bytes = b""
         self._began_s = state.now_s()
@@ -198,7 +201,8 @@ class _Connection(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         if self._intake.parser is None:
-            data = self._first_bytes = self._first_bytes + data
+            data = self._first_bytes + data
+            self._first_bytes = data
             if len(data) < len(PREFACE) and PREFACE.startswith(data):
                 return
             self._first_bytes = b""
@@ -218,7 +222,8 @@ class _Connection(asyncio.Protocol):
         return http1
 
     def _switch(self, protocol: Http1 | Http2) -> None:
-        self._protocol = self._intake.parser = protocol
+        self._protocol = protocol
+        self._intake.parser = protocol
 
     def eof_received(self) -> bool:
         self._intake.after_input(self._on_eof)

@@ -26,9 +26,15 @@ class ServerState:
     def __init__(
         self, routes: Routes, limits: Limits, memory: MemoryBudget, now_s: Callable[[], float]
     ) -> None:
-        self.limits, self.memory, self.now_s = limits, memory, now_s
-        self.routes, self.gate, self.failures = routes, routes.gate, routes.failures
-        self.browsers, self.streams, self.live = routes.browsers, routes.streams, routes.live
+        self.limits = limits
+        self.memory = memory
+        self.now_s = now_s
+        self.routes = routes
+        self.gate = routes.gate
+        self.failures = routes.failures
+        self.browsers = routes.browsers
+        self.streams = routes.streams
+        self.live = routes.live
         self.input = InputBudgets(limits, memory, routes.pipeline)
         self.known_heads = KnownHeads(limits.header_bytes_max)
         self.connections = 0

@@ -64,7 +64,8 @@ class Shape(msgspec.Struct, gc=False):
         """Add the totals of `other`, or subtract them if `sign` is -1."""
         for name in SUMS:
             setattr(self, name, getattr(self, name) + sign * getattr(other, name))
-        self.plan, self.hint = self.plan or other.plan, self.hint or other.hint
+        self.plan = self.plan or other.plan
+        self.hint = self.hint or other.hint
 
 
 class RunningQuery(msgspec.Struct):

@@ -23,9 +23,11 @@ from faunadb.node.activity.models import Shape
 from faunadb.node.requests import Query
 from faunadb.node.tenants.tenant import databases_of
 
-SHAPES_MAX, SHAPES_KEPT = 5000, 4500  # before and after an eviction
+SHAPES_MAX = 5000  # before an eviction
+SHAPES_KEPT = 4500  # after an eviction
 ALIASES_MAX = 4 * SHAPES_MAX
-LOOKUP_CPU_S_MAX, LOOKUP_WINDOW_S = 0.02, 0.2
+LOOKUP_CPU_S_MAX = 0.02
+LOOKUP_WINDOW_S = 0.2
 OTHER = "(other)"  # the shape of the queries beyond that limit
 LARGE_KEYS = 200  # a shape that has read this many keys at once gets its plan sampled
 SAMPLE_INTERVAL_S = 10.0
@@ -63,10 +65,12 @@ class ShapeTotals:
     def __init__(
         self, now_s: Callable[[], float] = float, cpu_time_s: Callable[[], float] = float
     ) -> None:
-        self._now_s, self._cpu_time_s = now_s, cpu_time_s
+        self._now_s = now_s
+        self._cpu_time_s = cpu_time_s
         self._entries: dict[tuple[Scope, str, str], ShapeEntry] = {}
         self._aliases: dict[_Alias, ShapeEntry] = {}
-        self._lookup_s, self._window_end_s = defaultdict[Scope, float](float), 0.0
+        self._lookup_s = defaultdict[Scope, float](float)
+        self._window_end_s = 0.0
         self.in_use: Callable[[], set[ShapeEntry | None]] = set
         self.evictions_total = 0
         self._began_s = 0.0  # the CPU time when the current evaluation began
@@ -134,7 +138,8 @@ class ShapeTotals:
         may_learn = self._lookup_s[scope[:1]] < LOOKUP_CPU_S_MAX
         if not may_learn and template is None:
             return self._entry(scope, OTHER)
-        began_s, kind = self._cpu_time_s(), query.kind
+        began_s = self._cpu_time_s()
+        kind = query.kind
         if may_learn and len(self._aliases) >= ALIASES_MAX:
             self._aliases.clear()
         try:
@@ -171,7 +176,8 @@ class ShapeTotals:
             digest = blake2b(identity.encode(), digest_size=6).hexdigest()
             shape = Shape(f"s{digest}", database, text, name=name)
             is_complete = text != OTHER and not text.endswith(TRUNCATED)
-            entry = self._entries[scope, text, name] = ShapeEntry(shape, scope, is_complete)
+            entry = ShapeEntry(shape, scope, is_complete)
+            self._entries[scope, text, name] = entry
         return entry
 
     def _evict(self) -> None:

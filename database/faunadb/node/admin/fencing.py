@@ -62,7 +62,8 @@ def promotion_step(
     With `request.prepare`, it only checks that a claim is possible. `recorded` is the fencing that
     the source has turned on, even if the standby's data ends before that.
     """
-    watcher, source = member.fencing.watcher, member.fencing.tenure
+    watcher = member.fencing.watcher
+    source = member.fencing.tenure
     if source.fencing is None and request.operation == "Failover":
         source = replace(source, fencing=recorded)
     if not member.leadership.now_us():
@@ -97,10 +98,12 @@ def _claim_obstacle(found: RecordRead, source: Tenure, request: PromoteRequest) 
 def _claim(
     member: Member, source: Tenure, record: Record | None, request: PromoteRequest, new_id: str
 ) -> Grant | str:
-    own, watcher = member.fencing.own, member.fencing.watcher
+    own = member.fencing.own
+    watcher = member.fencing.watcher
     assert watcher is not None, "it has read the record"
     if record is None or not _is_claim_of(member, record, request):
-        epoch, is_lossless = _new_epoch(member, record), request.operation != "Failover"
+        epoch = _new_epoch(member, record)
+        is_lossless = request.operation != "Failover"
         claim = claimed(record, own, epoch, new_id)
         if record is not None and is_lossless:
             if not follows_demotion(record, source):
@@ -146,7 +149,8 @@ def has_claimed(member: Member, request: RoleRequest) -> bool | None:
 
 def fencing_step(member: Member, request: FencingRequest, new_id: str) -> Tenure | str:
     """Return the tenure that a primary has after a request. Raises `AdminError`."""
-    enforcer, state = member.fencing, member.state.record
+    enforcer = member.fencing
+    state = member.state.record
     tenure = enforcer.tenure
     if not state.open_for_clients or state.role.id == enforcer.permit.superseded_role_id:
         _refuse("the cluster is not open for writes, or another cluster holds the record")
@@ -167,7 +171,8 @@ def fencing_step(member: Member, request: FencingRequest, new_id: str) -> Tenure
 def _set_fencing(
     member: Member, watcher: RecordWatcher, request: FencingRequest, new_id: str
 ) -> Tenure | str:
-    enforcer, role = member.fencing, member.state.record.role
+    enforcer = member.fencing
+    role = member.state.record.role
     wanted = Fencing(role.fencing.record_id if role.fencing else new_id, request.lease_s)
     if isinstance(found := _usable_record(watcher), str):
         if watcher.problem and not (request.force and role.fencing):
@@ -192,8 +197,11 @@ def _set_fencing(
 
 def fencing_report(member: Member) -> FencingReport | None:
     """Return a member's view of the record, or None if it has no store and needs none."""
-    enforcer, state = member.fencing, member.state.record
-    watcher, tenure, role = enforcer.watcher, enforcer.tenure, state.role
+    enforcer = member.fencing
+    state = member.state.record
+    watcher = enforcer.watcher
+    tenure = enforcer.tenure
+    role = state.role
     if watcher is None and tenure.fencing is None:
         return None
     read = watcher.latest.result if watcher and watcher.latest else RecordRead()
@@ -235,7 +243,8 @@ def _access(
 
 def _usable_record(watcher: RecordWatcher) -> RecordRead | str:
     """Return a fresh read from a store that has passed the probe, or the reason to wait."""
-    found, is_probed = watcher.fresh(), watcher.is_probed()
+    found = watcher.fresh()
+    is_probed = watcher.is_probed()
     if watcher.problem is not None:
         return f"The fencing record is unusable: {watcher.problem.message}."
     return found if found is not None and is_probed else _READING
@@ -264,7 +273,8 @@ def _changed(role: Role, record: Record, request: FencingRequest) -> Fencing | N
 
 def _deferred(member: Member, fencing: Fencing, record: Record | None = None) -> Tenure:
     """Return a tenure that begins without the record, and may claim it for a limited time."""
-    own, claim_by_us = member.fencing.own, member.leadership.now_us() + DEFERRAL_US
+    own = member.fencing.own
+    claim_by_us = member.leadership.now_us() + DEFERRAL_US
     deferred = replace(
         fencing, holder=own.salt, site=own.name, is_overridden=True, claim_by_us=claim_by_us
     )

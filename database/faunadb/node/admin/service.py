@@ -104,7 +104,8 @@ class MemberAdmin:
     """
 
     def __init__(self, startup: StartupIdentity, server: ServerContext) -> None:
-        self._startup, self._server = startup, server
+        self._startup = startup
+        self._server = server
         self.node: MemberDriver | None = None
         self.standby = StandbyAdmin(self._require_leader)
         self.removed = False
@@ -123,7 +124,9 @@ class MemberAdmin:
         committed = None
         if member.leadership.leader is not None and await self._confirm_leadership():
             committed = self._configuration(member)
-        core, state, identity = member.core, member.state, member.identity
+        core = member.core
+        state = member.state
+        identity = member.identity
         state.start_flush()  # Mismatches are found when their entries are stored.
         checkpoint = self._server.checkpoint()
         return ClusterReport(
@@ -458,7 +461,8 @@ class MemberAdmin:
         reports: list[ProgressReport] = []
         for peer in core.committed_configuration.value.all_peers():
             is_self = peer.id == member.own_id
-            view, info = views.get(peer.id), self._server.peer_info(peer.id)
+            view = views.get(peer.id)
+            info = self._server.peer_info(peer.id)
             match = core.last.index if is_self else view.match if view else Index(0)
             nonce = member.identity.nonce if is_self else info.nonce if info else None
             reports.append(

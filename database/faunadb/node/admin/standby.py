@@ -68,7 +68,8 @@ class StandbyAdmin:
         self._replayer: ReplayRequest | None = None  # its last report
         self._reported_s = -math.inf
         self._promotion: PendingPromotion | None = None
-        self._requested_s = self._repeated_s = -math.inf
+        self._requested_s = -math.inf
+        self._repeated_s = self._requested_s
         self._drained_epoch = 0  # of the claim after whose wait the archive was read again
 
     def report(self, member: Member) -> StandbyReport | None:
@@ -88,7 +89,8 @@ class StandbyAdmin:
     async def demote(self, request: RoleRequest, on_proposed: Callable[[], None]) -> RoleReport:
         """Make the cluster a standby."""
         node, member = self._require_leader()
-        self._promotion, new_id = None, _new_role_id()
+        self._promotion = None
+        new_id = _new_role_id()
         async for leader in _while_requested(node, request, new_id, COMMIT_TIMEOUT_S):
             if leader is None:
                 return _role_report(member)
@@ -99,7 +101,8 @@ class StandbyAdmin:
     async def promote(self, request: PromoteRequest, on_proposed: Callable[[], None]) -> RoleReport:
         """Make the cluster a primary if it is ready for that."""
         node, member = self._require_leader()
-        reason, new_id = "the last change has not committed yet", _new_role_id()
+        reason = "the last change has not committed yet"
+        new_id = _new_role_id()
         async for leader in _while_requested(node, request, new_id, PROMOTE_WAIT_S):
             if leader is None:
                 await _wait_for_permit(member)
@@ -115,7 +118,8 @@ class StandbyAdmin:
                 return _role_report(member)
             elif grant.has_waited and grant.tenure.epoch != self._drained_epoch:
                 # The old primary has written until it stopped, so the replayer makes another pass.
-                self._promotion, self._drained_epoch = None, grant.tenure.epoch
+                self._promotion = None
+                self._drained_epoch = grant.tenure.epoch
             elif _propose(node, leader, request, new_id, grant.tenure):
                 self._promotion = None
                 on_proposed()
@@ -142,7 +146,8 @@ class StandbyAdmin:
     ) -> RoleReport:
         """Change a primary's obligations to the fencing record."""
         node, member = self._require_leader()
-        reason, new_id = "the change has not committed yet", _new_role_id()
+        reason = "the change has not committed yet"
+        new_id = _new_role_id()
         async for leader in _while_requested(node, request, new_id, PROMOTE_WAIT_S):
             if leader is None:
                 return _role_report(member)
@@ -180,7 +185,8 @@ class StandbyAdmin:
         request = msgspec.structs.replace(request, prepare=False, not_after=0)
         promotion = self._pending()
         if promotion is None or promotion.request != request:
-            promotion = self._promotion = PendingPromotion(secrets.randbits(62) + 1, request)
+            promotion = PendingPromotion(secrets.randbits(62) + 1, request)
+            self._promotion = promotion
             self._requested_s = monotonic()
         self._repeated_s = monotonic()
         return promotion
@@ -227,7 +233,8 @@ async def _while_requested(
 
 def _is_met(request: RoleRequest, member: Member) -> bool:
     """Return whether a request needs no change. Raises `AdminError` if it is not meant for now."""
-    role, incarnation = member.state.record.role, member.identity.incarnation
+    role = member.state.record.role
+    incarnation = member.identity.incarnation
     if role.has_applied(request.code):
         return True
     is_fencing = isinstance(request, FencingRequest)
@@ -281,7 +288,8 @@ async def _wait_for_permit(member: Member) -> None:
 
 
 def _role_report(member: Member) -> RoleReport:
-    record, now_us = member.state.record, member.leadership.now_us()
+    record = member.state.record
+    now_us = member.leadership.now_us()
     return RoleReport(record.role, record.demotion_token, promotion_report(record), now_us)
 
 
@@ -371,7 +379,8 @@ def promotion_obstacle(
     `replayer` is a recent report. `silent_s` is how long the promotion has waited for any.
     """
     assert record.standby is not None
-    request, report = promotion.request, replayer.report if replayer else None
+    request = promotion.request
+    report = replayer.report if replayer else None
     problem = f" {report.message}" if report and report.message else ""
     if request.token and request.token != record.demotion_token:
         found = f"the token {record.demotion_token}" if record.demotion_token else "no demotion"
@@ -407,7 +416,8 @@ def _decode_replay(payload: bytes, after: Standby) -> Replay:
 
 async def _commit(node: MemberDriver, after: Standby, replay: Replay, size_bytes: int) -> None:
     """Propose `replay` unless the position has moved on from `after`, and wait for the store."""
-    member, verdict = node.member, None
+    member = node.member
+    verdict = None
     async for _ in _polls(member, COMMIT_TIMEOUT_S):
         if member.state.record.standby != after:
             return

@@ -43,9 +43,8 @@ class CatchUps:
         lagging = {peer.member for peer in peers if not (peer.caught_up and peer.has_state)}
         self._recovering = (self._recovering & lagging) | set(snapshot_bytes)
         before = self._acknowledged_bytes
-        totals = self._acknowledged_bytes = {
-            peer.member: peer.acknowledged_bytes for peer in peers if peer.has_state
-        }
+        totals = {peer.member: peer.acknowledged_bytes for peer in peers if peer.has_state}
+        self._acknowledged_bytes = totals
         appended = {member: total - before.get(member, total) for member, total in totals.items()}
         return {
             member: snapshot_bytes.get(member, max(0, appended.get(member, 0)))

@@ -71,7 +71,8 @@ class ClockMedian:
 
     def nearest_us(self, voters: Iterable[int], monotonic_us: int, time_us: int) -> int | None:
         """Return the time between the lower and the upper median that is nearest to `time_us`."""
-        lower, upper = self.now_us(voters, monotonic_us), self.latest_us(voters, monotonic_us)
+        lower = self.now_us(voters, monotonic_us)
+        upper = self.latest_us(voters, monotonic_us)
         return None if lower is None or upper is None else min(max(time_us, lower), upper)
 
     def skewed(
@@ -89,7 +90,8 @@ class ClockMedian:
         )
 
     def _sorted_offsets(self, voters: Iterable[int]) -> list[int] | None:
-        members, by_member = tuple(voters), self._offset_us
+        members = tuple(voters)
+        by_member = self._offset_us
         offsets = sorted(by_member[member] for member in members if member in by_member)
         return offsets if len(offsets) * 2 > len(members) else None
 
@@ -111,13 +113,16 @@ class ClusterClock:
     """
 
     def __init__(self, core: Core, clock: Clock, saved: SteadyTime | None = None) -> None:
-        self._core, self._clock = core, clock
-        self._time, self._uptime_us = saved, clock.uptime_us()  # `_time` is as of `_uptime_us`
+        self._core = core
+        self._clock = clock
+        self._time = saved
+        self._uptime_us = clock.uptime_us()  # `_time` is as of `_uptime_us`
         self._is_current = False  # a leader has set `_time` during this process
         self._median = ClockMedian()
         self._reports: dict[MemberId, _Report] = {}
         self._is_steering = False  # this member leads and has established the time
-        self._majority_since_s = self._own_skew_since_s = math.inf
+        self._majority_since_s = math.inf
+        self._own_skew_since_s = self._majority_since_s
         self._stepped_s = -math.inf
 
     def estimate(self) -> SteadyTime | None:
@@ -137,7 +142,8 @@ class ClusterClock:
         self._median.reset()
         self._reports.clear()
         self._is_steering = False
-        self._majority_since_s = self._own_skew_since_s = math.inf
+        self._majority_since_s = math.inf
+        self._own_skew_since_s = self._majority_since_s
 
     def steer(self, issued_us: int) -> bool:
         """Compare cluster time with the reported clocks, and adjust it.
@@ -146,7 +152,8 @@ class ClusterClock:
         become known or has taken a large step. All members must then be sent the new time.
         """
         self._forget_silent_members()
-        voters, uptime_us = self._voters(), self._clock.uptime_us()
+        voters = self._voters()
+        uptime_us = self._clock.uptime_us()
         wall_us = self._median.now_us(voters, uptime_us)
         if wall_us is None:
             return False
@@ -193,7 +200,8 @@ class ClusterClock:
 
     def is_own_clock_wrong(self) -> bool:
         """Return whether this leader's clock stays skewed while the median itself is trusted."""
-        now_s, time = self._clock.monotonic_s(), self._time
+        now_s = self._clock.monotonic_s()
+        time = self._time
         is_median_trusted = time is not None and abs(time.offset_us) <= STEP_MAX_US
         if is_median_trusted and self._core.member in self.skewed_voters():
             self._own_skew_since_s = min(self._own_skew_since_s, now_s)
@@ -240,7 +248,9 @@ class ClusterClock:
     def _set(self, time: SteadyTime, uptime_us: int) -> bool:
         """Replace the time, and return whether that is a large step."""
         before = self._estimate_at(uptime_us)
-        self._time, self._uptime_us, self._is_current = time, uptime_us, True
+        self._time = time
+        self._uptime_us = uptime_us
+        self._is_current = True
         is_step = before is not None and abs(time.now_us - before.now_us) > STEP_MAX_US
         if is_step:
             self._stepped_s = self._clock.monotonic_s()

@@ -54,7 +54,8 @@ class CompactionScheduler:
         if stage is not CompactionStage.DUE:
             self._own_ticket = None
             return GRANTED if stage is CompactionStage.RUNNING else None
-        own, taken_s = self._own_ticket = self._own_ticket or (self._next_ticket(), now_s)
+        self._own_ticket = self._own_ticket or (self._next_ticket(), now_s)
+        own, taken_s = self._own_ticket
         is_first = all(
             (own, self._own_id) < (ticket, member)
             for member, (ticket, _) in self._peer_tickets.items()

@@ -59,7 +59,9 @@ class DiskAdmission:
     """Tracks the admission level of each voter and decides which writes the leader accepts."""
 
     def __init__(self, own_id: MemberId, core: Core, disk: LocalDisk) -> None:
-        self._own_id, self._core, self._disk = own_id, core, disk
+        self._own_id = own_id
+        self._core = core
+        self._disk = disk
         self._reported: dict[MemberId, int] = {}
         self._majority_level: int = WriteAdmission.ALL
         # The cost of the log entries that the last measurement of the disk does not include.
@@ -101,7 +103,8 @@ class DiskAdmission:
 
     def measured(self, applied: Index) -> None:
         """Record that the disk has been measured with the log applied up to `applied`."""
-        self.measured_index, self.is_waiting = applied, False
+        self.measured_index = applied
+        self.is_waiting = False
         while self._claims and self._claims[0][0] <= applied:
             self._claimed -= self._claims.popleft()[1]
 

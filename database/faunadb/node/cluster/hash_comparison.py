@@ -45,12 +45,14 @@ class HashComparison:
     """
 
     def __init__(self, own_id: MemberId, confirm: Callable[[], None]) -> None:
-        self._own_id, self._confirm = own_id, confirm
+        self._own_id = own_id
+        self._confirm = confirm
         self._points: dict[Index, _HashPoint] = {}
         self._changed: set[Index] = set()
         self._compared_at: dict[MemberId, Index] = {}
         self.differing: set[MemberId] = set()
-        self._requests_left, self._next_request_s = REQUESTS_MAX, 0.0
+        self._requests_left = REQUESTS_MAX
+        self._next_request_s = 0.0
 
     def add_own(self, index: Index, state_hash: bytes, configuration: Configuration) -> None:
         """Record this member's hash, and the configuration that it had applied at that entry."""
@@ -89,7 +91,10 @@ class HashComparison:
 
     def reset(self) -> None:
         """Forget all hashes, because this member's state is being replaced."""
-        self._points, self._changed, self._compared_at, self.differing = {}, set(), {}, set()
+        self._points = {}
+        self._changed = set()
+        self._compared_at = {}
+        self.differing = set()
         self._requests_left = REQUESTS_MAX
 
     def _compare(

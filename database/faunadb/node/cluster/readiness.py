@@ -80,7 +80,8 @@ class Readiness:
         self.state: ServingState = "starting"
         self.lag_s = 0.0
         self.on_change: Callable[[ServingState], None] = lambda _: None
-        self._commit_lag, self._majority_lag = _Lag(), _Lag()
+        self._commit_lag = _Lag()
+        self._majority_lag = _Lag()
         self._contact_at_s: float | None = None  # with a leader, as of the previous sample
         self._first_target: int | None = None  # the commit index to reach after startup
         self._is_starting = True

@@ -101,7 +101,8 @@ class SteadyTime(msgspec.Struct, frozen=True, array_like=True):
             return replace(held, jump_us=lasting_us)
         if jump_us < 0:
             return replace(held, jump_us=lasting_us, slew_us=-jump_us)
-        now_us, rest_us = self.now_us + lasting_us, jump_us - lasting_us
+        now_us = self.now_us + lasting_us
+        rest_us = jump_us - lasting_us
         return replace(
             held, now_us=now_us, offset_us=-rest_us, jump_us=rest_us, jump_since_us=now_us
         )

@@ -53,7 +53,8 @@ class WritePermit:
     """
 
     def __init__(self, salt: str, clock: Clock) -> None:
-        self._salt, self._clock = salt, clock
+        self._salt = salt
+        self._clock = clock
         self.lease = WriteLease()
         self.superseded_role_id = ""
         self.standby_since_us = 0

@@ -41,7 +41,10 @@ class Enforcer:
         self.own = Holder("", identity.cluster_id.hex(), identity.incarnation, salt)
         self.permit = leadership.permit
         self.watcher: RecordWatcher | None = None
-        self._state, self._leadership, self._clock, self._random = state, leadership, clock, random
+        self._state = state
+        self._leadership = leadership
+        self._clock = clock
+        self._random = random
         self._leases_until_us: dict[MemberId, int] = {}  # as the other members have reported them
 
     def connect(self, store: RecordStore, site: str) -> None:
@@ -57,7 +60,8 @@ class Enforcer:
     @property
     def standing(self) -> Standing | None:
         """The meaning of the record for an open primary, or None if that is unknown."""
-        state, reading = self._state.record, self.watcher and self.watcher.current
+        state = self._state.record
+        reading = self.watcher and self.watcher.current
         if not (reading and state.role.is_primary and state.open_for_clients):
             return None
         if reading.result.problem:
@@ -125,7 +129,8 @@ class Enforcer:
     def _lead(self) -> None:
         if self.watcher is None and not self.permit.superseded_role_id:
             return
-        leader, role = self._leadership.steady_leader, self._role
+        leader = self._leadership.steady_leader
+        role = self._role
         if leader is None or not self._leadership.now_us():
             return
         if self.watcher is not None:
@@ -140,7 +145,10 @@ class Enforcer:
 
     def _reconcile(self, leader: Leader, watcher: RecordWatcher, read: RecordRead) -> None:
         """Take the next step toward a record that this cluster holds, with the role's lease."""
-        role, fencing, record, found = self._role, self._role.fencing, read.record, self.standing
+        role = self._role
+        fencing = self._role.fencing
+        record = read.record
+        found = self.standing
         if found is Standing.CLAIMABLE:
             lease_s, record_id = (fencing.lease_s, fencing.record_id) if fencing else (0, "")
             watcher.replace(claimed(record, self.own, role.epoch, record_id).with_lease(lease_s))

@@ -45,10 +45,15 @@ class RecordWatcher:
         subject: Callable[[], tuple[str, str]],
         on_read: Callable[[Reading], None],
     ) -> None:
-        self._store, self._own, self._now_us = store, own, clock.uptime_us
-        self._subject, self._on_read = subject, on_read
+        self._store = store
+        self._own = own
+        self._now_us = clock.uptime_us
+        self._subject = subject
+        self._on_read = on_read
         self.latest: Reading | None = None
-        self._is_busy = self._is_outdated = self._is_probing = False
+        self._is_busy = False
+        self._is_outdated = False
+        self._is_probing = False
         self._write_problem: RecordProblem | None = None  # of the latest probe or write
         self._probed_us: int | None = None  # the end of the latest probe, or of a failed write
         self._failing_since_us: int | None = None
@@ -82,7 +87,8 @@ class RecordWatcher:
 
     def poll(self, *, is_urgent: bool) -> None:
         """Start a read if one is due."""
-        latest, every_us = self.latest, FRESH_US if is_urgent else READ_EVERY_US
+        latest = self.latest
+        every_us = FRESH_US if is_urgent else READ_EVERY_US
         if not self._is_busy and (
             latest is None
             or not self._is_about_subject(latest)
@@ -118,7 +124,8 @@ class RecordWatcher:
         """Start to replace the version of `current`, unless the store is busy or not probed."""
         reading = self.current
         if reading and not reading.result.problem and not self._is_busy and self.is_probed():
-            self._is_busy = self._is_outdated = True
+            self._is_busy = True
+            self._is_outdated = True
             self._store.write(reading.group, record, reading.result, self._on_written)
 
     def _is_about_subject(self, reading: Reading) -> bool:
@@ -135,8 +142,10 @@ class RecordWatcher:
             self._store.probe(self._subject()[0], self._on_probed)
 
     def _on_result(self, group: str, role_id: str, began_us: int, result: RecordRead) -> None:
-        self._is_busy = self._is_outdated = False
-        reading = self.latest = Reading(result, group, role_id, began_us, self._now_us())
+        self._is_busy = False
+        self._is_outdated = False
+        reading = Reading(result, group, role_id, began_us, self._now_us())
+        self.latest = reading
         record = result.record
         if record is not None and record.state == "Claimed" and record.is_of(self._own):
             if self._claim is None or self._claim[0] != record.epoch:
@@ -148,11 +157,14 @@ class RecordWatcher:
 
     def _on_written(self, problem: RecordProblem | None) -> None:
         if problem is not None:
-            self._write_problem, self._probed_us = problem, self._now_us()
+            self._write_problem = problem
+            self._probed_us = self._now_us()
         self._read()
 
     def _on_probed(self, problem: RecordProblem | None) -> None:
-        self._is_probing, self._write_problem, self._probed_us = False, problem, self._now_us()
+        self._is_probing = False
+        self._write_problem = problem
+        self._probed_us = self._now_us()
         self._track_failure()
 
     def _track_failure(self) -> None:

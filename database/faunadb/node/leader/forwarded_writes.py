@@ -30,8 +30,11 @@ class ForwardedWrites:
         totals: ShapeTotals,
         overload: Callable[[Call], TooManyPending | None],
     ) -> None:
-        self._totals, self._overload = totals, overload
-        self._leadership, self._messenger, self._memory = leadership, messenger, memory
+        self._totals = totals
+        self._overload = overload
+        self._leadership = leadership
+        self._messenger = messenger
+        self._memory = memory
         memory.watch(lambda: messenger.replies.queued_bytes)
         self._queries: dict[tuple[MemberId, int], Query] = {}  # by sender and call
         self._responses = defaultdict[MemberId, list[Forwarded]](list)
@@ -40,20 +43,24 @@ class ForwardedWrites:
         self, sender: MemberId, forwards: Sequence[Forward], message_bytes: int, now_s: float
     ) -> None:
         """Evaluate or refuse the writes in one message from `sender`. `now_s` is monotonic."""
-        writes, memory = [], self._memory
+        writes = []
+        memory = self._memory
         query_bytes = message_bytes // max(1, len(forwards))
         size_bytes = REQUEST_BYTES + 2 * query_bytes  # with the copy for a worker
         for forward in forwards:
-            query, deadline_s = forward.query, now_s + forward.query.timeout_ms / 1000
+            query = forward.query
+            deadline_s = now_s + forward.query.timeout_ms / 1000
             write = Call(query, deadline_s=deadline_s, on_done=self._on_done, id=forward.call)
-            write.peer, write.shape = sender, self._totals.find(query)
+            write.peer = sender
+            write.shape = self._totals.find(query)
             write.is_read_only = False
             write.hashed = forward.hashed
             if refusal := self._overload(write):
                 write.done(refusal)
             elif memory.fits(query.tenant.path, size_bytes, is_small=query_bytes <= SMALL_BYTES):
                 memory.clients.take(query.tenant.path, size_bytes)
-                self._queries[sender, write.id], write.charged_bytes = query, size_bytes
+                self._queries[sender, write.id] = query
+                write.charged_bytes = size_bytes
                 writes.append(write)
             else:
                 write.done(memory.refuse(Refusal.REQUEST))
@@ -80,7 +87,8 @@ class ForwardedWrites:
                 self._messenger.replies.reply(to, response)
 
     def _on_done(self, write: Call, outcome: Outcome | NotLeader) -> None:
-        sender, call = write.peer, write.id
+        sender = write.peer
+        call = write.id
         self._queries.pop((sender, call), None)
         self._memory.clients.release(write.query.tenant.path, write.charged_bytes)
         if isinstance(outcome, QueryResponse):

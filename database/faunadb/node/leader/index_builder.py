@@ -66,7 +66,10 @@ class IndexBuilder:
         pending: Callable[[], Iterable[PendingBuild]],
         wake: Callable[[], None],
     ) -> None:
-        self._clock, self._counts, self._pending, self._wake = clock, counts, pending, wake
+        self._clock = clock
+        self._counts = counts
+        self._pending = pending
+        self._wake = wake
         self._builds: dict[int, _Build] = {}  # by database
         self._shares = Shares(BUILDS_MAX)
 
@@ -80,7 +83,8 @@ class IndexBuilder:
 
     def due_steps(self) -> list[Call]:
         """Return the steps that the caller must now pass to `Leader.write`."""
-        now_s, writes = self._clock.monotonic_s(), []
+        now_s = self._clock.monotonic_s()
+        writes = []
         for build in self._builds.values():
             if build.due_s is not None and now_s >= build.due_s:
                 build.due_s = None
@@ -102,7 +106,9 @@ class IndexBuilder:
         self._counts.steps += 1
         self._counts.failures += outcome.data == BUILD_FAILED
         if outcome.data == BUILD_CONTINUES:
-            build.due_s, build.attempt, build.failed_attempts = 0.0, 1, 0
+            build.due_s = 0.0
+            build.attempt = 1
+            build.failed_attempts = 0
             self._wake()
         else:
             del self._builds[build.step.database]
@@ -140,7 +146,8 @@ class StepParts:
         The leader evaluates that write again if it has to wait for a reservation, so it is a retry.
         """
         query = msgspec.structs.replace(write.query, attempt=2)
-        response, later_parts = step.response, step.effects.later_parts
+        response = step.response
+        later_parts = step.effects.later_parts
         effects = msgspec.structs.replace(step.effects, later_parts=())
         part = Evaluated(EMPTY_RESPONSE if later_parts else response, effects)
         share = query.tenant.path, effects.stored_bytes + sum(map(len, later_parts))

@@ -191,12 +191,19 @@ class Leader:
         permit: WritePermit,
         audit_budget: AuditBudget,
     ) -> None:
-        self._core, self._run_queue, self._memory = core, run_queue, memory
-        self.term, self._permit, self._audit_budget = core.term, permit, audit_budget
+        self._core = core
+        self._run_queue = run_queue
+        self._memory = memory
+        self.term = core.term
+        self._permit = permit
+        self._audit_budget = audit_budget
         self.read_index = ReadIndexBatcher()
         self.feature_levels = FeatureLevels()
-        self.timestamps, self._tip, self._clock = timestamps, tip, clock
-        self._cluster_clock, self._disk_admission = cluster_clock, disk_admission
+        self.timestamps = timestamps
+        self._tip = tip
+        self._clock = clock
+        self._cluster_clock = cluster_clock
+        self._disk_admission = disk_admission
         self.proposals = Proposals(core, run_queue, disk_admission, memory.backlog)
         self.reservations = Reservations(reservation_counts)
         self._step_parts = StepParts(tip, clock, memory.backlog)
@@ -245,7 +252,8 @@ class Leader:
         An attempt after a conflict also starts here. The worker may have loaded the pages or found
         the dead ranges that made the query too slow, and an evaluation at the tip cannot conflict.
         """
-        query, reservations = write.query, self.reservations
+        query = write.query
+        reservations = self.reservations
         try:
             if not self.timestamps.accepts_client_timestamp(query.last_txn_ts):
                 write.done(NotLeader())
@@ -261,7 +269,8 @@ class Leader:
             elif isinstance(over, CoolingDown):
                 self._run_queue.enqueue([write], self._write_in_turn)
             else:
-                ts, done = self.timestamps.issue(now_us), partial(self._on_worker_result, attempt)
+                ts = self.timestamps.issue(now_us)
+                done = partial(self._on_worker_result, attempt)
                 self._tip.evaluate_in_worker(query, ts, write.deadline_s, done)
         else:
             if reservations.is_active and reservations.hold(
@@ -273,7 +282,8 @@ class Leader:
                 self._check_and_propose(write, evaluated, ts)
 
     def _check_and_propose(self, write: Call, evaluated: Evaluated, ts: int) -> None:
-        query, writes = write.query, evaluated.writes
+        query = write.query
+        writes = evaluated.writes
         if evaluated.response.http_status == Unauthorized.http_status:
             # It reveals no timestamp, and must not cause a log entry (safety rule 10).
             self._done_when_confirmed(evaluated.response, write.done)
@@ -327,7 +337,8 @@ class Leader:
         *,
         share: Share,
     ) -> None:
-        query, effects = write.query, evaluated.effects
+        query = write.query
+        effects = evaluated.effects
         response = fill_txn_time(evaluated.response, ts)
         is_stored = query.request is not None and evaluated.writes
         stored_response, digest = response_to_store(response, effects) if is_stored else (None, b"")
@@ -344,7 +355,8 @@ class Leader:
             self._tip.requests_end(ts),
             effects.replaces if writes else (),
         )
-        audit, charge = effects.audit, effects.audit_charge
+        audit = effects.audit
+        charge = effects.audit_charge
         if charge and not self._audit_budget.spend(charge, self._clock.monotonic_s()):
             audit = charge.summary
         transaction = AuditedTransaction(*fields, audit) if audit else Transaction(*fields)
@@ -399,7 +411,8 @@ class Leader:
             return False
         ts = self.timestamps.issue(self._cluster_clock.now_us())
         self.propose(command_at(ts, self._tip.last_ts))
-        self.final_index, self._is_staging = self.proposals.last, True
+        self.final_index = self.proposals.last
+        self._is_staging = True
         return True
 
     def worker_number_granted(self) -> None:
@@ -431,7 +444,8 @@ class Leader:
         """Carry out the reservations' decisions. `expire` also checks the deadlines of writes."""
         if not self.reservations.is_active:
             return
-        now_s, defer = self._clock.monotonic_s(), self._run_queue.defer
+        now_s = self._clock.monotonic_s()
+        defer = self._run_queue.defer
         if expire:
             self.reservations.expire(now_s)
         decided = self.reservations.advance(now_s)
@@ -474,7 +488,8 @@ class Leader:
             self.propose(step)
         else:
             self.timestamps.issue(ts)
-            ceiling, requests_end = self.timestamps.ceiling_for(ts), self._tip.requests_end(ts)
+            ceiling = self.timestamps.ceiling_for(ts)
+            requests_end = self._tip.requests_end(ts)
             transaction = Transaction(ts, ceiling, (), requests_end=requests_end)
             self._tip.add(self.proposals.append(transaction), transaction)
         self.removal_index = self.proposals.last
@@ -486,7 +501,8 @@ class Leader:
             write.done(NotLeader())
         self.read_index.resign()
         self.proposals.resign()
-        self._resigned, self._is_staging = True, False
+        self._resigned = True
+        self._is_staging = False
         waiting, self._waiting_for_space = self._waiting_for_space, []
         for each in waiting:
             each.write.done(NotLeader())
@@ -552,7 +568,8 @@ class Leader:
         Otherwise it would conflict with the writes that were in flight when its reservation began,
         and a pinned attempt would miss writes that precede its timestamp (safety rule 8).
         """
-        write, done = attempt.write, partial(self._on_worker_result, attempt)
+        write = attempt.write
+        done = partial(self._on_worker_result, attempt)
         if self._is_staging:
             self._held.append(partial(self._retry_in_worker, attempt))
         elif self._resigned:
@@ -590,8 +607,10 @@ class Leader:
 
     def _validate(self, attempt: Attempt, outcome: Evaluated) -> None:
         """Propose the result of a worker, or make another attempt if it has a conflict."""
-        write, attempts_left = attempt.write, attempt.attempts_left
-        query, now_us = write.query, self._cluster_clock.now_us()
+        write = attempt.write
+        attempts_left = attempt.attempts_left
+        query = write.query
+        now_us = self._cluster_clock.now_us()
         ts = self.timestamps.issue(now_us)
         retries = query.attempts_max - attempts_left
         conflict = Conflict(outcome, self._clock.monotonic_s() - attempt.started_s, ts)
@@ -701,7 +720,8 @@ class Leader:
 
         It is delayed until leadership is confirmed and every entry that it could see is applied.
         """
-        clients, size_bytes = self._memory.clients, len(response.data)
+        clients = self._memory.clients
+        size_bytes = len(response.data)
 
         def on_confirmed(is_confirmed: bool) -> None:  # noqa: FBT001 - a callback
             clients.release((), size_bytes)
@@ -732,7 +752,8 @@ def _with_retry_count(evaluated: Evaluated, retries: int) -> Evaluated:
     """Return `evaluated` with `contention_retries` set in the statistics of its response."""
     if not retries:
         return evaluated
-    old, new = b'"contention_retries":0', b'"contention_retries":%d' % retries
+    old = b'"contention_retries":0'
+    new = b'"contention_retries":%d' % retries
     response = evaluated.response
     response = msgspec.structs.replace(response, stats=response.stats.replace(old, new))
     return msgspec.structs.replace(evaluated, response=response)

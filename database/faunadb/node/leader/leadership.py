@@ -61,7 +61,10 @@ class Leadership:
         verify: Verify,
         permit: WritePermit,
     ) -> None:
-        self.own_id, self._memory, self._verify, self.permit = core.member, memory, verify, permit
+        self.own_id = core.member
+        self._memory = memory
+        self._verify = verify
+        self.permit = permit
         self.leader: Leader | None = None
         self.started_count = 0  # of the `Leader` objects of this process
         self.reservation_counts = ReservationCounts()
@@ -70,12 +73,13 @@ class Leadership:
         self.build_counts = BuildCounts()
         self.is_background_paused = False
         self._builder: IndexBuilder | None = None
-        self._core, self._state, self._engine, self._workers = core, state, engine, workers
-        self._clock, self._cluster_clock, self._disk_admission = (
-            clock,
-            cluster_clock,
-            disk_admission,
-        )
+        self._core = core
+        self._state = state
+        self._engine = engine
+        self._workers = workers
+        self._clock = clock
+        self._cluster_clock = cluster_clock
+        self._disk_admission = disk_admission
         self._ids: IdSource | None = None
         self._read_tokens = 0
 
@@ -202,7 +206,9 @@ class Leadership:
     def resign(self) -> None:
         """Discard the `Leader` and its tip, and fail the requests that wait for it."""
         if self.leader is not None:
-            resigned, self.leader, self._builder = self.leader, None, None
+            resigned = self.leader
+            self.leader = None
+            self._builder = None
             resigned.resign()
 
     def check_worker_number(self) -> None:
@@ -230,7 +236,8 @@ class Leadership:
 
         If the router sent them again, it would have to report each refusal as an unknown outcome.
         """
-        self.leader = self._builder = None
+        self.leader = None
+        self._builder = None
         if self._core.role is Role.LEADER and self.start():
             leader.successor = self.write
         leader.resign()

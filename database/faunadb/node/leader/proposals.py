@@ -68,8 +68,11 @@ class Proposals:
     def __init__(
         self, core: Core, run_queue: RunQueue, disk_admission: DiskAdmission, backlog: Shares
     ) -> None:
-        self._core, self._term, self._backlog = core, core.term, backlog
-        self._run_queue, self._disk_admission = run_queue, disk_admission
+        self._core = core
+        self._term = core.term
+        self._backlog = backlog
+        self._run_queue = run_queue
+        self._disk_admission = disk_admission
         self._payloads: list[bytes] = []
         self.payload_bytes = 0  # of the closed entries of the current batch
         self._open: _Entry | None = None
@@ -115,7 +118,8 @@ class Proposals:
         """
         entry = self._open
         if entry is None:
-            entry = self._open = _Entry(Index(self.last + 1))
+            entry = _Entry(Index(self.last + 1))
+            self._open = entry
             self._entries[entry.index] = entry
         self._transactions.append(transaction)
         self._cost += cost
@@ -133,12 +137,16 @@ class Proposals:
         if self._open is not None:
             self._encode(payload_of(self._transactions))
             self._disk_admission.claim(self._open.index, self._cost)
-            self._open, self._transactions, self._cost = None, [], WriteCost()
+            self._open = None
+            self._transactions = []
+            self._cost = WriteCost()
 
     def take_payloads(self) -> list[bytes]:
         """Remove and return the encoded payloads of the current batch."""
         self.close_entry()
-        payloads, self._payloads, self.payload_bytes = self._payloads, [], 0
+        payloads = self._payloads
+        self._payloads = []
+        self.payload_bytes = 0
         return payloads
 
     def join(self, write: Call) -> bool:

@@ -49,7 +49,8 @@ class ReadIndexBatcher:
     def begin(self, token: int, last: Index) -> None:
         """Start round `token` for the new waiters, which could see the log up to `last`."""
         self._rounds[token] = _Round(last, self._next_round, self._on_quorum)
-        self._next_round, self._on_quorum = [], []
+        self._next_round = []
+        self._on_quorum = []
 
     def confirmed(self, token: int, applied: Index) -> None:
         """Record that a quorum confirmed the round, and release it if `applied` covers it."""
@@ -74,7 +75,9 @@ class ReadIndexBatcher:
 
     def resign(self) -> None:
         """Fail all waiters after leadership is lost."""
-        waiting, self._next_round, self._on_quorum = self._next_round, [], []
+        waiting = self._next_round
+        self._next_round = []
+        self._on_quorum = []
         for round_ in self._rounds.values():
             waiting.extend(round_.waiting)
         self._rounds.clear()

@@ -78,7 +78,8 @@ class StandbyLeader(Leader):
         elif error := _client_ahead_error(last_txn_ts, self._read_ts):
             raise error
         else:
-            ts, index = self._read_ts, self.proposals.last
+            ts = self._read_ts
+            index = self.proposals.last
             self.read_index.join(lambda ok: done(ts, index) if ok else done(0, Index(0)))
 
     @property

@@ -81,11 +81,16 @@ class LeaderTip:
         verify: Verify,
         guess_limit: GuessLimit,
     ) -> None:
-        self._term, self._state, self._overlay = term, state, state.overlay(tail)
-        self._engine, self._workers, self._generate_id = engine, workers, generate_id
+        self._term = term
+        self._state = state
+        self._overlay = state.overlay(tail)
+        self._engine = engine
+        self._workers = workers
+        self._generate_id = generate_id
         self._clock = clock
         self._guess_limit = guess_limit
-        self._schemas = schemas = SchemaCache()
+        schemas = SchemaCache()
+        self._schemas = schemas
         self._removals = RemovalPlanner(  # A function that used `self` would form a cycle.
             lambda tip, scope, ts: schemas.at(MeteredReader(tip, clock.monotonic_s), scope, ts),
             verify,
@@ -124,7 +129,9 @@ class LeaderTip:
             raise
 
     def _evaluate(self, write: Call, ts: int) -> Evaluated:
-        engine, tip, root_of = self._engine, self._view().tip, partial(self._root, ts=ts)
+        engine = self._engine
+        tip = self._view().tip
+        root_of = partial(self._root, ts=ts)
         (response, effects), _ = engine.metered(
             write,
             tip,

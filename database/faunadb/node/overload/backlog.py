@@ -25,7 +25,8 @@ from faunadb.node.tenants.tenant import TenantPath, branches
 
 TARGET_S = 0.25  # the wait in a branch that sheds load, and the shortest measurement
 WAIT_LIMIT_S_MIN = 1.0  # A shorter wait is not overload, whatever the timeout.
-LONG_QUEUE, LONG_QUEUE_WAIT_LIMIT_S = 64, 2.5  # regardless of growth and timeouts
+LONG_QUEUE = 64
+LONG_QUEUE_WAIT_LIMIT_S = 2.5  # for such a queue, regardless of growth and timeouts
 CROWD = 8  # the children or own requests from which a branch can become overloaded
 CROWDED_PLACE = 2 * LONG_QUEUE  # Beyond it, a branch is crowded even if it has few children.
 MODEST_SHARE = 0.25  # of the requests of the average child
@@ -69,8 +70,10 @@ class _Shedding(msgspec.Struct):
 
     def allowed_wait_s(self, child: int) -> float:
         """Count a request of a child, and return the longest wait with which it is admitted."""
-        self.requests, key = self.requests + 1, child % COUNTERS_MAX
-        count = self.by_child[key] = self.by_child.get(key, 0) + 1
+        self.requests = self.requests + 1
+        key = child % COUNTERS_MAX
+        count = self.by_child.get(key, 0) + 1
+        self.by_child[key] = count
         is_modest = count <= MODEST_SHARE * self.requests / len(self.by_child)
         return 3 * TARGET_S if is_modest else TARGET_S
 
@@ -94,7 +97,8 @@ class Backlog:
         self.count += 1
         for path in _paths(lane, tenant):
             if (branch := self._branches.get(path)) is None:
-                branch = self._branches[path] = _Branch(now_s)
+                branch = _Branch(now_s)
+                self._branches[path] = branch
                 if len(path) > 1:
                     self._branches[path[:-1]].children += 1
             branch.waiting += 1
@@ -106,7 +110,8 @@ class Backlog:
             branch.served += count
             if (elapsed_s := now_s - branch.since_s) >= TARGET_S:
                 branch.intervals_s = branch.intervals_s[1], elapsed_s / branch.served
-                branch.since_s, branch.served = now_s, 0
+                branch.since_s = now_s
+                branch.served = 0
                 branch.first_count = branch.first_count or self.count
 
     def leave(self, lane: Lane, tenant: TenantPath, count: int = 1) -> None:
@@ -146,7 +151,8 @@ class Backlog:
         return self.refuse(lane, query) if is_late and self.count > 1 else None
 
     def _sheds(self, path: TenantPath, child: int, place: int, query: Query, now_s: float) -> bool:
-        branch, shedding = self._branches[path], self._shedding.get(path)
+        branch = self._branches[path]
+        shedding = self._shedding.get(path)
         interval_s = min(branch.intervals_s)
         if shedding is not None and not shedding.has_ended(now_s):
             shedding.interval_s = interval_s or shedding.interval_s
@@ -154,7 +160,8 @@ class Backlog:
                 return False
             shedding.refused_s = now_s
             return True
-        wait_s, limit_s = place * interval_s, max(WAIT_LIMIT_S_MIN, query.timeout_ms / 1000 / 2)
+        wait_s = place * interval_s
+        limit_s = max(WAIT_LIMIT_S_MIN, query.timeout_ms / 1000 / 2)
         if place > LONG_QUEUE:
             limit_s = min(limit_s, LONG_QUEUE_WAIT_LIMIT_S)
         elif self.count < branch.first_count + CROWD:

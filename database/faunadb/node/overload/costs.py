@@ -27,7 +27,9 @@ SAME_OVERRUNS = 3  # An earlier one may have been caused by cold caches.
 VARIED_OVERRUNS = 8  # requests with different values, from which all values are assumed to overrun
 SKIPS_MAX = 32  # A shape is then tried on the event loop again.
 REMEMBER_S = 60.0
-SHAPES_MAX, TENANTS_PER_SHAPE_MAX, JOBS_MAX = 256, 16, 4096
+SHAPES_MAX = 256
+TENANTS_PER_SHAPE_MAX = 16
+JOBS_MAX = 4096
 COSTLY_TENANTS_MAX = 64  # for each shape
 JobKey = tuple[TenantPath, str]  # with the ID of a shape
 K = TypeVar("K")
@@ -89,11 +91,13 @@ class _Shape(msgspec.Struct):
         if is_overrun:
             body = hash(query.kind.body)
             counts = self.overruns.get(tenant, {})
-            self.streak, self.skips = self.streak + 1, 0
+            self.streak = self.streak + 1
+            self.skips = 0
             _put(counts, body, counts.get(body, 0) + 1, VARIED_OVERRUNS)
             _put(self.overruns, tenant, counts, TENANTS_PER_SHAPE_MAX)
         else:
-            self.streak, self.mixed_until_s = 0, now_s + REMEMBER_S
+            self.streak = 0
+            self.mixed_until_s = now_s + REMEMBER_S
             if self.overruns:
                 self.overruns.get(tenant, {}).pop(hash(query.kind.body), None)
 
@@ -112,7 +116,8 @@ class LoopCosts:
 
         A shape that is not cheap has a branch below its tenant, and does not delay the others.
         """
-        lane, tenant = lane_of_kind(call.query), call.query.tenant.path
+        lane = lane_of_kind(call.query)
+        tenant = call.query.tenant.path
         if self.is_costly(call):
             return Lane.COSTLY, (*tenant, Lane.COSTLY, id(call.shape))
         if lane is Lane.CHEAP and self._shapes:
@@ -138,7 +143,8 @@ class LoopCosts:
 
     def expects_worker(self, call: Call) -> bool:
         """Return whether the query has needed a worker, or every recent call of its shape has."""
-        shape, now_s = self._shapes.get(call.shape), self._now_s()
+        shape = self._shapes.get(call.shape)
+        now_s = self._now_s()
         if shape is None or call.hashed is not None:
             return False
         is_uniform = shape.streak >= VARIED_OVERRUNS and now_s >= shape.mixed_until_s
@@ -155,7 +161,9 @@ class LoopCosts:
 
         An overrun during a load of `schemas` does not count, because the next attempt continues it.
         """
-        began_s, is_overrun, loads = self._now_s(), False, schemas.interrupted_loads
+        began_s = self._now_s()
+        is_overrun = False
+        loads = schemas.interrupted_loads
         shape = self._shapes.get(call.shape)
         if shape is not None and shape.skips < SKIPS_MAX and shape.has_overrun(call.query, began_s):
             shape.skips += 1

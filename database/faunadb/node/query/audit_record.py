@@ -42,7 +42,8 @@ def with_audit_record(
     changes = tuple(each for each in view.catalog.changes() if each.action not in unaudited)
     if not changes:
         return effects
-    actor, database = actor_of(query.caller, view), database_path(view.ancestors)
+    actor = actor_of(query.caller, view)
+    database = database_path(view.ancestors)
     audit = AuditRecord(actor, query.source, database, changes)
     charge = _charge(audit, response)
     record = msgspec.msgpack.encode(audit)
@@ -92,7 +93,8 @@ def _charge(record: AuditRecord, response: QueryResponse) -> AuditCharge:
     origin = json.dumps([msgspec.to_builtins(record.actor), record.source, record.database])
     size_bytes = len(json.dumps(msgspec.to_builtins(record.changes)))
     size_bytes += len(record.changes) * (len(origin) + LINE_OVERHEAD_BYTES)
-    database, account = top_level(record.database), _account(record.changes, response)
+    database = top_level(record.database)
+    account = _account(record.changes, response)
     if account == "revocations":
         counts = dict(Counter(each.action for each in record.changes))
         summary = msgspec.structs.replace(record, database=database, changes=(), counts=counts)

@@ -65,7 +65,8 @@ class CallerCache:
         key = query.caller, query.kind.hints
         entry = self._entries.get(key)
         if entry is not None:
-            saved, is_confirmed = entry.view, revision is not None and revision is entry.revision
+            saved = entry.view
+            is_confirmed = revision is not None and revision is entry.revision
             if (
                 # In an earlier snapshot, a version that had expired may still be live.
                 saved.ts <= root.snapshot_ts < entry.expires_us
@@ -122,7 +123,8 @@ class WatchedView:
     def __init__(self, view: QueryView) -> None:
         self._view = view
         self.schema = view.schema
-        self.is_repeatable, self.has_read_clock = True, False
+        self.is_repeatable = True
+        self.has_read_clock = False
         self.unchanged_since_us = view.schema.version
 
     @property

@@ -353,7 +353,8 @@ def _reservable(query: Query, context: Context, schema: Schema) -> frozenset[int
     """
     if context.role:
         return None
-    owners, may_log_in = set[int](), False
+    owners = set[int]()
+    may_log_in = False
     for role in context.roles:
         for name, privileges in schema.privileges(role).items():
             found = schema.names.get(name)

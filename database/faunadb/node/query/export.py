@@ -74,7 +74,8 @@ def export_response(
     rt = Runtime(past, context, compiler_of(past.schema), steps_left=budget.steps_max)
     try:
         if request.snapshot is None:
-            data, details = _json(_start(rt, view, snapshot)), ExportDetails()
+            data = _json(_start(rt, view, snapshot))
+            details = ExportDetails()
             action = "export.start"
         else:
             data, details = _page(rt, view, request)
@@ -118,7 +119,8 @@ def _start(rt: Runtime, current: QueryView, snapshot: ExportSnapshot) -> ExportS
 
 def _page(rt: Runtime, current: QueryView, request: ExportRequest) -> tuple[bytes, ExportDetails]:
     """Return the lines of one page. `rt` is in the snapshot, and `current` in the present."""
-    coll, ts = request.collection, rt.view.snapshot_ts
+    coll = request.collection
+    ts = rt.view.snapshot_ts
     definition = CREDENTIALS if coll == CREDENTIALS.id else rt.schema.collections.get(coll)
     if definition is None:
         raise QueryError("invalid_request", f"The snapshot has no collection with the ID {coll}.")
@@ -133,7 +135,8 @@ def _page(rt: Runtime, current: QueryView, request: ExportRequest) -> tuple[byte
         return b"", ExportDetails()
     lower = None if request.after is None else Bound((), request.after, exclusive=True)
     encode = _line_encoder(rt, coll, definition.name)
-    lines, size_bytes = [], 0
+    lines = []
+    size_bytes = 0
     for count, document in enumerate(
         islice(rt.view.scan(coll, lower=lower), PAGE_DOCUMENTS_MAX), 1
     ):
@@ -172,7 +175,8 @@ def _with_named_references(rt: Runtime, value: Any) -> Any:
 
 def _line_encoder(rt: Runtime, coll: int, name: str) -> Callable[[Document], bytes]:
     """Return a function that encodes a document of the collection `coll` as one line."""
-    module, reserved = ModuleResult(name), SPECIAL_FIELDS.union(computed_field_names(rt, coll))
+    module = ModuleResult(name)
+    reserved = SPECIAL_FIELDS.union(computed_field_names(rt, coll))
 
     def encode(document: Document) -> bytes:
         line: dict[str, Any] = {"id": str(document.id), "coll": module, "ts": document_ts(document)}

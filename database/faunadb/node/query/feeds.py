@@ -129,7 +129,8 @@ def build_feed_response(request: FeedRequest, feed: FeedContext) -> bytes:
             raise OverBudget("stack") from None
         raise InvalidRequest("The event source is nested too deeply.") from None
     if not request.page_size:
-        key_range, by_id = source.key_range, feed.context.role not in SERVER_ROLES
+        key_range = source.key_range
+        by_id = feed.context.role not in SERVER_ROLES
         opened = OpenedStream(
             key_range.start, key_range.end, source.position, by_id, feed.ts,
             is_routable=_has_conditions(source, feed) and source.issued_us <= feed.ts,
@@ -155,7 +156,8 @@ def _open(request: FeedRequest, feed: FeedContext) -> _ResolvedSource:
         steps_left=feed.budget.steps_max,
     )
     source, token = _decode(rt, request)
-    start, issued_us = token.snapshot, token.issued_us
+    start = token.snapshot
+    issued_us = token.issued_us
     created = EventPosition(feed.ts if start is None else start, ORDINAL_MAX)
     position = created if request.start is None else EventPosition(*request.start)
     if position.ordinal == 0 and feed.context.role not in SERVER_ROLES:
@@ -235,7 +237,8 @@ def _permission_message(rt: Runtime, parts: SourceParts) -> str:
 
 def _base_keys(rt: Runtime, parts: SourceParts) -> tuple[KeyRange, IndexDefinition | None, bytes]:
     """Return the `key_range`, `index` and `head` of the source's base set."""
-    scope, base = rt.schema.scope, parts.base
+    scope = rt.schema.scope
+    base = parts.base
     match base:
         case IndexSet():
             index = base.definition(rt)
@@ -257,11 +260,17 @@ class _Page:
     """A page of events under construction."""
 
     def __init__(self, request: FeedRequest, feed: FeedContext, source: _ResolvedSource) -> None:
-        self._request, self._feed, self._source = request, feed, source
+        self._request = request
+        self._feed = feed
+        self._source = source
         self._position = source.position
         self._events: list[bytes] = []
-        self._bytes = self._reads = self._own_reads = self._bytes_read = 0
-        self._sees_all_changes = self._exact_stats = feed.context.role in SERVER_ROLES
+        self._bytes = 0
+        self._reads = 0
+        self._own_reads = 0
+        self._bytes_read = 0
+        self._sees_all_changes = feed.context.role in SERVER_ROLES
+        self._exact_stats = self._sees_all_changes
         self._has_next = False
         self._may_use_index = type(source.parts.base) is AllSet and _has_conditions(source, feed)
         self._indexed: set[tuple[int, int]] | None = None  # (time, ID) of all possible events
@@ -331,10 +340,13 @@ class _Page:
 
     def _check_index_has_history(self) -> None:
         """Raise `InvalidRequest` rather than omit the events from before the source's index."""
-        feed, index, (ts, ordinal) = self._feed, self._source.index, self._position
+        feed = self._feed
+        index = self._source.index
+        (ts, ordinal) = self._position
         if index is None or ts >= index.since_us or self._request.changes is not None:
             return
-        coll, last_us = self._collection(), index.since_us - 1
+        coll = self._collection()
+        last_us = index.since_us - 1
         if self._sees_all_changes:
             after = self._position if ordinal == ORDINAL_MAX else EventPosition(ts, -1)
             key_range = collection_key_range(feed.schema.scope, coll.id)
@@ -377,7 +389,9 @@ class _Page:
         if notified is not None:
             changes = [Change(*change) for change in notified]
             return [change for change in changes if change.position > self._position], True
-        feed, key_range, (ts, ordinal) = self._feed, self._source.key_range, self._position
+        feed = self._feed
+        key_range = self._source.key_range
+        (ts, ordinal) = self._position
         is_exact = self._sees_all_changes or ordinal == ORDINAL_MAX
         after = self._position if is_exact else EventPosition(ts, -1)
         cached = feed.cached_changes and feed.cached_changes(key_range, after, feed.ts, self._spend)
@@ -401,7 +415,9 @@ class _Page:
 
         `cached` is the batch that the page would process otherwise. A page tries this only once.
         """
-        feed, source, (ts, ordinal) = self._feed, self._source, self._position
+        feed = self._feed
+        source = self._source
+        (ts, ordinal) = self._position
         self._may_use_index = False
         since_us = ts if ordinal == ORDINAL_MAX else ts - 1
         is_few = cached is not None and len(cached[0]) <= FEW_CHANGES
@@ -431,12 +447,14 @@ class _Page:
             self._position = change.position
             return
         self._spend(CHANGE_STEPS)
-        feed, before_spent = self._feed, self._feed.budget.spent
+        feed = self._feed
+        before_spent = self._feed.budget.spent
         views = feed.view.at(change.ts - 1), feed.view.at(change.ts)
         before, after = map(self._runtime, views)
         try:
             if change.ts <= self._source.issued_us:
-                before.past_snapshot = after.past_snapshot = ReadTime(change.ts, feed.context)
+                before.past_snapshot = ReadTime(change.ts, feed.context)
+                after.past_snapshot = before.past_snapshot
             elif change.ts <= feed.context.roles_since_us:
                 before.past, _ = self._source.past_roles.at(before, change.ts - 1)
                 after.past, _ = self._source.past_roles.at(after, change.ts)
@@ -455,12 +473,14 @@ class _Page:
             steps = feed.budget.steps_max - before_spent
             self._spend(2 * steps - before.steps_left - after.steps_left)
             self._exact_stats &= before.exact_stats and after.exact_stats
-        reads, bytes_read = before.reads + after.reads, sum(view.bytes_read for view in views)
+        reads = before.reads + after.reads
+        bytes_read = sum(view.bytes_read for view in views)
         self._reads += reads
         self._bytes_read += bytes_read
         self._position = change.position
         if event is not None and data is not None:
-            steps, own_reads = feed.budget.spent - before_spent, before.own_reads + after.own_reads
+            steps = feed.budget.spent - before_spent
+            own_reads = before.own_reads + after.own_reads
             self._own_reads += own_reads
             cost = (steps, reads, bytes_read) if self._exact_stats else (0, own_reads, 0)
             self._add(event, data, _stats(*cost))
@@ -487,12 +507,14 @@ class _Page:
         rt = Runtime(view, feed.context, self._compiler, left, IndexPlanner())
         # A captured document caches a version for one epoch, so each time has its own epochs.
         rt.epoch = view.snapshot_ts << 32
-        rt.effect_limit, rt.effect_scope = READ, "set functions"
+        rt.effect_limit = READ
+        rt.effect_scope = "set functions"
         return rt
 
     def _in_base_set(self, document: Document) -> bool:
         """Return whether a document version belongs to the source's base set."""
-        source, feed = self._source, self._feed
+        source = self._source
+        feed = self._feed
         if source.index is None:
             return True
         index_context = IndexContext(

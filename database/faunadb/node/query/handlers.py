@@ -87,8 +87,11 @@ def _run_prepared(fql: Fql, prepared: PreparedQuery, evaluation: Evaluation) -> 
 
     The transaction time remains a placeholder until `fill_txn_time`. Raises `OverBudget`.
     """
-    view, context, budget = evaluation.view, evaluation.context, evaluation.budget
-    text, schema = prepared.text, view.schema
+    view = evaluation.view
+    context = evaluation.context
+    budget = evaluation.budget
+    text = prepared.text
+    schema = view.schema
     verdict: TypeCheckResult | QueryResponse = _UNCHECKED
     if context.typechecked if fql.typecheck is None else fql.typecheck:
         roles = None if context.sees_schema else context.roles
@@ -146,7 +149,8 @@ def _run_prepared(fql: Fql, prepared: PreparedQuery, evaluation: Evaluation) -> 
 
 def _live(request: LiveQuery, evaluation: Evaluation) -> QueryResponse:
     """Evaluate a live query, in which a write is an error. Return an encoded `LiveResult`."""
-    view, fql = evaluation.view, request.fql
+    view = evaluation.view
+    fql = request.fql
     if is_large(fql):
         raise InvalidRequest(
             f"The subscription has {len(fql.body)} bytes, and the limit is "
@@ -178,7 +182,8 @@ def _feed(request: FeedRequest, evaluation: Evaluation) -> QueryResponse:
 
 def _schema(call: SchemaCall, evaluation: Evaluation) -> QueryResponse:
     """Handle a schema API request. The response's `stats` report whether the schema changed."""
-    view, steps_max = evaluation.view, evaluation.budget.steps_max
+    view = evaluation.view
+    steps_max = evaluation.budget.steps_max
     version = view.schema.version
     try:
         response = handle_schema_request(
@@ -199,13 +204,17 @@ def _export(export: Export, evaluation: Evaluation) -> QueryResponse:
 
 
 def _import(request: Import, evaluation: Evaluation) -> QueryResponse:
-    view, context, budget = evaluation.view, evaluation.context, evaluation.budget
+    view = evaluation.view
+    context = evaluation.context
+    budget = evaluation.budget
     status, data = handle_import(request.body, view, context, compiler_of(view.schema), budget)
     return QueryResponse(status, data, "", 0, view.schema.version)
 
 
 def _bulk(request: Bulk, evaluation: Evaluation) -> QueryResponse:
-    view, context, budget = evaluation.view, evaluation.context, evaluation.budget
+    view = evaluation.view
+    context = evaluation.context
+    budget = evaluation.budget
     status, data = handle_bulk(request.body, view, context, compiler_of(view.schema), budget)
     return QueryResponse(status, data, "", 0, view.schema.version)
 

@@ -68,7 +68,8 @@ def widened(reads: ReadSet) -> ReadSet:
     for _, group in groupby(spans, lambda span: span[0][: keys.HEAD_BYTES]):
         same = list(group)
         for at in range(0, len(same), size):
-            start, end = same[at][0], max(end for _, end in same[at : at + size])
+            start = same[at][0]
+            end = max(end for _, end in same[at : at + size])
             if start in reads.points and end == keys.after(start):
                 points.append(start)
             else:

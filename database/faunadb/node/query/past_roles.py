@@ -58,7 +58,10 @@ class PastRoles:
     def __init__(
         self, present: QueryView, caller: Caller, issued: Privileges | None, *, is_live: bool
     ) -> None:
-        self._present, self._caller, self._issued, self._is_live = present, caller, issued, is_live
+        self._present = present
+        self._caller = caller
+        self._issued = issued
+        self._is_live = is_live
         self._schema = present.schema  # The last one that was loaded.
 
     def at(self, rt: Runtime, ts: int) -> tuple[Past | None, bool]:
@@ -96,7 +99,8 @@ class PastRoles:
 
     def _member_privileges(self, rt: Runtime, history: "_History") -> Privileges:
         """Evaluate the memberships. A token or JWT that is too new gives way to the issuer's."""
-        context, ts = rt.caller, history.snapshot_ts
+        context = rt.caller
+        ts = history.snapshot_ts
         if self._issued is not None and not self._is_live:
             token = context.token
             is_new_token = token is not None and not history.view.get(SystemCollection.TOKEN, token)
@@ -113,12 +117,14 @@ class _History:
     """A past `View` that notes whether a result may lack versions that have been removed."""
 
     def __init__(self, view: QueryView, present: QueryView) -> None:
-        self.view, self._present = view, present
+        self.view = view
+        self._present = present
         self.is_complete = True
 
     def note_missing(self, coll: int) -> None:
         """Record that a result depends on the absence of versions in the collection `coll`."""
-        definition, now_us = self._present.schema.collections.get(coll), self._present.snapshot_ts
+        definition = self._present.schema.collections.get(coll)
+        now_us = self._present.snapshot_ts
         horizon_us = (
             collection_horizon(definition, now_us) if definition else system_horizon(coll, now_us)
         )

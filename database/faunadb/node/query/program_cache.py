@@ -83,7 +83,8 @@ class ProgramCache:
         self._on_internal_error = on_internal_error
         # Programs and verdicts share the limits. Their keys differ in length.
         self._programs = SizedCache[Hashable, Any](bytes_max, programs_max)
-        self.program_lookups, self.verdict_lookups = LookupCounts(), LookupCounts()
+        self.program_lookups = LookupCounts()
+        self.verdict_lookups = LookupCounts()
         # Keyed by `id(query)`. Each entry references its query, so the ID cannot be reused.
         self._prepared = SizedCache[int, _Entry](PREPARED_BYTES_MAX, PREPARED_KEPT_MAX)
 
@@ -125,7 +126,8 @@ class ProgramCache:
         `roles` are the caller's user-defined roles, or None if it may read all definitions. Their
         privileges are part of the schema version. Raises `OverBudget`.
         """
-        text, shapes = prepared.text, argument_shapes(prepared.values, prepared.arguments)
+        text = prepared.text
+        shapes = argument_shapes(prepared.values, prepared.arguments)
         key = (text, shapes, roles, schema.scope, schema.version)
         found: TypeCheckResult | QueryResponse | None = self._programs.get(key)
         if found is not None:
@@ -155,7 +157,8 @@ class ProgramCache:
         self._prepared.clear()
 
     def _prepare(self, query: Fql, schema: Schema, budget: Budget) -> PreparedQuery | QueryResponse:
-        form, text = _FORMATS[query.format], ""
+        form = _FORMATS[query.format]
+        text = ""
         try:
             request = decode_request(query.body, form)
             text = request.text
@@ -197,7 +200,8 @@ def _check_types(
     budget: Budget,
     roles: tuple[str, ...] | None,
 ) -> TypeCheckResult | QueryResponse:
-    text, source = prepared.text, SourceText(prepared.text, check_time=budget.check_time)
+    text = prepared.text
+    source = SourceText(prepared.text, check_time=budget.check_time)
     arguments = argument_types(shapes, budget.check_time)
     try:
         checked = type_query(text, arguments, schema, budget, roles=roles)

@@ -23,7 +23,8 @@ def check_role_indexes(rt: Runtime, reader: Reader, source: int, ts: int, noun: 
     Its error would be a denial, which omits the event. This is decided before any change is read.
     An error for one change would reveal that a hidden document matches the source (safety rule 31).
     """
-    read, history_read = read_grant(rt, source, None), read_grant(rt, source, ts)
+    read = read_grant(rt, source, None)
+    history_read = read_grant(rt, source, ts)
     texts = [code.text() for code in (*read.predicates, *history_read.predicates)]
     # The roles of the time `ts` read the former index, which is kept only for this long.
     is_too_old = not history_read.always and ts < rt.view.snapshot_ts - HISTORY_MIN_US
@@ -55,7 +56,8 @@ def _named_indexes(
     rt: Runtime, texts: list[str]
 ) -> Iterator[tuple[CollectionDefinition, IndexDefinition]]:
     """Yield the indexes that `texts` name, also through functions and computed fields."""
-    colls, words = rt.schema.collections.values(), set[str | None]()
+    colls = rt.schema.collections.values()
+    words = set[str | None]()
     bodies = [({one.name, one.alias}, one.body) for one in rt.schema.functions.values()]
     bodies += [({one.name}, one.body) for coll in colls for one in coll.computed_fields]
     while texts:

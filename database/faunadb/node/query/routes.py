@@ -31,7 +31,8 @@ DEPENDENCIES_MAX = 1024
 CHECKED_VERSIONS_MAX = 2048  # Those that `next_write_us` looks at.
 _KEY_CHARACTERS_MAX = 48
 # The keys of a version in which a query meets null, or a value of another type, on the way.
-_ABSENT, _IRREGULAR = "absent", "irregular"
+_ABSENT = "absent"
+_IRREGULAR = "irregular"
 
 
 class Probe(msgspec.Struct, frozen=True, array_like=True, cache_hash=True):
@@ -101,7 +102,8 @@ def key_clauses(clauses: Sequence[Clause]) -> tuple[KeyClause, ...]:
 
 
 def _keys_of(alternative: Alternative) -> tuple[Probe, frozenset[str]]:
-    one, members = alternative.values, alternative.values.members.values()
+    one = alternative.values
+    members = alternative.values.members.values()
     probe = Probe(
         one.path.parts, "id" if alternative.compares_id else "elements" if one.path.mva else "value"
     )
@@ -130,7 +132,8 @@ def next_write_us(
     reader: Reader, reads: ReadSet, after_us: int, charge: Callable[[int], None] = lambda _: None
 ) -> int | None:
     """Return a time after `after_us` before which `reads` stay unchanged, or None for ever."""
-    suffix, times = keys.suffix(after_us), []
+    suffix = keys.suffix(after_us)
+    times = []
     spans = [*((prefix, prefix + suffix) for prefix in reads.points), *reads.ranges]
     charge(len(spans))
     for start, end in spans:
@@ -181,7 +184,8 @@ def index_ranges(
 
 def _is_indexed(alternative: Alternative) -> bool:
     """Return whether no version with an irregular or null field satisfies `alternative`."""
-    path, members = alternative.values.path, alternative.values.members.values()
+    path = alternative.values.path
+    members = alternative.values.members.values()
     if len(path.parts) > 1 or path == ID or None in members:
         return False
     if path.mva and str in map(type, members):  # A string also includes its substrings.

@@ -38,7 +38,8 @@ class SlicedReader(BlockReader):
     """
 
     def __init__(self, kv: KeyValue, clock: Clock) -> None:
-        self._kv, self._clock = kv, clock
+        self._kv = kv
+        self._clock = clock
         self._lock = threading.Lock()  # held for each operation on the open transaction
         self._context: AbstractContextManager[Reader] | None = None
         self._reader: Reader | None = None
@@ -111,7 +112,8 @@ class SlicedReader(BlockReader):
     def _close(self) -> None:
         if self._context is not None:
             self._context.__exit__(None, None, None)
-            self._context = self._reader = None
+            self._context = None
+            self._reader = None
 
     def _current_reader(self) -> Reader:
         if self.is_interrupted:
@@ -120,7 +122,8 @@ class SlicedReader(BlockReader):
             self._close()
         if self._reader is None:
             context = self._kv.read()
-            self._reader, self._context = context.__enter__(), context
+            self._reader = context.__enter__()
+            self._context = context
             self._opened_s = self._clock.monotonic_s()
         return self._reader
 

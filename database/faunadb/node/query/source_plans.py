@@ -39,20 +39,26 @@ class SourcePlanner:
     def __init__(
         self, token: str, coll: int, view: QueryView, context: Context, budget: Budget
     ) -> None:
-        self._token, self._coll = token, view.schema.collections[coll]
-        self._view, self._context, self._budget = view, context, budget
+        self._token = token
+        self._coll = view.schema.collections[coll]
+        self._view = view
+        self._context = context
+        self._budget = budget
 
     def route(self) -> Route:
         """Return the route for the transactions after the view. Raises `OverBudget`."""
-        view, context = self._view, self._context
-        scope, ts = view.schema.scope, view.snapshot_ts
+        view = self._view
+        context = self._context
+        scope = view.schema.scope
+        ts = view.snapshot_ts
         if context.has_repeatable_roles and (plan := self._plan(ts, with_filters=True)):
             caller = view.reads()
             points = plan.reads.points | caller.points | {keys.schema_prefix(scope)}
             ranges = (*plan.reads.ranges, *caller.ranges)
             ends = plan.valid_before, view.valid_before, jwt_expiry_us(context)
             if len(points) + len(ranges) <= DEPENDENCIES_MAX:
-                clauses, reads = key_clauses(plan.clauses), ReadSet(points, ranges)
+                clauses = key_clauses(plan.clauses)
+                reads = ReadSet(points, ranges)
                 return Route(scope, self._coll.id, ts, clauses, reads, earliest(*ends))
         return Route(scope, self._coll.id, ts).open()
 
@@ -61,7 +67,8 @@ class SourcePlanner:
 
         Return None if no index has such ranges. Raises `OverBudget`.
         """
-        view, scope = self._view, self._view.schema.scope
+        view = self._view
+        scope = self._view.schema.scope
         # Earlier roles can change the operands of a `where`, but not those of a predicate.
         with_filters = self._context.roles_since_us <= since_us
         found: dict[KeyRange, None] = {}
@@ -82,11 +89,13 @@ class SourcePlanner:
 
     def _plan(self, ts: int, *, with_filters: bool) -> Plan | None:
         """Evaluate the operands at `ts`. Return None if that is too expensive even in a worker."""
-        budget, view = self._budget, self._view.at(ts)
+        budget = self._budget
+        view = self._view.at(ts)
         steps = (budget.steps_max - budget.spent) // (_WORKER_SHARE if budget.deep else 1)
         compiler = within_budget(compiler_of(view.schema), budget)
         rt = Runtime(view, self._context, compiler, steps, IndexPlanner())
-        rt.effect_limit, rt.effect_scope = READ, "set functions"
+        rt.effect_limit = READ
+        rt.effect_scope = "set functions"
         try:
             filters = self._filters(rt) if with_filters else []
             rt.view = cast("View", TrackedView(view))

@@ -204,7 +204,8 @@ def encode_in_batches(messages: Batchable) -> Iterator[tuple[int, bytes]]:
         raw = encode(message)
         if parts and size + len(raw) > BATCH_BYTES_MAX:
             yield len(parts), _join(message, parts)
-            parts, size = [], 0
+            parts = []
+            size = 0
         parts.append(raw)
         size += len(raw)
     if parts:

@@ -22,12 +22,14 @@ class Messenger:
     """Encodes and sends messages. `replies` retries the responses that cannot be sent at once."""
 
     def __init__(self, core: Core, peers: Peers, clock: Clock) -> None:
-        self._core, self._peers = core, peers
+        self._core = core
+        self._peers = peers
         self.replies = ReplyQueue(self.send, clock.monotonic_s)
 
     def send(self, to: MemberId, message: NodeMessage) -> bool:
         """Send a message, and return whether the connection accepted it."""
-        body, is_bulk = encode_node_message(message), isinstance(message, Forward | Forwarded)
+        body = encode_node_message(message)
+        is_bulk = isinstance(message, Forward | Forwarded)
         return self._peers.send_node(to, NODE_MESSAGE_KIND, body, is_bulk=is_bulk)
 
     def send_all(self, to: MemberId, messages: Batchable) -> int:

@@ -20,7 +20,8 @@ from faunadb.node.routing.staleness import StaleReads
 from faunadb.ports import Clock
 from faunadb.raft.entries import MemberId
 
-_last_txn_ts, _is_probe = attrgetter("query.last_txn_ts"), attrgetter("query.is_probe")
+_last_txn_ts = attrgetter("query.last_txn_ts")
+_is_probe = attrgetter("query.is_probe")
 PointDone = Callable[[ReadPoint], None]
 
 
@@ -76,17 +77,23 @@ class ReadPoints:
         clock: Clock,
         ids: Iterator[int],
     ) -> None:
-        self._leadership, self._reads, self._messenger = leadership, reads, messenger
-        self._clock, self._ids = clock, ids
+        self._leadership = leadership
+        self._reads = reads
+        self._messenger = messenger
+        self._clock = clock
+        self._ids = ids
         self._requests: dict[int, _Request] = {}
         self.stale = StaleReads()
 
     def route(self, reads: list[Call]) -> None:
         """Evaluate the reads whose staleness bound is proven. Request a read point for the rest."""
-        proven, others, index = [], [], 0
+        proven = []
+        others = []
+        index = 0
         for read in unanswered(reads):
             if read.query.max_staleness_ms:
-                (index, last_ts), now_s = self._reads.readable, self._clock.monotonic_s()
+                (index, last_ts) = self._reads.readable
+                now_s = self._clock.monotonic_s()
                 if (ts := self.stale.timestamp(read.query, now_s, index, last_ts)) is not None:
                     read.ts = ts
                     proven.append(read)
@@ -99,7 +106,8 @@ class ReadPoints:
 
     def request(self, reads: list[Call]) -> None:
         """Ask the leader for a read point. Without reads, it only renews that of `stale`."""
-        leader, now_s = self._leadership.leader_id, self._clock.monotonic_s()
+        leader = self._leadership.leader_id
+        now_s = self._clock.monotonic_s()
         count = len(reads) - sum(map(_is_probe, reads)) if reads else 1
         request = ReadPointRequest(next(self._ids), count, max(map(_last_txn_ts, reads), default=0))
         self._requests[request.call] = _Request(
@@ -116,7 +124,8 @@ class ReadPoints:
         """Handle the leader's response to a request."""
         if (request := self._requests.pop(point.call, None)) is None:
             return
-        reads, ts = unanswered(request.reads), point.ts
+        reads = unanswered(request.reads)
+        ts = point.ts
         if point.error and len(reads) > 1:
             # One read has an invalid `last_txn_ts`. Bisect the batch so that only that read fails.
             self.request(reads[: len(reads) // 2])

@@ -23,7 +23,8 @@ class ReplyQueue:
     """Sends responses with `send`, which returns whether the message was accepted."""
 
     def __init__(self, send: Send, now_s: Callable[[], float]) -> None:
-        self._send, self._now_s = send, now_s
+        self._send = send
+        self._now_s = now_s
         self._queue: deque[tuple[MemberId, NodeMessage, float]] = deque()
         self.queued_bytes = 0  # recounted on every tick
 
@@ -45,7 +46,8 @@ class ReplyQueue:
         self.queued_bytes = 0
         if not self._queue:
             return
-        now_s, queue = self._now_s(), self._queue
+        now_s = self._now_s()
+        queue = self._queue
         self._queue = deque()
         blocked: set[MemberId] = set()
         for to, message, expires_s in queue:

@@ -122,9 +122,14 @@ class Router:
         random: Random,
         run_queue: RunQueue,
     ) -> None:
-        self._leadership, self._local_reads, self._messenger = leadership, reads, messenger
-        self._clock, self._random, self._run_queue = clock, random, run_queue
-        self._admission, self._leader = admission, _KnownLeader()
+        self._leadership = leadership
+        self._local_reads = reads
+        self._messenger = messenger
+        self._clock = clock
+        self._random = random
+        self._run_queue = run_queue
+        self._admission = admission
+        self._leader = _KnownLeader()
         self._passwords = passwords
         # Start at a random ID, because a leader may still respond to this member's last process.
         self._ids = count(int.from_bytes(random.bytes(CALL_ID_BYTES), "big") + 1)
@@ -164,8 +169,10 @@ class Router:
 
     def submit(self, call: Call) -> None:
         """Add a call to the current batch. Its `reply` gets the outcome exactly once."""
-        call.id, call.on_done = next(self._ids), self._on_done
-        call.began_s = now_s = self._clock.monotonic_s()
+        call.id = next(self._ids)
+        call.on_done = self._on_done
+        now_s = self._clock.monotonic_s()
+        call.began_s = now_s
         call.deadline_s = now_s + call.query.timeout_ms / 1000
         self._calls[call.id] = call
         self._arrived.append(call)
@@ -186,7 +193,8 @@ class Router:
     def admit(self) -> None:
         """Admit or refuse the queries that have arrived."""
         if self._arrived:
-            arrived, self._arrived = unanswered(self._arrived), []
+            arrived = unanswered(self._arrived)
+            self._arrived = []
             self._admission.admit(arrived)
             self._admitted += unanswered(arrived)
 
@@ -197,7 +205,8 @@ class Router:
             admitted, self._admitted = self._admitted, []
             self._classify(admitted)
         if self._writes:
-            writes, self._writes = unanswered(self._writes), []
+            writes = unanswered(self._writes)
+            self._writes = []
             self._send_writes(writes)
 
     def _classify(self, calls: Sequence[Call]) -> None:
@@ -238,8 +247,12 @@ class Router:
 
         A new ID must wait for the cluster time, because the local clock may be wrong.
         """
-        leader, now_s = self._observe_leader(), self._clock.monotonic_s()
-        now_us, ready, group, id_count = self._leadership.now_us(), [], b"", 0
+        leader = self._observe_leader()
+        now_s = self._clock.monotonic_s()
+        now_us = self._leadership.now_us()
+        ready = []
+        group = b""
+        id_count = 0
         for write in writes:
             needs_id = write.query.request is None
             if not leader.id or (needs_id and not now_us) or leader.is_too_new(write, now_s):
@@ -248,7 +261,8 @@ class Router:
             if needs_id:
                 if not (position := id_count % GROUP_REQUESTS_MAX):
                     group = self._random.bytes(GROUP_NONCE_BYTES)
-                request, id_count = RequestId(now_us, group + position.to_bytes()), id_count + 1
+                request = RequestId(now_us, group + position.to_bytes())
+                id_count = id_count + 1
                 write.query = replace(write.query, request=request)
             ready.append(write)
         if ready and leader.id == self._leadership.own_id:
@@ -259,7 +273,8 @@ class Router:
             self._forward(ready, leader, now_s)
 
     def _forward(self, writes: list[Call], leader: _KnownLeader, now_s: float) -> None:
-        timely, forwards = [], []
+        timely = []
+        forwards = []
         for write in writes:
             if (left_ms := int((write.deadline_s - now_s) * 1000)) > 0:
                 write.forward_id = next(self._ids)
@@ -299,7 +314,8 @@ class Router:
                 return
             if call.send_count > 1 and not isinstance(result, ResponseNotStored):
                 result = OutcomeUnknown(f"{result} An earlier leader may have applied it.")
-        call.reply = call.first = None
+        call.reply = None
+        call.first = None
         del self._calls[call.id]
         if call.charged_bytes:
             self._admission.release(call)
@@ -319,7 +335,8 @@ class Router:
                 call.shape.is_read_only = False
             self._dispatch(call)
         elif call.peer:
-            retry = self._calls[call.id] = call.next_attempt()
+            retry = call.next_attempt()
+            self._calls[call.id] = retry
             self._unsent.append(retry)
         else:
             self._unsent.append(call)
@@ -352,7 +369,8 @@ class Router:
                 call.done(NotLeader())
 
     def _resend(self) -> None:
-        unsent, self._unsent = unanswered(self._unsent), []
+        unsent = unanswered(self._unsent)
+        self._unsent = []
         for call in unsent:
             self._dispatch(call)
 
@@ -361,7 +379,8 @@ class Router:
 
         If this member `is_behind`, a read that timed out gets an error that drivers retry.
         """
-        now_s, unsent = self._clock.monotonic_s(), set(self._unsent)
+        now_s = self._clock.monotonic_s()
+        unsent = set(self._unsent)
         for call in list(self._calls.values()):
             if call in unsent and not call.send_count:
                 if now_s >= min(call.deadline_s, call.began_s + HOLD_WITHOUT_LEADER_S):
@@ -393,7 +412,8 @@ class Router:
 
 def _is_plain(call: Call) -> bool:
     """Return whether a call is an FQL query of a known shape, which needs the leader either way."""
-    query, is_known = call.query, call.shape is not None and call.shape.is_complete
+    query = call.query
+    is_known = call.shape is not None and call.shape.is_complete
     return is_known and isinstance(query.kind, Fql) and not query.max_staleness_ms
 
 

@@ -32,7 +32,9 @@ class RunningQueries:
     def __init__(
         self, totals: ShapeTotals, calls: Callable[[], Iterable[Call]], now_s: Callable[[], float]
     ) -> None:
-        self.totals, self._calls, self._now_s = totals, calls, now_s
+        self.totals = totals
+        self._calls = calls
+        self._now_s = now_s
 
     def oldest(self, scope: Scope, limit: int) -> Activity:
         """List the queries of a database and of its descendants."""
@@ -43,14 +45,16 @@ class RunningQueries:
         """Cancel the queries within `scope` whose own ID or shape's ID is `target`."""
         calls = [call for call, shape in self._within(scope) if target in (shape.id, _id(call))]
         for call in calls:
-            call.is_cancelled = call.is_cancelled_by_admin = True
+            call.is_cancelled = True
+            call.is_cancelled_by_admin = True
         return Activity(len(calls))
 
     def _within(self, scope: Scope) -> list[tuple[Call, Shape]]:
         return [(c, c.shape.shape) for c in self._calls() if c.shape and c.shape.is_within(scope)]
 
     def _describe(self, call: Call, shape: Shape) -> RunningQuery:
-        age_s, is_cancelled = self._now_s() - call.began_s, call.is_cancelled_by_admin
+        age_s = self._now_s() - call.began_s
+        is_cancelled = call.is_cancelled_by_admin
         return RunningQuery(
             _id(call),
             shape.id,

@@ -57,7 +57,9 @@ class StaleReads:
         """
         bound_s = query.max_staleness_ms / 1000
         if bound_s <= self._bound_s:
-            self._bound_s, self._bound_used_s, self.is_renewing = bound_s, now_s, True
+            self._bound_s = bound_s
+            self._bound_used_s = now_s
+            self.is_renewing = True
         self._advance(readable)
         proof = self._covered
         slack_s = bound_s - (now_s - proof.requested_s)
@@ -72,7 +74,8 @@ class StaleReads:
     def is_renewal_due(self, now_s: float) -> bool:
         """Return whether to request a read point although no read is waiting for one."""
         if now_s - self._bound_used_s > RENEW_FOR_S:
-            self._bound_s, self.is_renewing = math.inf, False
+            self._bound_s = math.inf
+            self.is_renewing = False
             return False
         return now_s - self._last_request_s >= max(self._bound_s / 4, RENEW_INTERVAL_MIN_S)
 

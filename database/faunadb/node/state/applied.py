@@ -87,7 +87,8 @@ class AppliedState:
         on_hash_changes: HashListener = lambda _: None,
     ) -> None:
         self.supported_feature_level = supported_feature_level
-        self.process, self._on_hash_changes = process, on_hash_changes
+        self.process = process
+        self._on_hash_changes = on_hash_changes
         self.new_hashes: list[Hashed] = []  # until they are reported to the other members
         self.mismatches = RecentMismatches()
         self.transactions_total = 0  # stored since this process started
@@ -99,14 +100,16 @@ class AppliedState:
         )
         self._waiting_for_store: deque[tuple[Index, Work, TenantPath]] = deque()
         self.run_queue = RunQueue(clock)
-        self.subscriptions, self.watches = Subscriptions(self), ReadWatches(self, clock)
+        self.subscriptions = Subscriptions(self)
+        self.watches = ReadWatches(self, clock)
         self._change_cache = ChangeCache(change_cache_keys)
         self._conflict_window_bytes = conflict_window_bytes
         self.reopen(kv)
 
     def reopen(self, kv: KeyValue) -> None:
         """Switch to the store `kv`, for example after a snapshot was installed."""
-        self.kv, self.revision = kv, object()
+        self.kv = kv
+        self.revision = object()
         self._machine = StateMachine(kv, self.supported_feature_level, self._on_hash_changes)
         # The last applied entry, which may not have reached the store yet.
         self.applied = Index(self._machine.record.applied_index)
@@ -243,7 +246,8 @@ class AppliedState:
                 self._change_cache.applied(transaction.ts, transaction.writes)
 
     def _on_stored(self, outcomes: Sequence[EntryOutcome]) -> None:
-        waiting, stored = self._waiting_for_store, self._machine.record.applied_index
+        waiting = self._waiting_for_store
+        stored = self._machine.record.applied_index
         while waiting and waiting[0][0] <= stored:
             self.run_queue.defer(*waiting.popleft()[1:])
         transactions: list[Transaction] = []

@@ -50,8 +50,10 @@ class Callers:
     def __init__(
         self, state: AppliedState, engine: QueryEngine, clock: Clock, cluster_clock: ClusterClock
     ) -> None:
-        self._state, self._engine = state, engine
-        self._clock, self._cluster_clock = clock, cluster_clock
+        self._state = state
+        self._engine = engine
+        self._clock = clock
+        self._cluster_clock = cluster_clock
         self._next_load_s = 0.0
 
     def accepts(self, caller: Caller, now_us: int) -> bool:
@@ -79,7 +81,8 @@ class Callers:
 
     def is_root_admin_key(self, caller: Caller, now_us: int) -> bool:
         """Return whether `caller` is an admin key of the root database, by the applied state."""
-        claim, is_scoped = caller.claim, caller.path or caller.requested_role not in ("", "admin")
+        claim = caller.claim
+        is_scoped = caller.path or caller.requested_role not in ("", "admin")
         if claim is None or claim.kind != "key" or is_scoped:
             return False
         path, key = self.locate(caller, now_us)
@@ -87,7 +90,8 @@ class Callers:
 
     def administered(self, caller: Caller) -> tuple[int, ...] | None:
         """Return the database numbers down to the caller's, or None if it is not an admin there."""
-        claim, ts = caller.claim, max(self._state.last_ts, self.now_us())
+        claim = caller.claim
+        ts = max(self._state.last_ts, self.now_us())
         role = caller.role if claim is None else caller.requested_role or "admin"
         if role != "admin" or (claim is not None and claim.kind != "key"):
             return None
@@ -112,11 +116,13 @@ class Callers:
 
         The path is None if the state does not accept the caller. A JWT is not verified.
         """
-        ts, claim = max(self._state.last_ts, now_us), caller.claim
+        ts = max(self._state.last_ts, now_us)
+        claim = caller.claim
         with _contained(), self._state.read() as reader:
             root = self._engine.view(reader, _no_schema, ts, defer_id_to_worker)
             if claim is not None and claim.kind == "jwt":
-                view, secret = root.database(claim.database), None
+                view = root.database(claim.database)
+                secret = None
             else:
                 view, secret = select_database(root, claim, caller.path)
             return None if view is None else database_path(view.ancestors), secret
@@ -142,11 +148,14 @@ class Callers:
         On a standby, whose snapshots are in the past, its query also gets the current time.
         """
         now_us = 0 if self._state.record.standby is None else self.now_us()
-        caller, own, find = None, ROOT_TENANT, self._engine.totals.find
+        caller = None
+        own = ROOT_TENANT
+        find = self._engine.totals.find
         for call in calls:
             query = call.query
             if query.caller is not caller and not query.is_probe:
-                caller, own = query.caller, self.tenant_of(query.caller)
+                caller = query.caller
+                own = self.tenant_of(query.caller)
             tenant = UNVERIFIED if query.is_probe else own
             if now_us:
                 query = replace(query, now_us=now_us)
@@ -155,7 +164,8 @@ class Callers:
             if 0 < tenant.timeout_ms < query.timeout_ms:
                 query = replace(query, timeout_ms=tenant.timeout_ms)
                 call.deadline_s = call.began_s + tenant.timeout_ms / 1000
-            call.query, call.shape = query, find(query)
+            call.query = query
+            call.shape = find(query)
             if tenant is not ROOT_TENANT and self._parses_as_login(query, call.shape):
                 logins = replace(tenant, path=in_group(tenant.path, LOGINS))
                 call.query = replace(query, tenant=logins)
@@ -166,7 +176,8 @@ class Callers:
         return group_of(path) == LOGINS if path else self._parses_as_login(query, entry)
 
     def _parses_as_login(self, query: Query, entry: ShapeEntry) -> bool:
-        kind, group = query.kind, group_of(query.tenant.path)
+        kind = query.kind
+        group = group_of(query.tenant.path)
         if group == USERS or not isinstance(kind, Fql) or len(kind.body) > LOGIN_BYTES_MAX:
             return False
         if (database := query.tenant.database) is None:

@@ -44,11 +44,14 @@ class FlushQueue:
         now_s: Callable[[], float],
         is_disk_behind: Callable[[], bool],
     ) -> None:
-        self._store, self._on_stored = store, on_stored
-        self._now_s, self._is_disk_behind = now_s, is_disk_behind
+        self._store = store
+        self._on_stored = on_stored
+        self._now_s = now_s
+        self._is_disk_behind = is_disk_behind
         self.entries: list[Entry] = []
         self._held_sizes: list[int] = []  # the part of `held_bytes` for each entry
-        self.size_bytes = self.held_bytes = 0
+        self.size_bytes = 0
+        self.held_bytes = 0
         self._waiting_bytes = 0  # the size of the entries outside the open transaction
         self._flush_steps: Iterator[bool | None] | None = None  # a flush that has paused
         self._failure: Exception | None = None
@@ -113,7 +116,8 @@ class FlushQueue:
             raise self._failure
         now_s = self._now_s
         until_s = now_s() + seconds
-        steps, self._flush_steps = self._flush_steps or self._store_entries(), None
+        steps = self._flush_steps or self._store_entries()
+        self._flush_steps = None
         try:
             for is_waiting in steps:
                 if now_s() >= until_s or (is_waiting and seconds < math.inf):
@@ -132,11 +136,13 @@ class FlushQueue:
         while self.entries:
             if self._is_disk_behind():
                 yield True
-            count = size = 0
+            count = 0
+            size = 0
             for entry in self.entries[:FLUSH_ENTRIES_MAX]:
                 if count and size + len(entry.raw) > FLUSH_BYTES_MAX:
                     break
-                count, size = count + 1, size + len(entry.raw)
+                count = count + 1
+                size = size + len(entry.raw)
             self._waiting_bytes -= size
             outcomes = yield from self._store(self.entries[:count])
             self.held_bytes -= sum(self._held_sizes[:count])

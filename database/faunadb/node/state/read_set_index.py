@@ -19,7 +19,8 @@ from faunadb.store.writes.dead_ranges import Range
 from faunadb.store.writes.effects import ReadSet
 
 T = TypeVar("T")
-_start, _end = itemgetter(0), itemgetter(1)
+_start = itemgetter(0)
+_end = itemgetter(1)
 
 
 def _stem(span: Range) -> bytes:

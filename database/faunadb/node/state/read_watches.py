@@ -49,7 +49,8 @@ class ReadWatches:
     """
 
     def __init__(self, state: NotifiedState, clock: Clock) -> None:
-        self._state, self._clock = state, clock
+        self._state = state
+        self._clock = clock
         self._index = ReadSetIndex[Watcher]()
         self.clients: dict[WatchClient, None] = {}
 

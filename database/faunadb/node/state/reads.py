@@ -61,8 +61,13 @@ class LocalReads:
         core: Core,
         memory: MemoryBudget,
     ) -> None:
-        self._state, self._callers, self._clock, self._core = state, callers, clock, core
-        self._engine, self._workers, self._memory = engine, workers, memory
+        self._state = state
+        self._callers = callers
+        self._clock = clock
+        self._core = core
+        self._engine = engine
+        self._workers = workers
+        self._memory = memory
         self.pending = list[tuple[int, Call]]()  # with the index that each one waits for
         self.spillover = Spillover(state.run_queue, workers, clock)
         self.is_suspended = False
@@ -92,7 +97,8 @@ class LocalReads:
 
     def is_read_only(self, call: Call) -> bool:
         """Return whether an admitted query is expected not to write. Raises `InvalidRequest`."""
-        query, shape = call.query, call.shape
+        query = call.query
+        shape = call.shape
         if shape and shape.is_read_only and query.attempt == 1 and not is_large(query.kind):
             return True
         database = query.tenant.database
@@ -250,7 +256,8 @@ class LocalReads:
             spillover = self.spillover
             if spillover.is_saturated and spillover.take_and_pause(read, self._is_read_only_at):
                 return None
-            costs, schemas = self._state.run_queue.costs, self._state.schemas
+            costs = self._state.run_queue.costs
+            schemas = self._state.schemas
             return costs.attempt(read, schemas, self._read, stored, revision, read)
         except CoolingDown:
             raise
@@ -261,7 +268,9 @@ class LocalReads:
             return error.with_traceback(None)
 
     def _read(self, stored: Reader, revision: object, read: Call) -> QueryResponse:
-        state, engine, root_of = self._state, self._engine, partial(self._root, read)
+        state = self._state
+        engine = self._engine
+        root_of = partial(self._root, read)
         guard = state.run_queue.guard
         try:
             response, root = engine.metered(
@@ -275,7 +284,9 @@ class LocalReads:
         return fill_txn_time(response, read.ts) if read.query.kind.has_txn_time else response
 
     def _root(self, read: Call, reader: Reader) -> QueryView:
-        ts, is_local = read.ts, read.query.kind.access is Access.READ
-        schema_of, dead = partial(self._state.schema, reader, ts), self._state.dead_ranges.at(ts)
+        ts = read.ts
+        is_local = read.query.kind.access is Access.READ
+        schema_of = partial(self._state.schema, reader, ts)
+        dead = self._state.dead_ranges.at(ts)
         defer_id = defer_id_to_worker if is_local else defer_id_to_leader
         return self._engine.view(reader, schema_of, ts, defer_id, known_dead=dead)

@@ -77,7 +77,8 @@ class _Group:
         self.subscribers: dict[Subscriber, Callable[[], None] | None] = {}  # with `on_ended`
         self.unrouted: dict[Subscriber, None] = {}
         self.routed = ClauseIndex[Subscriber]()
-        self.scope = self.coll = 0  # set with the first route
+        self.scope = 0  # set with the first route
+        self.coll = 0  # set with the first route
 
 
 class Subscriptions:
@@ -87,7 +88,9 @@ class Subscriptions:
         self._state = state
         self._by_prefix: dict[bytes, dict[KeyRange, _Group]] = {}
         self._dependencies = DependencyIndex[tuple[_Group, Subscriber]]()
-        self._keys_left = self._bytes_left = self._tests_left = 0  # for the current transaction
+        self._keys_left = 0  # for the current transaction
+        self._bytes_left = 0
+        self._tests_left = 0
         self._failed: list[tuple[KeyRange, Subscriber]] = []  # in the current transaction
 
     def __bool__(self) -> bool:
@@ -131,7 +134,8 @@ class Subscriptions:
         group.subscribers[subscriber] = on_ended
         self._dependencies.add((group, subscriber), route)
         if route.clauses:
-            group.scope, group.coll = route.scope, route.coll
+            group.scope = route.scope
+            group.coll = route.coll
             group.routed.add(subscriber, route.clauses)
             del group.unrouted[subscriber]
 
@@ -146,7 +150,8 @@ class Subscriptions:
     def _end_route(self, group: _Group, subscriber: Subscriber) -> None:
         self._dependencies.discard((group, subscriber))
         group.routed.discard(subscriber)
-        group.subscribers[subscriber] = group.unrouted[subscriber] = None
+        group.subscribers[subscriber] = None
+        group.unrouted[subscriber] = None
 
     def applied(self, ts: int, writes: Sequence[tuple[bytes, bytes]]) -> None:
         """Notify the subscribers affected by the transaction applied at `ts` microseconds."""
@@ -169,7 +174,8 @@ class Subscriptions:
                 assert on_ended is not None
                 self._end_route(group, subscriber)
                 on_ended()
-        self._keys_left, self._bytes_left = ROUTED_KEYS_MAX, ROUTED_BYTES_MAX
+        self._keys_left = ROUTED_KEYS_MAX
+        self._bytes_left = ROUTED_BYTES_MAX
         self._tests_left = ROUTING_TESTS_MAX
         written: dict[bytes, list[bytes]] = {}
         for key, _ in writes:
@@ -178,7 +184,8 @@ class Subscriptions:
         for head, keys in written.items():
             keys.sort()
             for key_range, group in self._by_prefix[head].items():
-                first, last = bisect_left(keys, key_range.start), bisect_left(keys, key_range.end)
+                first = bisect_left(keys, key_range.start)
+                last = bisect_left(keys, key_range.end)
                 if first < last:
                     try:
                         self._notify(group, ts, keys[first:last], key_range)

@@ -42,7 +42,8 @@ class TenantDirectory:
     def __init__(
         self, read: Callable[[], AbstractContextManager[Reader]], last_ts: Callable[[], int]
     ) -> None:
-        self._read, self._last_ts = read, last_ts
+        self._read = read
+        self._last_ts = last_ts
         self._tenants = SizedCache[Caller, Tenant](CACHED_BYTES_MAX)
 
     def find(self, caller: Caller) -> Tenant:
@@ -78,7 +79,8 @@ def _tenant(reader: Reader, caller: Caller, path: tuple[str, ...], ts: int) -> T
     root = QueryEngine.view(reader, lambda scope: Schema(scope, 0, {}, {}, {}), ts, lambda _: 0)
     claim = caller.claim
     if claim is not None and claim.kind == "jwt":  # its signature has been verified
-        database, claims = root.database(claim.database), parse_jwt_claims(claim.payload)
+        database = root.database(claim.database)
+        claims = parse_jwt_claims(claim.payload)
         if database is None or claims is None:
             return UNVERIFIED
         return tenant_of(database.ancestors, _user_id(claims.iss, bytes(claims.sub)), USERS)

@@ -45,7 +45,8 @@ class AuditBudget:
         """Return the error for a request that its bucket cannot pay for, or None."""
         if charge is None or charge.account == "revocations":
             return None
-        group, kept_bytes = group_of(tenant), 0
+        group = group_of(tenant)
+        kept_bytes = 0
         if group == LOGINS and charge.account == "changes":
             kept_bytes = BURST_BYTES[charge.account] // 4
         elif group in LIMITED:

@@ -29,7 +29,8 @@ REQUEST_BYTES = 4096  # the objects of a request in flight, apart from its body
 LARGE_BYTES_MAX = 256 * MIB
 # A tenant can always hold two thirds of an otherwise free budget (see `shares.py`). The minimum
 # therefore admits the largest log entry.
-BACKLOG_BYTES_MIN, BACKLOG_BYTES_MAX = 26 * MIB, 32 * MIB
+BACKLOG_BYTES_MIN = 26 * MIB
+BACKLOG_BYTES_MAX = 32 * MIB
 WRITE_BYTES_MAX = 17 * MIB  # no write counts more, so that each one fits when it is alone
 KEY_BYTES = 260  # the objects of a key that a transaction has read or written, apart from its bytes
 DEFERRED_KEY_BYTES = 3 * KEY_BYTES  # those of an index entry that contains the transaction time
@@ -52,8 +53,10 @@ class MemoryBudget:
     def __init__(
         self, large_bytes: int = LARGE_BYTES_MAX, backlog_bytes: int = BACKLOG_BYTES_MAX
     ) -> None:
-        self.large_bytes, self.backlog_bytes = large_bytes, backlog_bytes
-        self.clients, self.backlog = Shares(large_bytes), Shares(backlog_bytes)
+        self.large_bytes = large_bytes
+        self.backlog_bytes = backlog_bytes
+        self.clients = Shares(large_bytes)
+        self.backlog = Shares(backlog_bytes)
         self.refusals = Counter(dict.fromkeys(Refusal, 0))
         self._queues: list[Callable[[], int]] = []
         self._unstored_bytes = 0

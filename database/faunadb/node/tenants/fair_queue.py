@@ -41,7 +41,8 @@ class FairQueue(Generic[T]):
         for name in (*path, None):
             child = node.children.get(name)
             if child is None:
-                child = node.children[name] = _Node()
+                child = _Node()
+                node.children[name] = child
             node = child
             node.count += 1
         if first:

@@ -34,7 +34,8 @@ class Shares:
         """
         if self.used + amount <= self._plentiful and extra >= 0:
             return True
-        capacity, used = self._capacity, self.used + amount
+        capacity = self._capacity
+        used = self.used + amount
         free = capacity + extra - used
         if not path or used <= (HELD_PER_FREE - 1) * min(free, capacity - used):
             return free >= 0

@@ -48,7 +48,8 @@ RESPONSE_TOO_LARGE = (
     "that of any query whose request exceeds 64 KiB. Nothing was written. Return less data."
 )
 # The response of a step of an index build is the status of its index.
-BUILD_CONTINUES, BUILD_FAILED = IndexStatus.BUILDING.encode(), IndexStatus.FAILED.encode()
+BUILD_CONTINUES = IndexStatus.BUILDING.encode()
+BUILD_FAILED = IndexStatus.FAILED.encode()
 SPECULATION_STEPS = 2 * PASSWORD_STEPS  # The leader repeats all work before the hash.
 JobDone = Callable[[JobResult | FaunaError], None]
 

@@ -79,7 +79,8 @@ from faunadb.store.writes.dead_ranges import DeadRanges
 from faunadb.syscalls import allowed_cpus, restrict_cpus
 
 START_TIMEOUT_S = 120.0  # a start needs about 0.4 s of CPU time
-RESULT_WAIT_S, RESULT_POLL_S = 2.0, 0.01
+RESULT_WAIT_S = 2.0
+RESULT_POLL_S = 0.01
 RUN_TIME_MARGIN = 1.5  # A recorded time can be that of a job that was stopped at its deadline.
 INTERRUPT_S_MAX = 0.3  # for a preempted job to stop, even if its process is throttled
 READ_BYTES = 256 * 1024  # about as much of a result is buffered before it is admitted
@@ -145,16 +146,25 @@ class WorkerPool(Workers):
         has exited. `crashed` is called as well if a signal other than SIGKILL ended it.
         `spare_cpus_count` is the number of whole CPUs that the member has beside its event loop.
         """
-        self._command, self._job_context, self._clock, self._act = command, job_context, clock, act
-        self._cursor_key, self._on_worker_exit = cursor_key, ended
+        self._command = command
+        self._job_context = job_context
+        self._clock = clock
+        self._act = act
+        self._cursor_key = cursor_key
+        self._on_worker_exit = ended
         self._on_worker_crash = crashed
-        self._workers_max, self._memory = workers_max, memory
+        self._workers_max = workers_max
+        self._memory = memory
         self._scheduler = WorkerScheduler[_Task](workers_max, self._expected_s)
-        self.backlog, self._costs = self._scheduler.backlog, JobCosts(totals)
-        self.workers_max, self.busy_s_total = workers_max, 0.0
+        self.backlog = self._scheduler.backlog
+        self._costs = JobCosts(totals)
+        self.workers_max = workers_max
+        self.busy_s_total = 0.0
         self._tasks: dict[int, _Task] = {}  # those without an outcome, by the identity of the query
         self._preempted: set[_Task] = set()  # jobs whose workers are about to be stopped
-        self.preemptions_total = self.cancellations_total = self.exhaustions_total = 0
+        self.preemptions_total = 0
+        self.cancellations_total = 0
+        self.exhaustions_total = 0
         self._totals = totals  # counts each job, even if its worker is killed
         self.cpu_time_s: Callable[[int], float] = lambda _pid: 0.0
         self._spare_cpus_count = spare_cpus_count
@@ -374,7 +384,8 @@ class WorkerPool(Workers):
 
     def _refuse_if_late(self, task: _Task) -> bool:
         """Refuse a waiting job that would probably not finish in time, and return whether so."""
-        now_s, query = self._clock.monotonic_s(), task.query
+        now_s = self._clock.monotonic_s()
+        query = task.query
         spare_s = task.deadline_s - now_s - RUN_TIME_MARGIN * self._costs.expected_s(task.cost_key)
         if refusal := self.backlog.late_refusal(task.lane, query, now_s - task.since_s, spare_s):
             self._scheduler.discard(task)
@@ -443,11 +454,13 @@ class WorkerPool(Workers):
             task.known_dead,
             task.is_speculative,
         )
-        cpu_s, keys = self.cpu_time_s(worker.process.pid), 0
+        cpu_s = self.cpu_time_s(worker.process.pid)
+        keys = 0
         self._totals.begin_job(query)
         task.writer = worker.writer
         worker.is_exhausted = True  # not reusable unless it responds
-        task.timeout, task.grace_s = asyncio.timeout(max(remaining_s, grace_s)), grace_s
+        task.timeout = asyncio.timeout(max(remaining_s, grace_s))
+        task.grace_s = grace_s
         try:
             async with task.timeout:
                 worker.writer.write(encode_frame(job))
@@ -482,7 +495,8 @@ class WorkerPool(Workers):
 
     async def _wait_for_memory(self, task: _Task, size: _Size) -> Refusal | None:
         """Wait until a result fits. Return the refusal if that takes too long."""
-        memory, until_s = self._memory, self._clock.monotonic_s() + RESULT_WAIT_S
+        memory = self._memory
+        until_s = self._clock.monotonic_s() + RESULT_WAIT_S
         client_bytes, backlog_bytes = _result_bytes(task, size)
         while size.length > SMALL_BYTES:
             if not memory.fits_result(task.tenant, client_bytes):

@@ -26,7 +26,8 @@ LENGTH = struct.Struct("<I")
 RESULT_HEAD = struct.Struct("<II")  # the length and `object_bytes`
 READY = b"\x06"
 INTERRUPT = LENGTH.pack(0)  # an empty frame, which asks the worker to abandon its current job
-_EMPTY_BINARY, _BINARY_32 = b"\xc4\x00", b"\xc6"  # in MessagePack
+_EMPTY_BINARY = b"\xc4\x00"  # in MessagePack
+_BINARY_32 = b"\xc6"  # in MessagePack
 _encoder = msgspec.msgpack.Encoder()
 
 
@@ -88,7 +89,8 @@ def split_result(result: JobResult) -> JobResult:
     effects = result.effects
     if effects is None:
         return result
-    points, ranges = tuple(effects.reads.points), effects.reads.ranges
+    points = tuple(effects.reads.points)
+    ranges = effects.reads.ranges
     count = max(len(points), len(ranges), len(effects.writes), len(effects.deferred))
     if count <= PART_ITEMS_MAX:
         return result
@@ -140,7 +142,8 @@ def encode_result(result: JobResult) -> tuple[bytes | bytearray, ...]:
     if result.response is None:
         body = _encoder.encode(result)
         return RESULT_HEAD.pack(len(body), 0), body
-    data, response = result.response.data, msgspec.structs.replace(result.response, data=b"")
+    data = result.response.data
+    response = msgspec.structs.replace(result.response, data=b"")
     frame = encode_frame(msgspec.structs.replace(result, response=response))
     at = frame.index(_EMPTY_BINARY, LENGTH.size)  # only the HTTP status precedes the data
     head = frame[LENGTH.size : at] + _BINARY_32 + len(data).to_bytes(4, "big")

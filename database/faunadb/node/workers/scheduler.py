@@ -218,7 +218,8 @@ class WorkerScheduler(Generic[J]):
         else:
             return None
         self.finish(job, now_s)
-        job.was_preempted, job.since_s = True, now_s
+        job.was_preempted = True
+        job.since_s = now_s
         return job
 
     def _restrain(self, job: J, branch: TenantPath, now_s: float) -> None:
@@ -279,7 +280,8 @@ class WorkerScheduler(Generic[J]):
         """Return whether a user would pass nearly all waiting users, who have used far more."""
         if group_of(tenant) != USERS or tenant in self._waiting:
             return False
-        group, limit_s = tenant[:-1], 2 * self._used_s.get(tenant, 0.0) + WAIT_S
+        group = tenant[:-1]
+        limit_s = 2 * self._used_s.get(tenant, 0.0) + WAIT_S
         passes = [self._used_s.get(t, 0.0) > limit_s for t in self._waiting if t[:-1] == group]
         return any(passes) and passes.count(False) < ALWAYS_ADMITTED
 
@@ -318,7 +320,8 @@ class WorkerScheduler(Generic[J]):
 
     def _first(self, jobs: list[J], now_s: float) -> J | None:
         """Return the job whose turn it is. Each of `jobs` has another tenant."""
-        held, depth = self._held(), 0
+        held = self._held()
+        depth = 0
 
         def rank(job: J) -> tuple[float, ...]:
             branch = _nodes(job.tenant)[depth]
@@ -337,7 +340,8 @@ class WorkerScheduler(Generic[J]):
         return jobs[0] if jobs else None
 
     def _victim(self, waiting: J, now_s: float) -> J | None:
-        held, oldest = self._held(), self._running[0]
+        held = self._held()
+        oldest = self._running[0]
 
         def must_yield(job: J) -> bool:
             if job.tenant == waiting.tenant or now_s - job.since_s < WAIT_S:

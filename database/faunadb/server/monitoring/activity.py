@@ -35,7 +35,8 @@ ACTIVITY_MESSAGE_KIND = 3
 ACTIVITY_FORMAT = 7
 RESPONSE_TIMEOUT_S = 2.0
 # Each top-level database has this many rounds. One that has ended rests, which limits their rate.
-ROUNDS_MAX, REST_S = 8, 0.5
+ROUNDS_MAX = 8
+REST_S = 0.5
 URGENT_BYTES_MAX = 32 * 1024  # a larger response must not delay heartbeats
 REPORTED_SHAPES_MAX = 1000  # so that a response fits in one message, and is merged quickly
 
@@ -72,7 +73,9 @@ class ActivityCollector:
     """Carries out a request on all members, and responds to the collectors of the others."""
 
     def __init__(self, driver: MemberDriver, peers: Peers) -> None:
-        self._driver, self._member, self._peers = driver, driver.member, peers
+        self._driver = driver
+        self._member = driver.member
+        self._peers = peers
         self._loop = asyncio.get_running_loop()
         self._rounds: dict[int, _Round] = {}
         self._used = Counter[Scope]()
@@ -113,7 +116,8 @@ class ActivityCollector:
         return self._peers.send_node(to, ACTIVITY_MESSAGE_KIND, body, is_bulk=is_bulk)
 
     def _carry_out(self, message: _Request, done: Callable[[Activity], object]) -> None:
-        running, scope = self._member.running, message.scope
+        running = self._member.running
+        scope = message.scope
         match message.request:
             case ListRequest(limit):
                 done(self._driver.act(running.oldest, scope, limit) or Activity())

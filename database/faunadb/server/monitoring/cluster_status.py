@@ -48,7 +48,10 @@ class StatusCollector:
     def __init__(
         self, member: Member, peers: Peers, files: Files, queries: QueryStatistics
     ) -> None:
-        self._member, self._peers, self._files, self._queries = member, peers, files, queries
+        self._member = member
+        self._peers = peers
+        self._files = files
+        self._queries = queries
         self._loop = asyncio.get_running_loop()
         self._started_s = self._loop.time()
         self._version = ""  # looked up on first use, because that reads files
@@ -69,7 +72,8 @@ class StatusCollector:
             return
         self._round += 1
         self._timeout = self._loop.call_later(RESPONSE_TIMEOUT_S, self._finish)
-        own_id, request = self._member.own_id, msgspec.msgpack.encode(ReportRequest(self._round))
+        own_id = self._member.own_id
+        request = msgspec.msgpack.encode(ReportRequest(self._round))
         self._reports = {own_id: self._own_report()}
         self._contacted = {own_id} | {
             peer.id
@@ -102,7 +106,9 @@ class StatusCollector:
         status = summarize(
             member.own_id, member.core.configuration.value, self._contacted, self._reports
         )
-        waiting, self._waiting, self._timeout = self._waiting, [], None
+        waiting = self._waiting
+        self._waiting = []
+        self._timeout = None
         self._result = self._loop.time(), status
         for done in waiting:
             done(status)
@@ -115,7 +121,8 @@ class StatusCollector:
             return None, None
 
     def _own_report(self) -> MemberReport:
-        member, durations = self._member, self._queries.durations
+        member = self._member
+        durations = self._queries.durations
         self._version = self._version or version("faunadb-kubernetes")
         used_bytes, total_bytes = self._disk_use()
         return MemberReport(
@@ -148,7 +155,8 @@ def summarize(
     leader = _leader(term, connected, reports)
     members = []
     for peer in configuration.all_peers():
-        report, is_voter = reports.get(peer.id), configuration.is_voter(peer.id)
+        report = reports.get(peer.id)
+        is_voter = configuration.is_voter(peer.id)
         members.append(
             MemberSummary(
                 id=peer.id,

@@ -22,7 +22,8 @@ class CollationCheck:
 
     def run(self, reader: Reader) -> None:
         """Check every database, and log one error for each index that is not known yet."""
-        ts, found = read_metadata(reader).last_ts, set()
+        ts = read_metadata(reader).last_ts
+        found = set()
         for scope, path in all_databases(reader, ts):
             schema = load_schema(reader, scope, schema_version(reader, scope, ts))
             for coll in schema.collections.values():

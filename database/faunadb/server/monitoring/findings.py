@@ -41,10 +41,12 @@ class Findings:
     """The findings of one data directory. `found_s` has the latest Unix time of each kind."""
 
     def __init__(self, files: Files, now_s: Callable[[], float]) -> None:
-        self._files, self._now_s = files, now_s
+        self._files = files
+        self._now_s = now_s
         saved = read_volatile(files, FINDINGS_FILE, _MAGIC, _Saved)
         saved = saved or _Saved(math.inf if DIRECTORY in files.list("") else 0)
-        self._led_until_s, self.found_s = min(saved.led_until_s, now_s()), dict(saved.found_s)
+        self._led_until_s = min(saved.led_until_s, now_s())
+        self.found_s = dict(saved.found_s)
         self.pending: Damage | None = None  # for `track` to record
 
     def record(self, logger: Logger, damage: Damage) -> None:
@@ -63,7 +65,9 @@ class Findings:
 
     async def track(self, driver: MemberDriver, damaged_segments: Sized, logger: Logger) -> None:
         """Record the start and the end of each leadership, and new damage, until cancelled."""
-        leadership, recorded, segments_count = driver.member.leadership, None, 0
+        leadership = driver.member.leadership
+        recorded = None
+        segments_count = 0
         while True:
             is_leading = leadership.leader is not None
             if recorded != (current := (leadership.started_count, is_leading)):

@@ -41,8 +41,11 @@ class SlowQueryLog:
         database_of: Callable[[Caller], str | None],
         now_s: Callable[[], float],
     ) -> None:
-        self._write, self._database_of, self._now_s = write, database_of, now_s
-        self._allowance, self._refilled_s = float(BURST_ENTRIES_MAX), now_s()
+        self._write = write
+        self._database_of = database_of
+        self._now_s = now_s
+        self._allowance = float(BURST_ENTRIES_MAX)
+        self._refilled_s = now_s()
         self._suppressed = 0
         self._pending: deque[tuple[SlowQuery, int]] = deque()  # with the count suppressed before it
 
@@ -50,7 +53,8 @@ class SlowQueryLog:
         """Log `query`, or count it as suppressed. The member may be in the middle of an event."""
         now_s = self._now_s()
         earned = (now_s - self._refilled_s) * ENTRIES_PER_S
-        self._allowance, self._refilled_s = min(BURST_ENTRIES_MAX, self._allowance + earned), now_s
+        self._allowance = min(BURST_ENTRIES_MAX, self._allowance + earned)
+        self._refilled_s = now_s
         if self._allowance < 1:
             self._suppressed += 1
             return

@@ -47,7 +47,8 @@ async def log_raft_changes(driver: MemberDriver, logger: Logger) -> None:
 
 async def log_mismatches(driver: MemberDriver, logger: Logger) -> None:
     """Log the transactions that did not fit this member's state."""
-    mismatches, logged_count = driver.member.state.mismatches, 0
+    mismatches = driver.member.state.mismatches
+    logged_count = 0
     while True:
         for each in mismatches.since(logged_count):
             logger.event(
@@ -62,7 +63,9 @@ async def log_mismatches(driver: MemberDriver, logger: Logger) -> None:
 
 async def log_disk_changes(driver: MemberDriver, compactor: Compactor, logger: Logger) -> None:
     """Log which writes this member's volume has space for, and the result of each compaction."""
-    writes, completed, error = "all", 0, ""
+    writes = "all"
+    completed = 0
+    error = ""
     while True:
         await driver.next_poll()
         before, writes = writes, driver.member.disk_admission.local_level().label
@@ -79,7 +82,8 @@ async def log_disk_changes(driver: MemberDriver, compactor: Compactor, logger: L
             logger.event("compaction_completed", count=compactor.completed)
         if compactor.error and compactor.error != error:
             logger.event("compaction_failed", level="warning", error=compactor.error)
-        completed, error = compactor.completed, compactor.error
+        completed = compactor.completed
+        error = compactor.error
 
 
 async def log_stalls(driver: MemberDriver, wal: WalThread, logger: Logger) -> None:

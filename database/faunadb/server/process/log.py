@@ -40,12 +40,14 @@ class Logger:
 
     def __init__(self, log_format: str, name: str, level_min: Level = "info") -> None:
         self._levels = LEVELS[LEVELS.index(level_min) :]
-        self._json, self._name = log_format == "json", name
+        self._json = log_format == "json"
+        self._name = name
 
     def stop_blocking(self) -> None:
         """Replace this process's standard error with a `LogOutput`, which is drained at exit."""
         if sys.stderr is sys.__stderr__ and sys.stderr is not None:
-            sys.stderr = output = LogOutput(sys.stderr.fileno(), self._describe_gap)
+            output = LogOutput(sys.stderr.fileno(), self._describe_gap)
+            sys.stderr = output
             atexit.register(output.drain)
 
     def _describe_gap(self, counts: Mapping[Kind, int]) -> str:

@@ -30,24 +30,28 @@ _STACK_BYTES = 256 * 1024  # The stack counts toward the memory limit of a worke
 class LogOutput(io.TextIOBase):
     """A replacement for `sys.stderr`. `describe_gap` returns the line for dropped lines' counts."""
 
-    encoding, errors = "utf-8", "backslashreplace"
+    encoding = "utf-8"
+    errors = "backslashreplace"
 
     def __init__(self, descriptor: int, describe_gap: Callable[[Mapping[Kind, int]], str]) -> None:
         self._descriptor, self._write_bytes_max = _without_blocking(descriptor)
         self._describe_gap = describe_gap
-        self.backlog_bytes, self.dropped = Counter[Kind](), Counter[Kind]()
+        self.backlog_bytes = Counter[Kind]()
+        self.dropped = Counter[Kind]()
         self._unreported = Counter[Kind]()
         self._backlogs = {kind: deque[tuple[int, bytes]]() for kind in BACKLOG_BYTES_MAX}
         self._sequence = itertools.count()
         self._rest = b""  # of the line that is being written
-        self._lock, self._is_behind = threading.RLock(), threading.Event()
+        self._lock = threading.RLock()
+        self._is_behind = threading.Event()
         previous_bytes = threading.stack_size(_STACK_BYTES)
         threading.Thread(target=self._catch_up, name="log", daemon=True).start()
         threading.stack_size(previous_bytes)
 
     def write(self, text: str, kind: Kind = "ordinary") -> int:
         """Write or queue `text` without waiting."""
-        data, backlog = str.encode(text, self.encoding, self.errors), self._backlogs[kind]
+        data = str.encode(text, self.encoding, self.errors)
+        backlog = self._backlogs[kind]
         with self._lock:
             backlog.append((next(self._sequence), data))
             self.backlog_bytes[kind] += len(data)
@@ -77,7 +81,8 @@ class LogOutput(io.TextIOBase):
                     return
                 if not self._has_room(0):
                     break
-                data = self._rest = self._rest or self._next_line()
+                data = self._rest or self._next_line()
+                self._rest = data
                 self._rest = data[os.write(self._descriptor, data[: self._write_bytes_max]) :]
         except BlockingIOError:
             pass

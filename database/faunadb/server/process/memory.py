@@ -26,7 +26,8 @@ from faunadb.syscalls import allowed_cpus, set_malloc_thresholds, trim_heap
 
 MIB = 1024 * 1024
 LIMIT_BYTES_MIN = 512 * MIB  # the smallest supported limit
-WORKER_BYTES_MIN, WORKER_BYTES_MAX = 96 * MIB, 768 * MIB  # an idle worker uses 34 MiB
+WORKER_BYTES_MIN = 96 * MIB  # an idle worker uses 34 MiB
+WORKER_BYTES_MAX = 768 * MIB
 EXTRA_WORKER_BYTES = 256 * MIB  # there are more than two workers only if each gets about this much
 WORKERS_COUNT_MAX = 8
 CACHE_BYTES_MAX = 128 * MIB
@@ -72,10 +73,11 @@ class MemoryPlan:
     def __init__(self, limit_bytes: int, cpus: float) -> None:
         self.limit_bytes = limit_bytes
         spare_bytes = max(0, limit_bytes - LIMIT_BYTES_MIN)
-        shares = self.shares = {
+        shares = {
             name: min(share.mib_min * MIB + int(share.growth * spare_bytes), share.mib_max * MIB)
             for name, share in SHARES.items()
         }
+        self.shares = shares
         self.workers_count = _workers_count(limit_bytes, math.ceil(cpus))
         self.spare_cpus_count = max(0, math.floor(cpus) - 1)  # beside that of the event loop
         each_bytes = shares["workers"] // max(2, self.workers_count)

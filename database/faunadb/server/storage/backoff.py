@@ -13,8 +13,10 @@ class Backoff:
     """Contains the failures at `boundary`. The pause doubles with each one until `reset`."""
 
     def __init__(self, boundary: Boundary, now_s: Callable[[], float]) -> None:
-        self._boundary, self._now_s = boundary, now_s
-        self._pause_s, self._until_s = PAUSE_S_MIN, -math.inf
+        self._boundary = boundary
+        self._now_s = now_s
+        self._pause_s = PAUSE_S_MIN
+        self._until_s = -math.inf
         self.reason = ""  # of the last failure
 
     @property
@@ -25,7 +27,8 @@ class Backoff:
     def fail(self, error: Exception) -> None:
         """Begin a pause. Does not return if `error` is fatal."""
         FAILURES.contain(self._boundary, error)
-        self.reason, self._until_s = repr(error), self._now_s() + self._pause_s
+        self.reason = repr(error)
+        self._until_s = self._now_s() + self._pause_s
         self._pause_s = min(2 * self._pause_s, PAUSE_S_MAX)
 
     def reset(self) -> None:

@@ -23,7 +23,9 @@ class CheckpointThread:
         act: Callable[[Callback], None],
         on_fatal: Callable[[BaseException], None],
     ) -> None:
-        self._checkpoints, self._act, self._on_fatal = checkpoints, act, on_fatal
+        self._checkpoints = checkpoints
+        self._act = act
+        self._on_fatal = on_fatal
         self._loop = asyncio.get_running_loop()
         self._executor = ThreadPoolExecutor(1, "checkpoints")
         checkpoints.run = self._submit

@@ -51,7 +51,8 @@ class Compactor:
     """Compacts the state of one data directory, and keeps the results for status reports."""
 
     def __init__(self, directory: DataDirectory, outgoing: OutgoingTransfers) -> None:
-        self._directory, self._outgoing = directory, outgoing
+        self._directory = directory
+        self._outgoing = outgoing
         self.is_requested = False  # by an administrator
         self.is_running = False
         self.completed = 0
@@ -86,7 +87,8 @@ class Compactor:
 
     def fail(self, error: str) -> None:
         """Record that a compaction failed or cannot start."""
-        self.is_requested, self.error = False, error
+        self.is_requested = False
+        self.error = error
 
     def run(self, is_cancelled: Callable[[], bool]) -> Iterator[Step]:
         """Compact the state. Raises `Corrupt` if it is damaged.
@@ -95,7 +97,8 @@ class Compactor:
         stays pending if the compaction is cancelled.
         """
         directory = self._directory
-        self.is_running, self.error = True, ""
+        self.is_running = True
+        self.error = ""
         is_complete = False
         with self._boundary():
             yield from _blocking(self._create)
@@ -104,13 +107,15 @@ class Compactor:
                 is_complete = yield from self._fill(transfer, self._built.engine, is_cancelled)
         if (built := self._built) is not None:
             self._outgoing.brakes.release(COMPACTION)
-            self._built, self._catch_up_steps = None, 0
+            self._built = None
+            self._catch_up_steps = 0
             if is_complete:
                 directory.swap_state(built)
                 file_bytes = built.engine.usage().file_bytes
                 self._overhead_bytes = max(0, file_bytes - self._stored_bytes())
                 yield Pause.SWITCHED
-                self.is_requested, self.completed = False, self.completed + 1
+                self.is_requested = False
+                self.completed = self.completed + 1
             else:
                 with self._boundary():
                     yield from _blocking(partial(directory.discard_state, built))
@@ -123,7 +128,8 @@ class Compactor:
         receiver = Receiver(target, supported_level=sys.maxsize)  # the member already runs on it
         synced_bytes = 0
         while not (self.error or is_cancelled()):
-            read, is_verified = transfer.begin_block(), receiver.record is not None
+            read = transfer.begin_block()
+            is_verified = receiver.record is not None
             copy = partial(_copy, read, receiver, target)
             is_near = is_verified and read.reaches_source(LAST_BLOCK_BYTES_MAX)
             if is_near and not self._directory.state.is_writing:

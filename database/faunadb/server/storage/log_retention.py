@@ -31,8 +31,11 @@ class LogRetention:
         *,
         bytes_max: int,
     ) -> None:
-        self._wal, self._checkpoints = directory.wal, directory.checkpoints
-        self._raft, self._now_s, self.bytes_max = raft, now_s, bytes_max
+        self._wal = directory.wal
+        self._checkpoints = directory.checkpoints
+        self._raft = raft
+        self._now_s = now_s
+        self.bytes_max = bytes_max
         self._archived_at_s = now_s()
 
     def record_archived(self, index: Index) -> None:
@@ -40,7 +43,8 @@ class LogRetention:
 
         The next checkpoint stores the index, so that it outlasts a restart.
         """
-        self._checkpoints.archived, self._archived_at_s = index, self._now_s()
+        self._checkpoints.archived = index
+        self._archived_at_s = self._now_s()
 
     def compaction_index(self, through: Index, *, is_short: bool) -> Index:
         """Return the index for `Log.compact`, given that this member needs none before `through`.

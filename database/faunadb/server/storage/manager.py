@@ -78,8 +78,10 @@ class StorageManager:
         )
         self.receiving: tuple[MemberId, CopyProgress] | None = None  # with its sender
         self._directory = directory
-        self._transfer, self._swapped = transfer, swapped
-        self._act, self._on_fatal = act, on_fatal
+        self._transfer = transfer
+        self._swapped = swapped
+        self._act = act
+        self._on_fatal = on_fatal
         self._executor = ThreadPoolExecutor(1, "snapshots")
         self.block_reader = BlockReader()
         self.scrubber = Scrubber(Scrub(directory.state, directory.checkpoints, time.time), act)
@@ -223,7 +225,8 @@ class StorageManager:
     async def _send_loop(self) -> None:
         while True:
             request, done = await self._sends.get()
-            backoff, is_stored = self.block_reader.backoffs[Purpose.MEMBER], False
+            backoff = self.block_reader.backoffs[Purpose.MEMBER]
+            is_stored = False
             try:
                 if self._transfer is not None and not backoff.remaining_s:
                     is_stored = await self._transfer(request)

@@ -94,12 +94,16 @@ class StoragePolicy:
         memory_bytes: int = LOG_MEMORY_BYTES,
         sender_limits: SenderLimits = SenderLimits(),  # noqa: B008 - frozen
     ) -> None:
-        self._directory, self._files, self._log = directory, files, log
-        self._entries_kept, self._memory_bytes = entries_kept, memory_bytes
+        self._directory = directory
+        self._files = files
+        self._log = log
+        self._entries_kept = entries_kept
+        self._memory_bytes = memory_bytes
         self.admission: SpaceDecision | None = None  # None until the first tick
         self.installing: Install | None = None
         self.retention: LogRetention | None = None  # None keeps no log for others
-        self._now_s, self._slowed_until_s = now_s, now_s()
+        self._now_s = now_s
+        self._slowed_until_s = now_s()
         self._install_count = 0
         self._has_old_state = False  # a replaced state has not been deleted yet
         self.outgoing = OutgoingTransfers(
@@ -127,11 +131,13 @@ class StoragePolicy:
         `may_start` is the scheduler's permission. A due compaction starts without it if disk space
         is too short to wait.
         """
-        admission = self.admission = admit(
+        admission = admit(
             self._measure(applied),
             was_refusing=not self.may_write(only_deletes=False),
         )
-        self._wanted_bytes = self._directory.incoming.refused_bytes = 0
+        self.admission = admission
+        self._wanted_bytes = 0
+        self._directory.incoming.refused_bytes = 0
         self._compaction_pause_ticks = max(0, self._compaction_pause_ticks - 1)
         self.outgoing.expire()
         self.replacement.tick()
@@ -217,7 +223,8 @@ class StoragePolicy:
         return admission.compaction_due or is_requested
 
     def _measure(self, applied: Index) -> Space:
-        directory, wal = self._directory, self._directory.wal
+        directory = self._directory
+        wal = self._directory.wal
         # Read these before `free`, so that a file that is deleted in between is not missed.
         is_busy = any(
             (
@@ -230,14 +237,16 @@ class StoragePolicy:
         log_applied = wal.removable_bytes(applied)
         reserve_bytes = state_reserve_bytes(self._files.total_bytes())
         held_bytes = directory.engine.hold_reserve(reserve_bytes) if directory.has_state else 0
-        free, usage = self._files.free_bytes(), directory.engine.usage()
+        free = self._files.free_bytes()
+        usage = directory.engine.usage()
         own_bytes = usage.file_bytes + held_bytes + wal.total_bytes()
         capacity = min(free + own_bytes, CAPACITY_BYTES_MAX)
         free = capacity - own_bytes
         if self.admission is not None and is_busy:
             # A state that is being written or deleted is missing from the sum.
             capacity = max(self.admission.space.capacity, capacity)
-        packed, copied = self.compactor.packed_bytes(), self.compactor.copied_bytes()
+        packed = self.compactor.packed_bytes()
+        copied = self.compactor.copied_bytes()
         with directory.engine.read() as reader:
             metadata = read_metadata(reader)
         return Space(
@@ -257,7 +266,8 @@ class StoragePolicy:
 
     def _evict_through(self, applied: Index) -> Index:
         """Return the last index that exceeds the in-memory log's limit on entries or on bytes."""
-        samples, written = self._samples, self._directory.state.written_bytes()
+        samples = self._samples
+        written = self._directory.state.written_bytes()
         if written - samples[-1][1] >= SAMPLE_INTERVAL_BYTES:
             samples.append((applied, written))
         while len(samples) > 1 and written - samples[1][1] >= self._memory_bytes:

@@ -35,7 +35,9 @@ class Scrubber:
         act: Callable[[Callback], None],
         cpu_time_s: Callable[[], float] = time.thread_time,
     ) -> None:
-        self._scrub, self._act, self._cpu_time_s = scrub, act, cpu_time_s
+        self._scrub = scrub
+        self._act = act
+        self._cpu_time_s = cpu_time_s
         self._executor = ThreadPoolExecutor(1, "scrub")
         self._wake = asyncio.Event()
         self._is_loop_idle = True
@@ -62,7 +64,8 @@ class Scrubber:
         self._load_sample = loop.time(), self._cpu_time_s()
         while True:
             self._wake.clear()
-            began_s, pause_s = loop.time(), POLL_S
+            began_s = loop.time()
+            pause_s = POLL_S
             if (batch := self._scrub.begin_batch()) is not None:
                 # A cancelled read must still run, because that ends its transaction.
                 await asyncio.shield(loop.run_in_executor(self._executor, batch.read))

@@ -26,7 +26,8 @@ class OutgoingSnapshot:
     """A `BlockSource` for the snapshot that Raft has requested. The caller must call `close`."""
 
     def __init__(self, manager: StorageManager, offer: Offer, request: SendSnapshot) -> None:
-        self._manager, self._request = manager, request
+        self._manager = manager
+        self._request = request
         self.offer = encode(offer)
         self._transfer: Transfer | None = None
 
@@ -36,8 +37,10 @@ class OutgoingSnapshot:
         return (self._transfer and self._transfer.end_index) or 0
 
     async def blocks(self, acceptance: bytes) -> AsyncGenerator[bytes, None]:
-        accepted, manager = decode(acceptance, Acceptance), self._manager
-        index_min, to = max(self._request.index_min, accepted.index_min), self._request.to
+        accepted = decode(acceptance, Acceptance)
+        manager = self._manager
+        index_min = max(self._request.index_min, accepted.index_min)
+        to = self._request.to
         self._transfer = manager.outgoing.open(Purpose.MEMBER, accepted.after, index_min, to)
         async with aclosing(manager.block_reader.blocks(self._transfer)) as blocks:
             async for data in blocks:
@@ -66,14 +69,17 @@ class IncomingSnapshots:
         log: TransferLog,
         on_received: Callable[[MemberId, SnapshotMeta], bool],
     ) -> None:
-        self.directory, self.manager, self.log = directory, manager, log
+        self.directory = directory
+        self.manager = manager
+        self.log = log
         self.on_received = on_received
         self._step = log.start(MemberId(0))  # the latest transfer
         self.outrun_error = ""
 
     async def begin(self, sender: MemberId, offer: bytes) -> "_Writer":
         offered = decode(offer, Offer)
-        step = self._step = self.log.start(sender, offered.size_bytes)
+        step = self.log.start(sender, offered.size_bytes)
+        self._step = step
         index_min = self.directory.snapshot_index_min
         begin = partial(self.directory.incoming.begin, offered, index_min)
         session, after = await self.manager.run_blocking(begin)
@@ -102,9 +108,13 @@ class _Writer:
         progress: CopyProgress,
         acceptance: bytes,
     ) -> None:
-        self._sink, self._incoming = sink, sink.directory.incoming
-        self._session, self._step, self.acceptance = session, step, acceptance
-        self._progress, self._mismatch = progress, ""
+        self._sink = sink
+        self._incoming = sink.directory.incoming
+        self._session = session
+        self._step = step
+        self.acceptance = acceptance
+        self._progress = progress
+        self._mismatch = ""
         self._watch = OutrunWatch(progress.position)
 
     async def add(self, block: bytes) -> bytes:
@@ -133,7 +143,9 @@ class _Writer:
         return block.position, block.source_index
 
     async def finish(self) -> Outcome:
-        manager, log, step = self._sink.manager, self._sink.log, self._step
+        manager = self._sink.manager
+        log = self._sink.log
+        step = self._step
         manager.receiving = None
         if self._mismatch:
             log.failed("snapshot_receive_failed", step, self._mismatch)

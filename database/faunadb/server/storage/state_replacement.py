@@ -21,8 +21,10 @@ class StateReplacement:
     """Follows the offers of snapshots that do not fit. `now_s` is a monotonic clock."""
 
     def __init__(self, directory: DataDirectory, now_s: Callable[[], float]) -> None:
-        self._directory, self._now_s = directory, now_s
-        self._first_s = self._latest_s = 0.0  # of the current series of refusals
+        self._directory = directory
+        self._now_s = now_s
+        self._first_s = 0.0  # of the current series of refusals
+        self._latest_s = 0.0  # of the same series
         self._series_ends_s = -math.inf  # unless a snapshot is refused or is being received
         self._lacking_bytes = 0  # at the latest refusal, or 0 if that is not recent
         self.is_requested = False  # the simulator asks for a replacement without any refusal
@@ -32,14 +34,16 @@ class StateReplacement:
 
         An offer is only an estimate, so a snapshot can also be refused after a long transfer.
         """
-        incoming, now_s = self._directory.incoming, self._now_s()
+        incoming = self._directory.incoming
+        now_s = self._now_s()
         lacking_bytes, incoming.lacking_bytes = incoming.lacking_bytes, 0
         if now_s - self._latest_s >= OFFER_LIFETIME_S:
             self._lacking_bytes = 0
         is_series = now_s < self._series_ends_s
         if lacking_bytes:
             self._first_s = self._first_s if is_series else now_s
-            self._latest_s, self._lacking_bytes = now_s, lacking_bytes
+            self._latest_s = now_s
+            self._lacking_bytes = lacking_bytes
         if lacking_bytes or (is_series and incoming.is_receiving):
             self._series_ends_s = now_s + OFFER_LIFETIME_S
 
@@ -56,7 +60,9 @@ class StateReplacement:
 
     def reset(self) -> None:
         """Forget the reasons to delete a state that has been deleted or replaced."""
-        self._lacking_bytes, self._series_ends_s, self.is_requested = 0, -math.inf, False
+        self._lacking_bytes = 0
+        self._series_ends_s = -math.inf
+        self.is_requested = False
 
     def leaves_room(self, spare_bytes: int) -> bool:
         """Return whether a missing state can still be received with `spare_bytes` of free space.
@@ -64,7 +70,8 @@ class StateReplacement:
         The log cannot be compacted until then, while the data may grow to its limit. A tenth of
         the volume is added for the pages that the changes during a transfer split or pin.
         """
-        directory, incoming = self._directory, self._directory.incoming
+        directory = self._directory
+        incoming = self._directory.incoming
         if directory.has_state:
             return True
         room_bytes = spare_bytes + incoming.received_bytes + self._old_state_bytes

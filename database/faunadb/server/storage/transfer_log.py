@@ -26,7 +26,8 @@ class TransferLog:
     """Logs the end of each step, with the peer, the snapshot's index and size, and the duration."""
 
     def __init__(self, logger: Logger, now_s: Callable[[], float] = time.monotonic) -> None:
-        self._logger, self._now_s = logger, now_s
+        self._logger = logger
+        self._now_s = now_s
         self._failures = Counter[tuple[str, MemberId]]()  # that were not logged yet
         self._quiet_until_s: dict[tuple[str, MemberId], float] = {}
         self._progress_logged_s = 0.0
@@ -37,7 +38,8 @@ class TransferLog:
 
     def progressed(self, step: TransferStep, progress: CopyProgress) -> None:
         """Log the progress of a snapshot that is being received, once in `PROGRESS_INTERVAL_S`."""
-        now_s, position = self._now_s(), progress.position
+        now_s = self._now_s()
+        position = progress.position
         if now_s - max(step.started_s, self._progress_logged_s) >= PROGRESS_INTERVAL_S:
             self._progress_logged_s = now_s
             self._logger.event(
@@ -55,7 +57,8 @@ class TransferLog:
 
     def failed(self, event: str, step: TransferStep, error: str) -> None:
         """Log a failure, at most once in `FAILURE_INTERVAL_S` for each event and peer."""
-        key, now_s = (event, step.peer), self._now_s()
+        key = (event, step.peer)
+        now_s = self._now_s()
         self._failures[key] += 1
         if now_s >= self._quiet_until_s.get(key, now_s):
             self._quiet_until_s[key] = now_s + FAILURE_INTERVAL_S

@@ -27,7 +27,9 @@ class WalReaderThread:
         on_fatal: Callable[[BaseException], None],
     ) -> None:
         self._reader = reader
-        self._call_soon_threadsafe, self._act, self._on_fatal = call_soon_threadsafe, act, on_fatal
+        self._call_soon_threadsafe = call_soon_threadsafe
+        self._act = act
+        self._on_fatal = on_fatal
         self._thread = ThreadPoolExecutor(1, "log-reader")
 
     def read(self, request: ReadLog, done: Callable[[LogRead], None]) -> None:

@@ -38,7 +38,8 @@ async def open_wal_stream(
         raise AdminError(
             "waiting", "the data directory is empty; initialize this member or add it as a learner"
         )
-    core, identity = driver.member.core, driver.member.identity
+    core = driver.member.core
+    identity = driver.member.identity
     through = core.commit
     chunks = _from_memory(core, Index(start - 1), through)
     if start <= core.base.index:
