@@ -6,8 +6,9 @@ scrape.
 Note: a member that has not joined a cluster reports only connection, request and disk metrics.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from itertools import accumulate
+from typing import Any
 
 from prometheus_client import CollectorRegistry, ProcessCollector, generate_latest
 from prometheus_client.core import (
@@ -69,27 +70,23 @@ class _Collector:
         totals = self._http_state.routes.exports.audit_budget.exceeded_totals
         if self._running is not None:
             totals = totals + self._running.driver.member.leadership.audit_budget.exceeded_totals
-        exceeded = CounterMetricFamily(
-            "faunadb_audit_budget_exceeded",
+        return _counter_by(
+            "audit_budget_exceeded",
             "Requests beyond an audit budget of their database. Only revocations are not refused.",
-            labels=["budget"],
+            "budget",
+            {account: totals[account] for account in BURST_BYTES},
         )
-        for account in BURST_BYTES:
-            exceeded.add_metric([account], float(totals[account]))
-        return exceeded
 
     def collect(self) -> Iterator[Metric]:
         http_state = self._http_state
         disk = self._disk
         yield from _connection_metrics(http_state)
-        failures = CounterMetricFamily(
-            "faunadb_authentication_failures",
+        yield _counter_by(
+            "authentication_failures",
             "Invalid secrets and wrong passwords in the requests that this member received.",
-            labels=["kind"],
+            "kind",
+            http_state.failures.totals,
         )
-        for kind, count in http_state.failures.totals.items():
-            failures.add_metric([kind], float(count))
-        yield failures
         yield self._audit_budgets()
         yield _contained_failures()
         yield from _log_metrics()
@@ -98,14 +95,12 @@ class _Collector:
             "Documents and credentials that this member has sent for exports.",
             http_state.routes.exports.documents_total,
         )
-        records = CounterMetricFamily(
-            "faunadb_import_records",
+        yield _counter_by(
+            "import_records",
             "Records in the import batches that this member answered.",
-            labels=["outcome"],
+            "outcome",
+            http_state.routes.imports.totals,
         )
-        for outcome, count in http_state.routes.imports.totals.items():
-            records.add_metric([outcome], float(count))
-        yield records
         yield from _request_metrics(http_state)
         yield _gauge("disk_free_bytes", "Free space on the data volume.", disk.free_bytes)
         yield _gauge(
@@ -185,32 +180,29 @@ def _connection_metrics(http_state: ServerState) -> Iterator[Metric]:
 
 
 def _log_metrics() -> Iterator[Metric]:
-    backlog = GaugeMetricFamily(
-        "faunadb_log_output_backlog_bytes",
-        "Log lines that wait for the reader of standard error: `audit` or `ordinary`.",
-        labels=["kind"],
-    )
-    dropped = CounterMetricFamily(
-        "faunadb_log_lines_dropped",
-        "Log lines that were dropped because standard error was not read: `audit` or `ordinary`.",
-        labels=["kind"],
-    )
     output = log_output.current_output()
-    for kind in log_output.BACKLOG_BYTES_MAX:
-        backlog.add_metric([kind], output.backlog_bytes[kind] if output else 0)
-        dropped.add_metric([kind], output.dropped[kind] if output else 0)
-    yield from (backlog, dropped)
+    kinds = log_output.BACKLOG_BYTES_MAX
+    yield _gauge_by(
+        "log_output_backlog_bytes",
+        "Log lines that wait for the reader of standard error: `audit` or `ordinary`.",
+        "kind",
+        {kind: output.backlog_bytes[kind] if output else 0 for kind in kinds},
+    )
+    yield _counter_by(
+        "log_lines_dropped",
+        "Log lines that were dropped because standard error was not read: `audit` or `ordinary`.",
+        "kind",
+        {kind: output.dropped[kind] if output else 0 for kind in kinds},
+    )
 
 
 def _contained_failures() -> Metric:
-    failures = CounterMetricFamily(
-        "faunadb_contained_failures",
+    return _counter_by(
+        "contained_failures",
         "Unexpected errors that ended one piece of work, such as a query or a backup.",
-        labels=["boundary"],
+        "boundary",
+        {boundary.value: count for boundary, count in FAILURES.totals.items()},
     )
-    for boundary, count in FAILURES.totals.items():
-        failures.add_metric([boundary.value], float(count))
-    return failures
 
 
 def _request_metrics(http_state: ServerState) -> Iterator[Metric]:
@@ -247,12 +239,12 @@ def _request_metrics(http_state: ServerState) -> Iterator[Metric]:
         http_state.queries.slow_total,
     )
     yield _counter("queries", "Queries that have ended.", sum(http_state.queries.durations.counts))
-    failures = CounterMetricFamily(
-        "faunadb_query_failures", "Queries that ended with an error.", labels=["status"]
+    yield _counter_by(
+        "query_failures",
+        "Queries that ended with an error.",
+        "status",
+        http_state.queries.failures,
     )
-    for status, count in http_state.queries.failures.items():
-        failures.add_metric([str(status)], float(count))
-    yield failures
 
 
 def _live_query_metrics(live: LiveStatistics) -> Iterator[Metric]:
@@ -411,14 +403,12 @@ def _queue_metrics(running: RunningMember) -> Iterator[Metric]:
 
 
 def _password_offloads(running: RunningMember) -> Metric:
-    offloads = CounterMetricFamily(
-        "faunadb_password_offloads",
+    return _counter_by(
+        "password_offloads",
         "Passwords that this member hashed for the leader, which accepted or ignored the result.",
-        labels=["result"],
+        "result",
+        running.driver.member.password_offload.totals,
     )
-    for result, count in running.driver.member.password_offload.totals.items():
-        offloads.add_metric([result], float(count))
-    return offloads
 
 
 def _load_metrics(http_state: ServerState) -> Iterator[Metric]:
@@ -818,3 +808,19 @@ def _gauge(name: str, help_text: str, value: float | None) -> GaugeMetricFamily:
 
 def _counter(name: str, help_text: str, value: float) -> CounterMetricFamily:
     return CounterMetricFamily(f"faunadb_{name}", help_text, value=float(value))
+
+
+def _gauge_by(name: str, help_text: str, label: str, values: Mapping[Any, float]) -> Metric:
+    """Return a gauge with a sample for each value of one label."""
+    family = GaugeMetricFamily(f"faunadb_{name}", help_text, labels=[label])
+    for key, value in values.items():
+        family.add_metric([str(key)], float(value))
+    return family
+
+
+def _counter_by(name: str, help_text: str, label: str, values: Mapping[Any, float]) -> Metric:
+    """Return a counter with a sample for each value of one label."""
+    family = CounterMetricFamily(f"faunadb_{name}", help_text, labels=[label])
+    for key, value in values.items():
+        family.add_metric([str(key)], float(value))
+    return family
