@@ -5,8 +5,8 @@ large stack for deep recursion and a memory limit, and it is killed when its par
 
 When the workers are pinned to one CPU, each sleeps for up to a quarter of the time. If a CPU is
 never idle, the kernel stops searching for an idle CPU for waking tasks (its threshold is 85% total
-utilization), which doubles the p99 latency of other clients. In `bench.bad_clients`, sleeping
-reduces that factor from 2.0 to 1.2. The worker of an idle member hardly sleeps.
+utilization), which doubles the p99 latency of other clients. Sleeping reduces that factor to
+about 1.2. The worker of an idle member hardly sleeps.
 
 Note: standard output carries protocol frames. Nothing else may be printed there.
 """

@@ -20,6 +20,7 @@ from faunadb.cli.importer.errors import ImportFailed
 from faunadb.cli.importer.fields import FieldSurvey
 from faunadb.cli.importer.sources.contents import DataFile
 from faunadb.cli.importer.sources.splitting import Line
+from faunadb.cli.output import aligned
 from faunadb.fql.importing.messages import EXAMPLES_MAX, BatchResult, Note, NoteKind
 
 REJECTS_SHOWN_MAX = 20
@@ -227,8 +228,7 @@ class Report:
                 yield ""
                 yield _printable(f"Fields of {name}, in {count:,} of {read:,} records:")
                 rows = [["FIELD", "TYPE", "VALUES", "SAMPLE"], *found]
-                widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-                yield from ("  ".join(["", *map(str.ljust, row, widths)]).rstrip() for row in rows)
+                yield from (f"  {line}" for line in aligned(rows))
         yield ""
 
     def _table(self) -> Iterator[str]:
@@ -239,8 +239,8 @@ class Report:
             rows.append([_printable(name), *(f"{number:,}" for number in numbers), stored])
         widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
         for name, *cells in rows:
-            aligned = map(str.rjust, cells, widths[1:])
-            yield "  ".join([name.ljust(widths[0]), *aligned])
+            figures = map(str.rjust, cells, widths[1:])
+            yield "  ".join([name.ljust(widths[0]), *figures])
 
 
 def typechecked_advice(*, wanted: bool) -> str:
