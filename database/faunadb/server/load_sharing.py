@@ -54,7 +54,7 @@ class LoadSharing:
         name: str,
         is_enabled: bool,
     ) -> None:
-        self._driver = node
+        self._driver = driver
         self._workers = workers
         self._peers = peers
         self._http_state = http_state

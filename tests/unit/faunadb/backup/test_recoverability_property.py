@@ -6,8 +6,8 @@
 3. After the faults end, the cluster becomes recoverable without help.
 
 Damage counts as checked as docs/reference/backups.md describes it: a missing or truncated object
-after the next check, a changed segment after all segments were read again, and a changed part of a backup
-after a verification. A failure prints the history, which its seed reproduces.
+after the next check, a changed segment after all segments were read again, and a changed part of a
+backup after a verification. A failure prints the history, which its seed reproduces.
 """
 
 import os
