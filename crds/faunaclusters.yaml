@@ -118,11 +118,12 @@ spec:
         - rule: >-
             !has(oldSelf.status) || !has(oldSelf.status.clusterID) || (has(oldSelf.status.bootstrapped)
             && oldSelf.status.bootstrapped) || (has(oldSelf.spec.bootstrap) && has(oldSelf.spec.bootstrap.source)
-            ? has(self.spec.bootstrap) && has(self.spec.bootstrap.source) && self.spec.bootstrap.source
-            == oldSelf.spec.bootstrap.source : !has(self.spec.bootstrap) || !has(self.spec.bootstrap.source))
+            ? has(self.spec.bootstrap) && has(self.spec.bootstrap.source) && (self.spec.bootstrap.source
+            == oldSelf.spec.bootstrap.source || has(oldSelf.status.conditions) && oldSelf.status.conditions.exists(c,
+            has(c.reason) && c.reason == 'RestoreFailed')) : !has(self.spec.bootstrap) || !has(self.spec.bootstrap.source))
           message: >-
-            bootstrap.source cannot be changed while the cluster is being bootstrapped; delete
-            the FaunaCluster and create it again to use another source
+            bootstrap.source cannot be changed while the cluster is being bootstrapped, except
+            to correct a restore that has failed; delete the FaunaCluster and create it again
         - rule: >-
             !has(oldSelf.status) || !has(oldSelf.status.clusterID) || (has(oldSelf.status.bootstrapped)
             && oldSelf.status.bootstrapped) || (has(oldSelf.spec.standby) && has(oldSelf.spec.standby.source))
@@ -156,7 +157,7 @@ spec:
                     description: >-
                       The size of each volume, such as `20Gi`, and at least `128Mi`. Increasing
                       it expands existing volumes if their StorageClass allows expansion. Volumes
-                      never shrink.
+                      never shrink, but lowering it corrects an expansion that has not finished.
                     type: string
                     maxLength: 32
                     x-kubernetes-validations:
@@ -547,9 +548,8 @@ spec:
                       message: must be from 1s to 24h
                   maxConnectionAge:
                     description: >-
-                      The time after which a client is asked to use a new connection, so that
-                      new members receive their share of the load: `1s` to `24h`. If omitted,
-                      there is no limit.
+                      The time after which a client is asked to use a new connection, whatever
+                      the load: `1s` to `24h`. If omitted, there is no limit.
                     type: string
                     maxLength: 20
                     pattern: ^([0-9]{1,6}(h|m|s|ms))+$
@@ -650,6 +650,17 @@ spec:
                         description: >-
                           Serve HTTP/2. The JavaScript driver on Node.js and the streams of
                           the JVM driver need it.
+                        type: boolean
+                        default: true
+                    default: {}
+                  loadBalancing:
+                    description: The movement of clients to new or idle members.
+                    type: object
+                    properties:
+                      enabled:
+                        description: >-
+                          Ask some clients of a Service to reconnect while the load is uneven,
+                          and ask cluster-aware clients to avoid a saturated leader.
                         type: boolean
                         default: true
                     default: {}
@@ -772,20 +783,32 @@ spec:
                 default: cluster.local
               networkPolicy:
                 description: >-
-                  The NetworkPolicy `<cluster>-members`. It leaves the client port open, admits
-                  only members to the peer port, and admits members, backup Jobs, the log archiver,
-                  the replayer, the operator and the peers below to the admin port.
+                  The NetworkPolicies `<cluster>-members` and `<cluster>-archive`. They admit
+                  the connections of the operator, the cluster's own pods and the peers below.
+                  They do not restrict outgoing connections.
                 type: object
                 properties:
                   enabled:
-                    description: Create the NetworkPolicy. If false, the operator deletes it.
+                    description: >-
+                      Create the NetworkPolicies. If false, the operator deletes them.
                     type: boolean
                     default: true
+                  clientPeers:
+                    description: >-
+                      The sources that may connect to the client port, in addition to the operator.
+                      If not set, every source may. An empty list admits only the operator.
+                    type: array
+                    items:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                      description: >-
+                        A NetworkPolicyPeer, with `podSelector`, `namespaceSelector` or `ipBlock`.
+                    maxItems: 32
                   monitoringPeers:
                     description: >-
-                      The scrapers of `/metrics`, which is on the admin port. If not set, these
-                      are the pods in any namespace whose label `app.kubernetes.io/name` is
-                      `prometheus` or `prometheus-agent`. An empty list admits no scraper.
+                      The scrapers of `/metrics`, which is on the admin port and on the archiver's
+                      port. If not set, these are the pods in any namespace whose label `app.kubernetes.io/name`
+                      is `prometheus` or `prometheus-agent`. An empty list admits no scraper.
                     type: array
                     items:
                       type: object
@@ -794,7 +817,9 @@ spec:
                         A NetworkPolicyPeer, with `podSelector`, `namespaceSelector` or `ipBlock`.
                     maxItems: 32
                   extraPeers:
-                    description: Further sources that may connect to the admin port.
+                    description: >-
+                      Further sources that may connect to the admin port and to the archiver's
+                      port.
                     type: array
                     items:
                       type: object
@@ -1956,7 +1981,8 @@ spec:
                     pendingReplacement:
                       description: >-
                         Why the member is going to be replaced: Requested if it is listed in
-                        `spec.replaceMembers`, or StorageClass if its volume has another class.
+                        `spec.replaceMembers`, StorageClass if its volume has another class,
+                        or Size if `spec.storage.size` changed before it had a volume.
                       type: string
                     problem:
                       description: >-
@@ -2056,6 +2082,13 @@ spec:
                     description: When that CA expires.
                     type: string
                     format: date-time
+                  memberCAs:
+                    description: >-
+                      In mode `Secret`: the PEM certificates of the cluster's own CAs, with
+                      which `kubectl fauna` verifies a member. Applications do not use them.
+                    type: array
+                    items:
+                      type: string
                   certificatesExpireAt:
                     description: >-
                       When the first of the certificates in the members' Secrets expires.
@@ -2233,7 +2266,8 @@ spec:
                   The cluster's conditions. Available shows whether it accepts writes, Ready
                   whether it also matches its spec, and Stalled whether it needs intervention.
                   The others are Reconciling, Degraded, Recoverable, BackupHealthy, Replaying,
-                  CredentialsReady and VolumesReady.
+                  CredentialsReady and VolumesReady. While the cluster is paused or hibernated,
+                  Suspended replaces Ready.
                 type: array
                 items:
                   type: object

@@ -28,7 +28,7 @@ spec:
       jsonPath: .status.conditions[?(@.type=="Ready")].status
     - name: Reason
       type: string
-      jsonPath: .status.conditions[?(@.type=="Ready")].reason
+      jsonPath: .status.conditions[0].reason
     - name: Age
       type: date
       jsonPath: .metadata.creationTimestamp
@@ -39,7 +39,7 @@ spec:
     - name: Message
       type: string
       priority: 1
-      jsonPath: .status.conditions[?(@.type=="Ready")].message
+      jsonPath: .status.conditions[0].message
     schema:
       openAPIV3Schema:
         description: >-
@@ -357,7 +357,9 @@ spec:
                     type: string
                     format: date-time
               conditions:
-                description: The conditions Ready, Reconciling and Stalled.
+                description: >-
+                  The conditions Ready, Reconciling and Stalled. While the cluster is hibernated
+                  or a standby, Suspended replaces them.
                 type: array
                 items:
                   type: object

@@ -174,7 +174,9 @@ spec:
                           message: must be from 1m to 168h
                         default: 6h
                       backoffLimit:
-                        description: The number of retries after a failed attempt.
+                        description: >-
+                          The number of retries after a failed attempt, unless its failure is
+                          permanent.
                         type: integer
                         format: int32
                         minimum: 0
