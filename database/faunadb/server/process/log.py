@@ -139,8 +139,10 @@ def log_failures(logger: Logger) -> None:
 
 
 def _on_unraisable(report: Callable[[Any], object], unraisable: "sys.UnraisableHookArgs") -> None:
-    # The ssl module reports a server name that is not ASCII here, and any peer can send one.
-    if not isinstance(unraisable.exc_value, UnicodeDecodeError):
+    # The ssl module reports a server name that is not ASCII here, and any peer can send one. It
+    # passes the name as the object, or from Python 3.14 on, mentions its callback in the message.
+    is_from_ssl = isinstance(unraisable.object, bytes) or "servername" in (unraisable.err_msg or "")
+    if not (is_from_ssl and isinstance(unraisable.exc_value, UnicodeDecodeError)):
         report(unraisable)
 
 

@@ -8,6 +8,7 @@ import contextlib
 import socket
 import ssl
 import sys
+import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -23,6 +24,7 @@ from fauna_operator.clients.member_trust import MemberTrust, read_member_trust
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.errors import Unreachable
 from fauna_operator.model import Desired, names
+from fauna_operator.model.certificates import CLIENT_ROLES, MEMBER_SERVER_NAME
 from fauna_operator.model.objects import secret_data
 from fauna_plugin.connection import forward_client_port
 from fauna_plugin.kubectl import Refused
@@ -114,9 +116,9 @@ class Site:
         with running_server(tls=server) as running, self.plugin(running.port) as plugin_connects:
             return self.operator_connects(running.port), plugin_connects()
 
-    def plain_server(self, presented: Issued) -> ssl.SSLContext:
+    def plain_server(self, files: dict[str, bytes]) -> ssl.SSLContext:
         """Return a server that ignores the server name, as a member of 0.2.0 does."""
-        folder = write(self._folder / "plain", presented.files())
+        folder = write(self._folder / "plain", files)
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.load_cert_chain(folder / "tls.crt", folder / "tls.key")
         return context
@@ -129,14 +131,18 @@ def write(folder: Path, files: dict[str, bytes]) -> Path:
     return folder
 
 
-def presented(port: int, server_name: str | None) -> tuple[str, ...]:
-    """Return the fingerprint of the certificate that an application receives."""
+def unverified_context() -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
+    return context
+
+
+def presented(port: int, server_name: str | None) -> tuple[str, ...]:
+    """Return the fingerprint of the certificate that an application receives."""
     with (
         socket.create_connection(("127.0.0.1", port)) as tcp,
-        context.wrap_socket(tcp, server_hostname=server_name) as tls,
+        unverified_context().wrap_socket(tcp, server_hostname=server_name) as tls,
     ):
         certificate = tls.getpeercert(binary_form=True) or b""
     return pki.fingerprints(ssl.DER_cert_to_PEM_cert(certificate).encode())
@@ -176,7 +182,7 @@ def test_applications_get_exactly_the_configured_ca(has_ca: bool, tmp_path: Path
     assert (ROOT.pem.decode() if has_ca else "") == trust.client_ca_pem
 
 
-@pytest.mark.parametrize("host", [HOST, "stranger.example", "member.fauna.invalid"])
+@pytest.mark.parametrize("host", [HOST, "stranger.example", MEMBER_SERVER_NAME])
 @pytest.mark.parametrize("issuer", [INTERMEDIATE, ROOT], ids=["intermediate", "root"])
 def test_other_certificate_of_the_issuer_is_refused(
     issuer: Issued, host: str, tmp_path: Path
@@ -184,13 +190,54 @@ def test_other_certificate_of_the_issuer_is_refused(
     files = FIRST.files(has_ca=True)
     site = Site(tmp_path, {**files, "tls.crt": files["tls.crt"] + ROOT.pem})
 
-    assert (False, False) == site.accepts(site.plain_server(issue(host, issuer)))
+    assert (False, False) == site.accepts(site.plain_server(issue(host, issuer).files()))
+
+
+@pytest.mark.parametrize("role", [*CLIENT_ROLES, ""])
+def test_client_certificate_of_the_cluster_cannot_pose_as_a_member(
+    role: str, tmp_path: Path
+) -> None:
+    site = Site(tmp_path, FIRST.files())
+    ca = pki.signer(secret_data(site.env.objects["Secret", "orders-ca"]))
+
+    def server(*hosts: str) -> ssl.SSLContext:
+        pair = pki.issue(ca, cluster_id="ab", names=hosts, now=time.time(), role=role)
+        return site.plain_server({"tls.crt": pair.certificate, "tls.key": pair.key})
+
+    assert (True, True) == site.accepts(server("orders-1"))
+    assert (False, False) == site.accepts(server())
+
+
+@pytest.mark.parametrize("protocol", ["h2", "http/1.1"])
+@pytest.mark.parametrize("server_name", [HOST, None, MEMBER_SERVER_NAME])
+def test_protocol_is_negotiated_and_session_is_resumed(
+    server_name: str | None, protocol: str, tmp_path: Path
+) -> None:
+    server = Site(tmp_path, FIRST.files()).credentials.api_server
+    assert server is not None
+    context = unverified_context()
+    context.set_alpn_protocols([protocol])
+
+    def handshake(session: ssl.SSLSession | None) -> ssl.SSLObject:
+        requests = ssl.MemoryBIO()
+        responses = ssl.MemoryBIO()
+        client = context.wrap_bio(responses, requests, server_hostname=server_name, session=session)
+        member = server.wrap_bio(requests, responses, server_side=True)
+        for side in (client, member, client, member, client):
+            with contextlib.suppress(ssl.SSLWantReadError):
+                side.read()
+        assert protocol == client.selected_alpn_protocol()
+        return client
+
+    first = handshake(None)
+
+    assert handshake(first.session).session_reused
 
 
 def test_member_of_the_previous_version_is_accepted(tmp_path: Path) -> None:
     site = Site(tmp_path, FIRST.files())
 
-    assert (True, True) == site.accepts(site.plain_server(FIRST))
+    assert (True, True) == site.accepts(site.plain_server(FIRST.files()))
 
 
 def test_member_is_accepted_after_the_loss_of_the_ca_secret(tmp_path: Path) -> None:

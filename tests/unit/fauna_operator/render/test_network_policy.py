@@ -6,6 +6,7 @@
 import asyncio
 import itertools
 import re
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -18,7 +19,7 @@ from fauna_operator.policy import OperatorPolicy
 from fauna_operator.render import listing
 from fauna_operator.render.network_policy import network_policies
 from support.chart import ROOT, of_kind, render
-from support.k8s import fake_cluster
+from support.k8s import fake_cluster, rendered_pods
 from support.k8s.network_policies import (
     CLIENT_PEERS,
     DENY_ALL,
@@ -82,14 +83,14 @@ def ports_used_by(kind: str) -> set[int]:
     return {int(port) for port in re.findall(r":(\d+)", " ".join(members))}
 
 
-def test_every_component_that_the_product_renders_is_enumerated() -> None:
-    sources = "".join(
-        each.read_text() for each in (ROOT / "operator/fauna_operator/render").glob("*.py")
-    )
-    pattern = r'(?:component=|COMPONENT: |_job_name, |\.name\), |-archive", )"(\w+)"'
-    rendered = set(re.findall(pattern, sources)) - {"scratch"}  # a PVC
+def test_every_kind_of_pod_is_enumerated() -> None:
+    modules = (ROOT / "operator/fauna_operator/render").glob("*.py")
+    source = "".join(each.read_text() for each in modules)
+    builders = set(re.findall(r"^def ([a-z]\w*_(?:job|deployment|pod))\(", source, re.MULTILINE))
+    callers = Path(__file__).read_text() + Path(rendered_pods.__file__).read_text()
 
-    assert rendered == {each.labels[names.COMPONENT] for each in ENDPOINTS.values()}
+    # Neither of these two functions returns a pod that runs.
+    assert {"command_pod", "sample_pod"} == {each for each in builders if f"{each}(" not in callers}
 
 
 @pytest.mark.parametrize("kind", PODS)
