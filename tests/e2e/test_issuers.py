@@ -1,11 +1,10 @@
-"""Renewals of a certificate from cert-manager, and of one in a Secret without `ca.crt`."""
+"""Renewals of the user's certificate, in Secrets as a private and a public issuer write them."""
 
 import contextlib
 import signal
 import socket
 import ssl
-from collections.abc import Callable, Iterator
-from functools import partial
+from collections.abc import Iterator
 from pathlib import Path
 
 import httpx
@@ -19,7 +18,6 @@ from fauna_operator import pki
 from fauna_operator.model.objects import secret_data
 from support import issuers
 from support.e2e.backups import STORE_REF, TIMEOUT_S, BackupEnv, backup_store, take_retained_backup
-from support.e2e.cert_manager import ca_issuers, cert_manager
 from support.e2e.markers import local_provider_only
 from support.e2e.members import Members
 from support.e2e.terminal import Terminal
@@ -28,7 +26,10 @@ from support.s3 import free_port
 
 pytestmark = [pytest.mark.e2e, pytest.mark.extended, local_provider_only]
 
-CERTIFICATE, SPEC = manifests("docs/how-to/tls.md", "Use your own certificate")
+SPEC = manifests("docs/how-to/tls.md", "Use your own certificate")[1]
+ROOT = issuers.issue("root", is_ca=True)
+FIRST = issuers.issue("first", ROOT, is_ca=True)
+SECOND = issuers.issue("second", ROOT, is_ca=True)
 KEY_SECRETS = ("shop-storefront", "shop-reports")
 SHELL = "echo 'Collection.all().count()' | kubectl fauna -n shop shell orders"
 
@@ -73,39 +74,32 @@ class Renewals:
                 found.update(pki.fingerprints(pem.encode()))
         return found
 
-    def renew(self, change: Callable[[], object], system_ca: bytes = b"") -> None:
-        """Apply `change`, and check every program until all members present the new certificate."""
+    def renew(self, certificate: issuers.Issued, *, has_ca: bool) -> None:
+        """Store it, and check every program until all members present the new certificate."""
         conditions = self.conditions()
-        old = self.entries("orders-tls")["tls.crt"]
-        change()
-        wait_for(
-            "the new certificate",
-            lambda: self.entries("orders-tls")["tls.crt"] != old,
-            seconds_max=TIMEOUT_S,
-        )
-        new = pki.fingerprints(self.entries("orders-tls")["tls.crt"])[0]
+        store(self._env, certificate, has_ca=has_ca)
+        [new] = pki.fingerprints(certificate.pem)
         assert 0 == self._terminal.run(SHELL)[0]
 
         def is_loaded() -> bool:
             assert httpx.get(f"{self._console_url}/ping", timeout=60, trust_env=False).is_success
             assert conditions == self.conditions()
-            return {new} == self.presented(self.entries("shop-storefront").get("ca.crt", system_ca))
+            return {new} == self.presented(
+                self.entries("shop-storefront")["ca.crt"] if has_ca else ROOT.pem
+            )
 
         wait_for("the members to load it", is_loaded, seconds_max=TIMEOUT_S, every=2)
 
 
+def store(env: BackupEnv, certificate: issuers.Issued, *, has_ca: bool) -> None:
+    files = certificate.files(has_ca=has_ca)
+    env.cluster.apply(issuers.secret("orders-tls", files, namespace=env.namespace))
+
+
 def create_cluster(env: BackupEnv) -> None:
-    """Create the manual's Certificate and cluster, and wait until nothing changes any more."""
+    """Create the manual's cluster, and wait until nothing changes any more."""
     kubernetes = env.cluster
-    hosts = [
-        each.replace(".shop.", f".{env.namespace}.") for each in CERTIFICATE["spec"]["dnsNames"]
-    ]
-    certificate = {
-        **CERTIFICATE,
-        "metadata": {**CERTIFICATE["metadata"], "namespace": env.namespace},
-        "spec": {**CERTIFICATE["spec"], "dnsNames": hosts},
-    }
-    kubernetes.apply(*ca_issuers(env.namespace, "company", "successor"), certificate)
+    store(env, issuers.issue(f"orders.{env.namespace}.svc", FIRST), has_ca=True)
     backup = {**STORE_REF, "archive": {"enabled": True}}
     env.database.create(deploy.manifest(kubernetes, backup=backup, **SPEC["spec"]))
     kubernetes.kubectl("apply", "-n", env.namespace, "-f", f"{REPOSITORY}/examples/database.yaml")
@@ -127,35 +121,6 @@ def running_console(terminal: Terminal) -> Iterator[str]:
             process.send_signal(signal.SIGINT)
 
 
-def renew_with_cert_manager(env: BackupEnv, renewals: Renewals) -> None:
-    path = f"/apis/cert-manager.io/v1/namespaces/{env.namespace}/certificates/orders"
-    new_leaf = {"duration": "240h"}
-    new_intermediate = {"issuerRef": {"name": "successor"}, "privateKey": {"algorithm": "RSA"}}
-    for spec in (new_leaf, new_intermediate):
-        renewals.renew(partial(env.cluster.api.merge, path, {"spec": spec}))
-        assert renewals.entries("root")["tls.crt"] == renewals.entries("shop-storefront")["ca.crt"]
-
-
-def renew_like_a_public_issuer(env: BackupEnv, renewals: Renewals) -> None:
-    root = issuers.issue("root", is_ca=True)
-    path = f"/api/v1/namespaces/{env.namespace}/secrets/orders-tls"
-
-    def store(intermediate: str) -> None:
-        leaf = issuers.issue(renewals.host, issuers.issue(intermediate, root, is_ca=True))
-        data = issuers.secret("orders-tls", leaf.files())["data"]
-        env.cluster.api.merge(path, {"data": {**data, "ca.crt": None}})
-
-    system_cas = root.pem + renewals.entries("root")["tls.crt"]
-    store("first")
-    wait_for(
-        "the CA to leave the key's Secrets",
-        lambda: all("ca.crt" not in renewals.entries(each) for each in KEY_SECRETS),
-        seconds_max=TIMEOUT_S,
-    )
-    env.await_database()
-    renewals.renew(partial(store, "second"), system_cas)
-
-
 def test_renewal_fails_no_program_and_changes_no_condition(
     installed: Database, tmp_path: Path
 ) -> None:
@@ -164,12 +129,23 @@ def test_renewal_fails_no_program_and_changes_no_condition(
     with contextlib.ExitStack() as stack:
         server = stack.enter_context(backup_store(installed.cluster, installed.namespace, tmp_path))
         env = BackupEnv(installed, server)
-        with cert_manager(installed.cluster, tmp_path / "cert-manager.log"):
-            create_cluster(env)
-            before = members.uids(), members.restarts()
-            renewals = Renewals(env, terminal, stack.enter_context(running_console(terminal)))
-            renew_with_cert_manager(env, renewals)
-        renew_like_a_public_issuer(env, renewals)
+        create_cluster(env)
+        before = members.uids(), members.restarts()
+        renewals = Renewals(env, terminal, stack.enter_context(running_console(terminal)))
+        host = renewals.host
+
+        renewals.renew(issuers.issue(host, FIRST), has_ca=True)
+        current = issuers.issue(host, SECOND, uses_rsa=True)
+        renewals.renew(current, has_ca=True)
+
+        store(env, current, has_ca=False)
+        wait_for(
+            "the CA to leave the keys' Secrets",
+            lambda: all("ca.crt" not in renewals.entries(each) for each in KEY_SECRETS),
+            seconds_max=TIMEOUT_S,
+        )
+        env.await_database()
+        renewals.renew(issuers.issue(host, FIRST), has_ca=False)
 
         take_retained_backup(env, "renewed")
         assert "" == env.archive_status()["problem"]

@@ -21,10 +21,8 @@ from devcluster.paths import REPOSITORY, cache
 from devcluster.tool_versions import (
     ACTIONLINT_FROM_SOURCE,
     ACTIONLINT_PREBUILT,
-    ADDONS,
     ARGO_CD,
     BASE,
-    CERT_MANAGER_MODULE,
     COREDNS_FROM_SOURCE,
     COREDNS_PREBUILT,
     DEBIAN,
@@ -34,6 +32,7 @@ from devcluster.tool_versions import (
     IMAGE_HOOKS,
     KIND,
     KSTATUS,
+    KUBE_ROUTER,
     KUBECONFORM,
     KUBECTL_FROM_SOURCE,
     KUBECTL_PREBUILT,
@@ -160,14 +159,6 @@ def build_go_sources(recipe: Recipe, folder: Path) -> None:
     shutil.rmtree(source)
 
 
-def build_addons(recipe: Recipe, folder: Path) -> None:
-    """Compile the add-ons, and copy cert-manager's CRDs from its module."""
-    with held("go-work", shared=True):  # keeps the module until it has been copied
-        build_go_sources(recipe, folder)
-        module = cache() / "go-work" / "mod" / CERT_MANAGER_MODULE
-        shutil.copytree(module / "deploy" / "crds", folder / "crds")
-
-
 def build_go_program(recipe: Recipe, folder: Path) -> None:
     """Compile a published Go program; its modules are checked against the checksum database."""
     [module] = recipe.ingredients
@@ -229,7 +220,7 @@ BUILDERS: dict[Recipe, Builder] = {
     KIND: build_go_program,
     VERSITYGW: build_go_program,
     METRICS_SERVER: build_go_program,
-    ADDONS: build_addons,
+    KUBE_ROUTER: build_go_sources,
     PROMETHEUS: install_program,
     PROMTOOL: unpack_debian_program,
     ARGO_CD: install_program,

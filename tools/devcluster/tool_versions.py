@@ -227,14 +227,13 @@ METRICS_SERVER = Recipe(  # conda-forge has no package of it
     needs=(GO,),
     result="metrics-server",
 )
-CERT_MANAGER_MODULE = "github.com/cert-manager/cert-manager@v1.18.5"  # as in addons/go.mod
-ADDONS = Recipe(  # the controllers of kube-router and cert-manager, and the latter's CRDs in `crds`
-    "addons",
-    "1",
+KUBE_ROUTER = Recipe(  # only its network policy controller
+    "kube-router",
+    "2.1.0",
     ("-trimpath", "-mod=readonly", "-ldflags=-s -w", "-gcflags=all=-l -N -dwarf=false"),
-    sources=tuple(PACKAGE / "addons" / name for name in GO_SOURCES),
+    sources=tuple(PACKAGE / "kuberouter" / name for name in GO_SOURCES),
     needs=(GO,),
-    result="addons",
+    result="kube-router",
 )
 # The two come from different sources: Debian's server cannot discover pods, and conda-forge has no
 # promtool. promtool is part of `prometheus` in Debian 12, and a package of its own after that.

@@ -74,12 +74,6 @@ def test_source_build_has_the_same_kubernetes_version_as_the_prebuilt_programs()
     assert f"k8s.io/kubectl v0{version[1:]}\n" in (PACKAGE / "kubectl" / "go.mod").read_text()
 
 
-def test_crds_of_cert_manager_come_from_the_compiled_version() -> None:
-    requirement = tool_versions.CERT_MANAGER_MODULE.replace("@", " ")
-
-    assert f"{requirement}\n" in (PACKAGE / "addons" / "go.mod").read_text()
-
-
 def test_tool_is_built_once() -> None:
     built: list[Recipe] = []
 

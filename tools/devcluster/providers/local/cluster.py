@@ -33,13 +33,12 @@ from devcluster.providers.local.machine import PRIVATE_FOLDERS, Machine
 from devcluster.providers.local.node import Node
 from devcluster.providers.local.provisioner import CAPPED_CLASS, CLASS, storage_class
 from devcluster.select_provider import Provider
-from devcluster.tool_versions import ADDONS, COREDNS, KUBERNETES, PAUSE, POLICY_PACKAGES
+from devcluster.tool_versions import COREDNS, KUBE_ROUTER, KUBERNETES, PAUSE, POLICY_PACKAGES
 from devcluster.tools import ensure, ensure_all
 
 READY_SECONDS_MAX = 300.0
 STARTS_AT_ONCE = 3  # more only take turns on two cores
 PROVISIONER = "provisioner"
-KUBE_ROUTER = "kube-router"
 REMOVE_POLICY_RULES = (
     "for chain in INPUT FORWARD OUTPUT; do iptables -w -F KUBE-ROUTER-$chain || true; done"
 )
@@ -97,16 +96,16 @@ class LocalCluster:
         Its rules exist only in the network namespaces of the nodes.
         """
         install_missing(POLICY_PACKAGES)
-        program = ensure(ADDONS)
+        program = ensure(KUBE_ROUTER)
         try:
             for node in self.nodes:
-                node.stop(KUBE_ROUTER)  # an interrupted test may have left it running
+                node.stop(KUBE_ROUTER.name)  # an interrupted test may have left it running
                 arguments = (self.kubeconfig, node.name, str(self.layout.services))
-                node.machine.start(KUBE_ROUTER, program, KUBE_ROUTER, *arguments)
+                node.machine.start(KUBE_ROUTER.name, program, *arguments)
             yield
         finally:
             for node in self.nodes:
-                node.stop(KUBE_ROUTER)
+                node.stop(KUBE_ROUTER.name)
                 node.run("sh", "-c", REMOVE_POLICY_RULES)
 
     def ready_nodes(self) -> list[str]:
