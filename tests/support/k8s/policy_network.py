@@ -75,7 +75,7 @@ def declare(api: ApiServer, scenario: Scenario) -> None:
     api.call("POST", "/api/v1/nodes", node)
     pods = [each for each in scenario.endpoints.values() if each.namespace]
     for name in {each.namespace for each in pods}:
-        namespace = {"apiVersion": "v1", "kind": "Namespace"}
+        namespace = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}}
         api.call("PATCH", f"/api/v1/namespaces/{name}?fieldManager=test", namespace)
     for number, pod in enumerate(pods):
         path = f"/api/v1/namespaces/{pod.namespace}/pods"
