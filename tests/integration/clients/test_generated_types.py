@@ -44,7 +44,7 @@ collection Book {
   document_ttls false
 }
 function echo(value) { value }
-function total(counts: { *: Int }) { 1 }
+function total(counts: { *: Int }): Int { 1 }
 function changes() { Book.all().eventSource() }
 function rate(book: Ref<Book>, rating: Double): Book { book.update({ rating: rating }) }
 """
