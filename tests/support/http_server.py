@@ -93,7 +93,7 @@ class FakeDatabase:
         self.queries.append(call.query)
         if self.held is not None:
             self._held_calls.append(call)
-            self.held.append(call.finish)
+            self.held.append(call.done)
         else:
             call.done(self.outcome if self.outcome is not None else self.evaluate(call.query))
 

@@ -183,7 +183,7 @@ def _encode_fields(value: Mapping[str, Any]) -> dict[str, Any]:
     return {"@object": encoded} if any(key.startswith("@") for key in encoded) else encoded
 
 
-def _encode_reference(value: Reference) -> dict[str, Any]:
+def _encode_reference(value: Reference[str, Any]) -> dict[str, Any]:
     key, text = ("name", value.name) if value.id is None else ("id", value.id)
     return {"@ref": {key: text, "coll": {"@mod": value.coll}}}
 

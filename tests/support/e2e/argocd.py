@@ -75,7 +75,8 @@ class Application:
 
         def health(status: Json) -> Json:
             found = (each for each in status.get("resources", ()) if each["name"] == name)
-            return dict(next(found, {}).get("health", {}))
+            resource: Json = next(found, {})
+            return dict(resource.get("health", {}))
 
         what = f"{name} to be Degraded"
         status = self.await_status(what, lambda each: health(each).get("status") == "Degraded")

@@ -11,7 +11,7 @@ import msgspec
 from fauna_operator.clients.database_api import Connection, DatabaseClient
 from fauna_operator.errors import OperatorError
 from fauna_operator.model import names
-from fauna_operator.model.objects import ANY_LABELS, Labels, Object
+from fauna_operator.model.objects import ANY_LABELS, Labels, Manifest
 from fauna_operator.model.root_secrets import ENTRY, RootSecret, RootSecretSet
 from support.k8s.fake_jobs import NAMESPACE, BackupEnvironment
 
@@ -31,13 +31,13 @@ class Kubernetes(BackupEnvironment):
 
     events: list[str] = field(default_factory=list)
 
-    async def create(self, manifest: Object) -> Object:
+    async def create(self, manifest: Manifest) -> Manifest:
         if manifest["kind"] != "Event":
             return await super().create(manifest)
         self.events.append(manifest["reason"])
         return manifest
 
-    async def patch(self, manifest: Object, *, apply: bool, status: bool = False) -> Object:
+    async def patch(self, manifest: Manifest, *, apply: bool, status: bool = False) -> Manifest:
         if manifest["kind"] != "Secret":
             return await super().patch(manifest, apply=apply, status=status)
         live = self.objects["Secret", manifest["metadata"]["name"]]
@@ -46,10 +46,10 @@ class Kubernetes(BackupEnvironment):
         live["metadata"]["annotations"] |= manifest["metadata"]["annotations"]
         return copy.deepcopy(live)
 
-    def put_cluster(self, host: str, root_secret: str, namespace: str = NAMESPACE) -> Object:
+    def put_cluster(self, host: str, root_secret: str, namespace: str = NAMESPACE) -> Manifest:
         """Store and return the primary `orders`, whose leader listens on `host` without TLS."""
 
-        def put(kind: str, name: str, metadata: Object, **fields: Any) -> Object:
+        def put(kind: str, name: str, metadata: Manifest, **fields: Any) -> Manifest:
             metadata = {"name": name, "namespace": namespace, **metadata}
             self.put({"kind": kind, "metadata": metadata, **fields})
             return self.objects[kind, name]
@@ -83,17 +83,17 @@ class Namespaces:
         self.requests: list[tuple[str, str, str]] = []
         self.failures: dict[str, OperatorError] = {}
 
-    def put(self, kind: str, namespace: str, name: str, **fields: Any) -> Object:
+    def put(self, kind: str, namespace: str, name: str, **fields: Any) -> Manifest:
         """Store an object, and return it for later changes."""
         store = self.of[namespace]
         store.now += 1
         store.put({"kind": kind, "metadata": {"name": name, "namespace": namespace}, **fields})
         return store.objects[kind, name]
 
-    def create_namespace(self, name: str, **labels: str) -> Object:
+    def create_namespace(self, name: str, **labels: str) -> Manifest:
         """Replace any namespace of this name with an empty one, and return its metadata."""
         self.of.pop(name, None)
-        metadata: Object = self.put("Namespace", "", name)["metadata"]
+        metadata: Manifest = self.put("Namespace", "", name)["metadata"]
         metadata["labels"] = labels
         return metadata
 
@@ -104,25 +104,25 @@ class Namespaces:
     def secret(self, namespace: str, name: str, entry: str = "FAUNA_SECRET") -> str:
         return b64decode(self.of[namespace].objects["Secret", name]["data"][entry]).decode()
 
-    async def get(self, kind: str, namespace: str, name: str) -> Object | None:
+    async def get(self, kind: str, namespace: str, name: str) -> Manifest | None:
         return await self._store("get", kind, namespace).get(kind, namespace, name)
 
-    async def find(self, kind: str, namespace: str, labels: Labels = ANY_LABELS) -> list[Object]:
+    async def find(self, kind: str, namespace: str, labels: Labels = ANY_LABELS) -> list[Manifest]:
         return await self._store("list", kind, namespace).find(kind, namespace, labels)
 
-    async def create(self, manifest: Object) -> Object:
+    async def create(self, manifest: Manifest) -> Manifest:
         return await self._store_of(manifest).create(manifest)
 
-    async def patch(self, manifest: Object, **options: bool) -> Object:
+    async def patch(self, manifest: Manifest, **options: bool) -> Manifest:
         return await self._store_of(manifest).patch(manifest, **options)
 
-    async def replace_status(self, resource: Object) -> Object:
+    async def replace_status(self, resource: Manifest) -> Manifest:
         return await self._store_of(resource).replace_status(resource)
 
     async def delete(self, kind: str, namespace: str, *arguments: Any, force: bool) -> None:
         await self._store("write", kind, namespace).delete(kind, namespace, *arguments, force=force)
 
-    def _store_of(self, manifest: Object) -> Kubernetes:
+    def _store_of(self, manifest: Manifest) -> Kubernetes:
         return self._store("write", manifest["kind"], manifest["metadata"]["namespace"])
 
     def _store(self, verb: str, kind: str, namespace: str) -> Kubernetes:
