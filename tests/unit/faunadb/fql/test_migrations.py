@@ -194,7 +194,8 @@ def test_staged_schema_takes_effect_only_on_commit(large: RealStore) -> None:
     large.data("C.byA(7).first()!.update({ a: 7000 }).a")
     assert ["text"] == large.data('C.byA("text").map(.a).toArray()'), "the old schema is active"
     large.schema("commit")
-    assert 0 == large.build()
+    assert {"complete"} == {index["status"] for index in large.schema("indexes").body["indexes"]}
+    assert 1 == large.build(), "only the constraint's search for duplicates is repeated"
     assert ["text", "late", "later"] == large.data("C.byA(-1).map(.s).toArray()")
     assert [0, 0, 0, 1, 1] == [
         large.data(f"C.byA({value}).count()") for value in (5, 6, 7, 5000, 7000)
