@@ -12,7 +12,7 @@ from faunadb.fql.typecheck.compatibility import (
     find_mismatch,
 )
 from faunadb.fql.typecheck.library import definition_type
-from faunadb.fql.typecheck.likely_mistakes import LikelyMistakes
+from faunadb.fql.typecheck.likely_mistakes import LikelyMistakes, is_identity_id
 from faunadb.fql.typecheck.members import Member, Members
 from faunadb.fql.typecheck.reporter import Reporter, part_node
 from faunadb.fql.typecheck.schema_types import SchemaTypes, is_open
@@ -165,7 +165,10 @@ class CollectionCalls:
                 return  # The type of the second argument decides whether the first is a term.
             paths, others = paths if len(arguments) > 2 else (), [STRING, _SEARCH_OPTIONS]
         for path, (node, given) in zip(paths, arguments, strict=False):
-            self._reporter.expect(node, given, self._indexed_type(coll, path), Use.LOOKED_UP)
+            term = self._indexed_type(coll, path)
+            self._reporter.expect(node, given, term, Use.LOOKED_UP)
+            if given == ANY and is_identity_id(node):
+                self._mistakes.check_comparison(term, ID, node.span)
         for (node, given), expected in zip(arguments[len(paths) :], others, strict=False):
             self._reporter.expect(node, given, expected, Use.STORED if index.text else Use.PASSED)
             if expected is _RANGE:

@@ -27,7 +27,7 @@ from faunadb.fql.typecheck.library import (
     substitute,
     variables_in,
 )
-from faunadb.fql.typecheck.likely_mistakes import THIS, LikelyMistakes
+from faunadb.fql.typecheck.likely_mistakes import THIS, LikelyMistakes, is_identity_id
 from faunadb.fql.typecheck.members import Member, Members
 from faunadb.fql.typecheck.reporter import CALLED, READ, Reporter, not_called
 from faunadb.fql.typecheck.schema_types import SchemaTypes
@@ -36,6 +36,7 @@ from faunadb.fql.typecheck.static_types import (
     ANY,
     BOOLEAN,
     DATE,
+    ID,
     NEVER,
     NULL,
     NUMBER,
@@ -370,7 +371,8 @@ def _test(inference: Inference, node: nodes.Binary, names: Names) -> None:
             found = inference.infer_conditional(operand, names)
             is_decided = found == NULL
         else:
-            compared.append(inference.infer(operand, names))
+            found = inference.infer(operand, names)
+            compared.append(ID if is_identity_id(operand) else found)
             continue
         # The uses of an undeclared parameter after a test do not show which arguments are valid.
         is_parameter = isinstance(found, Unknown) and isinstance(operand, nodes.Variable)
@@ -471,9 +473,8 @@ def _chain(inference: Inference, node: nodes.Chain, names: Names) -> Type:
             type_, optional = union([one for one in members(type_) if one != NULL]), True
         receiver = type_
         type_ = _link(inference, receiver, link, names, end)
-        is_last_field = link is node.links[-1] and isinstance(link, nodes.Field)
-        if is_last_field and not isinstance(receiver, Record):
-            inference.mistakes.check_called(type_, node.span)
+        if link is node.links[-1] and isinstance(link, nodes.Field):
+            inference.mistakes.check_called(receiver, type_, node.span)
         end = link.span[1]
     inference.reporter.conditions = conditions
     return union((type_, NULL)) if optional else type_

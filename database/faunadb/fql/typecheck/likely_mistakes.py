@@ -29,6 +29,7 @@ from faunadb.fql.typecheck.static_types import (
     Constant,
     Document,
     Function,
+    Module,
     Overloads,
     Record,
     Scalar,
@@ -83,14 +84,18 @@ class LikelyMistakes:
             return (Hint(_DOCUMENT_AND_ID, span),)
         return ()
 
-    def check_called(self, member: Type, span: Span) -> None:
-        """Warn if a method that needs no arguments is used without parentheses."""
-        signatures = member.signatures if isinstance(member, Overloads) else (member,)
-        if any(
-            isinstance(one, Function) and not one.parameters and one.variadic is None
-            for one in signatures
-        ):
-            self._reporter.warnings.append(not_called(span))
+    def check_called(self, receiver: Type, member: Type, span: Span) -> None:
+        """Warn if a method that needs no arguments is used without parentheses.
+
+        A function in an object may be passed on, and so may a variadic one such as `Math.max`.
+        """
+        if isinstance(receiver, Record):
+            return
+        for one in member.signatures if isinstance(member, Overloads) else (member,):
+            if not isinstance(one, Function) or one.parameters:
+                continue
+            if one.variadic is None or not isinstance(receiver, Module):
+                self._reporter.warnings.append(not_called(span))
 
     def check_projection(self, node: nodes.Project, base: Type) -> None:
         """Warn about the projection of scalars. One is returned unchanged, and elements as null."""
@@ -153,6 +158,16 @@ class LikelyMistakes:
             if isinstance(found, Document) and self._members.find(found, field):
                 return name
         return ""
+
+
+def is_identity_id(node: Any) -> bool:
+    """Return whether `node` is `Query.identity()!.id`, an `ID` whose inferred type is `Any`."""
+    match node:
+        case nodes.Chain(
+            nodes.Variable("Query"), (nodes.Method("identity"), *between, nodes.Field("id"))
+        ):
+            return all(isinstance(link, nodes.Bang) for link in between)
+    return False
 
 
 def _strings(type_: Type) -> list[str]:
