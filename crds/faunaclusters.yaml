@@ -118,11 +118,12 @@ spec:
         - rule: >-
             !has(oldSelf.status) || !has(oldSelf.status.clusterID) || (has(oldSelf.status.bootstrapped)
             && oldSelf.status.bootstrapped) || (has(oldSelf.spec.bootstrap) && has(oldSelf.spec.bootstrap.source)
-            ? has(self.spec.bootstrap) && has(self.spec.bootstrap.source) && self.spec.bootstrap.source
-            == oldSelf.spec.bootstrap.source : !has(self.spec.bootstrap) || !has(self.spec.bootstrap.source))
+            ? has(self.spec.bootstrap) && has(self.spec.bootstrap.source) && (self.spec.bootstrap.source
+            == oldSelf.spec.bootstrap.source || has(oldSelf.status.conditions) && oldSelf.status.conditions.exists(c,
+            has(c.reason) && c.reason == 'RestoreFailed')) : !has(self.spec.bootstrap) || !has(self.spec.bootstrap.source))
           message: >-
-            bootstrap.source cannot be changed while the cluster is being bootstrapped; delete
-            the FaunaCluster and create it again to use another source
+            bootstrap.source cannot be changed while the cluster is being bootstrapped, except
+            to correct a restore that has failed; delete the FaunaCluster and create it again
         - rule: >-
             !has(oldSelf.status) || !has(oldSelf.status.clusterID) || (has(oldSelf.status.bootstrapped)
             && oldSelf.status.bootstrapped) || (has(oldSelf.spec.standby) && has(oldSelf.spec.standby.source))
@@ -156,7 +157,7 @@ spec:
                     description: >-
                       The size of each volume, such as `20Gi`, and at least `128Mi`. Increasing
                       it expands existing volumes if their StorageClass allows expansion. Volumes
-                      never shrink.
+                      never shrink, but lowering it corrects an expansion that has not finished.
                     type: string
                     maxLength: 32
                     x-kubernetes-validations:
@@ -547,9 +548,8 @@ spec:
                       message: must be from 1s to 24h
                   maxConnectionAge:
                     description: >-
-                      The time after which a client is asked to use a new connection, so that
-                      new members receive their share of the load: `1s` to `24h`. If omitted,
-                      there is no limit.
+                      The time after which a client is asked to use a new connection, whatever
+                      the load: `1s` to `24h`. If omitted, there is no limit.
                     type: string
                     maxLength: 20
                     pattern: ^([0-9]{1,6}(h|m|s|ms))+$
@@ -653,6 +653,17 @@ spec:
                         type: boolean
                         default: true
                     default: {}
+                  loadBalancing:
+                    description: The movement of clients to new or idle members.
+                    type: object
+                    properties:
+                      enabled:
+                        description: >-
+                          Ask some clients of a Service to reconnect while the load is uneven,
+                          and ask cluster-aware clients to avoid a saturated leader.
+                        type: boolean
+                        default: true
+                    default: {}
                   typechecked:
                     description: >-
                       Whether queries and schema changes in the root database are type checked.
@@ -680,7 +691,10 @@ spec:
                       keys that each member caches for event feeds and streams. Its default
                       is 100000, which takes about 12 MB. `auditKiBPerMinute` is the rate at
                       which the audit budgets of each top-level database refill. Its default
-                      is 256, and 0 means no limit.
+                      is 256, and 0 means no limit. `passwordOffloadFailureRate` is the number
+                      of wrong passwords per second in one database up to which the member that
+                      receives a login hashes its password. Its default is 5, and with 0 the
+                      leader hashes all passwords.
                     type: object
                     additionalProperties:
                       type: integer
@@ -689,9 +703,11 @@ spec:
                     maxProperties: 16
                     x-kubernetes-validations:
                     - rule: >-
-                        self.all(key, key in ['queryCacheEntries', 'changeCacheKeys', 'auditKiBPerMinute'])
+                        self.all(key, key in ['queryCacheEntries', 'changeCacheKeys', 'auditKiBPerMinute',
+                        'passwordOffloadFailureRate'])
                       message: >-
                         the keys of tuning must be queryCacheEntries or changeCacheKeys or auditKiBPerMinute
+                        or passwordOffloadFailureRate
                 default: {}
               services:
                 description: >-
@@ -767,20 +783,32 @@ spec:
                 default: cluster.local
               networkPolicy:
                 description: >-
-                  The NetworkPolicy `<cluster>-members`. It leaves the client port open, admits
-                  only members to the peer port, and admits members, backup Jobs, the log archiver,
-                  the replayer, the operator and the peers below to the admin port.
+                  The NetworkPolicies `<cluster>-members` and `<cluster>-archive`. They admit
+                  the connections of the operator, the cluster's own pods and the peers below.
+                  They do not restrict outgoing connections.
                 type: object
                 properties:
                   enabled:
-                    description: Create the NetworkPolicy. If false, the operator deletes it.
+                    description: >-
+                      Create the NetworkPolicies. If false, the operator deletes them.
                     type: boolean
                     default: true
+                  clientPeers:
+                    description: >-
+                      The sources that may connect to the client port, in addition to the operator.
+                      If not set, every source may. An empty list admits only the operator.
+                    type: array
+                    items:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                      description: >-
+                        A NetworkPolicyPeer, with `podSelector`, `namespaceSelector` or `ipBlock`.
+                    maxItems: 32
                   monitoringPeers:
                     description: >-
-                      The scrapers of `/metrics`, which is on the admin port. If not set, these
-                      are the pods in any namespace whose label `app.kubernetes.io/name` is
-                      `prometheus` or `prometheus-agent`. An empty list admits no scraper.
+                      The scrapers of `/metrics`, which is on the admin port and on the archiver's
+                      port. If not set, these are the pods in any namespace whose label `app.kubernetes.io/name`
+                      is `prometheus` or `prometheus-agent`. An empty list admits no scraper.
                     type: array
                     items:
                       type: object
@@ -789,7 +817,9 @@ spec:
                         A NetworkPolicyPeer, with `podSelector`, `namespaceSelector` or `ipBlock`.
                     maxItems: 32
                   extraPeers:
-                    description: Further sources that may connect to the admin port.
+                    description: >-
+                      Further sources that may connect to the admin port and to the archiver's
+                      port.
                     type: array
                     items:
                       type: object
@@ -935,6 +965,134 @@ spec:
                     (has(self.mode) && self.mode == 'Secret') == has(self.secretName)
                   message: tls.secretName must be set if and only if tls.mode is Secret
                 default: {}
+              sharing:
+                description: >-
+                  The other namespaces whose FaunaDatabases may use this cluster. The default
+                  allows none. When a namespace is no longer allowed or is deleted, the operator
+                  revokes the keys that it issued to that namespace, and keeps the data.
+                type: object
+                properties:
+                  namespaces:
+                    description: The names of the allowed namespaces.
+                    type: array
+                    items:
+                      type: string
+                      pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                      maxLength: 63
+                    maxItems: 256
+                    x-kubernetes-list-type: set
+                  namespaceSelector:
+                    description: >-
+                      Also allows the namespaces with these labels. An empty selector allows
+                      all namespaces. Use only labels that the users of a namespace cannot set.
+                    type: object
+                    properties:
+                      matchLabels:
+                        description: Labels that a namespace must have.
+                        type: object
+                        additionalProperties:
+                          type: string
+                        maxProperties: 32
+                      matchExpressions:
+                        description: Further requirements, all of which a namespace must meet.
+                        type: array
+                        items:
+                          type: object
+                          required:
+                          - key
+                          - operator
+                          properties:
+                            key:
+                              description: The key of the label.
+                              type: string
+                              minLength: 1
+                              maxLength: 317
+                            operator:
+                              description: How the label is compared with `values`.
+                              type: string
+                              enum:
+                              - In
+                              - NotIn
+                              - Exists
+                              - DoesNotExist
+                            values:
+                              description: The values for `In` and `NotIn`.
+                              type: array
+                              items:
+                                type: string
+                                maxLength: 63
+                              maxItems: 256
+                          x-kubernetes-validations:
+                          - rule: >-
+                              (self.operator in ['In', 'NotIn']) == (has(self.values) && size(self.values)
+                              > 0)
+                            message: >-
+                              values must be set if and only if the operator is In or NotIn
+                        maxItems: 32
+                  limits:
+                    description: >-
+                      The limits that apply to each namespace, for all of its databases together.
+                      No FaunaDatabase and no key of that namespace can raise them.
+                    type: object
+                    properties:
+                      requestsPerSecond:
+                        description: >-
+                          The highest request rate, for all members together. Further requests
+                          get status 429 with `Retry-After`.
+                        type: integer
+                        format: int32
+                        minimum: 1
+                      storage:
+                        description: >-
+                          The storage quota for documents, indexes and their history, such as
+                          `10Gi`. Above it, only deletions are accepted.
+                        type: string
+                        maxLength: 32
+                        x-kubernetes-validations:
+                        - rule: isQuantity(self)
+                          message: must be a quantity, such as 512Mi or 20Gi
+                        - rule: >-
+                            !isQuantity(self) || !quantity(self).isLessThan(quantity('1Ki'))
+                          message: must be at least 1Ki
+                        - rule: >-
+                            !isQuantity(self) || quantity(self).isLessThan(quantity('1Pi'))
+                          message: must be less than 1Pi
+                      queryTimeout:
+                        description: >-
+                          The longest time that a query may take, such as `5s`, whatever timeout
+                          its client requests.
+                        type: string
+                        maxLength: 20
+                        pattern: ^([0-9]{1,6}(h|m|s|ms))+$
+                        x-kubernetes-validations:
+                        - rule: self.matches('^([0-9]{1,6}(h|m|s|ms))+$')
+                          message: >-
+                            use the units h, m, s and ms, such as 1h30m, or 168h for 7 days
+                        - rule: >-
+                            !self.matches('^([0-9]{1,6}(h|m|s|ms))+$') || duration(self) >=
+                            duration('1s')
+                          message: must be at least 1s
+                      databases:
+                        description: >-
+                          The highest number of databases, including retained ones and those
+                          that admin keys create. Lowering it deletes none. It requires members
+                          of version 0.3.0 or later.
+                        type: integer
+                        format: int32
+                        minimum: 1
+                  approvedNamespaceUIDs:
+                    description: >-
+                      The `metadata.uid` of each allowed namespace that may take over the databases
+                      of another namespace with the same name. A namespace needs this after
+                      it was re-created, and in another Kubernetes cluster after a restore or
+                      a switchover. `status.tenants` reports the UID.
+                    type: array
+                    items:
+                      type: string
+                      maxLength: 36
+                      pattern: ^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$
+                    maxItems: 256
+                    x-kubernetes-list-type: set
               selfHealing:
                 description: Automatic replacement of members whose data is lost.
                 type: object
@@ -1823,7 +1981,8 @@ spec:
                     pendingReplacement:
                       description: >-
                         Why the member is going to be replaced: Requested if it is listed in
-                        `spec.replaceMembers`, or StorageClass if its volume has another class.
+                        `spec.replaceMembers`, StorageClass if its volume has another class,
+                        or Size if `spec.storage.size` changed before it had a volume.
                       type: string
                     problem:
                       description: >-
@@ -1923,6 +2082,13 @@ spec:
                     description: When that CA expires.
                     type: string
                     format: date-time
+                  memberCAs:
+                    description: >-
+                      In mode `Secret`: the PEM certificates of the cluster's own CAs, with
+                      which `kubectl fauna` verifies a member. Applications do not use them.
+                    type: array
+                    items:
+                      type: string
                   certificatesExpireAt:
                     description: >-
                       When the first of the certificates in the members' Secrets expires.
@@ -2067,12 +2233,41 @@ spec:
                     description: The time when a backup was last verified.
                     type: string
                     format: date-time
+              tenants:
+                description: >-
+                  The namespaces that have databases in this cluster through `spec.sharing`,
+                  including those that are no longer allowed. Active ones come last.
+                type: array
+                items:
+                  type: object
+                  properties:
+                    namespace:
+                      description: The name of the namespace.
+                      type: string
+                    database:
+                      description: >-
+                        The top-level database that contains the namespace's databases.
+                      type: string
+                    state:
+                      description: >-
+                        Active, Approved, NotApproved, NotAllowed, NamespaceDeleted, Detached
+                        or Unknown.
+                      type: string
+                    keysRevoked:
+                      description: >-
+                        True if the operator has verified that none of the keys that it issued
+                        remains.
+                      type: boolean
+                    message:
+                      description: The cause of a failure, or what you can do next.
+                      type: string
               conditions:
                 description: >-
                   The cluster's conditions. Available shows whether it accepts writes, Ready
                   whether it also matches its spec, and Stalled whether it needs intervention.
                   The others are Reconciling, Degraded, Recoverable, BackupHealthy, Replaying,
-                  CredentialsReady and VolumesReady.
+                  CredentialsReady and VolumesReady. While the cluster is paused or hibernated,
+                  Suspended replaces Ready.
                 type: array
                 items:
                   type: object

@@ -28,7 +28,7 @@ spec:
       jsonPath: .status.conditions[?(@.type=="Ready")].status
     - name: Reason
       type: string
-      jsonPath: .status.conditions[?(@.type=="Ready")].reason
+      jsonPath: .status.conditions[0].reason
     - name: Age
       type: date
       jsonPath: .metadata.creationTimestamp
@@ -39,7 +39,7 @@ spec:
     - name: Message
       type: string
       priority: 1
-      jsonPath: .status.conditions[?(@.type=="Ready")].message
+      jsonPath: .status.conditions[0].message
     schema:
       openAPIV3Schema:
         description: >-
@@ -77,18 +77,22 @@ spec:
                 - name
                 properties:
                   name:
-                    description: The name of a FaunaCluster in the same namespace.
+                    description: >-
+                      The name of a FaunaCluster in the same namespace, or `NAMESPACE/NAME`
+                      for a cluster whose `spec.sharing` allows this namespace. With the second
+                      form, the resource reaches only the databases of its own namespace.
                     type: string
-                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                     minLength: 1
-                    maxLength: 40
+                    maxLength: 104
+                    pattern: ^([a-z0-9]([-a-z0-9]*[a-z0-9])?/)?[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                 x-kubernetes-validations:
                 - rule: self == oldSelf
                   message: clusterRef cannot be changed; create another FaunaDatabase
               name:
                 description: >-
                   The name of the child database. An existing database of this name is adopted.
-                  The name cannot be changed.
+                  In a shared cluster, each namespace has its own names. The name cannot be
+                  changed.
                 type: string
                 maxLength: 255
                 pattern: ^[A-Za-z_][A-Za-z0-9_]*$
@@ -129,6 +133,13 @@ spec:
                         type: string
                         maxLength: 253
                         pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                  failOnWarnings:
+                    description: >-
+                      Whether a schema change that has warnings is held back, with the reason
+                      SchemaWarnings. Examples are a removed field, and a new unique constraint
+                      over existing duplicates.
+                    type: boolean
+                    default: false
               confirm:
                 description: >-
                   The code from `status.consent`, which allows one schema change that discards
@@ -204,7 +215,7 @@ spec:
                 description: >-
                   What happens when this resource is deleted. `Retain` keeps the database, its
                   keys and their Secrets. `Delete` removes all of them, unless the cluster has
-                  `spec.deletionProtection`.
+                  `spec.deletionProtection` or the whole namespace is deleted.
                 type: string
                 enum:
                 - Retain
@@ -287,6 +298,26 @@ spec:
                 type: array
                 items:
                   type: string
+              duplicates:
+                description: >-
+                  The active and staged unique constraints that older documents violate. After
+                  you have removed the duplicates, the query `COLLECTION.definition.update({})`
+                  counts them again.
+                type: array
+                items:
+                  type: object
+                  properties:
+                    collection:
+                      description: The name of the collection.
+                      type: string
+                    constraint:
+                      description: The unique constraint, such as `unique [.email]`.
+                      type: string
+                    count:
+                      description: >-
+                        The number of values that more than one document had at the last count.
+                      type: integer
+                      format: int64
               consent:
                 description: >-
                   The data that the schema would discard, and the code for `spec.confirm` that
@@ -326,7 +357,9 @@ spec:
                     type: string
                     format: date-time
               conditions:
-                description: The conditions Ready, Reconciling and Stalled.
+                description: >-
+                  The conditions Ready, Reconciling and Stalled. While the cluster is hibernated
+                  or a standby, Suspended replaces them.
                 type: array
                 items:
                   type: object
@@ -361,5 +394,11 @@ spec:
                 x-kubernetes-list-type: map
                 x-kubernetes-list-map-keys:
                 - type
+              internal:
+                description: >-
+                  The operator's bookkeeping. It is unstable: it is not a part of the API, and
+                  its content can change in any release. Do not read or edit it.
+                type: object
+                x-kubernetes-preserve-unknown-fields: true
             default:
               observedGeneration: -1

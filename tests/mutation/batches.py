@@ -30,7 +30,7 @@ MUTATIONS = (
     Mutation(
         name="batch is admitted without disk space",
         file="node/leader/proposals.py",
-        old=" and self._admission.has_room(SHARED_COST_MAX)",
+        old=" and self._disk_admission.has_room(SHARED_COST_MAX)",
         new="",
         test=f"{BATCHES}::test_writes_are_admitted_one_by_one_when_space_is_short",
     ),
@@ -72,7 +72,7 @@ MUTATIONS = (
     Mutation(
         name="batch ignores the time slice",
         file="node/run_queue.py",
-        old="if at_s >= until_s:",
+        old="if at_s >= until_s or self._paused_batches:",
         new="if False:",
         test=f"{BATCHES}::test_batch_that_exceeds_the_slice_waits_by_tenant",
     ),

@@ -13,6 +13,14 @@ MEDIUM = f"{TESTS}/test_medium_queries.py"
 
 MUTATIONS = (
     Mutation(
+        name="query that writes spills over to a worker",
+        file="node/workers/spillover.py",
+        old=" and is_read_only(read):",
+        new=":",
+        test="tests/unit/faunadb/node/test_medium_queries.py"
+        "::test_read_that_begins_to_write_does_not_spill",
+    ),
+    Mutation(
         name="costly evaluation sends no heartbeats",
         file="node/overload/loop_guard.py",
         old="guard.repeat_heartbeats()",
@@ -474,7 +482,7 @@ MUTATIONS = (
     ),
     Mutation(
         name="refused retry is reported as not applied",
-        file="api/transport/upload.py",
+        file="api/transport/http_request.py",
         old="response = refusal_for(self.headers, response)",
         new="pass",
         test="tests/unit/faunadb/api/transport/test_server.py"
@@ -511,7 +519,7 @@ MUTATIONS = (
     Mutation(
         name="expired reads are kept while the WAL is stalled",
         file="node/member.py",
-        old="            self.reads.drop_expired(self._clock.monotonic_s())\n",
+        old="            self.reads.drop_expired(self.clock.monotonic_s())\n",
         new="",
         test=f"{TESTS}/state/test_pending_reads.py::test_pending_reads_expire_at_deadline",
     ),

@@ -21,7 +21,10 @@ from devcluster.paths import REPOSITORY, cache
 from devcluster.tool_versions import (
     ACTIONLINT_FROM_SOURCE,
     ACTIONLINT_PREBUILT,
+    ADDONS,
+    ARGO_CD,
     BASE,
+    CERT_MANAGER_MODULE,
     COREDNS_FROM_SOURCE,
     COREDNS_PREBUILT,
     DEBIAN,
@@ -30,17 +33,20 @@ from devcluster.tool_versions import (
     HELM_PREBUILT,
     IMAGE_HOOKS,
     KIND,
+    KSTATUS,
     KUBECONFORM,
     KUBECTL_FROM_SOURCE,
     KUBECTL_PREBUILT,
     KUBERNETES_FROM_SOURCE,
     KUBERNETES_PREBUILT,
     KUBERNETES_PROGRAMS,
+    KUSTOMIZE,
     METRICS_SERVER,
     NODE,
     PAUSE,
     PROMETHEUS,
     PROMTOOL,
+    REDIS,
     RUNTIME_PACKAGES,
     SYFT_FROM_SOURCE,
     SYFT_PREBUILT,
@@ -154,6 +160,14 @@ def build_go_sources(recipe: Recipe, folder: Path) -> None:
     shutil.rmtree(source)
 
 
+def build_addons(recipe: Recipe, folder: Path) -> None:
+    """Compile the add-ons, and copy cert-manager's CRDs from its module."""
+    with held("go-work", shared=True):  # keeps the module until it has been copied
+        build_go_sources(recipe, folder)
+        module = cache() / "go-work" / "mod" / CERT_MANAGER_MODULE
+        shutil.copytree(module / "deploy" / "crds", folder / "crds")
+
+
 def build_go_program(recipe: Recipe, folder: Path) -> None:
     """Compile a published Go program; its modules are checked against the checksum database."""
     [module] = recipe.ingredients
@@ -215,8 +229,13 @@ BUILDERS: dict[Recipe, Builder] = {
     KIND: build_go_program,
     VERSITYGW: build_go_program,
     METRICS_SERVER: build_go_program,
+    ADDONS: build_addons,
     PROMETHEUS: install_program,
     PROMTOOL: unpack_debian_program,
+    ARGO_CD: install_program,
+    KUSTOMIZE: install_program,
+    REDIS: install_program,
+    KSTATUS: build_go_sources,
 }
 
 
@@ -233,7 +252,7 @@ def _install_from_conda_forge(
 ) -> None:
     """Install `packages` into a temporary environment and keep only `programs`, in `folder`.
 
-    The programs are written in Go and need nothing else from the environment.
+    The programs are written in Go, except for Redis, which then uses the system's OpenSSL 3.
     """
     work = folder / "conda"
     run(

@@ -245,8 +245,13 @@ JWKS_ALLOW_OPTION = click.option(
     "max_connection_age_s",
     type=click.IntRange(min=1),
     metavar="SECONDS",
-    help="Time after which a client is asked to use a new connection, so that a load balancer can "
-    "move it to a new member. By default there is no limit.",
+    help="Time after which a client is asked to use a new connection, whatever the load. "
+    "By default there is no limit.",
+)
+@click.option(
+    "--no-load-balancing",
+    is_flag=True,
+    help="Never ask clients to use another member because this one has more load.",
 )
 @click.option(
     "--shutdown-delay",
@@ -293,6 +298,15 @@ JWKS_ALLOW_OPTION = click.option(
     metavar="KIB",
     help="Rate at which the changes of one top-level database may write to the audit log. Its "
     "logins and its revocations each have the same rate. 0 means no limit.",
+)
+@click.option(
+    "--password-offload-failure-rate",
+    type=click.IntRange(min=0),
+    default=Tuning.password_offload_failure_rate,
+    show_default=True,
+    metavar="PER_SECOND",
+    help="Rate of wrong passwords in one database up to which the member that receives a login "
+    "hashes its password. Above it, and with 0, the leader hashes all passwords.",
 )
 @click.option(
     "--log-retention-mib",

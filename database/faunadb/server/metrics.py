@@ -6,8 +6,9 @@ scrape.
 Note: a member that has not joined a cluster reports only connection, request and disk metrics.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from itertools import accumulate
+from typing import Any
 
 from prometheus_client import CollectorRegistry, ProcessCollector, generate_latest
 from prometheus_client.core import (
@@ -61,32 +62,31 @@ class _Collector:
     def __init__(
         self, running: RunningMember | None, http_state: ServerState, disk: DiskReport
     ) -> None:
-        self._running, self._http_state, self._disk = running, http_state, disk
+        self._running = running
+        self._http_state = http_state
+        self._disk = disk
 
     def _audit_budgets(self) -> Metric:
         totals = self._http_state.routes.exports.audit_budget.exceeded_totals
         if self._running is not None:
-            totals = totals + self._running.node.member.leadership.audit_budget.exceeded_totals
-        exceeded = CounterMetricFamily(
-            "faunadb_audit_budget_exceeded",
+            totals = totals + self._running.driver.member.leadership.audit_budget.exceeded_totals
+        return _counter_by(
+            "audit_budget_exceeded",
             "Requests beyond an audit budget of their database. Only revocations are not refused.",
-            labels=["budget"],
+            "budget",
+            {account: totals[account] for account in BURST_BYTES},
         )
-        for account in BURST_BYTES:
-            exceeded.add_metric([account], float(totals[account]))
-        return exceeded
 
     def collect(self) -> Iterator[Metric]:
-        http_state, disk = self._http_state, self._disk
+        http_state = self._http_state
+        disk = self._disk
         yield from _connection_metrics(http_state)
-        failures = CounterMetricFamily(
-            "faunadb_authentication_failures",
+        yield _counter_by(
+            "authentication_failures",
             "Invalid secrets and wrong passwords in the requests that this member received.",
-            labels=["kind"],
+            "kind",
+            http_state.failures.totals,
         )
-        for kind, count in http_state.failures.totals.items():
-            failures.add_metric([kind], float(count))
-        yield failures
         yield self._audit_budgets()
         yield _contained_failures()
         yield from _log_metrics()
@@ -95,14 +95,12 @@ class _Collector:
             "Documents and credentials that this member has sent for exports.",
             http_state.routes.exports.documents_total,
         )
-        records = CounterMetricFamily(
-            "faunadb_import_records",
+        yield _counter_by(
+            "import_records",
             "Records in the import batches that this member answered.",
-            labels=["outcome"],
+            "outcome",
+            http_state.routes.imports.totals,
         )
-        for outcome, count in http_state.routes.imports.totals.items():
-            records.add_metric([outcome], float(count))
-        yield records
         yield from _request_metrics(http_state)
         yield _gauge("disk_free_bytes", "Free space on the data volume.", disk.free_bytes)
         yield _gauge(
@@ -124,6 +122,7 @@ class _Collector:
             yield _damage_metric(self._running)
             yield from _copy_metrics(self._running)
             yield from _queue_metrics(self._running)
+            yield from _load_metrics(http_state)
             yield from _tenant_metrics(self._running)
             yield from _background_metrics(self._running)
             yield from _memory_metrics(self._running)
@@ -163,6 +162,11 @@ def _connection_metrics(http_state: ServerState) -> Iterator[Metric]:
         "Client connections that were closed because the limit was reached.",
         http_state.connections_refused_total,
     )
+    yield _counter(
+        "connections_moved",
+        "Client connections that were chosen to reconnect, because another member had less load.",
+        http_state.connections_moved_total,
+    )
     yield _gauge(
         "anonymous_buffered_bytes",
         "Memory held for client connections that have not presented a valid secret.",
@@ -176,32 +180,29 @@ def _connection_metrics(http_state: ServerState) -> Iterator[Metric]:
 
 
 def _log_metrics() -> Iterator[Metric]:
-    backlog = GaugeMetricFamily(
-        "faunadb_log_output_backlog_bytes",
-        "Log lines that wait for the reader of standard error: `audit` or `ordinary`.",
-        labels=["kind"],
-    )
-    dropped = CounterMetricFamily(
-        "faunadb_log_lines_dropped",
-        "Log lines that were dropped because standard error was not read: `audit` or `ordinary`.",
-        labels=["kind"],
-    )
     output = log_output.current_output()
-    for kind in log_output.BACKLOG_BYTES_MAX:
-        backlog.add_metric([kind], output.backlog_bytes[kind] if output else 0)
-        dropped.add_metric([kind], output.dropped[kind] if output else 0)
-    yield from (backlog, dropped)
+    kinds = log_output.BACKLOG_BYTES_MAX
+    yield _gauge_by(
+        "log_output_backlog_bytes",
+        "Log lines that wait for the reader of standard error: `audit` or `ordinary`.",
+        "kind",
+        {kind: output.backlog_bytes[kind] if output else 0 for kind in kinds},
+    )
+    yield _counter_by(
+        "log_lines_dropped",
+        "Log lines that were dropped because standard error was not read: `audit` or `ordinary`.",
+        "kind",
+        {kind: output.dropped[kind] if output else 0 for kind in kinds},
+    )
 
 
 def _contained_failures() -> Metric:
-    failures = CounterMetricFamily(
-        "faunadb_contained_failures",
+    return _counter_by(
+        "contained_failures",
         "Unexpected errors that ended one piece of work, such as a query or a backup.",
-        labels=["boundary"],
+        "boundary",
+        {boundary.value: count for boundary, count in FAILURES.totals.items()},
     )
-    for boundary, count in FAILURES.totals.items():
-        failures.add_metric([boundary.value], float(count))
-    return failures
 
 
 def _request_metrics(http_state: ServerState) -> Iterator[Metric]:
@@ -238,12 +239,12 @@ def _request_metrics(http_state: ServerState) -> Iterator[Metric]:
         http_state.queries.slow_total,
     )
     yield _counter("queries", "Queries that have ended.", sum(http_state.queries.durations.counts))
-    failures = CounterMetricFamily(
-        "faunadb_query_failures", "Queries that ended with an error.", labels=["status"]
+    yield _counter_by(
+        "query_failures",
+        "Queries that ended with an error.",
+        "status",
+        http_state.queries.failures,
     )
-    for status, count in http_state.queries.failures.items():
-        failures.add_metric([str(status)], float(count))
-    yield failures
 
 
 def _live_query_metrics(live: LiveStatistics) -> Iterator[Metric]:
@@ -325,7 +326,7 @@ def _copy_metrics(running: RunningMember) -> Iterator[Metric]:
 
 
 def _memory_metrics(running: RunningMember) -> Iterator[Metric]:
-    budget = running.node.member.memory
+    budget = running.driver.member.memory
     shares = GaugeMetricFamily(
         "faunadb_memory_share_bytes",
         "The parts into which the member divides its memory limit.",
@@ -357,7 +358,8 @@ def _memory_metrics(running: RunningMember) -> Iterator[Metric]:
 
 
 def _queue_metrics(running: RunningMember) -> Iterator[Metric]:
-    run_queue, workers = running.node.member.state.run_queue, running.workers
+    run_queue = running.driver.member.state.run_queue
+    workers = running.workers
     lengths = GaugeMetricFamily(
         "faunadb_queue_length",
         "Requests that wait for the event loop or a worker.",
@@ -392,11 +394,40 @@ def _queue_metrics(running: RunningMember) -> Iterator[Metric]:
         "Time that was kept free for short queries after costly queries.",
         run_queue.guard.cooldown_s_total,
     )
+    yield _counter(
+        "reads_spilled",
+        "Reads that ran in an idle worker, because the event loop was saturated.",
+        running.driver.member.reads.spillover.reads_total,
+    )
+    yield _password_offloads(running)
+
+
+def _password_offloads(running: RunningMember) -> Metric:
+    return _counter_by(
+        "password_offloads",
+        "Passwords that this member hashed for the leader, which accepted or ignored the result.",
+        "result",
+        running.driver.member.password_offload.totals,
+    )
+
+
+def _load_metrics(http_state: ServerState) -> Iterator[Metric]:
+    yield _counter(
+        "event_loop_busy_seconds",
+        "Time in which the event loop ran or waited for a CPU. A rate near 1 means saturation.",
+        http_state.loop_busy_s_total,
+    )
+    yield _gauge(
+        "leader_weight",
+        "Share of its clients that this member wants to keep. Below 1 only on a busy leader.",
+        http_state.leader_weight,
+    )
 
 
 def _tenant_metrics(running: RunningMember) -> Iterator[Metric]:
-    admission, workers = running.node.member.admission, running.workers
-    reservations = running.node.member.leadership.reservation_counts
+    admission = running.driver.member.admission
+    workers = running.workers
+    reservations = running.driver.member.leadership.reservation_counts
     for name, help_text, value in (
         (
             "requests_over_rate",
@@ -451,13 +482,15 @@ def _tenant_metrics(running: RunningMember) -> Iterator[Metric]:
         "A path of more than 256 characters is cut off and ends with a hash.",
         labels=["database"],
     )
-    for path, size_bytes in running.node.act(running.node.member.reads.storage_by_database) or ():
+    for path, size_bytes in (
+        running.driver.act(running.driver.member.reads.storage_by_database) or ()
+    ):
         storage.add_metric([path], float(size_bytes))
     yield storage
 
 
 def _background_metrics(running: RunningMember) -> Iterator[Metric]:
-    leadership = running.node.member.leadership
+    leadership = running.driver.member.leadership
     yield _gauge(
         "background_work_paused",
         "1 if this member was started with --pause-background-work.",
@@ -476,7 +509,8 @@ def _background_metrics(running: RunningMember) -> Iterator[Metric]:
 
 
 def _cache_metrics(running: RunningMember) -> Iterator[Metric]:
-    programs, callers = running.engine.programs, running.engine.callers
+    programs = running.engine.programs
+    callers = running.engine.callers
     yield _gauge(
         "code_cache_bytes",
         "Estimated memory of the cached queries and stored code.",
@@ -531,9 +565,9 @@ def _mismatch_metrics(mismatches: RecentMismatches) -> Iterator[Metric]:
 
 
 def _member_metrics(running: RunningMember) -> Iterator[Metric]:
-    member = running.node.member
+    member = running.driver.member
     core = member.core
-    running.node.act(running.state.start_flush)  # Transactions are counted when they are stored.
+    running.driver.act(running.state.start_flush)  # Transactions are counted when they are stored.
     yield _gauge("term", "Current Raft term.", core.term)
     yield _gauge("is_leader", "1 if this member is the leader.", core.role is Role.LEADER)
     yield _gauge("has_leader", "1 if this member knows the leader.", core.leader != 0)
@@ -588,7 +622,8 @@ def _member_metrics(running: RunningMember) -> Iterator[Metric]:
 
 
 def _readiness_metrics(running: RunningMember) -> Iterator[Metric]:
-    core, readiness = running.node.member.core, running.node.member.readiness
+    core = running.driver.member.core
+    readiness = running.driver.member.readiness
     yield _gauge(
         "leader_commit_index",
         "The leader's commit index, as last reported to this member.",
@@ -610,23 +645,23 @@ def _latency_metrics(running: RunningMember) -> Iterator[Metric]:
     yield _gauge(
         "election_timeout_seconds",
         "Current election timeout, which grows with slow disks, slow links and failed elections.",
-        running.node.member.core.election_timeout_ticks * TICK_S,
+        running.driver.member.core.election_timeout_ticks * TICK_S,
     )
     yield _histogram(
         "wal_fsync_duration", "Time to write and fsync one WAL batch.", running.wal.syncs
     )
     yield _histogram(
-        "event_loop_delay", "Delay of Raft ticks past their scheduled time.", running.node.delays
+        "event_loop_delay", "Delay of Raft ticks past their scheduled time.", running.driver.delays
     )
     yield _gauge(
         "event_loop_delay_max_seconds",
         "Longest delay of a Raft tick in the last 5 minutes.",
-        running.node.longest_delay.value,
+        running.driver.longest_delay.value,
     )
     yield _gauge(
         "event_loop_cpu_max_seconds",
         "Most CPU time that the event loop used while a Raft tick waited, in the last 5 minutes.",
-        running.node.longest_cpu_time.value,
+        running.driver.longest_cpu_time.value,
     )
 
 
@@ -667,8 +702,9 @@ def _histogram(name: str, help_text: str, histogram: Histogram) -> Metric:
 
 
 def _fencing_metrics(running: RunningMember) -> Iterator[Metric]:
-    member = running.node.member
-    report, role = fencing_report(member), member.state.record.role
+    member = running.driver.member
+    report = fencing_report(member)
+    role = member.state.record.role
     fencing = role.fencing if role.is_primary else None
     is_required = report is not None and report.is_required
     yield _gauge(
@@ -772,3 +808,19 @@ def _gauge(name: str, help_text: str, value: float | None) -> GaugeMetricFamily:
 
 def _counter(name: str, help_text: str, value: float) -> CounterMetricFamily:
     return CounterMetricFamily(f"faunadb_{name}", help_text, value=float(value))
+
+
+def _gauge_by(name: str, help_text: str, label: str, values: Mapping[Any, float]) -> Metric:
+    """Return a gauge with a sample for each value of one label."""
+    family = GaugeMetricFamily(f"faunadb_{name}", help_text, labels=[label])
+    for key, value in values.items():
+        family.add_metric([str(key)], float(value))
+    return family
+
+
+def _counter_by(name: str, help_text: str, label: str, values: Mapping[Any, float]) -> Metric:
+    """Return a counter with a sample for each value of one label."""
+    family = CounterMetricFamily(f"faunadb_{name}", help_text, labels=[label])
+    for key, value in values.items():
+        family.add_metric([str(key)], float(value))
+    return family

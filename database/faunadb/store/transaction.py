@@ -5,14 +5,15 @@ passes documents to a `DocumentWriter`, and definitions to a `CatalogWriter`. Wr
 `Buffer` and have no effect until the caller collects them with `effects`.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Self
 
 from faunadb.model.limits import STORAGE_BYTES, limits_on_path
 from faunadb.model.schema import DATABASES, CollectionDefinition, Document, Schema
 from faunadb.model.values import Fields, Time
-from faunadb.store.catalog.databases import NUMBER_MAX, path_definitions
+from faunadb.store.catalog.databases import NUMBER_MAX, descendant_numbers, path_definitions
 from faunadb.store.catalog.definitions import bump_schema_version
+from faunadb.store.catalog.duplicates import queue_search, searchable_constraints
 from faunadb.store.catalog.writer import CatalogWriter
 from faunadb.store.document_writer import DocumentWriter
 from faunadb.store.documents import decode_document
@@ -92,6 +93,10 @@ class QueryView(ReadView):
         """Return a view for reading a child database while the query stays in this one."""
         buffer = self._buffer.sharing_reads(child.id)
         return self._enter(child.id, (*self.ancestors, child), buffer)
+
+    def descendants(self, number: int) -> Iterator[int]:
+        """Yield the numbers of all databases below any database, including this query's writes."""
+        return descendant_numbers(self._buffer, number)
 
     def at(self, ts: int) -> "QueryView":
         """Return a view of this database at `ts` microseconds that uses the current schema."""
@@ -185,8 +190,14 @@ class QueryView(ReadView):
     def put_imported(
         self, coll: CollectionDefinition, document: Document, *, enforce_unique: bool
     ) -> None:
-        """Write a document like `put`, with its `original_ts`."""
+        """Write a document like `put`, with its `original_ts`.
+
+        Only a known duplicate is written without `enforce_unique`. It queues a new count.
+        """
         self._writer.put(self._index_context(coll), document, enforce_unique=enforce_unique)
+        if not enforce_unique:
+            for index in searchable_constraints(coll):
+                queue_search(self._buffer, index)
 
     def discard_write(self, coll: int, doc_id: int) -> None:
         """Undo this query's writes of a document, if there are any."""

@@ -60,9 +60,9 @@ class StandbyLeader(Leader):
         assert not self.final_index, "nothing may be replayed after a promotion"
         pairs = sum([len(each.writes) for each in transactions_in(replay)])
         cost = WriteCost(size_bytes, pairs)
-        verdict = self._admission.check(cost, only_deletes=not pairs)
+        verdict = self._disk_admission.check(cost, only_deletes=not pairs)
         if verdict is SpaceVerdict.FITS:
-            self._admission.claim(self.proposals.append(replay), cost)
+            self._disk_admission.claim(self.proposals.append(replay), cost)
             self.standby = replay.standby
             self.timestamps.last_us = max(self.timestamps.last_us, replay.ceiling)
         return verdict
@@ -78,7 +78,8 @@ class StandbyLeader(Leader):
         elif error := _client_ahead_error(last_txn_ts, self._read_ts):
             raise error
         else:
-            ts, index = self._read_ts, self.proposals.last
+            ts = self._read_ts
+            index = self.proposals.last
             self.read_index.join(lambda ok: done(ts, index) if ok else done(0, Index(0)))
 
     @property

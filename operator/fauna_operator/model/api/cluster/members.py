@@ -83,7 +83,8 @@ class Storage(msgspec.Struct, frozen=True, rename="camel"):
 
     size: VolumeSize
     """The size of each volume, such as `20Gi`, and at least `128Mi`. Increasing it expands existing
-    volumes if their StorageClass allows expansion. Volumes never shrink."""
+    volumes if their StorageClass allows expansion. Volumes never shrink, but lowering it corrects
+    an expansion that has not finished."""
 
     storage_class_name: Annotated[ObjectName, Length(min=1)] | None = None
     """The StorageClass of the volumes. The operator replaces the members whose volume has another
@@ -213,6 +214,14 @@ class Http2(msgspec.Struct, frozen=True):
     """Serve HTTP/2. The JavaScript driver on Node.js and the streams of the JVM driver need it."""
 
 
+class LoadBalancing(msgspec.Struct, frozen=True):
+    """The movement of clients to members with less load."""
+
+    enabled: bool = True
+    """Ask some clients of a Service to reconnect while the load is uneven, and ask cluster-aware
+    clients to avoid a saturated leader."""
+
+
 class BackgroundWork(msgspec.Struct, frozen=True):
     """The work that a leader does without a request."""
 
@@ -227,6 +236,7 @@ TUNING_FLAGS = {
     "queryCacheEntries": "--query-cache-entries",
     "changeCacheKeys": "--change-cache-keys",
     "auditKiBPerMinute": "--audit-kib-per-minute",
+    "passwordOffloadFailureRate": "--password-offload-failure-rate",
 }
 
 
@@ -257,8 +267,8 @@ class Server(msgspec.Struct, frozen=True, rename="camel"):
     `75s`."""
 
     max_connection_age: Annotated[Duration, duration_range("1s", "24h")] | None = None
-    """The time after which a client is asked to use a new connection, so that new members receive
-    their share of the load: `1s` to `24h`. If omitted, there is no limit."""
+    """The time after which a client is asked to use a new connection, whatever the load: `1s` to
+    `24h`. If omitted, there is no limit."""
 
     shutdown_delay: Annotated[Duration, duration_range("0s", "10m")] = "5s"
     """How long a terminating member keeps serving while it is removed from the Services and its
@@ -315,6 +325,9 @@ class Server(msgspec.Struct, frozen=True, rename="camel"):
     http2: Http2 = Http2()
     """HTTP/2 on the client port, in addition to HTTP/1.1."""
 
+    load_balancing: LoadBalancing = LoadBalancing()
+    """The movement of clients to new or idle members."""
+
     typechecked: bool = True
     """Whether queries and schema changes in the root database are type checked. A child database
     inherits the value unless it has its own."""
@@ -336,7 +349,9 @@ class Server(msgspec.Struct, frozen=True, rename="camel"):
     `changeCacheKeys` is the number of recently written keys that each member caches for event feeds
     and streams. Its default is 100000, which takes about 12 MB. `auditKiBPerMinute` is the rate at
     which the audit budgets of each top-level database refill. Its default is 256, and 0 means no
-    limit."""
+    limit. `passwordOffloadFailureRate` is the number of wrong passwords per second in one database
+    up to which the member that receives a login hashes its password. Its default is 5, and with 0
+    the leader hashes all passwords."""
 
 
 class SelfHealing(msgspec.Struct, frozen=True, rename="camel"):

@@ -1,7 +1,7 @@
 """The status of a FaunaCluster.
 
-Two controllers write it, and each copies the other's fields unchanged. It is therefore kept in its
-JSON form, as a `TypedDict`. A field that is `DecodedAs` a Struct is read through that Struct.
+Three controllers write it, and each copies the others' fields unchanged. It is therefore kept in
+its JSON form, as a `TypedDict`. A field that is `DecodedAs` a Struct is read through that Struct.
 """
 
 from collections.abc import Mapping
@@ -23,7 +23,13 @@ from fauna_operator.model.api.markers import (
     marked,
 )
 from fauna_operator.model.api.stores import BackupStore
-from fauna_operator.model.enums import ClusterPhase, OperationStep, OperationType, RestorePhase
+from fauna_operator.model.enums import (
+    ClusterPhase,
+    OperationStep,
+    OperationType,
+    RestorePhase,
+    TenantState,
+)
 from fauna_operator.model.objects import Object
 
 
@@ -367,7 +373,8 @@ class MemberStatus(TypedDict, total=False):
 
     pendingReplacement: str
     """Why the member is going to be replaced: Requested if it is listed in `spec.replaceMembers`,
-    or StorageClass if its volume has another class."""
+    StorageClass if its volume has another class, or Size if `spec.storage.size` changed before it
+    had a volume."""
 
     problem: str
     """Why the member's pod is not running, as Kubernetes reports it."""
@@ -431,6 +438,10 @@ class TlsStatus(TypedDict, total=False):
 
     caExpiresAt: Time
     """When that CA expires."""
+
+    memberCAs: list[str]
+    """In mode `Secret`: the PEM certificates of the cluster's own CAs, with which `kubectl fauna`
+    verifies a member. Applications do not use them."""
 
     certificatesExpireAt: Time
     """When the first of the certificates in the members' Secrets expires."""
@@ -516,6 +527,25 @@ class BackupSummary(TypedDict, total=False):
 
     lastVerifiedTime: Time
     """The time when a backup was last verified."""
+
+
+class TenantStatus(TypedDict, total=False):
+    """An entry of `status.tenants`, which the tenants controller writes."""
+
+    namespace: str
+    """The name of the namespace."""
+
+    database: str
+    """The top-level database that contains the namespace's databases."""
+
+    state: Annotated[TenantState, UNVALIDATED]
+    """Active, Approved, NotApproved, NotAllowed, NamespaceDeleted, Detached or Unknown."""
+
+    keysRevoked: bool
+    """True if the operator has verified that none of the keys that it issued remains."""
+
+    message: str
+    """The cause of a failure, or what you can do next."""
 
 
 class StoreRecord(TypedDict, total=False):
@@ -713,15 +743,20 @@ class ClusterStatus(TypedDict, total=False):
     """The times to which this cluster can be restored from its store, and a summary of
     its FaunaBackups."""
 
+    tenants: list[TenantStatus]
+    """The namespaces that have databases in this cluster through `spec.sharing`, including those
+    that are no longer allowed. Active ones come last."""
+
     conditions: Annotated[list[Condition], KeyedBy("type")]
     """The cluster's conditions. Available shows whether it accepts writes, Ready whether it also
     matches its spec, and Stalled whether it needs intervention. The others are Reconciling,
-    Degraded, Recoverable, BackupHealthy, Replaying, CredentialsReady and VolumesReady."""
+    Degraded, Recoverable, BackupHealthy, Replaying, CredentialsReady and VolumesReady. While the
+    cluster is paused or hibernated, Suspended replaces Ready."""
 
     internal: Annotated[Internal, INTERNAL]
 
 
-RetainedField = Literal["backup", "learners", "restored", "term", "voters"]
+RetainedField = Literal["backup", "learners", "restored", "tenants", "term", "voters"]
 RetainedInternalField = Literal["configuration", "initAttempts", "store"]
 
 
