@@ -475,6 +475,8 @@ def _chain(inference: Inference, node: nodes.Chain, names: Names) -> Type:
         type_ = _link(inference, receiver, link, names, end)
         if link is node.links[-1] and isinstance(link, nodes.Field):
             inference.mistakes.check_called(receiver, type_, node.span)
+        elif isinstance(link, nodes.Method) and link.name == "toString":
+            inference.mistakes.check_called(ANY, receiver, (node.span[0], end))
         end = link.span[1]
     inference.reporter.conditions = conditions
     return union((type_, NULL)) if optional else type_

@@ -13,6 +13,7 @@ from faunadb.fql.catalog.error_locations import invalid_update, visible_files
 from faunadb.fql.catalog.role_warnings import index_warnings, null_warnings
 from faunadb.fql.fsl.files import KINDS, InvalidSchemaFiles, ParsedSchema, parse_files
 from faunadb.fql.fsl.to_definition import split_path
+from faunadb.fql.runtime.authorization import ADMIN_ONLY_COLLECTIONS
 from faunadb.fql.runtime.budget import ROW_STEPS
 from faunadb.fql.runtime.state import LogLine, Runtime
 from faunadb.fql.runtime.view import View
@@ -86,8 +87,10 @@ def _log_role_warnings(rt: Runtime, *kinds: Callable[..., Iterator[str]]) -> Non
 
 
 def _log_warnings(rt: Runtime, findings: list[Finding]) -> list[Finding]:
-    """Log the warnings if the caller is an admin, who may read roles. Return the errors."""
-    warnings = [error for error, _ in findings if error.is_warning and rt.caller.role == "admin"]
+    """Log the warnings about the definitions that the caller may read. Return the errors."""
+    hidden = () if rt.caller.role == "admin" else ADMIN_ONLY_COLLECTIONS
+    visible = [error for error, _ in findings if rt.caller.sees_schema and error.coll not in hidden]
+    warnings = [error for error in visible if error.is_warning]
     source, span = rt.definition_site or ("*query*", (0, 0))
     rt.log += [
         LogLine(warning_text(warning), span, long=True, source=source, severity="warning")

@@ -65,7 +65,7 @@ def test_filter_on_a_set_suggests_where(books: EngineStore, *, typecheck: bool) 
     ],
 )
 def test_denied_write_names_the_privilege(books: EngineStore, text: str, action: str) -> None:
-    summary = books.query(text, "library:@role/member", commit=False)["summary"]
+    summary = books.query(text, "library:server-readonly", commit=False)["summary"]
     assert f"\nhint: This needs the `{action}` privilege" in summary
 
 

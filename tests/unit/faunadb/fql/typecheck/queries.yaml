@@ -112,6 +112,7 @@ warnings:
   - ['Loan.where(.weight > 1 && .reader == id)', 'compares `Reader` with `String`', {id: "1"}]
   - ['Loan.where(.reader == Query.identity()?.id)', 'This compares `Reader` with `ID`']
   - ['Loan.byReader(Query.identity()?.id)', 'This compares `Reader` with `ID`']
+  - ['newId.toString()', 'Function is not called.']
   - ['[[2, 1].order]', 'Function is not called.']
   - ['Loan.where(.reader == Book.byId(1))', 'This compares `Reader` with `Book`']
   - ['Loan.where(.reader == { name: "Ada" })', 'which have no value in common']

@@ -167,6 +167,12 @@ def test_likely_mistake_in_a_function_does_not_reject_a_push(
     assert message in diff.partition("\nwarning: Check ")[2]
 
 
+def test_warning_about_a_function_is_shown_to_a_server_key(store: EngineStore) -> None:
+    text = function("() => Loan.where(.reader == 1)")
+    summary = store.query(text, "library:server", commit=False)["summary"]
+    assert summary.startswith("warning: Check `.reader == 1` in function `f`")
+
+
 def test_warning_about_a_role_is_shown_only_to_an_admin(store: EngineStore) -> None:
     response = store.query(WARNED[-1][0], "library:server", commit=False)
     assert (200, "") == (response["status"], response["summary"])

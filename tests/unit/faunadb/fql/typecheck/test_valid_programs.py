@@ -62,6 +62,8 @@ def snippets(path: Path) -> Iterator[tuple[str, str]]:
         yield path.name if path.suffix == ".fsl" else "", text
         return
     for found in _SNIPPET.finditer(text):
+        if text.startswith("  # fails: does not have field", found.end()):
+            continue  # The page shows a type error.
         code = found[found.lastgroup or 0].replace('\\"', '"')
         yield (found["file"] or "main.fsl") if found["schema"] else "", code
 
