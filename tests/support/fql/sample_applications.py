@@ -77,6 +77,8 @@ def applications() -> dict[str, Application]:
     }
     customer = 'if (Collection.byName("Customer").exists()) Collection("Customer").all().last()'
     found["reference/fsl.md"] = found["reference/fsl.md"]._replace(identity=f"({customer})")
+    users = Step("collection User {}", is_schema=True, is_setup=True)  # The page assumes it.
+    found["how-to/reports.md"].steps.insert(0, users)
     found["demo"] = Application(
         [_schema(CLI / "demo"), Step((CLI / "demo" / "documents.fql").read_text())]
     )
