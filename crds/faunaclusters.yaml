@@ -935,6 +935,134 @@ spec:
                     (has(self.mode) && self.mode == 'Secret') == has(self.secretName)
                   message: tls.secretName must be set if and only if tls.mode is Secret
                 default: {}
+              sharing:
+                description: >-
+                  The other namespaces whose FaunaDatabases may use this cluster. The default
+                  allows none. When a namespace is no longer allowed or is deleted, the operator
+                  revokes the keys that it issued to that namespace, and keeps the data.
+                type: object
+                properties:
+                  namespaces:
+                    description: The names of the allowed namespaces.
+                    type: array
+                    items:
+                      type: string
+                      pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                      maxLength: 63
+                    maxItems: 256
+                    x-kubernetes-list-type: set
+                  namespaceSelector:
+                    description: >-
+                      Also allows the namespaces with these labels. An empty selector allows
+                      all namespaces. Use only labels that the users of a namespace cannot set.
+                    type: object
+                    properties:
+                      matchLabels:
+                        description: Labels that a namespace must have.
+                        type: object
+                        additionalProperties:
+                          type: string
+                        maxProperties: 32
+                      matchExpressions:
+                        description: Further requirements, all of which a namespace must meet.
+                        type: array
+                        items:
+                          type: object
+                          required:
+                          - key
+                          - operator
+                          properties:
+                            key:
+                              description: The key of the label.
+                              type: string
+                              minLength: 1
+                              maxLength: 317
+                            operator:
+                              description: How the label is compared with `values`.
+                              type: string
+                              enum:
+                              - In
+                              - NotIn
+                              - Exists
+                              - DoesNotExist
+                            values:
+                              description: The values for `In` and `NotIn`.
+                              type: array
+                              items:
+                                type: string
+                                maxLength: 63
+                              maxItems: 256
+                          x-kubernetes-validations:
+                          - rule: >-
+                              (self.operator in ['In', 'NotIn']) == (has(self.values) && size(self.values)
+                              > 0)
+                            message: >-
+                              values must be set if and only if the operator is In or NotIn
+                        maxItems: 32
+                  limits:
+                    description: >-
+                      The limits that apply to each namespace, for all of its databases together.
+                      No FaunaDatabase and no key of that namespace can raise them.
+                    type: object
+                    properties:
+                      requestsPerSecond:
+                        description: >-
+                          The highest request rate, for all members together. Further requests
+                          get status 429 with `Retry-After`.
+                        type: integer
+                        format: int32
+                        minimum: 1
+                      storage:
+                        description: >-
+                          The storage quota for documents, indexes and their history, such as
+                          `10Gi`. Above it, only deletions are accepted.
+                        type: string
+                        maxLength: 32
+                        x-kubernetes-validations:
+                        - rule: isQuantity(self)
+                          message: must be a quantity, such as 512Mi or 20Gi
+                        - rule: >-
+                            !isQuantity(self) || !quantity(self).isLessThan(quantity('1Ki'))
+                          message: must be at least 1Ki
+                        - rule: >-
+                            !isQuantity(self) || quantity(self).isLessThan(quantity('1Pi'))
+                          message: must be less than 1Pi
+                      queryTimeout:
+                        description: >-
+                          The longest time that a query may take, such as `5s`, whatever timeout
+                          its client requests.
+                        type: string
+                        maxLength: 20
+                        pattern: ^([0-9]{1,6}(h|m|s|ms))+$
+                        x-kubernetes-validations:
+                        - rule: self.matches('^([0-9]{1,6}(h|m|s|ms))+$')
+                          message: >-
+                            use the units h, m, s and ms, such as 1h30m, or 168h for 7 days
+                        - rule: >-
+                            !self.matches('^([0-9]{1,6}(h|m|s|ms))+$') || duration(self) >=
+                            duration('1s')
+                          message: must be at least 1s
+                      databases:
+                        description: >-
+                          The highest number of databases, including retained ones and those
+                          that admin keys create. Lowering it deletes none. It requires members
+                          of version 0.3.0 or later.
+                        type: integer
+                        format: int32
+                        minimum: 1
+                  approvedNamespaceUIDs:
+                    description: >-
+                      The `metadata.uid` of each allowed namespace that may take over the databases
+                      of another namespace with the same name. A namespace needs this after
+                      it was re-created, and in another Kubernetes cluster after a restore or
+                      a switchover. `status.tenants` reports the UID.
+                    type: array
+                    items:
+                      type: string
+                      maxLength: 36
+                      pattern: ^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$
+                    maxItems: 256
+                    x-kubernetes-list-type: set
               selfHealing:
                 description: Automatic replacement of members whose data is lost.
                 type: object
@@ -2067,6 +2195,34 @@ spec:
                     description: The time when a backup was last verified.
                     type: string
                     format: date-time
+              tenants:
+                description: >-
+                  The namespaces that have databases in this cluster through `spec.sharing`,
+                  including those that are no longer allowed. Active ones come last.
+                type: array
+                items:
+                  type: object
+                  properties:
+                    namespace:
+                      description: The name of the namespace.
+                      type: string
+                    database:
+                      description: >-
+                        The top-level database that contains the namespace's databases.
+                      type: string
+                    state:
+                      description: >-
+                        Active, Approved, NotApproved, NotAllowed, NamespaceDeleted, Detached
+                        or Unknown.
+                      type: string
+                    keysRevoked:
+                      description: >-
+                        True if the operator has verified that none of the keys that it issued
+                        remains.
+                      type: boolean
+                    message:
+                      description: The cause of a failure, or what you can do next.
+                      type: string
               conditions:
                 description: >-
                   The cluster's conditions. Available shows whether it accepts writes, Ready

@@ -77,18 +77,22 @@ spec:
                 - name
                 properties:
                   name:
-                    description: The name of a FaunaCluster in the same namespace.
+                    description: >-
+                      The name of a FaunaCluster in the same namespace, or `NAMESPACE/NAME`
+                      for a cluster whose `spec.sharing` allows this namespace. With the second
+                      form, the resource reaches only the databases of its own namespace.
                     type: string
-                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                     minLength: 1
-                    maxLength: 40
+                    maxLength: 104
+                    pattern: ^([a-z0-9]([-a-z0-9]*[a-z0-9])?/)?[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                 x-kubernetes-validations:
                 - rule: self == oldSelf
                   message: clusterRef cannot be changed; create another FaunaDatabase
               name:
                 description: >-
                   The name of the child database. An existing database of this name is adopted.
-                  The name cannot be changed.
+                  In a shared cluster, each namespace has its own names. The name cannot be
+                  changed.
                 type: string
                 maxLength: 255
                 pattern: ^[A-Za-z_][A-Za-z0-9_]*$
@@ -204,7 +208,7 @@ spec:
                 description: >-
                   What happens when this resource is deleted. `Retain` keeps the database, its
                   keys and their Secrets. `Delete` removes all of them, unless the cluster has
-                  `spec.deletionProtection`.
+                  `spec.deletionProtection` or the whole namespace is deleted.
                 type: string
                 enum:
                 - Retain
@@ -361,5 +365,11 @@ spec:
                 x-kubernetes-list-type: map
                 x-kubernetes-list-map-keys:
                 - type
+              internal:
+                description: >-
+                  The operator's bookkeeping. It is unstable: it is not a part of the API, and
+                  its content can change in any release. Do not read or edit it.
+                type: object
+                x-kubernetes-preserve-unknown-fields: true
             default:
               observedGeneration: -1

@@ -36,6 +36,10 @@ class ChangeRefused(Refused):
     """The Kubernetes API rejected the update or the deletion of an object."""
 
 
+class DatabaseRefused(Refused):
+    """A member rejected a new database, because of its name or a limit."""
+
+
 class InvalidName(Refused):
     """A value is not a valid name or label, so no request that contains it is sent."""
 

@@ -16,6 +16,7 @@ class OperatorPolicy(msgspec.Struct, frozen=True):
     namespace: str = ""  # of the operator's pod; "" if it runs outside Kubernetes
     upgrades_max: int = UPGRADES_MAX  # clusters that roll at the same time after an upgrade
     halts_upgrades: bool = True  # no upgrade begins while that of another cluster has failed
+    watched_namespaces: tuple[str, ...] = ()  # empty means all
 
 
 DEFAULT_POLICY = OperatorPolicy()  # that of an operator that is started without options

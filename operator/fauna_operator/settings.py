@@ -41,6 +41,7 @@ class Settings:
             self.pod_namespace,
             self.upgrades_max,
             self.halts_upgrades,
+            self.namespaces,
         )
 
     def problems(self) -> list[str]:

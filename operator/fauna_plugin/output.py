@@ -9,6 +9,7 @@ from fauna_operator.model.api.cluster.data import Standby
 from fauna_operator.model.api.cluster.status import (
     CaRotationStatus,
     MemberStatus,
+    TenantStatus,
     cluster_status,
     stored_role,
 )
@@ -84,9 +85,16 @@ def cluster_lines(cluster: Object, backups: Sequence[Object], now: float) -> Ite
         for each in status.get("quarantinedVolumes", ())
     ]
     yield from _block("Quarantined volumes", quarantined)
+    yield from _block("Tenants", list(map(_tenant, status.get("tenants", ()))))
     if spec.backup.store_ref:
         yield from _block("Recoverable times", list(_recoverable_times(cluster, now)))
     yield from _block("Backups", _backups(metadata["name"], backups))
+
+
+def _tenant(tenant: TenantStatus) -> str:
+    revoked = "keys revoked" if tenant.get("keysRevoked") else ""
+    parts = tenant["namespace"], tenant["database"], tenant["state"], revoked, tenant.get("message")
+    return "  ".join(filter(None, parts))
 
 
 def is_available(cluster: Object) -> bool:

@@ -53,6 +53,12 @@ INVALID_SPECS = [
     ({"standby": {"delay": "9000h"}}, "delay.*must be from 0s to 8760h"),
     ({"standby": {"autoReseed": {"enabled": True}}}, "autoReseed requires standby.source"),
     ({"replicas": 2}, "replicas must be 1, or 3 to 31"),
+    ({"sharing": {"namespaces": ["../web"]}}, "spec.sharing.namespaces"),
+    ({"sharing": {"approvedNamespaceUIDs": ["web"]}}, "spec.sharing.approvedNamespaceUIDs"),
+    (
+        {"sharing": {"namespaceSelector": {"matchExpressions": [{"key": "a", "operator": "In"}]}}},
+        "values must be set if and only if",
+    ),
     ({"replicas": 0}, "greater than or equal to 1"),
     ({"replicas": 32}, "less than or equal to 31"),
     ({"maxVoters": 4}, "maxVoters must be 1, 3, 5 or 7"),

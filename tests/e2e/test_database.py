@@ -1,22 +1,28 @@
-"""The FaunaDatabase guide, run from the text of its page against a cluster that serves TLS."""
+"""The FaunaDatabase guides, run from the text of their pages against a cluster that serves TLS."""
 
 import base64
 import json
 import os
 import re
 import subprocess
+import sys
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from devcluster import deploy
+from devcluster.cluster import Cluster
+from devcluster.commands import wait_for
 from devcluster.deploy import Database
 from devcluster.paths import REPOSITORY
+from fauna_operator.model.conditions import find_condition
+from fauna_operator.model.tenants import parent_name
 
 pytestmark = pytest.mark.e2e
 
 PAGE = (REPOSITORY / "docs/how-to/declare-database.md").read_text()
-COPY_PAGE = (REPOSITORY / "docs/how-to/other-namespaces.md").read_text()
+SHARING_PAGE = (REPOSITORY / "docs/how-to/other-namespaces.md").read_text()
 TIMEOUT_S = 400.0
 # An application that knows only the Secret: its environment and the mounted CA certificate.
 APPLICATION = """
@@ -37,7 +43,8 @@ def run_commands(database: Database, folder: Path, commands: str) -> str:
     """Run shell commands in the database's namespace, and return their output."""
     cluster, kubectl = database.cluster, folder / "kubectl"
     options = f"--kubeconfig={cluster.kubeconfig} --namespace={database.namespace}"
-    kubectl.write_text(f'#!/bin/sh\nexec {cluster.kubectl_program} {options} "$@"\n')
+    plugin = f'[ "$1" = fauna ] && shift && exec {sys.executable} -m fauna_plugin "$@"'
+    kubectl.write_text(f'#!/bin/sh\n{plugin}\nexec {cluster.kubectl_program} {options} "$@"\n')
     kubectl.chmod(0o755)
     result = subprocess.run(
         ["bash", "-ec", commands],
@@ -79,7 +86,9 @@ def run_application(
     where = ("pod/application", "-n", namespace)
     ended = ("--for=jsonpath={.status.containerStatuses[0].state.terminated}", "--timeout=5m")
     database.cluster.kubectl("wait", *where, *ended, seconds_max=TIMEOUT_S)
-    return database.cluster.kubectl("logs", *where).splitlines()
+    output = database.cluster.kubectl("logs", *where)
+    database.cluster.kubectl("delete", *where)
+    return output.splitlines()
 
 
 def storefront_secret(database: Database) -> str:
@@ -108,11 +117,104 @@ def test_guide_gives_an_application_a_working_key(installed: Database, tmp_path:
         ],
     )
 
-    web = f"{installed.namespace}-web"
-    [copy] = re.findall(r"```sh\n(.*?)```", COPY_PAGE, re.DOTALL)
-    installed.cluster.make_namespace(web)
-    try:
-        run_commands(installed, tmp_path, copy.replace("-n web", f"-n {web}"))
-        assert ["1"] == run_application(installed, web, [("", "Product.all().count()")])
-    finally:
-        installed.cluster.kubectl("delete", "namespace", web, "--wait=false")
+
+@pytest.fixture
+def applications(kubernetes: Cluster, namespace: str) -> Iterator[tuple[str, str]]:
+    """Two application namespaces, which the operator in `namespace` manages too."""
+    names = f"{namespace}-web", f"{namespace}-blog"
+    for name in names:
+        kubernetes.make_namespace(name)
+    deploy.install_operator(kubernetes, namespace, watch=(namespace, *names), replicas=1)
+    yield names
+    kubernetes.kubectl("delete", "namespace", *names, "--wait=false", "--ignore-not-found")
+
+
+class SharingGuide:
+    """The commands of the guide, for the cluster `orders` and the namespaces of one test."""
+
+    def __init__(self, orders: Database, web: str, blog: str, folder: Path) -> None:
+        self.orders = orders
+        self.web = web
+        self.blog = blog
+        self.folder = folder
+
+    def run(self, commands: str, tenant: str = "") -> str:
+        """Run commands, in which `web` stands for `tenant` if that is given."""
+        tenant = tenant or self.web
+        names = {"web": tenant, "blog": self.blog, "namespace_web": parent_name(tenant)}
+        commands = re.sub(r"\b(web|blog|namespace_web)\b", lambda found: names[found[1]], commands)
+        commands = re.sub(r"(?<=-n )databases|databases(?=/)", self.orders.namespace, commands)
+        return run_commands(self.orders, self.folder, commands)
+
+    def await_reason(self, reason: str) -> None:
+        path = f"{deploy.API_PATH}/namespaces/{self.web}/faunadatabases/shop"
+
+        def has_reason() -> bool:
+            status = self.orders.cluster.api.get(path)["status"]
+            return find_condition(status, "Ready").get("reason") == reason
+
+        wait_for(f"the reason {reason}", has_reason, seconds_max=TIMEOUT_S)
+
+    def set_delete_policy(self, tenant: str) -> None:
+        patch = "spec: {deletionPolicy: Delete}"
+        self.run(
+            f"kubectl -n web patch faunadatabase/shop --type=merge -p '{patch}'\n"
+            "kubectl -n web wait faunadatabase/shop --for=jsonpath={.status.internal.primary}",
+            tenant,
+        )
+
+
+def test_two_namespaces_share_a_cluster_as_the_guide_describes(
+    kubernetes: Cluster, namespace: str, applications: tuple[str, str], tmp_path: Path
+) -> None:
+    web, blog = applications
+    orders = Database(kubernetes, namespace)
+    guide = SharingGuide(orders, web, blog, tmp_path)
+    blocks = re.findall(r"```sh\n(.*?)```", SHARING_PAGE, re.DOTALL)
+    allow, declare, inspect, withdraw, lock_out, approve = blocks
+    apply = declare.partition("\nEOF\n")[0] + "\nEOF\n"
+    orders.create(deploy.manifest(kubernetes, replicas=1))
+    guide.run(apply)
+    guide.await_reason("NamespaceNotAllowed")
+    orders.await_ready()
+
+    guide.run(allow + declare)
+    guide.run(declare, blog)
+    create = 'Collection.create({ name: "Note" }).name'
+    login = "Token.create({ document: Note.create({}) }).secret"
+    _, token = run_application(orders, web, [("", create), ("", login)])
+    assert ["0"] == run_application(orders, blog, [("", "Collection.all().count()")])
+    assert guide.run(inspect).endswith("\n1\n")
+
+    probes = [(storefront_secret(Database(kubernetes, web)), "1"), (token, "1"), ("", "1")]
+    guide.run(withdraw)
+    assert ["unauthorized", "1", "1"] == run_application(orders, blog, probes)
+    guide.run(lock_out)
+    assert ["unauthorized", "unauthorized", "1"] == run_application(orders, blog, probes)
+    guide.await_reason("NamespaceNotAllowed")
+    guide.run(allow)
+    guide.await_reason("Applied")
+
+    key = storefront_secret(Database(kubernetes, web))
+    guide.set_delete_policy(web)
+    kubernetes.kubectl("delete", "namespace", web, seconds_max=TIMEOUT_S)
+    deleted = {"namespace": web, "database": parent_name(web), "state": "NamespaceDeleted"}
+    revoked = {**deleted, "keysRevoked": True}
+    wait_for("the revocation", lambda: revoked in orders.status()["tenants"], seconds_max=TIMEOUT_S)
+    assert ["unauthorized"] == run_application(orders, blog, [(key, "1")])
+
+    kubernetes.make_namespace(web)
+    deploy.install_operator(kubernetes, namespace, watch=(namespace, web, blog), replicas=1)
+    guide.run(apply)
+    guide.await_reason("NamespaceNotApproved")
+    guide.run(approve)
+    assert ["1"] == run_application(orders, web, [("", "Note.all().count()")])
+
+    guide.set_delete_policy(web)
+    kubernetes.kubectl("delete", "-n", web, "faunadatabase/shop")
+    secret = f"/api/v1/namespaces/{web}/secrets/shop-storefront"
+    wait_for("the deletion", lambda: not deploy.exists(kubernetes, secret), seconds_max=TIMEOUT_S)
+    count = (
+        "kubectl fauna -n databases shell orders --database namespace_web 'Database.all().count()'"
+    )
+    assert ("0\n", "1\n") == (guide.run(count, web), guide.run(count, blog))

@@ -99,9 +99,10 @@ def test_deletion_has_one_policy_which_retains_by_default() -> None:
     }
 
 
-def test_every_reference_is_a_name_in_the_same_namespace() -> None:
+def test_every_reference_is_a_name_and_only_sharing_has_namespaces() -> None:
     assert {("name",)} == {tuple(each["properties"]) for each in named("Ref$").values()}
-    assert [] == list(named("[Nn]amespace|^(backup|store|configMap)Name$"))
+    found = named("[Nn]amespace|^(backup|store|configMap)Name$")
+    assert {"FaunaCluster.spec.sharing"} == {path.rpartition(".")[0] for path in found}
 
 
 def test_only_a_store_describes_a_store() -> None:

@@ -80,6 +80,13 @@ rules:
   - apiGroups: [""]
     resources: [persistentvolumes]
     verbs: [get, list]
+  {{- if contains "," (include "fauna-operator.namespaces" .) }}
+  # A Role is deleted with its namespace, so it cannot show that a tenant's namespace is gone.
+  - apiGroups: [""]
+    resources: [namespaces]
+    resourceNames: {{ toJson .Values.watchNamespaces }}
+    verbs: [get]
+  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

@@ -19,6 +19,7 @@ from fauna_operator.model.names import CLIENT_PORT
 
 TIMEOUT_S = 30.0  # a schema change runs in a worker process, which may have to start first
 RESPONSE_BYTES_MAX = 2 * 1024 * 1024  # a tenant controls the size, and decoding multiplies it
+QUERY_PATH = "/query/1"
 BOUNDARY = "fauna-operator-5f0c6b1de2a94c47"
 
 
@@ -27,6 +28,8 @@ class Connection(msgspec.Struct, frozen=True):
 
     `trusted_pem` is "" for plain HTTP. Otherwise it is the CA certificate, and the member's
     certificate must carry `host`. If `host` is "", it is the server certificate itself.
+
+    If `parent` is set, the connection reaches only the databases below that top-level database.
     """
 
     ip: str
@@ -34,13 +37,16 @@ class Connection(msgspec.Struct, frozen=True):
     trusted_pem: str = ""
     host: str = ""
     port: int = CLIENT_PORT
+    parent: str = ""
 
     def __repr__(self) -> str:
         return f"Connection({self.ip}:{self.port})"  # keeps the secret out of logs
 
 
 class DatabaseClient:
-    """Sends requests as an administrator of one database. The database "" is the root.
+    """Sends requests as an administrator of one database.
+
+    Its path starts at the connection's `parent`, or at the root, and "" is that database itself.
 
     Every method raises `Refused` if the member rejects the request, `Stale` if the schema version
     has changed, and `Unreachable` if the outcome is unknown.
@@ -60,7 +66,7 @@ class DatabaseClient:
             "X-Typecheck": "false",
             "X-Query-Timeout-Ms": str(int(TIMEOUT_S * 1000)),
         }
-        return await self._call(connection, database, "/query/1", headers, body)
+        return await self._call(connection, database, QUERY_PATH, headers, body)
 
     async def get_schema(self, connection: Connection, database: str, path: str) -> dict[str, Any]:
         """Read a schema endpoint. `path` is relative to `/schema/1/`."""
@@ -87,8 +93,7 @@ class DatabaseClient:
         body: bytes | None,
     ) -> dict[str, Any]:
         scheme = "https" if connection.trusted_pem else "http"
-        # Keys must remain revocable while the database is over its limits.
-        secret = connection.root_secret + (f":{database}:@unlimited" if database else "")
+        secret = connection.root_secret + _scope(connection, database, path)
         try:
             async with self._session.database_slots.hold(self._namespace):
                 status, text = await self._session.request(
@@ -108,6 +113,17 @@ class DatabaseClient:
         if decoded is None:
             raise Unreachable("cannot query the cluster: its response is not a JSON object")
         return decoded
+
+
+def _scope(connection: Connection, database: str, path: str) -> str:
+    """Return the suffix of the root secret that selects a database.
+
+    Queries ignore its limits, so that keys remain revocable. The schema of a tenant does not,
+    because the tenant chooses its size and how often it changes.
+    """
+    full_path = "/".join(filter(None, (connection.parent, database)))
+    is_limited = connection.parent and path != QUERY_PATH
+    return f":{full_path}:{'admin' if is_limited else '@unlimited'}" if full_path else ""
 
 
 @lru_cache(maxsize=64)

@@ -34,11 +34,13 @@ _OUTLINE = {
     },
     "spec": {
         "clusterRef": _NAME,
+        "deletionPolicy": None,
         "deletionProtection": None,
+        "name": None,
         "target": {"inPlace": {"clusterRef": _NAME}, "newCluster": _NAME},
         "template": {"spec": {"clusterRef": _NAME}},
     },
-    "status": {"phase": None, "clusterID": None},
+    "status": {"phase": None, "clusterID": None, "internal": {"primary": None}},
 }
 Buffer = bytes | bytearray | memoryview | Raw
 

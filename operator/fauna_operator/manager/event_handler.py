@@ -9,10 +9,13 @@ import asyncio
 from collections.abc import Collection, Mapping
 from typing import Any
 
+import msgspec
+
 from fauna_operator.clients.decoding import Oversized
 from fauna_operator.controllers.backup.reconciler import is_finished
 from fauna_operator.model.api.cluster.status import cluster_status
 from fauna_operator.model.api.common import stored_status
+from fauna_operator.model.api.database import DatabaseClusterRef
 from fauna_operator.model.api.restore import RestoreStatus
 from fauna_operator.model.enums import RestorePhase
 from fauna_operator.model.names import BACKUP, CLUSTER, JOB_NAME, SCHEDULE
@@ -40,6 +43,7 @@ OWNER_LABELS = {  # label -> kind of the resource that the label's value names
     SCHEDULE: "FaunaScheduledBackup",
 }
 ARCHIVE = "ClusterArchive"  # the work queue's name for the archive controller; not a real kind
+TENANTS = "ClusterTenants"  # the same for the tenants controller
 ARCHIVE_INPUT_KINDS = ("FaunaCluster", "FaunaBackup", "Secret")
 ALL_CLUSTERS = ("", "")  # the key for a change that affects every cluster
 NO_CLUSTER = "-"  # not a valid object name, so it matches no cluster
@@ -57,6 +61,8 @@ class EventHandler:
     def enqueue(self, kind: str, item: Mapping[str, Any], *, deleted: bool = False) -> None:
         """Wake the reconcilers that depend on `item`, unless this version is already known."""
         metadata, cluster = item["metadata"], _cluster_key(kind, item)
+        if kind == "FaunaDatabase" and deleted:
+            self._keep_tombstone(item)
         version = "" if deleted else metadata["resourceVersion"]
         if not self.changes.record(_object_ref(kind, metadata), version, cluster):
             return
@@ -76,9 +82,16 @@ class EventHandler:
         if kind in ARCHIVE_INPUT_KINDS and cluster != ALL_CLUSTERS:
             self._queue.wake(ARCHIVE, *cluster)
         if kind == "FaunaCluster":
+            self._queue.wake(TENANTS, *cluster)
             self._track_protection(cluster, item, deleted=deleted)
         if kind == STORE_KIND:
             self._wake_clusters(namespace)
+
+    def _keep_tombstone(self, item: Mapping[str, Any]) -> None:
+        """Pass the last state of a FaunaDatabase to its reconciler, if no finalizer held it."""
+        if msgspec.convert(item["spec"]["clusterRef"], DatabaseClusterRef).shared:
+            self.changes.tombstones[object_key(item)] = item
+            self._queue.wake("FaunaDatabase", *object_key(item))
 
     def _wake_owners(self, kind: str, metadata: Mapping[str, Any], *, deleted: bool) -> None:
         namespace, labels = metadata.get("namespace", ""), metadata.get("labels", {})

@@ -22,7 +22,7 @@ REGISTRY = kopf.OperatorRegistry()
 
 @kopf.on.event(GROUP, VERSION, "faunaclusters", registry=REGISTRY)
 async def on_cluster_event(event: kopf.RawEvent, memo: kopf.Memo, **_: Any) -> None:
-    """Wake the cluster and archive reconcilers of a FaunaCluster."""
+    """Wake the cluster, archive and tenants reconcilers of a FaunaCluster."""
     _enqueue("FaunaCluster", event, memo)
 
 

@@ -25,7 +25,8 @@ from fauna_operator.controllers.restore.reconciler import RestoreReconciler
 from fauna_operator.controllers.role_change.reconciler import RoleChangeReconciler
 from fauna_operator.controllers.schedule.reconciler import ScheduleReconciler
 from fauna_operator.controllers.store.reconciler import StoreReconciler
-from fauna_operator.manager.event_handler import ARCHIVE, EventHandler
+from fauna_operator.controllers.tenants.reconciler import TenantsReconciler
+from fauna_operator.manager.event_handler import ARCHIVE, TENANTS, EventHandler
 from fauna_operator.manager.finalizers import remove_finalizers_in_terminating_namespaces
 from fauna_operator.manager.health import run_watchdog, serve_health
 from fauna_operator.manager.leader_election import Lease, LeaseLost
@@ -36,6 +37,7 @@ from fauna_operator.policy import OperatorPolicy
 from fauna_operator.runtime.change_tracker import ChangeTracker
 from fauna_operator.runtime.clock import SteadyClock
 from fauna_operator.runtime.metrics import Metrics
+from fauna_operator.runtime.tenant_gate import TenantGate
 from fauna_operator.runtime.workqueue import WorkQueue
 from fauna_operator.settings import Settings
 
@@ -125,6 +127,7 @@ def _work_queue(
     """Return a work queue with all controllers registered."""
     locks, clock = ClusterLocks(), SteadyClock()
     fleet = Fleet(kube, namespaces, policy)
+    gate = TenantGate(kube, policy)
     queue: WorkQueue = WorkQueue(
         {
             "FaunaCluster": lambda key: ClusterReconciler(
@@ -145,7 +148,15 @@ def _work_queue(
             "FaunaScheduledBackup": lambda key: ScheduleReconciler(kube, key, clock, policy=policy),
             "Job": lambda key: JobReconciler(kube, key, policy=policy),
             "FaunaDatabase": lambda key: DatabaseReconciler(
-                kube, DatabaseClient(admin_session, key[0]), key, policy=policy
+                kube,
+                DatabaseClient(admin_session, key[0]),
+                key,
+                gate=gate,
+                tombstones=changes.tombstones,
+                policy=policy,
+            ),
+            TENANTS: lambda key: TenantsReconciler(
+                kube, DatabaseClient(admin_session, key[0]), gate, key, policy=policy
             ),
             ARCHIVE: lambda key: ArchiveReconciler(
                 kube,

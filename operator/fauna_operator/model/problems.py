@@ -15,6 +15,7 @@ import msgspec
 from fauna_operator.errors import (
     ChangeRefused,
     CreateRefused,
+    DatabaseRefused,
     NameConflict,
     NotAllowed,
     OperatorError,
@@ -57,6 +58,7 @@ PERSISTENT_REASONS: frozenset[AnyReason] = frozenset(
 ERROR_REASONS: dict[type[OperatorError], Reason] = {
     ChangeRefused: Reason.CHANGE_REFUSED,
     CreateRefused: Reason.CREATE_REFUSED,
+    DatabaseRefused: Reason.DATABASE_REFUSED,
     NameConflict: Reason.NAME_CONFLICT,
     NotAllowed: Reason.NOT_ALLOWED,
 }

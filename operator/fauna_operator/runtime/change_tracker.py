@@ -15,6 +15,8 @@ import time
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable
 
+from fauna_operator.model.objects import Object
+
 Key = tuple[str, str]  # namespace, name
 ObjectRef = tuple[str, str, str]  # kind, namespace, name
 
@@ -33,6 +35,8 @@ class ChangeTracker:
         self._counts: Counter[Key] = Counter()
         self._global_count = 0  # changes that affect every cluster
         self._listed_at_s: dict[tuple[str, str], float] = {}  # by kind and namespace
+        # The outlines of deleted FaunaDatabases of shared clusters. Their reconcilers remove them.
+        self.tombstones: dict[Key, Object] = {}
 
     def expect(self, lists: Iterable[tuple[str, str]]) -> None:
         """Require each of these (kind, namespace) pairs to be listed every `LIST_AGE_S_MAX`."""

@@ -1,7 +1,8 @@
 """The checks on a controller's requests to Kubernetes.
 
 `NamespaceGuard` is the only client that a reconciler has. It refuses every request outside the
-namespace of the reconciled object, except the reads in `CLUSTER_SCOPED_READS`.
+namespace of the reconciled object, except the reads in `CLUSTER_SCOPED_READS`. The one exception
+is a reference to a shared cluster, which `tenant_gate.py` checks.
 
 `ResourceWriter` makes two more checks before it creates or applies an object:
 

@@ -165,6 +165,7 @@ class Metrics:
         yield from self._auto_restores()
         yield self._schedules()
         yield from self._databases()
+        yield self._tenants()
 
     def _watches(self) -> Iterator[Metric]:
         relist = "Unix time of the last successful list in the periodic resync."
@@ -361,6 +362,18 @@ class Metrics:
                 ready.add_metric((*key, entry["reason"]), float(entry["status"] == "True"))
                 unmanaged.add_metric(key, len(item["status"].get("unmanagedAdminKeys", ())))
         yield from (ready, unmanaged)
+
+    def _tenants(self) -> Metric:
+        tenants = _family(
+            "cluster_tenants",
+            "Number of namespaces that have databases in a shared cluster, by state.",
+            (*RESOURCE_LABELS, "state"),
+        )
+        for key, item in self._resources.get("FaunaCluster", {}).items():
+            states = Counter(each.get("state", "") for each in item["status"].get("tenants", ()))
+            for state, count in states.items():
+                tenants.add_metric((*key, state), count)
+        return tenants
 
 
 def summary(resource: Object) -> Object:

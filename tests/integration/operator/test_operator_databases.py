@@ -3,28 +3,24 @@
 import asyncio
 import copy
 import itertools
-from base64 import b64decode, b64encode
+from base64 import b64decode
 from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, field
 from typing import Any
 from unittest.mock import AsyncMock
 
-import msgspec
 import pytest
 
 from fauna_operator.clients.admin_api import AdminSession
-from fauna_operator.clients.database_api import Connection, DatabaseClient
 from fauna_operator.controllers.database import observe
 from fauna_operator.controllers.database.model import RECORDS
 from fauna_operator.controllers.database.reconciler import DatabaseReconciler
 from fauna_operator.errors import Refused, Stale, Unreachable
-from fauna_operator.model import names
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.objects import Object
-from fauna_operator.model.root_secrets import ENTRY, RootSecret, RootSecretSet
 from support.k8s.api_faults import Crash
-from support.k8s.fake_jobs import NAMESPACE, BackupEnvironment
+from support.k8s.fake_databases import Kubernetes, PortClient
+from support.k8s.fake_jobs import NAMESPACE
 from support.process.cluster import SECRET, MemberProcess, Response, cluster
 
 pytestmark = pytest.mark.process
@@ -41,55 +37,13 @@ ROTATED = "2026-01-01T00:00:00Z"
 DATABASE_NUMBERS = itertools.count()
 
 
-class PortClient(DatabaseClient):
-    """A client for a member that does not listen on the standard port."""
-
-    port = 0
-
-    async def _call(self, connection: Connection, *arguments: Any) -> dict[str, Any]:
-        return await super()._call(msgspec.structs.replace(connection, port=self.port), *arguments)
-
-
-@dataclass
-class Kubernetes(BackupEnvironment):
-    """The fake API server, with merge patches of Secrets and a list of Events."""
-
-    events: list[str] = field(default_factory=list)
-
-    async def create(self, manifest: Object) -> Object:
-        if manifest["kind"] != "Event":
-            return await super().create(manifest)
-        self.events.append(manifest["reason"])
-        return manifest
-
-    async def patch(self, manifest: Object, *, apply: bool, status: bool = False) -> Object:
-        if manifest["kind"] != "Secret":
-            return await super().patch(manifest, apply=apply, status=status)
-        live = self.objects["Secret", manifest["metadata"]["name"]]
-        data = {key: value for key, value in (live["data"] | manifest["data"]).items() if value}
-        await super().patch({**manifest, "data": data}, apply=apply)
-        live["metadata"]["annotations"] |= manifest["metadata"]["annotations"]
-        return copy.deepcopy(live)
-
-
 class Scenario:
     """A FaunaDatabase named `shop` for a child database that no other test uses."""
 
     def __init__(self, member: MemberProcess) -> None:
         self.member, self.kube = member, Kubernetes()
         self.database = f"shop{next(DATABASE_NUMBERS)}"
-        role = {"role": "Primary", "internal": {"confirmationCode": "primary-0123abcd"}}
-        status = {"clusterID": "ab", "incarnation": 1, **role}
-        spec = {"storage": {"size": "1Gi"}, "tls": {"mode": "Disabled"}}
-        cluster = self.put("FaunaCluster", "orders", spec=spec, status=status)
-        labels = {names.CLUSTER: "orders", names.MANAGED_BY: names.OPERATOR}
-        stored = msgspec.json.encode(RootSecretSet(1, (RootSecret(SECRET),)))
-        data = {ENTRY: b64encode(stored).decode()}
-        self.put("Secret", "orders-member-auth", data=data)["metadata"]["labels"] = labels
-        ready = {"podIP": member.address.host, "conditions": [{"type": "Ready", "status": "True"}]}
-        pod = self.put("Pod", "orders-1", status=ready)
-        pod["metadata"]["labels"] = {**labels, names.MEMBER_ID: "1", names.ROLE: "leader"}
-        pod["metadata"]["ownerReferences"] = [{"uid": cluster["metadata"]["uid"]}]
+        self.kube.put_cluster(member.address.host, SECRET)
         self.set_schema(SCHEMA)
         self.spec: Object = self.declare("shop")["spec"]
 

@@ -53,6 +53,18 @@ def backup(name: str, cluster_name: str, **status: str) -> Object:
     return {"kind": "FaunaBackup", "metadata": metadata, "spec": spec, "status": status}
 
 
+def test_status_shows_the_tenants_of_a_shared_cluster() -> None:
+    web = {"namespace": "web", "database": "namespace_web", "state": "Active"}
+    blog = {"namespace": "blog", "database": "namespace_blog", "state": "NotAllowed"}
+    found = cluster(tenants=[{**blog, "keysRevoked": True}, web])
+
+    lines = [line.strip() for line in output.cluster_lines(found, [], 0)]
+
+    assert ["blog  namespace_blog  NotAllowed  keys revoked", "web  namespace_web  Active"] == (
+        lines[-2:]
+    )
+
+
 def test_status_shows_summary_members_and_only_abnormal_conditions() -> None:
     found = cluster(
         condition("Available", "True", "QuorumDegraded"),

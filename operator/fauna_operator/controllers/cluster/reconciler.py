@@ -398,7 +398,7 @@ class ClusterReconciler(Reconciler):
     ) -> ClusterStatus:
         computed = status(desired, observed, decision, now=now, last_error=self._last_error)
         kept = stored_internal_fields(old_status, "initAttempts", "store")
-        return merged(stored_fields(old_status, "backup"), {"internal": kept}, computed)
+        return merged(stored_fields(old_status, "backup", "tenants"), {"internal": kept}, computed)
 
     def _requeue_after_s(self, desired: Desired, observed: Observed, decision: Plan) -> float:
         delay_s = self._repeat_backoff_s(decision)

@@ -8,6 +8,7 @@ reconcile issues another key, and finds that one by its `data.managedBy`.
 from base64 import b64encode
 from collections.abc import Mapping
 from dataclasses import dataclass
+from http import HTTPStatus
 from typing import Any, assert_never
 
 from fauna_operator.clients.database_api import Connection, DatabaseClient
@@ -20,6 +21,7 @@ from fauna_operator.controllers.database.model import (
     RECORDS,
     SECRET_ENTRY,
     STAMP,
+    STATUS_STAMP,
     AbandonSchema,
     Action,
     CommitSchema,
@@ -39,7 +41,7 @@ from fauna_operator.controllers.database.model import (
     UpdateSecret,
     WriteDatabase,
 )
-from fauna_operator.errors import Refused, Stale, WebhookDown
+from fauna_operator.errors import DatabaseRefused, Refused, Stale, WebhookDown
 from fauna_operator.model import names
 from fauna_operator.model.objects import Manifest
 from fauna_operator.runtime.writer import ResourceWriter
@@ -71,13 +73,13 @@ class Actor:
         spec = self.database.spec
         match action:
             case SetFinalizer():
-                stamp = {STAMP: action.stamp}
-                await self.writer.set_finalizer(FINALIZER, present=True, annotations=stamp)
+                await self._set_finalizer(action.stamp)
             case RemoveFinalizer() | RetainDatabase():
-                await self.writer.set_finalizer(FINALIZER, present=False)
+                await self._set_finalizer("")
+            case WriteDatabase() if action.create:
+                await self._create_database()
             case WriteDatabase():
-                fql = CREATE_DATABASE if action.create else UPDATE_DATABASE
-                await self._query("", fql, name=spec.name, settings=spec.settings)
+                await self._query("", UPDATE_DATABASE, name=spec.name, settings=spec.settings)
             case DeleteDatabase():
                 await self._query("", DELETE_DATABASE, name=spec.name)
             case StageSchema():
@@ -101,6 +103,23 @@ class Actor:
                 await self.writer.delete("Secret", action.secret)
             case _:
                 assert_never(action)
+
+    async def _set_finalizer(self, stamp: str) -> None:
+        """Set the finalizer with its stamp, or remove it if `stamp` is empty."""
+        if not self.database.spec.cluster_ref.shared:
+            annotations = {STAMP: stamp} if stamp else None
+            await self.writer.set_finalizer(FINALIZER, present=bool(stamp), annotations=annotations)
+        elif not self.database.is_gone:
+            await self.writer.set_status({**self.writer.status, "internal": {STATUS_STAMP: stamp}})
+
+    async def _create_database(self) -> None:
+        spec = self.database.spec
+        try:
+            await self._query("", CREATE_DATABASE, name=spec.name, settings=spec.settings)
+        except Refused as refused:
+            if refused.code != str(HTTPStatus.BAD_REQUEST.value):
+                raise
+            raise DatabaseRefused(str(refused), code=refused.code) from refused
 
     async def _query(self, database: str, fql: str, **arguments: object) -> Any:
         assert self.connection is not None, "planned without an available cluster"

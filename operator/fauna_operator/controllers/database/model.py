@@ -6,6 +6,10 @@ replayed together with the keys. Each Secret records which key it holds. A Fauna
 re-created without its status therefore continues with the same database, keys and Secrets.
 
 Note: a tenant can write every field of a key, so only its ID identifies it.
+
+A resource that names a shared cluster never gets a finalizer, because the deletion of its namespace
+can take away the operator's permission to remove one. A stamp in its status takes that place, and
+the database is deleted just after the resource, from the last state that the watch reported.
 """
 
 from collections.abc import Mapping
@@ -23,6 +27,7 @@ from fauna_operator.model.consent import History
 KIND = "FaunaDatabase"
 FINALIZER = f"{names.GROUP}/delete-database"
 STAMP = f"{names.GROUP}/primary"  # on a FaunaDatabase: the `Observation.primary` of its finalizer
+STATUS_STAMP = "primary"  # the field of `status.internal` that replaces both for a shared cluster
 KEY_ID = f"{names.GROUP}/key-id"  # on a Secret: the ID of the key that it holds
 KEY_REQUEST = f"{names.GROUP}/rotation-requested-at"  # on a Secret: the request for its key
 MANAGER = "fauna-operator"  # the value of `data.managedBy` in the keys that the operator creates
@@ -44,22 +49,31 @@ class Database(msgspec.Struct, frozen=True):
     deleted_at: float | None = None  # Unix seconds; None unless the resource is being deleted
     uid: str = ""
     consent: Consent | None = None
+    is_gone: bool = False  # the resource no longer exists, and this was its last state
 
     @classmethod
     def from_resource(cls, resource: Mapping[str, Any]) -> "Database":
         """Parse a FaunaDatabase. Raises `msgspec.ValidationError` if it violates the CRD schema."""
         metadata = resource["metadata"]
         deleted_at = metadata.get("deletionTimestamp")
+        spec = msgspec.convert(resource["spec"], DatabaseSpec)
+        status = resource.get("status") or {}
+        if spec.cluster_ref.shared:
+            stamp = status.get("internal", {}).get(STATUS_STAMP, "")
+            has_finalizer = bool(stamp)
+        else:
+            stamp = metadata.get("annotations", {}).get(STAMP, "")
+            has_finalizer = FINALIZER in metadata.get("finalizers", ())
         return cls(
             name=metadata["name"],
             namespace=metadata["namespace"],
             generation=int(metadata.get("generation", 1)),
-            spec=msgspec.convert(resource["spec"], DatabaseSpec),
-            has_finalizer=FINALIZER in metadata.get("finalizers", ()),
-            stamp=metadata.get("annotations", {}).get(STAMP, ""),
+            spec=spec,
+            has_finalizer=has_finalizer,
+            stamp=stamp,
             deleted_at=epoch(deleted_at) if deleted_at else None,
             uid=metadata["uid"],
-            consent=stored_consent(resource.get("status") or {}),
+            consent=stored_consent(status),
         )
 
     @property
@@ -150,7 +164,8 @@ class Observation(msgspec.Struct, frozen=True):
 
     `unavailable` is the reason that the database could not be read. Otherwise `contents` is None if
     the database does not exist. `is_managed` is false if no database can belong to this resource,
-    because the cluster or its namespace is deleted, or another FaunaDatabase has precedence.
+    because the cluster or its namespace is deleted, another FaunaDatabase has precedence, or a
+    shared cluster does not admit the namespace.
 
     `primary` identifies the cluster's current period as a primary, and changes with every promotion
     and incarnation. It is "" if the cluster is a standby or its role is unknown.
@@ -177,14 +192,14 @@ class SetFinalizer(msgspec.Struct, frozen=True):
     stamp: str
 
     def __str__(self) -> str:
-        return "set the finalizer for the current primary"
+        return "activate deletionPolicy Delete for the current primary"
 
 
 class RemoveFinalizer(msgspec.Struct, frozen=True):
     """Remove the finalizer."""
 
     def __str__(self) -> str:
-        return "remove the finalizer"
+        return "release the resource for deletion"
 
 
 class RetainDatabase(msgspec.Struct, frozen=True):

@@ -4,6 +4,7 @@ import re
 from contextlib import suppress
 from functools import partial
 from http import HTTPStatus
+from typing import NamedTuple
 
 import msgspec
 
@@ -29,6 +30,7 @@ from fauna_operator.controllers.database.model import (
     Observation,
     SchemaDiff,
 )
+from fauna_operator.controllers.database.parents import enter_parent
 from fauna_operator.errors import OperatorError, Refused, Stale
 from fauna_operator.model import Blocked, Desired, names
 from fauna_operator.model.api.cluster.status import ClusterStatus, cluster_status, internal
@@ -37,7 +39,9 @@ from fauna_operator.model.consent import History, reported_history
 from fauna_operator.model.enums import Reason
 from fauna_operator.model.objects import Object, secret_data
 from fauna_operator.model.root_secrets import stored_root_secrets
+from fauna_operator.model.tenants import OWNER
 from fauna_operator.render.ownership import if_own, is_owned_by, is_part_of
+from fauna_operator.runtime.tenant_gate import Grant, TenantGate
 
 SETTINGS_QUERY = """
 let database = Database.byName(name)
@@ -45,6 +49,7 @@ if (!database.exists()) null else ({
   typechecked: database!.typechecked,
   protected: database!.protected,
   records: database!.data?.[records],
+  is_parent: database!.data?.[owner] != null,
   limits: {
     requests_per_second: database!.limits?.requests_per_second,
     storage_bytes: database!.limits?.storage_bytes,
@@ -83,11 +88,21 @@ class _OtherKeys(msgspec.Struct):
     admins: tuple[str, ...] = ()
 
 
+class _Cluster(NamedTuple):
+    """The FaunaCluster of a FaunaDatabase. `grant` is None if the reference is local."""
+
+    resource: Object
+    connected: tuple[Connection, str] | Blocked
+    grant: Grant | None = None
+
+
 class Observer:
     """Observes one FaunaDatabase."""
 
-    def __init__(self, kube: KubernetesReader, client: DatabaseClient) -> None:
-        self._kube, self._client = kube, client
+    def __init__(self, kube: KubernetesReader, client: DatabaseClient, gate: TenantGate) -> None:
+        self._kube = kube
+        self._client = client
+        self._gate = gate
         self._last_in_sync: tuple[History, SchemaDiff] | None = None
 
     async def observe(self, database: Database) -> tuple[Observation, Connection | None]:
@@ -96,25 +111,24 @@ class Observer:
         Raises `OperatorError` if a request fails.
         """
         observed = await self._secrets(database)
-        name = database.spec.cluster_ref.name
-        resource = await self._kube.get(names.KIND, database.namespace, name)
-        if resource is None or "deletionTimestamp" in resource["metadata"]:
-            missing = Blocked(Reason.CLUSTER_NOT_FOUND, f"FaunaCluster {name} does not exist")
-            return msgspec.structs.replace(observed, unavailable=missing, is_managed=False), None
-        if database.deleting and await is_terminating(self._kube, database.namespace):
-            ending = Blocked(
-                Reason.CLUSTER_NOT_FOUND, f"FaunaCluster {name} is deleted with its namespace"
-            )
-            return msgspec.structs.replace(observed, unavailable=ending, is_managed=False), None
+        found = await self._cluster(database)
+        if isinstance(found, Blocked):
+            return _unmanaged(observed, found), None
         if duplicate := await self._duplicate(database):
-            return msgspec.structs.replace(observed, unavailable=duplicate, is_managed=False), None
-        cluster, status = Desired.from_resource(resource), cluster_status(resource)
+            return _unmanaged(observed, duplicate), None
+        cluster, status = Desired.from_resource(found.resource), cluster_status(found.resource)
         observed = _with_role(observed, status)  # the role also counts if no member is available
         observed = msgspec.structs.replace(observed, is_protected=cluster.spec.deletion_protection)
-        connected = await self._connect(cluster)
-        if isinstance(connected, Blocked):
-            return msgspec.structs.replace(observed, unavailable=connected), None
-        connection, ca_pem = connected
+        if isinstance(found.connected, Blocked):
+            return msgspec.structs.replace(observed, unavailable=found.connected), None
+        connection, ca_pem = found.connected
+        if found.grant is not None:
+            entered = await enter_parent(
+                self._client, connection, found.grant, is_standby=observed.is_standby
+            )
+            if isinstance(entered, Blocked):
+                return _unmanaged(observed, entered), None
+            connection = entered
         scheme = "https" if connection.trusted_pem else "http"
         endpoint = f"{scheme}://{_service_host(cluster)}:{names.CLIENT_PORT}"
         address = {ENDPOINT_ENTRY: database.spec.endpoint or endpoint, CA_ENTRY: ca_pem}
@@ -122,15 +136,44 @@ class Observer:
         observed = msgspec.structs.replace(
             observed, history=reported_history(status), address=address
         )
+        return await self._with_contents(database, observed, connection)
+
+    async def _with_contents(
+        self, database: Database, observed: Observation, connection: Connection
+    ) -> tuple[Observation, Connection | None]:
         if observed.is_standby:
             why = (
-                f"FaunaCluster {name} is a standby; the spec is applied after its promotion. "
-                "Until then, deleting this resource keeps the database"
+                f"FaunaCluster {database.spec.cluster_ref.name} is a standby; the spec is applied "
+                "after its promotion. Until then, deleting this resource keeps the database"
             )
             standby = Blocked(Reason.CLUSTER_IS_STANDBY, why)
             return msgspec.structs.replace(observed, unavailable=standby), None
         contents = await self._contents(connection, database, observed)
+        if isinstance(contents, Blocked):
+            return _unmanaged(observed, contents), None
         return msgspec.structs.replace(observed, contents=contents), connection
+
+    async def _cluster(self, database: Database) -> _Cluster | Blocked:
+        """Return the cluster, or the reason that no database of it can belong to this resource."""
+        name = database.spec.cluster_ref.name
+        if shared := database.spec.cluster_ref.shared:
+            async with self._gate.enter(database.namespace, shared) as grant:
+                if grant is not None:
+                    connected = await connect(grant.kube, Desired.from_resource(grant.cluster))
+                    return _Cluster(grant.cluster, connected, grant)
+            message = (
+                f"FaunaCluster {name} does not exist or does not allow namespace "
+                f"{database.namespace}, or that namespace is being deleted; check spec.clusterRef, "
+                "and ask the cluster's owner to add the namespace to spec.sharing"
+            )
+            return Blocked(Reason.NAMESPACE_NOT_ALLOWED, message)
+        resource = await self._kube.get(names.KIND, database.namespace, name)
+        if resource is None or "deletionTimestamp" in resource["metadata"]:
+            return Blocked(Reason.CLUSTER_NOT_FOUND, f"FaunaCluster {name} does not exist")
+        if database.deleting and await is_terminating(self._kube, database.namespace):
+            message = f"FaunaCluster {name} is deleted with its namespace"
+            return Blocked(Reason.CLUSTER_NOT_FOUND, message)
+        return _Cluster(resource, await connect(self._kube, Desired.from_resource(resource)))
 
     async def _secrets(self, database: Database) -> Observation:
         selector = {names.DATABASE: database.name, names.MANAGED_BY: names.OPERATOR}
@@ -167,51 +210,17 @@ class Observer:
         )
         return Blocked(Reason.DUPLICATE_DATABASE, message)
 
-    async def _connect(self, cluster: Desired) -> tuple[Connection, str] | Blocked:
-        """Return a connection to a ready member, and the CA certificate for clients or ""."""
-        if cluster.spec.hibernated:
-            return Blocked(Reason.CLUSTER_HIBERNATED, f"FaunaCluster {cluster.name} is hibernated")
-        pods = await self._kube.find("Pod", cluster.namespace, {names.CLUSTER: cluster.name})
-        leaders = [
-            pod["status"]["podIP"]
-            for pod in pods
-            if pod["metadata"]["labels"].get(names.ROLE) == "leader" and is_ready(pod)
-            if is_part_of(pod, cluster) and is_owned_by(pod, cluster.uid)
-        ]
-        # The members' own copy stays valid even if the Secret in the spec is unusable.
-        copy = await self._kube.get("Secret", cluster.namespace, cluster.member_auth_secret)
-        stored = stored_root_secrets(if_own(copy, cluster.name))
-        root_secret = stored.current if stored else ""
-        if not leaders or not root_secret:
-            message = f"FaunaCluster {cluster.name} is not available; see its conditions"
-            return Blocked(Reason.CLUSTER_UNAVAILABLE, message)
-        tls, ip = cluster.spec.tls, leaders[0]
-        if tls.mode == "SelfSigned":
-            ca = await self._kube.get("Secret", cluster.namespace, names.ca(cluster.name))
-            entries = _entries(if_own(ca, cluster.name))
-            ca_pem = pki.bundle({key: text.encode() for key, text in entries.items()}).decode()
-            connected = Connection(ip, root_secret, ca_pem, _service_host(cluster)), ca_pem
-        elif tls.mode == "Secret":
-            name = tls.secret_name
-            server = _entries(await self._kube.get("Secret", cluster.namespace, name))
-            pinned = server.get("tls.crt", "")
-            connected = Connection(ip, root_secret, pinned), server.get(CA_ENTRY, "")
-        else:
-            return Connection(ip, root_secret), ""
-        if not connected[0].trusted_pem:  # never fall back to sending the root secret unencrypted
-            message = (
-                f"the TLS Secret of FaunaCluster {cluster.name} is missing; see its conditions"
-            )
-            return Blocked(Reason.CLUSTER_UNAVAILABLE, message)
-        return connected
-
     async def _contents(
         self, connection: Connection, database: Database, observed: Observation
-    ) -> Contents | None:
+    ) -> Contents | Blocked | None:
         name = database.spec.name
-        found = await self._client.query(connection, "", SETTINGS_QUERY, name=name, records=RECORDS)
+        fields = {"records": RECORDS, "owner": OWNER}
+        found = await self._client.query(connection, "", SETTINGS_QUERY, name=name, **fields)
         if (settings := found["data"]) is None:
             return None
+        if settings.pop("is_parent", False):
+            message = f"database {name} belongs to a namespace in spec.sharing; use another name"
+            return Blocked(Reason.DUPLICATE_DATABASE, message)
         records = _key_records(settings.pop("records", None))
         # A Secret stands in for a record that an administrator of the root database has removed.
         held = {
@@ -298,6 +307,47 @@ class Observer:
         return msgspec.structs.replace(
             diff, staging=staged["status"], staging_summary=staged["pending_summary"]
         )
+
+
+async def connect(kube: KubernetesReader, cluster: Desired) -> tuple[Connection, str] | Blocked:
+    """Return a connection to a ready member, and the CA certificate for clients or ""."""
+    if cluster.spec.hibernated:
+        return Blocked(Reason.CLUSTER_HIBERNATED, f"FaunaCluster {cluster.name} is hibernated")
+    pods = await kube.find("Pod", cluster.namespace, {names.CLUSTER: cluster.name})
+    leaders = [
+        pod["status"]["podIP"]
+        for pod in pods
+        if pod["metadata"]["labels"].get(names.ROLE) == "leader" and is_ready(pod)
+        if is_part_of(pod, cluster) and is_owned_by(pod, cluster.uid)
+    ]
+    # The members' own copy stays valid even if the Secret in the spec is unusable.
+    copy = await kube.get("Secret", cluster.namespace, cluster.member_auth_secret)
+    stored = stored_root_secrets(if_own(copy, cluster.name))
+    root_secret = stored.current if stored else ""
+    if not leaders or not root_secret:
+        message = f"FaunaCluster {cluster.name} is not available; see its conditions"
+        return Blocked(Reason.CLUSTER_UNAVAILABLE, message)
+    tls, ip = cluster.spec.tls, leaders[0]
+    if tls.mode == "SelfSigned":
+        ca = await kube.get("Secret", cluster.namespace, names.ca(cluster.name))
+        entries = _entries(if_own(ca, cluster.name))
+        ca_pem = pki.bundle({key: text.encode() for key, text in entries.items()}).decode()
+        connected = Connection(ip, root_secret, ca_pem, _service_host(cluster)), ca_pem
+    elif tls.mode == "Secret":
+        name = tls.secret_name
+        server = _entries(await kube.get("Secret", cluster.namespace, name))
+        pinned = server.get("tls.crt", "")
+        connected = Connection(ip, root_secret, pinned), server.get(CA_ENTRY, "")
+    else:
+        return Connection(ip, root_secret), ""
+    if not connected[0].trusted_pem:  # never fall back to sending the root secret unencrypted
+        message = f"the TLS Secret of FaunaCluster {cluster.name} is missing; see its conditions"
+        return Blocked(Reason.CLUSTER_UNAVAILABLE, message)
+    return connected
+
+
+def _unmanaged(observed: Observation, cause: Blocked) -> Observation:
+    return msgspec.structs.replace(observed, unavailable=cause, is_managed=False, address={})
 
 
 def _is_key_id(text: str) -> bool:

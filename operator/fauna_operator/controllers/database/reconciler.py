@@ -6,6 +6,8 @@ from collections.abc import Callable
 from functools import partial
 from typing import cast
 
+import msgspec
+
 from fauna_operator.clients.database_api import DatabaseClient
 from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.controllers.database.act import Actor
@@ -36,9 +38,10 @@ from fauna_operator.model.actions import Event
 from fauna_operator.model.api.database import DatabaseStatus
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.enums import ConditionType, EventReason, Reason
-from fauna_operator.model.objects import Key
+from fauna_operator.model.objects import Key, Object
 from fauna_operator.policy import DEFAULT_POLICY, OperatorPolicy
 from fauna_operator.runtime.reconciler import Reconciler
+from fauna_operator.runtime.tenant_gate import TenantGate
 from fauna_operator.runtime.writer import ResourceWriter
 
 log = logging.getLogger(__name__)
@@ -49,7 +52,7 @@ WAITING_S = 3.0
 
 
 class DatabaseReconciler(Reconciler):
-    """Reconciles one FaunaDatabase."""
+    """Reconciles one FaunaDatabase. `tombstones` is `ChangeTracker.tombstones`."""
 
     def __init__(
         self,
@@ -58,21 +61,25 @@ class DatabaseReconciler(Reconciler):
         key: Key,
         clock: Callable[[], float] = time.time,
         *,
+        gate: TenantGate | None = None,
+        tombstones: dict[Key, Object] | None = None,
         policy: OperatorPolicy = DEFAULT_POLICY,
     ) -> None:
         super().__init__(kube, key, clock, policy=policy)
         self._client = client
-        self._observer = Observer(self._kube, client)
+        self._observer = Observer(self._kube, client, gate or TenantGate(kube, policy))
+        self._tombstones = {} if tombstones is None else tombstones
+        self._gone: tuple[Object, Database] | None = None
 
     async def reconcile(self) -> float | None:
         """Move the database towards its spec, and return the seconds until the next reconcile.
 
         Returns None if the FaunaDatabase is gone, or is being deleted and needs no cleanup.
         """
-        resource = await self._kube.get(KIND, self._namespace, self._name)
-        if resource is None:
+        found = await self._read_database()
+        if found is None:
             return None
-        database = Database.from_resource(resource)
+        resource, database = found
         if database.deleting and not database.has_finalizer:
             return None
         try:
@@ -82,16 +89,31 @@ class DatabaseReconciler(Reconciler):
             observed, connection = Observation(unavailable=failure), None
         planned = plan(database, observed, self._clock())
         writer = self._writer_for(resource)
-        await self._update_status(writer, database, observed, planned)
+        if not database.is_gone:
+            await self._update_status(writer, database, observed, planned)
         actor = Actor(writer, self._client, connection, database, observed.address)
         perform = partial(self._perform, actor)
         await self._perform_all(planned.actions, perform, self._clock(), _is_independent)
         self._last_error = None
+        if database.is_gone and not planned.blockers:
+            return None
         delay_s = self._repeat_backoff_s(planned.actions)
         if planned.actions:
             return delay_s
         is_waiting = planned.blockers and planned.blockers[0].reason not in STALLED_REASONS
         return WAITING_S if is_waiting else IDLE_S
+
+    async def _read_database(self) -> tuple[Object, Database] | None:
+        """Return the resource, or its last state if it was just deleted without a finalizer."""
+        if (last := self._tombstones.pop(self._key, None)) is not None:
+            database = Database.from_resource(last)
+            gone = msgspec.structs.replace(database, deleted_at=self._clock(), is_gone=True)
+            self._gone = {**last, "kind": KIND}, gone
+        resource = await self._kube.get(KIND, self._namespace, self._name)
+        if resource is None:
+            return self._gone
+        self._gone = None  # a successor keeps the database
+        return resource, Database.from_resource(resource)
 
     async def _perform(self, actor: Actor, action: Action) -> None:
         log.info("%s %s/%s: %s", KIND, *self._key, action)

@@ -30,9 +30,12 @@ STALLED_REASONS = frozenset(
         Reason.CHANGE_REFUSED,
         Reason.CREATE_REFUSED,
         Reason.DATA_LOSS_NOT_CONFIRMED,
+        Reason.DATABASE_REFUSED,
         Reason.DUPLICATE_DATABASE,
         Reason.INDEX_BUILD_FAILED,
         Reason.INVALID_SCHEMA,
+        Reason.NAMESPACE_NOT_ALLOWED,
+        Reason.NAMESPACE_NOT_APPROVED,
         Reason.SECRET_CONFLICT,
     }
 )
@@ -73,6 +76,8 @@ def status(
     ]
     if keys:
         result["keys"] = keys
+    if "internal" in before:
+        result["internal"] = before["internal"]
     if admin_keys:
         result["unmanagedAdminKeys"] = list(admin_keys)
     if planned.consent is not None:  # JSON has lists, which equal those of the stored status

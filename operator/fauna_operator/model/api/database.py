@@ -5,7 +5,6 @@ from typing import Annotated, TypedDict
 import msgspec
 
 from fauna_operator.model.api.common import (
-    ClusterRef,
     Condition,
     DnsLabel,
     Duration,
@@ -18,6 +17,7 @@ from fauna_operator.model.api.common import (
 )
 from fauna_operator.model.api.consent import Consent, ConsentCode
 from fauna_operator.model.api.markers import (
+    INTERNAL,
     OPTIONAL,
     Column,
     CustomResource,
@@ -30,7 +30,28 @@ from fauna_operator.model.api.markers import (
     Rule,
 )
 from fauna_operator.model.api.units import milliseconds, quantity
-from fauna_operator.model.objects import Object
+from fauna_operator.model.objects import Key, Object
+
+_LABEL = "[a-z0-9]([-a-z0-9]*[a-z0-9])?"
+
+
+class DatabaseClusterRef(msgspec.Struct, frozen=True):
+    """A reference to a FaunaCluster in this or another namespace.
+
+    The namespace is a part of the name because version 0.2.0 would ignore a field of its own, and
+    use the local cluster with that name. No cluster can have a name with a slash.
+    """
+
+    name: Annotated[str, Length(min=1, max=104), Pattern(f"^({_LABEL}/)?{_LABEL}$")]
+    """The name of a FaunaCluster in the same namespace, or `NAMESPACE/NAME` for a cluster whose
+    `spec.sharing` allows this namespace. With the second form, the resource reaches only the
+    databases of its own namespace."""
+
+    @property
+    def shared(self) -> Key | None:
+        """The namespace and the name of a shared cluster, or None for a local reference."""
+        namespace, slash, name = self.name.partition("/")
+        return (namespace, name) if slash else None
 
 
 class ConfigMapReference(msgspec.Struct, frozen=True):
@@ -115,7 +136,7 @@ class DatabaseSpec(msgspec.Struct, frozen=True, rename="camel"):
     """
 
     cluster_ref: Annotated[
-        ClusterRef,
+        DatabaseClusterRef,
         Rule("self == oldSelf", "clusterRef cannot be changed; create another FaunaDatabase"),
     ]
     """The FaunaCluster that holds the database. It cannot be changed."""
@@ -126,8 +147,8 @@ class DatabaseSpec(msgspec.Struct, frozen=True, rename="camel"):
         Pattern("^[A-Za-z_][A-Za-z0-9_]*$"),
         Rule("self == oldSelf", "name cannot be changed; create another FaunaDatabase"),
     ]
-    """The name of the child database. An existing database of this name is adopted. The name cannot
-    be changed."""
+    """The name of the child database. An existing database of this name is adopted. In a shared
+    cluster, each namespace has its own names. The name cannot be changed."""
 
     typechecked: bool | None = None
     """Whether schema changes are type checked, and queries unless their client turns that off. It
@@ -158,7 +179,8 @@ class DatabaseSpec(msgspec.Struct, frozen=True, rename="camel"):
 
     deletion_policy: Annotated[str, OneOf("Retain", "Delete")] = "Retain"
     """What happens when this resource is deleted. `Retain` keeps the database, its keys and their
-    Secrets. `Delete` removes all of them, unless the cluster has `spec.deletionProtection`."""
+    Secrets. `Delete` removes all of them, unless the cluster has `spec.deletionProtection` or the
+    whole namespace is deleted."""
 
     limits: LimitsSpec | None = None
     """The limits of the database together with its child databases. No key of the database can
@@ -208,6 +230,8 @@ class DatabaseStatus(TypedDict, total=False):
 
     conditions: Annotated[list[Condition], KeyedBy("type")]
     """The conditions Ready, Reconciling and Stalled."""
+
+    internal: Annotated[dict[str, str], INTERNAL]
 
 
 FAUNA_DATABASE = CustomResource(

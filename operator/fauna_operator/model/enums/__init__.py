@@ -24,6 +24,7 @@ from fauna_operator.model.enums.phases import (
     OperationType,
     RestorePhase,
     RoleChangePhase,
+    TenantState,
 )
 
 __all__ = [
@@ -44,4 +45,5 @@ __all__ = [
     "RestorePhase",
     "RoleChangePhase",
     "RoleChangeReason",
+    "TenantState",
 ]

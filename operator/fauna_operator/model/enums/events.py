@@ -86,6 +86,10 @@ class EventReason(StrEnum):
     BACKUP_FAILED = "BackupFailed"
     BACKUP_DATA_RETAINED = "BackupDataRetained"
 
+    # Shared clusters
+    TENANT_KEYS_REVOKED = "TenantKeysRevoked"
+    TENANT_TRANSFERRED = "TenantTransferred"
+
     # FaunaDatabase
     DATABASE_APPLIED = "DatabaseApplied"
     DATABASE_DELETED = "DatabaseDeleted"
@@ -98,7 +102,10 @@ class EventReason(StrEnum):
     CHANGE_REFUSED = "ChangeRefused"
     CREATE_REFUSED = "CreateRefused"
     DATA_LOSS_NOT_CONFIRMED = "DataLossNotConfirmed"
+    DATABASE_REFUSED = "DatabaseRefused"
     DUPLICATE_DATABASE = "DuplicateDatabase"
     INDEX_BUILD_FAILED = "IndexBuildFailed"
     INVALID_SCHEMA = "InvalidSchema"
+    NAMESPACE_NOT_ALLOWED = "NamespaceNotAllowed"
+    NAMESPACE_NOT_APPROVED = "NamespaceNotApproved"
     SECRET_CONFLICT = "SecretConflict"

@@ -33,6 +33,7 @@ CONFIRM = (
 )
 ROLE = "To check the role, run: kubectl fauna -n {namespace} status {name}"
 CLUSTERS = "To list the clusters, run: kubectl -n {namespace} get faunaclusters"
+DATABASES = "To list the declared databases, run: kubectl -n {namespace} get faunadatabases"
 ARCHIVER = "To find the cause, run: kubectl -n {namespace} logs deployment/{name}-archive"
 REPLAYER = "To find the cause, run: kubectl -n {namespace} logs deployment/{name}-replay"
 RESEED = "To see what a reseed discards, run: kubectl fauna -n {namespace} standby reseed {name}"
@@ -44,9 +45,12 @@ COMMANDS: dict[AnyReason, str] = {
     Reason.CREATE_REFUSED: LIMITS,
     Reason.CLUSTER_NOT_FOUND: CLUSTERS,
     Reason.DATA_LOSS_NOT_CONFIRMED: CONFIRM,
+    Reason.DATABASE_REFUSED: DATABASES,
     Reason.DEPENDENCY_MISSING: STORES,
     Reason.DUPLICATE_DATABASE: EDIT,
     Reason.INVALID_SCHEDULE: EDIT,
+    Reason.NAMESPACE_NOT_ALLOWED: DATABASES,
+    Reason.NAMESPACE_NOT_APPROVED: DATABASES,
     Reason.NO_CLUSTER: CLUSTERS,
     Reason.NO_STORAGE: STORES,
     Reason.OBJECT_TOO_LARGE: EDIT,

@@ -57,6 +57,18 @@ class RoleChangePhase(StrEnum):
     FAILED = "Failed"
 
 
+class TenantState(StrEnum):
+    """The access of a namespace to its databases in a shared FaunaCluster."""
+
+    ACTIVE = "Active"
+    APPROVED = "Approved"  # it is about to take over the databases of its predecessor
+    NOT_APPROVED = "NotApproved"  # another namespace with its name owns the databases
+    NOT_ALLOWED = "NotAllowed"
+    NAMESPACE_DELETED = "NamespaceDeleted"
+    DETACHED = "Detached"  # an administrator has renamed the parent database
+    UNKNOWN = "Unknown"  # a lookup has failed, so no key is revoked
+
+
 class OperationType(StrEnum):
     """The kind of multi-step change that `status.operation` reports."""
 

@@ -132,6 +132,14 @@ def test_nothing_dangerous_is_granted(granted: set[Permission]) -> None:
     assert {"nodes", "persistentvolumes"} == cluster_wide
 
 
+def test_restricted_operator_can_see_that_a_watched_namespace_is_gone() -> None:
+    found = render("rbac.userRoles=false", "watchNamespaces[0]=databases", "watchNamespaces[1]=web")
+
+    rules = [rule for role in of_kind(found, "ClusterRole") for rule in role["rules"]]
+    [rule] = [each for each in rules if "namespaces" in each["resources"]]
+    assert (["get"], ["databases", "web"]) == (rule["verbs"], rule["resourceNames"])
+
+
 @pytest.mark.parametrize("aggregate", [False, True])
 def test_user_roles_cover_the_custom_resources_and_nothing_else(aggregate: bool) -> None:
     """Neither role reads Secrets or writes a status, and the chart binds neither."""

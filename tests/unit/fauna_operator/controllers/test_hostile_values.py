@@ -31,13 +31,16 @@ from fauna_operator.controllers.restore.reconciler import RestoreReconciler
 from fauna_operator.controllers.role_change.reconciler import RoleChangeReconciler
 from fauna_operator.controllers.schedule.reconciler import ScheduleReconciler
 from fauna_operator.controllers.store.reconciler import StoreReconciler
+from fauna_operator.controllers.tenants.reconciler import TenantsReconciler
 from fauna_operator.errors import InvalidName, NotAllowed, OperatorError, Refused
 from fauna_operator.model import Blocked, names
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.limits import SPEC_VALUES_MAX, TEXT_BYTES_MAX, bounded
 from fauna_operator.model.objects import Manifest
+from fauna_operator.policy import DEFAULT_POLICY
 from fauna_operator.runtime.guard import CLUSTER_SCOPED_READS, NamespaceGuard
 from fauna_operator.runtime.reconciler import Reconciler
+from fauna_operator.runtime.tenant_gate import TenantGate
 from support.k8s import fake_restore
 from support.k8s.fake_archiver import no_report
 from support.k8s.fake_cluster import NAME, NAMESPACE
@@ -156,6 +159,7 @@ def reconcilers(kube: Any, env: RestoreEnvironment) -> dict[str, Reconciler]:
         "FaunaRestore": RestoreReconciler(kube, key, lambda *_: None),
         "FaunaRoleChange": RoleChangeReconciler(kube, key),
         "FaunaScheduledBackup": ScheduleReconciler(kube, key),
+        "Tenants": TenantsReconciler(kube, database, TenantGate(kube, DEFAULT_POLICY), key),
         "Job": JobReconciler(kube, (NAMESPACE, f"{NAME}-validate")),
     }
 
@@ -350,7 +354,8 @@ def test_no_reconciler_keeps_the_unguarded_client(world: RestoreEnvironment) -> 
         each for each in Reconciler.__subclasses__() if each.__module__.endswith(".reconciler")
     }
     assert product == {type(each) for each in found}
-    assert {NamespaceGuard} == {type(owner) for each in found for owner in holders(each, 3)}
+    holding = {type(owner) for each in found for owner in holders(each, 3)}
+    assert {NamespaceGuard, TenantGate} == holding
 
 
 @pytest.mark.parametrize("method", sorted(set(METHODS) - {"create", "dry_run"}))

@@ -177,7 +177,7 @@ def test_root_secret_is_not_sent_to_a_pod_that_only_has_the_leader_labels() -> N
     database = Database.from_resource(stranger(env, "FaunaDatabase", "shop", spec=spec))
     no_client: Any = None
 
-    observed, _ = asyncio.run(Observer(env, no_client).observe(database))
+    observed, _ = asyncio.run(Observer(env, no_client, no_client).observe(database))
 
     assert observed.unavailable is not None
     assert "ClusterUnavailable" == observed.unavailable.reason

@@ -334,7 +334,11 @@ def item(name: str, spec: dict[str, Any] | None = None, **labels: str) -> dict[s
 @pytest.mark.parametrize(
     ("kind", "manifest", "expected"),
     [
-        ("FaunaCluster", item("a"), ["FaunaCluster default/a", "ClusterArchive default/a"]),
+        (
+            "FaunaCluster",
+            item("a"),
+            ["FaunaCluster default/a", "ClusterArchive default/a", "ClusterTenants default/a"],
+        ),
         ("Pod", item("a-1", cluster="a"), ["FaunaCluster default/a"]),
         ("Service", item("a", cluster="a"), ["FaunaCluster default/a"]),
         ("Secret", item("a", cluster="a"), ["FaunaCluster default/a", "ClusterArchive default/a"]),

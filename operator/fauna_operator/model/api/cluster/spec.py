@@ -24,6 +24,7 @@ from fauna_operator.model.api.cluster.members import (
     Storage,
     UpdateStrategy,
 )
+from fauna_operator.model.api.cluster.sharing import Sharing
 from fauna_operator.model.api.cluster.status import ClusterStatus
 from fauna_operator.model.api.common import Int32, Time
 from fauna_operator.model.api.consent import ConsentCode
@@ -137,6 +138,11 @@ class Spec(msgspec.Struct, frozen=True, rename="camel"):
 
     tls: Tls = Tls()
     """TLS for client connections. Traffic between members always uses mutual TLS."""
+
+    sharing: Sharing | None = None
+    """The other namespaces whose FaunaDatabases may use this cluster. The default allows none. When
+    a namespace is no longer allowed or is deleted, the operator revokes the keys that it issued to
+    that namespace, and keeps the data."""
 
     self_healing: SelfHealing = SelfHealing()
     """Automatic replacement of members whose data is lost."""

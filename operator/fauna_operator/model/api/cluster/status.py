@@ -1,7 +1,7 @@
 """The status of a FaunaCluster.
 
-Two controllers write it, and each copies the other's fields unchanged. It is therefore kept in its
-JSON form, as a `TypedDict`. A field that is `DecodedAs` a Struct is read through that Struct.
+Three controllers write it, and each copies the others' fields unchanged. It is therefore kept in
+its JSON form, as a `TypedDict`. A field that is `DecodedAs` a Struct is read through that Struct.
 """
 
 from collections.abc import Mapping
@@ -23,7 +23,13 @@ from fauna_operator.model.api.markers import (
     marked,
 )
 from fauna_operator.model.api.stores import BackupStore
-from fauna_operator.model.enums import ClusterPhase, OperationStep, OperationType, RestorePhase
+from fauna_operator.model.enums import (
+    ClusterPhase,
+    OperationStep,
+    OperationType,
+    RestorePhase,
+    TenantState,
+)
 from fauna_operator.model.objects import Object
 
 
@@ -518,6 +524,25 @@ class BackupSummary(TypedDict, total=False):
     """The time when a backup was last verified."""
 
 
+class TenantStatus(TypedDict, total=False):
+    """An entry of `status.tenants`, which the tenants controller writes."""
+
+    namespace: str
+    """The name of the namespace."""
+
+    database: str
+    """The top-level database that contains the namespace's databases."""
+
+    state: Annotated[TenantState, UNVALIDATED]
+    """Active, Approved, NotApproved, NotAllowed, NamespaceDeleted, Detached or Unknown."""
+
+    keysRevoked: bool
+    """True if the operator has verified that none of the keys that it issued remains."""
+
+    message: str
+    """The cause of a failure, or what you can do next."""
+
+
 class StoreRecord(TypedDict, total=False):
     """The `status.internal.store` of a FaunaCluster, which the archive controller writes."""
 
@@ -713,6 +738,10 @@ class ClusterStatus(TypedDict, total=False):
     """The times to which this cluster can be restored from its store, and a summary of
     its FaunaBackups."""
 
+    tenants: list[TenantStatus]
+    """The namespaces that have databases in this cluster through `spec.sharing`, including those
+    that are no longer allowed. Active ones come last."""
+
     conditions: Annotated[list[Condition], KeyedBy("type")]
     """The cluster's conditions. Available shows whether it accepts writes, Ready whether it also
     matches its spec, and Stalled whether it needs intervention. The others are Reconciling,
@@ -721,7 +750,7 @@ class ClusterStatus(TypedDict, total=False):
     internal: Annotated[Internal, INTERNAL]
 
 
-RetainedField = Literal["backup", "learners", "restored", "term", "voters"]
+RetainedField = Literal["backup", "learners", "restored", "tenants", "term", "voters"]
 RetainedInternalField = Literal["configuration", "initAttempts", "store"]
 
 

@@ -9,9 +9,9 @@ from fauna_operator.controllers.database.model import (
     WriteDatabase,
 )
 from fauna_operator.controllers.database.plan import plan
-from fauna_operator.model.api.common import ClusterRef
 from fauna_operator.model.api.database import (
     ConfigMapReference,
+    DatabaseClusterRef,
     DatabaseSpec,
     SchemaSpec,
 )
@@ -22,7 +22,7 @@ FILES = {"main.fsl": "collection Book {}"}
 def actions(summary: str, *, protected: bool | None = None) -> tuple[object, ...]:
     """Return the actions that turn `typechecked` on, given the summary of the schema's diff."""
     spec = DatabaseSpec(
-        ClusterRef("orders"),
+        DatabaseClusterRef("orders"),
         "shop",
         typechecked=True,
         schema_protection=protected,

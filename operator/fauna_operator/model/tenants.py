@@ -1,0 +1,67 @@
+"""The ownership of databases in a shared FaunaCluster.
+
+A tenant is a namespace that declares databases in the cluster of another namespace. All of them are
+children of one top-level database, the tenant's parent. The parent has the tenant's limits and no
+keys. Its `Database` document records the owner. That document belongs to the root database, so no
+key of the tenant can change it, and it is restored and replayed together with the data.
+"""
+
+import msgspec
+
+from fauna_operator.model.api.cluster.sharing import Sharing
+from fauna_operator.model.enums import TenantState
+from fauna_operator.model.objects import Object
+
+OWNER = "faunaOperatorOwner"  # the field of a parent's `data` that holds its `Owner`
+FORMER_UIDS_MAX = 8
+
+
+class Namespace(msgspec.Struct, frozen=True):
+    """A Kubernetes namespace that exists and is not being deleted."""
+
+    name: str
+    uid: str
+    labels: dict[str, str] = {}
+
+
+class Owner(msgspec.Struct, frozen=True):
+    """The namespace to which a parent's databases belong.
+
+    `former_uids` owned them earlier, and need no approval to get them back after a switchover.
+    """
+
+    namespace: str
+    uid: str
+    former_uids: tuple[str, ...] = ()
+
+    def transferred_to(self, uid: str) -> "Owner":
+        """Return the record with `uid` as the owner."""
+        former = (self.uid, *(each for each in self.former_uids if each != uid))
+        return Owner(self.namespace, uid, former[:FORMER_UIDS_MAX])
+
+
+def parent_name(namespace: str) -> str:
+    """Return the name of a tenant's parent. It is unique, as no namespace has an underscore.
+
+    >>> parent_name("web-shop")
+    'namespace_web_shop'
+    """
+    return f"namespace_{namespace.replace('-', '_')}"
+
+
+def sharing_of(cluster: Object) -> Sharing:
+    """Return `spec.sharing` of a FaunaCluster, or one that allows no namespace."""
+    return msgspec.convert(cluster["spec"].get("sharing") or {}, Sharing)
+
+
+def tenant_state(sharing: Sharing, owner: Owner, namespace: Namespace | None) -> TenantState:
+    """Return the access of the namespace that now has the owner's name, if there is one."""
+    if namespace is None:
+        return TenantState.NAMESPACE_DELETED
+    if not sharing.allows(namespace.name, namespace.labels):
+        return TenantState.NOT_ALLOWED
+    if namespace.uid == owner.uid:
+        return TenantState.ACTIVE
+    if namespace.uid in (*sharing.approved_namespace_uids, *owner.former_uids):
+        return TenantState.APPROVED
+    return TenantState.NOT_APPROVED
