@@ -28,7 +28,7 @@ spec:
       jsonPath: .status.conditions[?(@.type=="Ready")].status
     - name: Reason
       type: string
-      jsonPath: .status.conditions[?(@.type=="Ready")].reason
+      jsonPath: .status.conditions[0].reason
     - name: Age
       type: date
       jsonPath: .metadata.creationTimestamp
@@ -39,7 +39,7 @@ spec:
     - name: Message
       type: string
       priority: 1
-      jsonPath: .status.conditions[?(@.type=="Ready")].message
+      jsonPath: .status.conditions[0].message
     schema:
       openAPIV3Schema:
         description: >-
@@ -133,6 +133,13 @@ spec:
                         type: string
                         maxLength: 253
                         pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                  failOnWarnings:
+                    description: >-
+                      Whether a schema change that has warnings is held back, with the reason
+                      SchemaWarnings. Examples are a removed field, and a new unique constraint
+                      over existing duplicates.
+                    type: boolean
+                    default: false
               confirm:
                 description: >-
                   The code from `status.consent`, which allows one schema change that discards
@@ -291,6 +298,26 @@ spec:
                 type: array
                 items:
                   type: string
+              duplicates:
+                description: >-
+                  The active and staged unique constraints that older documents violate. After
+                  you have removed the duplicates, the query `COLLECTION.definition.update({})`
+                  counts them again.
+                type: array
+                items:
+                  type: object
+                  properties:
+                    collection:
+                      description: The name of the collection.
+                      type: string
+                    constraint:
+                      description: The unique constraint, such as `unique [.email]`.
+                      type: string
+                    count:
+                      description: >-
+                        The number of values that more than one document had at the last count.
+                      type: integer
+                      format: int64
               consent:
                 description: >-
                   The data that the schema would discard, and the code for `spec.confirm` that
@@ -330,7 +357,9 @@ spec:
                     type: string
                     format: date-time
               conditions:
-                description: The conditions Ready, Reconciling and Stalled.
+                description: >-
+                  The conditions Ready, Reconciling and Stalled. While the cluster is hibernated
+                  or a standby, Suspended replaces them.
                 type: array
                 items:
                   type: object

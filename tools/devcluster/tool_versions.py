@@ -56,6 +56,8 @@ TEST_PACKAGES = {
 }
 # For the tests of the web console, unless a browser is on the PATH.
 BROWSER_PACKAGES = {"/usr/bin/chromium": "chromium"}
+# For the test that enforces NetworkPolicies.
+POLICY_PACKAGES = {"/usr/sbin/ipset": "ipset"}
 # Packages that only the local provider needs. Docker includes its own containerd and runc.
 LOCAL_PACKAGES = {
     "ps": "procps",
@@ -225,10 +227,31 @@ METRICS_SERVER = Recipe(  # conda-forge has no package of it
     needs=(GO,),
     result="metrics-server",
 )
+CERT_MANAGER_MODULE = "github.com/cert-manager/cert-manager@v1.18.5"  # as in addons/go.mod
+ADDONS = Recipe(  # the controllers of kube-router and cert-manager, and the latter's CRDs in `crds`
+    "addons",
+    "1",
+    ("-trimpath", "-mod=readonly", "-ldflags=-s -w", "-gcflags=all=-l -N -dwarf=false"),
+    sources=tuple(PACKAGE / "addons" / name for name in GO_SOURCES),
+    needs=(GO,),
+    result="addons",
+)
 # The two come from different sources: Debian's server cannot discover pods, and conda-forge has no
 # promtool. promtool is part of `prometheus` in Debian 12, and a package of its own after that.
 PROMETHEUS = Recipe("prometheus", "2.34.0", ("prometheus=2.34.0",), result="prometheus")
 PROMTOOL = Recipe("promtool", DEBIAN, ("prometheus=2.42.0*", "promtool"), result="promtool")
+# One program is the client and every server of Argo CD. It calls the other two.
+ARGO_CD = Recipe("argocd", "3.4.3", ("argocd-cli=3.4.3",), result="argocd")
+KUSTOMIZE = Recipe("kustomize", "5.8.1", ("kustomize=5.8.1",), result="kustomize")
+REDIS = Recipe("redis", "8.8.0", ("redis-server=8.8.0",), result="redis-server")
+KSTATUS = Recipe(  # the library with which Flux and Helm wait for a resource
+    "kstatus",
+    "0.37.2",
+    ("-trimpath", "-mod=readonly"),
+    sources=tuple(PACKAGE / "kstatus" / name for name in GO_SOURCES),
+    needs=(GO,),
+    result="kstatus",
+)
 PAUSE = Recipe(
     "pause",
     "1",

@@ -35,6 +35,7 @@ from faunadb.node.query.engine import QueryEngine
 from faunadb.node.requests import Caller
 from faunadb.node.state.applied import AppliedState
 from faunadb.node.tenants.budget import MemoryBudget
+from faunadb.node.wiring import create_member
 from faunadb.node.workers.pool import WorkerPool
 from faunadb.ports import Identity, Peers
 from faunadb.raft.core import Core
@@ -92,14 +93,21 @@ class RunningMember:
         memory: MemoryBudget,
         pipeline: Pipeline,
     ) -> None:
-        self._loop, self.files, self.peers = asyncio.get_running_loop(), opener.files, peers
-        self.settings, (self.directory, restored) = settings, opened
+        self._loop = asyncio.get_running_loop()
+        self.files = opener.files
+        self.peers = peers
+        self.settings = settings
+        (self.directory, restored) = opened
         self.findings = opener.findings
         identity = self.directory.identity
-        plan = self.memory_plan = current_plan()
-        clock, random = SystemClock(), SystemRandom()
-        logger = self.logger = Logger(settings.log_format, settings.name, settings.log_level)
-        key, incarnation = identity.cursor_key, incarnation_bytes(identity)
+        plan = current_plan()
+        self.memory_plan = plan
+        clock = SystemClock()
+        random = SystemRandom()
+        logger = Logger(settings.log_format, settings.name, settings.log_level)
+        self.logger = logger
+        key = identity.cursor_key
+        incarnation = incarnation_bytes(identity)
         assert len(key) == KEY_BYTES, "`DirectoryOpener.open` ensures a cursor key"
         self.engine = _create_engine(settings, key, incarnation, plan)
         self.workers = WorkerPool(
@@ -113,9 +121,11 @@ class RunningMember:
             crashed=self._on_worker_crash,
             memory=memory,
             totals=self.engine.totals,
+            spare_cpus_count=plan.spare_cpus_count,
         )
         self.state = self._create_state(clock, random)
-        on_loop, wal = self._loop.call_soon_threadsafe, self.directory.wal
+        on_loop = self._loop.call_soon_threadsafe
+        wal = self.directory.wal
         self.wal = WalThread(wal, on_loop, self._on_persisted, self.fatal, pipeline.replicate)
         self._stored_log = WalReaderThread(
             self.directory.log_reader(), on_loop, self._act, self.fatal
@@ -124,7 +134,7 @@ class RunningMember:
         core = Core(_core_config(settings), identity.member_id, identity.nonce, restored)
         self.snapshots = self._create_storage_manager(core, transfer)
         self._time_keeper = TimeKeeper(opener.files, current_boot_id(), clock, logger)
-        member = Member(
+        member = create_member(
             identity=identity,
             core=core,
             state=self.state,
@@ -140,12 +150,14 @@ class RunningMember:
             memory=memory,
         )
         _apply_settings(member, settings)
-        self.retention = self.snapshots.policy.retention = self._create_retention(core)
-        self._audit_writer, self.collation = AuditWriter(logger.audit), CollationCheck(logger)
+        self.retention = self._create_retention(core)
+        self.snapshots.policy.retention = self.retention
+        self._audit_writer = AuditWriter(logger.audit)
+        self.collation = CollationCheck(logger)
         member.on_audited = self._audit_writer.committed
         self.state.run_queue.guard.memory_bytes = anonymous_bytes
         check = GrowthCollector().check
-        self.node = MemberDriver(
+        self.driver = MemberDriver(
             member, clock, self.fatal, time.thread_time, pipeline, check_memory=check
         )
 
@@ -190,7 +202,7 @@ class RunningMember:
             )
             self.logger.event("memory_limit_too_low", level="warning", message=message)
         async with asyncio.TaskGroup() as group:
-            self.node.start()
+            self.driver.start()
             group.create_task(self.workers.run())
             group.create_task(self._keep_worker_ready())
             group.create_task(self._check_collation())
@@ -198,31 +210,31 @@ class RunningMember:
             group.create_task(self._checkpoints.run())
             group.create_task(self._keep_time())
             group.create_task(
-                self.findings.track(self.node, self.directory.log_damage.segments, self.logger)
+                self.findings.track(self.driver, self.directory.log_damage.segments, self.logger)
             )
             try:
                 await asyncio.Event().wait()
             except asyncio.CancelledError:
                 # The snapshot manager joins its thread, which may be waiting for the lock of an
-                # open write transaction. Stopping the node first ends that transaction.
-                self.node.stop()
+                # open write transaction. Stopping the driver first ends that transaction.
+                self.driver.stop()
                 raise
 
     async def _keep_time(self) -> None:
         while True:
-            await self._time_keeper.record(self.node.member.cluster_clock.estimate())
-            await self.node.next_poll()
+            await self._time_keeper.record(self.driver.member.cluster_clock.estimate())
+            await self.driver.next_poll()
 
     async def _keep_worker_ready(self) -> None:
         """Keep a worker running on the leader, which evaluates all logins and schema changes."""
         while True:
             await asyncio.sleep(WARM_UP_INTERVAL_S)
-            if self.node.member.leadership.leader is not None:
+            if self.driver.member.leadership.leader is not None:
                 self.workers.warm_up()
 
     async def _check_collation(self) -> None:
         """Find the indexes that another collation has sorted, and repeat until they are rebuilt."""
-        core = self.node.member.core
+        core = self.driver.member.core
         last = max(1, core.last.index)
         while self.state.applied < max(last, core.commit):  # noqa: ASYNC110 - only at startup
             await asyncio.sleep(REPLAY_POLL_S)
@@ -237,10 +249,10 @@ class RunningMember:
 
     async def transfer_leadership(self) -> None:
         """If this member leads other voters, transfer leadership and wait briefly for it."""
-        member = self.node.member
+        member = self.driver.member
         if member.leadership.leader is None or len(member.core.configuration.value.voters) < 2:
             return
-        self.node.act(member.transfer_leadership)
+        self.driver.act(member.transfer_leadership)
         deadline = self._loop.time() + TRANSFER_TIMEOUT_S
         while member.core.role is Role.LEADER and self._loop.time() < deadline:  # noqa: ASYNC110
             await asyncio.sleep(POLL_S)
@@ -252,12 +264,12 @@ class RunningMember:
 
     def database_of(self, caller: Caller) -> str | None:
         """Return the path of the caller's database, or None if this member does not know it."""
-        found = self.node.act(self.node.member.callers.locate, caller)
+        found = self.driver.act(self.driver.member.callers.locate, caller)
         return None if found is None else found[0]
 
     def close(self) -> None:
         """Close the WAL and the data directory, and record a clean shutdown. Raises OSError."""
-        self.node.stop()
+        self.driver.stop()
         self._audit_writer.close()
         self._stored_log.close()
         self.wal.close()
@@ -271,9 +283,13 @@ class RunningMember:
         """
         if not isinstance(error, Corrupt):
             sys.stderr.write("".join(traceback.format_exception(error)))
-        code, reason, detail = IO_ERROR, type(error).__name__.lower(), str(error)
+        code = IO_ERROR
+        reason = type(error).__name__.lower()
+        detail = str(error)
         if isinstance(error, Corrupt):
-            code, reason, detail = IDENTITY_OR_CORRUPTION, error.reason, error.detail
+            code = IDENTITY_OR_CORRUPTION
+            reason = error.reason
+            detail = error.detail
             if error.reason == "state":
                 self.directory.invalidate_state()
                 detail += ". The next start verifies the state, and repairs it if necessary"
@@ -296,7 +312,7 @@ class RunningMember:
             return math.inf  # the disk has failed, so do not report it as full
 
     def _act(self, event: Callable[[], None]) -> None:
-        self.node.act(event)
+        self.driver.act(event)
 
     def _on_persisted(self, tokens: Sequence[Token]) -> None:
         written = [token for token in tokens if token.sequence > 0 or token.term == 0]
@@ -304,7 +320,9 @@ class RunningMember:
             if token.sequence < 0:
                 self._act(self.snapshots.end_install)
         if written:
-            self.node.act(self.node.member.persisted, written[-1])  # It implies the earlier ones.
+            self.driver.act(
+                self.driver.member.persisted, written[-1]
+            )  # It implies the earlier ones.
 
     def _release_stale_readers(self) -> None:
         self.directory.engine.reader_check()
@@ -328,6 +346,9 @@ def _core_config(settings: MemberSettings) -> CoreConfig:
 def _apply_settings(member: Member, settings: MemberSettings) -> None:
     member.leadership.is_background_paused = settings.tuning.pause_background_work
     member.leadership.audit_budget.kib_per_minute = settings.tuning.audit_kib_per_minute
+    failure_rate = settings.tuning.password_offload_failure_rate
+    member.leadership.guess_limit.failures_per_second = failure_rate
+    member.password_offload.is_enabled = failure_rate > 0
     member.fencing.permit.standby_since_us = settings.standby_since_us
 
 
@@ -335,7 +356,8 @@ def _create_engine(
     settings: MemberSettings, key: bytes, incarnation: bytes, plan: MemoryPlan
 ) -> QueryEngine:
     """Return the member's query engine, and size the caches."""
-    CACHES.bytes_max, MEMO.bytes_max = plan.shares["caches"], plan.cache_bytes_max
+    CACHES.bytes_max = plan.shares["caches"]
+    MEMO.bytes_max = plan.cache_bytes_max
     return QueryEngine(
         key,
         incarnation,

@@ -3,11 +3,13 @@
 from dataclasses import dataclass
 from pathlib import Path
 
+from faunadb.node.leader.guess_limit import FAILURES_PER_SECOND
 from faunadb.node.tenants.audit_budget import KIB_PER_MINUTE
 from faunadb.raft.entries import MemberId
 from faunadb.server.process.log import Level
 
-CLIENT_PORT, ADMIN_PORT = 8443, 8444
+CLIENT_PORT = 8443
+ADMIN_PORT = 8444
 
 
 @dataclass(frozen=True)
@@ -63,6 +65,7 @@ class Tuning:
     election_timeout_ms: int = 500  # the minimum
     idle_timeout_s: int = 75
     max_connection_age_s: int | None = None  # None: a client may keep its connection for ever
+    no_load_balancing: bool = False
     shutdown_delay_s: int = 0
     shutdown_timeout_s: int = 3  # keeps a shutdown without a delay within 5 s
     query_cache_entries: int = 1_000_000
@@ -71,6 +74,7 @@ class Tuning:
     jwks_allowed: tuple[str, ...] = ()
     pause_background_work: bool = False
     audit_kib_per_minute: int = KIB_PER_MINUTE
+    password_offload_failure_rate: int = FAILURES_PER_SECOND  # 0 turns the offload off
 
 
 @dataclass(frozen=True)

@@ -259,6 +259,17 @@ def test_schema_guide(tmp_path: Path) -> None:
     assert '"fullName": "No. ' in output
     assert "Staged schema: ready" in output
     assert "The staged schema was committed." in output
+    assert "  - unique [.fullName] of Customer: 1\n" in output
+    assert '"key": "No. 7"' in output
+
+
+def test_release_guide(tmp_path: Path) -> None:
+    """`test_two_versions.py` runs the page's two versions at the same time."""
+    output = run_page("how-to/release-application.md", tmp_path)
+
+    assert 6 == "".join(output.split()).count('"Draft"["Hello"]')
+    assert "warning: This change removes field `hidden` of collection `Post`." in output
+    assert "removes write access to field `archived`" in output
 
 
 def test_guide_to_generated_types(tmp_path: Path) -> None:
@@ -343,6 +354,27 @@ def test_export_guide(tmp_path: Path) -> None:
 
     assert "Collections: 4, documents: 106, credentials: 1." in output
     assert '"title":"Pride and Prejudice"' in output
+
+
+def test_import_of_an_earlier_export_undoes_a_deletion(tmp_path: Path) -> None:
+    """The steps of "Undo a mistake" in `docs/how-to/restore.md`, from the export on."""
+    steps = """faunadb shell 'Collection.create({ name: "Note" }).name'
+    faunadb shell '["mistake", "purged", "edited"].forEach(text => Note.create({ text: text }))'
+    faunadb shell 'Note.create({ text: "link", to: Note.firstWhere(.text == "mistake") }).text'
+    faunadb export copy
+    faunadb shell 'Note.where(.text == "mistake" || .text == "purged").forEach(.delete())'
+    faunadb shell 'Note.firstWhere(.text == "edited")!.update({ text: "later" }).text'
+    sed -i /purged/d copy/collections/Note/*.jsonl
+    faunadb import copy || echo "status $?"
+    echo notes $(faunadb shell 'Note.all().order(.text).map(n => n.to?.text ?? n.text).toArray()')
+    """
+    blocks = [f"<!-- terminal 1 -->\n```sh\n{block}\n```" for block in ("faunadb dev", steps)]
+
+    output = run_steps("\n".join(blocks), tmp_path)
+
+    assert "status 3" in output
+    assert 'notes [ "later", "mistake", "mistake" ]' in output
+    assert "edited" in (tmp_path / "import-rejects.jsonl").read_text()
 
 
 def test_bulk_changes_guide(tmp_path: Path) -> None:

@@ -390,8 +390,7 @@ def test_keys_are_revoked_once_the_cluster_can_be_written(site: Site, obstacle: 
     assert site.works(key)
     assert "keysRevoked" not in site.tenant("web")
 
-    fields = site.cluster["status"] if obstacle == "standby" else fields  # it was replaced
-    fields[name] = before
+    (site.cluster["status"] if obstacle == "standby" else fields)[name] = before
     site.tenants()
 
     assert not site.works(key)

@@ -15,7 +15,7 @@ from fauna_operator.model import names
 from fauna_operator.model.api.common import has_foreign_status
 from fauna_operator.model.api.units import epoch, iso
 from fauna_operator.model.backups import FINALIZER
-from fauna_operator.model.objects import Manifest
+from fauna_operator.model.objects import Manifest, termination
 from support.job_results import example
 from support.k8s.api_faults import FaultyApiServer
 from support.k8s.copies import deep_copy
@@ -55,7 +55,7 @@ class BackupEnvironment(FaultyApiServer):
         if key[0] == "Job" and names.BACKUP in manifest["metadata"]["labels"]:
             self._check_job(manifest)
         stored = self.put(manifest)
-        self._finish_write()
+        self._check_and_propose()
         return stored
 
     async def patch(self, manifest: Manifest, *, apply: bool, status: bool = False) -> Manifest:
@@ -64,7 +64,7 @@ class BackupEnvironment(FaultyApiServer):
         live = self.objects.get(key)
         if live is None and apply:
             stored = self.put(manifest)
-            self._finish_write()
+            self._check_and_propose()
             return stored
         if live is None:
             raise Stale(f"{key} is gone")
@@ -77,7 +77,7 @@ class BackupEnvironment(FaultyApiServer):
         self._bump_version(live)
         stored = deep_copy(live)
         self._collect_garbage()
-        self._finish_write()
+        self._check_and_propose()
         return stored
 
     async def replace_status(self, resource: Manifest) -> Manifest:
@@ -95,7 +95,7 @@ class BackupEnvironment(FaultyApiServer):
             )
         live["status"] = deep_copy(new)
         self._bump_version(live)
-        self._finish_write()
+        self._check_and_propose()
         return deep_copy(live)
 
     async def delete(
@@ -107,7 +107,7 @@ class BackupEnvironment(FaultyApiServer):
             raise Stale(f"{name} is gone")
         self._check_preconditions(live, preconditions)
         self.remove(kind, name)
-        self._finish_write()
+        self._check_and_propose()
 
     # -- Actions of users and Kubernetes controllers -------------------------------------------
 
@@ -226,6 +226,8 @@ class BackupEnvironment(FaultyApiServer):
             _finish_job(status, "Failed", "DeadlineExceeded")
         elif "Succeeded" in phases:
             _finish_job(status, "Complete", "")
+        elif any(_fails_job(job, pod) for pod in pods):
+            _finish_job(status, "Failed", "PodFailurePolicy")
         elif status["failed"] > job["spec"]["backoffLimit"]:
             _finish_job(status, "Failed", "BackoffLimitExceeded")
         elif "Running" not in phases:
@@ -398,6 +400,13 @@ def _terminate(pod: Manifest, code: int, message: str) -> None:
         "phase": "Failed" if code else "Succeeded",
         "containerStatuses": [{"name": "faunadb", "state": {"terminated": terminated}}],
     }
+
+
+def _fails_job(job: Manifest, pod: Manifest) -> bool:
+    """Return whether a pod has exited with a code for which the Job's policy allows no retry."""
+    rules = job["spec"].get("podFailurePolicy", {}).get("rules", ())
+    fatal = (rule["onExitCodes"]["values"] for rule in rules if rule["action"] == "FailJob")
+    return any(termination(pod).get("exitCode") in codes for codes in fatal)
 
 
 def _finish_job(status: Manifest, kind: str, reason: str) -> None:

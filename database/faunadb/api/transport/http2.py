@@ -35,10 +35,10 @@ from faunadb.api.responses import (
     protocol_error,
 )
 from faunadb.api.transport.frame_scanner import FRAME_BYTES_MAX, FrameScanner
+from faunadb.api.transport.http_request import HttpRequest
 from faunadb.api.transport.intake import Intake
 from faunadb.api.transport.server_state import ServerState
 from faunadb.api.transport.tracing import response_traceparent
-from faunadb.api.transport.upload import Upload
 
 _PIECE_FRAMES = 8  # on an authenticated connection; an anonymous one gets one frame at a time
 _CONTINUATIONS_MAX = 64
@@ -48,6 +48,7 @@ _BODY_PART_BYTES = 1024 * 1024  # the library frees a response body in parts of 
 _STREAM_ID_MAX = 2**31 - 1
 _HOLD_S = 0.25  # time for which output is held back before GOAWAY; see `_ask_to_reconnect`
 _HOLDS_MAX = 8  # for a client that has not acknowledged the raised limit of concurrent requests
+_OPTIONAL_HOLDS_MAX = 2  # if the client is only moved to balance the load
 
 _Fields = tuple[tuple[bytes, bytes], ...]
 # Replaces a request once its response has begun. The client decides how long the stream then stays
@@ -69,10 +70,10 @@ class InvalidUpgradeSettings(Exception):
 
 
 class _Stream(msgspec.Struct):
-    """An open stream. `upload` is None once its request has been dispatched or refused."""
+    """An open stream. `receiving` is None once its request has been dispatched or refused."""
 
     request: Request
-    upload: Upload | None = None
+    receiving: HttpRequest | None = None
     is_answered: bool = False
     answered_early_s: float | None = None  # set while the rest of the request is being discarded
 
@@ -81,7 +82,8 @@ class _StreamSink:
     """The output of one event stream on an HTTP/2 connection. Implements `streams.Sink`."""
 
     def __init__(self, connection: "Http2", stream_id: int) -> None:
-        self._connection, self._stream_id = connection, stream_id
+        self._connection = connection
+        self._stream_id = stream_id
 
     @property
     def full(self) -> bool:
@@ -132,8 +134,11 @@ class Http2:
         intake: Intake,
         h2c_settings: str | None = None,
     ) -> None:
-        self._state, self._limits, self._transport = state, state.limits, transport
-        self._intake, self._is_upgraded = intake, h2c_settings is not None
+        self._state = state
+        self._limits = state.limits
+        self._transport = transport
+        self._intake = intake
+        self._is_upgraded = h2c_settings is not None
         self._scanner = FrameScanner()
         self._streams: dict[int, _Stream] = {}
         self._producers: dict[int, StreamProducer] = {}  # streaming responses by stream ID
@@ -144,15 +149,21 @@ class Http2:
         self._body_bytes: dict[int, int] = {}
         self._unsent_bytes = 0  # their sum, as of the last `_serialize`
         self._backlog_bytes = 0  # of frames that wait for the socket, as of the last `_write`
-        self._in_flight = self._resets = self._last_stream_id = self._blocks_reported = 0
+        self._in_flight = 0
+        self._resets = 0
+        self._last_stream_id = 0
+        self._blocks_reported = 0
         self._open_block: tuple[int, float] = (0, 0.0)  # its number, and when `expire` first saw it
-        self._closed = self._goaway_sent = False
+        self._closed = False
+        self._goaway_sent = False
         self._holding = False  # no output is written until GOAWAY has been sent
         self._requests_max = self._limits.requests_per_connection_max
         self._settings_unacknowledged = 1
         self._paused = False
         self._flush_scheduled = False
-        self._connected_s = self._idle_since_s = self._progress_s = state.now_s()
+        self._connected_s = state.now_s()
+        self._idle_since_s = self._connected_s
+        self._progress_s = self._connected_s
         self._loop = asyncio.get_running_loop()
         self._session = self._start_session(h2c_settings)
         self._schedule_flush()
@@ -185,7 +196,8 @@ class Http2:
 
     def start_upgraded_stream(self, request: Request, streaming: StreamingResponse) -> None:
         """Start the response to the request that carried the upgrade, which becomes stream 1."""
-        self._streams[1], self._last_stream_id = _Stream(request), 1
+        self._streams[1] = _Stream(request)
+        self._last_stream_id = 1
         self._begin_streaming(1, streaming)
 
     # ------------------------------------------------------------ input
@@ -200,11 +212,9 @@ class Http2:
         """Return the end of the next few frames, or of `data`. Close if a frame is refused."""
         if self._closed:
             return len(data)
-        scanner, limits, is_anonymous = (
-            self._scanner,
-            self._limits,
-            not self._intake.is_authenticated,
-        )
+        scanner = self._scanner
+        limits = self._limits
+        is_anonymous = not self._intake.is_authenticated
         end = scanner.piece_end(data, start, 1 if is_anonymous else _PIECE_FRAMES)
         if scanner.frame_bytes > FRAME_BYTES_MAX:
             self._close(ErrorCode.FRAME_SIZE_ERROR)
@@ -244,15 +254,18 @@ class Http2:
                     handler(self, event)
 
     def _on_headers(self, event: ngh2.RequestReceived) -> None:
-        stream_id = self._last_stream_id = event.stream_id
+        stream_id = event.stream_id
+        self._last_stream_id = stream_id
         self._blocks_reported += 1
         if self._in_flight >= self._requests_max:
             self._reset(stream_id, ErrorCode.REFUSED_STREAM)
             self._count_reset()
             return
         fields = {name.decode(): value.decode("latin-1") for name, value in event.headers}
-        method, target, state = fields[":method"], fields.get(":path", ""), self._state
-        upload = Upload(
+        method = fields[":method"]
+        target = fields.get(":path", "")
+        state = self._state
+        request = HttpRequest(
             method=method,
             target=target,
             headers=fields,
@@ -261,22 +274,24 @@ class Http2:
             opened_s=state.now_s(),
             stream_id=stream_id,
         )
-        stream = self._streams[stream_id] = _Stream(upload, upload)
+        stream = _Stream(request, request)
+        self._streams[stream_id] = stream
         rejection = None
-        if upload.declared_bytes > self._limits.request_bytes_max:
+        if request.declared_bytes > self._limits.request_bytes_max:
             rejection = self._state.limit_responses.too_large
-        elif self._is_upgraded and upload.path not in _PATHS_AFTER_UPGRADE:
+        elif self._is_upgraded and request.path not in _PATHS_AFTER_UPGRADE:
             rejection = _MISDIRECTED
-        elif len(self._streams) > 1 or self._in_flight or not upload.is_trusted:
-            rejection = upload.reserve_headers()  # the connection limit bounds the others
-        if rejection is not None or event.end_stream or not upload.is_trusted:
+        elif len(self._streams) > 1 or self._in_flight or not request.is_trusted:
+            rejection = request.reserve_headers()  # the connection limit bounds the others
+        if rejection is not None or event.end_stream or not request.is_trusted:
             self._advance(stream_id, stream, rejection, is_complete=event.end_stream)
 
     def _on_data(self, event: ngh2.DataReceived) -> None:
         stream = self._streams.get(event.stream_id)
         if stream is not None:
-            data, upload = event.data, stream.upload
-            rejection = upload.add(data) if upload is not None and data else None
+            data = event.data
+            request = stream.receiving
+            rejection = request.add(data) if request is not None and data else None
             self._advance(event.stream_id, stream, rejection, is_complete=event.end_stream)
 
     def _on_trailers(self, event: ngh2.TrailersReceived) -> None:
@@ -290,40 +305,40 @@ class Http2:
         self, stream_id: int, stream: _Stream, rejection: Response | None, *, is_complete: bool
     ) -> None:
         """Refuse, dispatch or verify a request of which another part has arrived."""
-        upload = stream.upload
-        if upload is None:
+        request = stream.receiving
+        if request is None:
             if is_complete:
                 stream.answered_early_s = None
         elif rejection is not None:
-            upload.release()
-            stream.upload = None
+            request.release()
+            stream.receiving = None
             stream.answered_early_s = None if is_complete else self._state.now_s()
             rejection = self._state.browsers.with_headers(rejection, stream.request.headers)
             self._respond(stream_id, stream, rejection)
         elif is_complete:
-            self._dispatch(stream, upload)
-        elif upload.must_verify:
-            upload.verify(partial(self._on_verified, stream_id))
+            self._dispatch(stream, request)
+        elif request.must_verify:
+            request.verify(partial(self._on_verified, stream_id))
 
     def _on_verified(self, stream_id: int, is_accepted: bool) -> None:  # noqa: FBT001 - a callback
         stream = self._streams.get(stream_id)
-        if not is_accepted and stream is not None and stream.upload is not None:
+        if not is_accepted and stream is not None and stream.receiving is not None:
             stream.answered_early_s = self._state.now_s()
-            self._dispatch(stream, stream.upload)
+            self._dispatch(stream, stream.receiving)
 
-    def _dispatch(self, stream: _Stream, upload: Upload) -> None:
+    def _dispatch(self, stream: _Stream, request: HttpRequest) -> None:
         """Dispatch a request that is complete, or whose secret was rejected."""
-        stream.upload = None
-        upload.complete()
+        stream.receiving = None
+        request.complete()
         self._in_flight += 1
-        upload.dispatch(self._on_response)
+        request.dispatch(self._on_response)
 
-    def _on_response(self, upload: Upload, response: Response | StreamingResponse) -> None:
+    def _on_response(self, request: HttpRequest, response: Response | StreamingResponse) -> None:
         self._in_flight -= 1
         if isinstance(response, StreamingResponse):
-            self._begin_streaming(upload.stream_id, response)
-        elif (stream := self._streams.get(upload.stream_id)) is not None:
-            self._respond(upload.stream_id, stream, response)
+            self._begin_streaming(request.stream_id, response)
+        elif (stream := self._streams.get(request.stream_id)) is not None:
+            self._respond(request.stream_id, stream, response)
 
     def _on_stream_closed(self, event: ngh2.StreamClosed) -> None:
         stream = self._streams.get(event.stream_id)
@@ -363,8 +378,8 @@ class Http2:
     def _remove_stream(self, stream_id: int) -> None:
         """Cancel whatever is still in progress for a stream."""
         stream = self._streams.pop(stream_id, None)
-        if stream is not None and stream.upload is not None:
-            stream.upload.release()
+        if stream is not None and stream.receiving is not None:
+            stream.receiving.release()
         if stream is not None and not stream.is_answered:
             stream.request.cancel()
         self._blocked.discard(stream_id)
@@ -377,7 +392,12 @@ class Http2:
 
     def _respond(self, stream_id: int, stream: _Stream, response: Response) -> None:
         request, stream.request = stream.request, _NO_REQUEST
-        if self._state.wants_reconnect(self._connected_s) or self._intake.must_reconnect:
+        intake = self._intake
+        if (
+            self._state.wants_reconnect(self._connected_s)
+            or intake.must_reconnect
+            or intake.should_move
+        ):
             self._ask_to_reconnect()
         if self._closed:
             return
@@ -504,7 +524,8 @@ class Http2:
     def _write(self) -> None:
         """Write the output unless it is held, and account for what the socket has not accepted."""
         if self._output and not self._holding:
-            data, self._output = b"".join(self._output), []
+            data = b"".join(self._output)
+            self._output = []
             if not self._transport.is_closing():
                 self._transport.write(data)
         backlog_bytes = self._transport.get_write_buffer_size() + sum(map(len, self._output))
@@ -535,13 +556,30 @@ class Http2:
             self._write()
             self._holding = not self._closed
             self._schedule_flush()
-            self._loop.call_later(_HOLD_S, self._end_hold, 1)
+            self._loop.call_later(_HOLD_S, self._end_hold, 1, None)
         if self._state.draining:  # the process is about to exit
             self._send_goaway()
 
-    def _end_hold(self, holds: int) -> None:
-        if self._settings_unacknowledged and holds < _HOLDS_MAX and self._holding:
-            self._loop.call_later(_HOLD_S, self._end_hold, holds + 1)
+    def _end_hold(self, holds: int, earlier_stream_id: int | None) -> None:
+        """Extend the hold or end it. `earlier_stream_id` was the last one at the previous call.
+
+        A move is optional, so it is abandoned if GOAWAY could fail a request. Without TLS, that is
+        the case unless the client has stopped sending for a whole hold (see `_send_goaway`).
+        """
+        if not self._holding:
+            return
+        is_required = self._state.wants_reconnect(self._connected_s) or self._intake.must_reconnect
+        is_optional = self._intake.should_move and not is_required
+        is_cleartext = self._transport.get_extra_info("ssl_object") is None
+        may_send = is_optional and is_cleartext and earlier_stream_id != self._last_stream_id
+        is_unsafe = may_send or self._settings_unacknowledged
+        if is_unsafe and holds < (_OPTIONAL_HOLDS_MAX if is_optional else _HOLDS_MAX):
+            self._loop.call_later(_HOLD_S, self._end_hold, holds + 1, self._last_stream_id)
+        elif is_unsafe and is_optional:
+            self._intake.can_move = False
+            self._intake.should_move = False
+            self._holding = False
+            self._write()
         else:
             self._send_goaway()
 
@@ -560,7 +598,8 @@ class Http2:
             self._serialize()  # the first frame must be SETTINGS
             self._write()
             self._schedule_flush()
-        self._holding, self._goaway_sent = False, True
+        self._holding = False
+        self._goaway_sent = True
         frame = _goaway(_STREAM_ID_MAX, ErrorCode.NO_ERROR)
         if not self._transport.is_closing():
             self._transport.write(frame[:1])
@@ -571,7 +610,8 @@ class Http2:
         """Write the pending output and close the connection. With `code`, send GOAWAY last."""
         if self._closed:
             return
-        self._closed, self._holding = True, False
+        self._closed = True
+        self._holding = False
         with suppress(ngh2.NGH2Error):
             self._output.append(self._session.data_to_send())
         if code is not None:
@@ -607,7 +647,9 @@ class Http2:
             if self._open_block[1] < late_s:
                 self._close(ErrorCode.ENHANCE_YOUR_CALM)
         for stream_id, stream in list(self._streams.items()):
-            began_s = stream.answered_early_s if stream.upload is None else stream.upload.opened_s
+            began_s = (
+                stream.answered_early_s if stream.receiving is None else stream.receiving.opened_s
+            )
             if began_s is not None and began_s < late_s:
                 self._reset(stream_id, ErrorCode.CANCEL)
         if self._state.wants_reconnect(self._connected_s) or self._intake.must_reconnect:

@@ -52,7 +52,8 @@ class HttpServer:
         memory: MemoryBudget | None = None,
     ) -> None:
         self._loop = asyncio.get_running_loop()
-        limits, memory = limits or Limits(), memory or MemoryBudget()
+        limits = limits or Limits()
+        memory = memory or MemoryBudget()
         self._keys = KeySets(self._loop.time, allowed=limits.jwks_allowed)
         routes = Routes(
             database,
@@ -75,8 +76,6 @@ class HttpServer:
 
         With `tls`, only TLS connections are accepted. Raises OSError.
         """
-        if tls is not None and not self.state.limits.allows_http2:
-            tls.set_alpn_protocols(["http/1.1"])
         connections_max = self.state.limits.connections_max
         listener = Listener(self._accept, tls, connections_max, on_refused=self._count_refused)
         bound = await listener.start(host, port)
@@ -87,6 +86,10 @@ class HttpServer:
     async def run(self) -> None:
         """Fetch JWKS in the background until cancelled."""
         await self._keys.run()
+
+    def intakes(self) -> list[Intake]:
+        """Return the `Intake` of each open connection."""
+        return [connection.intake for connection in self._connections]
 
     def _accept(self, on_authenticated: OnAuthenticated) -> "_Connection":
         return _Connection(self.state, self._connections, on_authenticated)
@@ -101,7 +104,8 @@ class HttpServer:
         """
         assert self._server is not None
         self._server.close()
-        self.state.closing = self.state.draining = True
+        self.state.closing = True
+        self.state.draining = True
         self.state.streams.abort_all()
         self.state.live.close_all()
         self._sweep_once()
@@ -112,7 +116,7 @@ class HttpServer:
 
     async def close(self) -> None:
         """Send the responses that are ready, and abort all connections."""
-        self.pipeline.finish()
+        self.pipeline.send_output()
         self.state.failures.report()
         if self._sweeper is not None:
             self._sweeper.cancel()
@@ -169,11 +173,16 @@ class _Connection(asyncio.Protocol):
         self._on_authenticated = on_authenticated
         self._intake: Intake  # set by `connection_made`
         self._paced: PacedTransport  # likewise
-        self._state, self._connections = state, connections
+        self._state = state
+        self._connections = connections
         self._protocol: Http1 | Http2 | None = None
         self._first_bytes = b""
         self._began_s = state.now_s()
         self._closing_since_s: float | None = None  # reset whenever the client reads its backlog
+
+    @property
+    def intake(self) -> Intake:
+        return self._intake
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         # uvloop transports implement the interface of asyncio.Transport without subclassing it.
@@ -183,6 +192,7 @@ class _Connection(asyncio.Protocol):
         transport = cast("asyncio.Transport", self._paced)
         self._intake = Intake(self._state.input, transport, self._on_authenticated)
         self._intake.source = (transport.get_extra_info("peername") or ("",))[0]
+        self._intake.local_address = (transport.get_extra_info("sockname") or ("", 0))[:2]
         if self._state.draining:
             transport.abort()
             return
@@ -191,7 +201,8 @@ class _Connection(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         if self._intake.parser is None:
-            data = self._first_bytes = self._first_bytes + data
+            data = self._first_bytes + data
+            self._first_bytes = data
             if len(data) < len(PREFACE) and PREFACE.startswith(data):
                 return
             self._first_bytes = b""
@@ -211,7 +222,8 @@ class _Connection(asyncio.Protocol):
         return http1
 
     def _switch(self, protocol: Http1 | Http2) -> None:
-        self._protocol = self._intake.parser = protocol
+        self._protocol = protocol
+        self._intake.parser = protocol
 
     def eof_received(self) -> bool:
         self._intake.after_input(self._on_eof)

@@ -26,16 +26,27 @@ class ServerState:
     def __init__(
         self, routes: Routes, limits: Limits, memory: MemoryBudget, now_s: Callable[[], float]
     ) -> None:
-        self.limits, self.memory, self.now_s = limits, memory, now_s
-        self.routes, self.gate, self.failures = routes, routes.gate, routes.failures
-        self.browsers, self.streams, self.live = routes.browsers, routes.streams, routes.live
+        self.limits = limits
+        self.memory = memory
+        self.now_s = now_s
+        self.routes = routes
+        self.gate = routes.gate
+        self.failures = routes.failures
+        self.browsers = routes.browsers
+        self.streams = routes.streams
+        self.live = routes.live
         self.input = InputBudgets(limits, memory, routes.pipeline)
         self.known_heads = KnownHeads(limits.header_bytes_max)
         self.connections = 0
         self.connections_refused_total = 0
-        self.in_flight: set[Request] = set()  # from `Upload.dispatch` to the response
+        # `server/load_sharing.py` sets the next four.
+        self.connections_moved_total = 0
+        self.loop_busy_s_total = 0.0
+        self.leader_weight = 1.0
+        self.weight_header: tuple[str, str] | None = None  # None while the weight is 1
+        self.in_flight: set[Request] = set()  # from `HttpRequest.dispatch` to the response
         routes.authenticator.on_change.append(self._cancel_revoked)
-        self.bodies_bytes = 0  # reserved by `Upload`
+        self.bodies_bytes = 0  # reserved by `HttpRequest`
         # Every sweep clears it.
         self.tenants = LookupTable(routes.tenant, caller_bytes, TENANTS_CACHED_BYTES_MAX)
         self.requests_total = 0

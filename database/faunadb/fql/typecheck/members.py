@@ -62,13 +62,15 @@ _UNKNOWN = Member(ANY)
 class Members:
     """Finds members by name. `computed_type` returns the type of a computed field.
 
-    Setting `schema_may_change` makes the fields and indexes that do not exist yet `Any`.
+    Setting `schema_may_change` makes the fields and indexes that do not exist yet `Any`. Setting
+    `identity` replaces the result type of `Query.identity()`.
     """
 
     def __init__(self, types: SchemaTypes, computed_type: ComputedType) -> None:
         self._types = types
         self._computed_type = computed_type
         self.schema_may_change = False
+        self.identity: Type | None = None
 
     def find(self, receiver: Type, name: str, *, called: bool = False) -> Member | None:
         """Return the member `name`, or None if no value of the type has it.
@@ -105,7 +107,8 @@ class Members:
             return member_names(_owner(receiver))
         if isinstance(receiver, Document):
             return [*self._types.field_names(coll), *member_names("Document#")]
-        return [*[index.name for index in coll.indexes], *member_names("Collection#")]
+        indexes = () if self._types.is_restricted else coll.indexes
+        return [*[index.name for index in indexes], *member_names("Collection#")]
 
     def _find(self, receiver: Type, name: str, *, called: bool) -> Member | None:
         match receiver:
@@ -126,6 +129,8 @@ class Members:
     def _of_module(self, module: Module, name: str, *, called: bool) -> Member | None:
         if module.name == "FQL":
             return Member(built_in_global(name) or ANY)
+        if self.identity is not None and (module.name, name) == ("Query", "identity"):
+            return Member(function((), None, self.identity))
         if built_in_global(module.name) is not None:
             document = DEFINITION_TYPES.get(module.name, module.name)
             found = built_in_member(module.name, name, document, called=called)
@@ -134,7 +139,8 @@ class Members:
         coll = self._types.collection(module.name)
         if coll is None:
             return _UNKNOWN
-        self._types.work.charge(len(coll.indexes) // 16)
+        if self._types.is_visible(coll):
+            self._types.work.charge(len(coll.indexes) // 16)
         index = coll.index(name)
         found = built_in_member("Collection#", name, module.name, called=called and index is None)
         if found is not None:
@@ -157,7 +163,7 @@ class Members:
         found = built_in_member("Document#", name, document.name)
         if found is not None:
             return Member(found, coll=coll)
-        found = ANY if self._types.is_opaque else self.field_type(coll, name)
+        found = self.field_type(coll, name) if self._types.is_visible(coll) else ANY
         return None if found is None else Member(found)
 
     def field_type(self, coll: CollectionDefinition, name: str) -> Type | None:

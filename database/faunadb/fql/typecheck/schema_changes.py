@@ -86,7 +86,7 @@ def _log_role_warnings(rt: Runtime, *kinds: Callable[..., Iterator[str]]) -> Non
 
 
 def _log_warnings(rt: Runtime, findings: list[Finding]) -> list[Finding]:
-    """Log the warnings, and return the errors. Warnings concern roles, which only admins see."""
+    """Log the warnings if the caller is an admin, who may read roles. Return the errors."""
     warnings = [error for error, _ in findings if error.is_warning and rt.caller.role == "admin"]
     source, span = rt.definition_site or ("*query*", (0, 0))
     rt.log += [
@@ -175,6 +175,11 @@ def _definitions(rt: Runtime, view: View) -> list[Document]:
 def _schema_types(rt: Runtime, schema: Schema) -> SchemaTypes:
     work = Work(lambda units: rt.charge(units * _STEPS_PER_UNIT), rt.compiler.check)
     return SchemaTypes(schema, work)
+
+
+def written_types(rt: Runtime) -> SchemaTypes:
+    """Return the types of the schema with the changes that the query has made."""
+    return _schema_types(rt, declared_schema(rt.schema.scope, _definitions(rt, rt.view), rt.charge))
 
 
 def _errors(

@@ -8,10 +8,10 @@ from typing import NamedTuple
 
 import msgspec
 
-from fauna_operator import pki
 from fauna_operator.clients.database_api import Connection, DatabaseClient
 from fauna_operator.clients.kube import KubernetesReader
 from fauna_operator.clients.lookups import is_terminating
+from fauna_operator.clients.member_trust import read_member_trust
 from fauna_operator.controllers.database.model import (
     CA_ENTRY,
     ENDPOINT_ENTRY,
@@ -34,6 +34,7 @@ from fauna_operator.controllers.database.parents import enter_parent
 from fauna_operator.errors import OperatorError, Refused, Stale
 from fauna_operator.model import Blocked, Desired, names
 from fauna_operator.model.api.cluster.status import ClusterStatus, cluster_status, internal
+from fauna_operator.model.api.database import DuplicatesStatus
 from fauna_operator.model.conditions import is_ready
 from fauna_operator.model.consent import History, reported_history
 from fauna_operator.model.enums import Reason
@@ -268,8 +269,10 @@ class Observer:
             files = await self._files(database.namespace, database.spec.schema.config_map_ref.name)
             if isinstance(files, Blocked):
                 return files
-            if self._last_in_sync == (history, SchemaDiff(files, version)):
-                return SchemaDiff(files, version)
+            if self._last_in_sync is not None:
+                known, diff = self._last_in_sync  # A new count of duplicates is a new version too.
+                if (known, diff.files, diff.version) == (history, files, version):
+                    return diff
             diff = await self._diff(connection, database.spec.name, files)
         except OperatorError as error:
             return _schema_failure(error)
@@ -295,18 +298,32 @@ class Observer:
         active = await post(connection, name, "diff?diff=summary&details=true", files)
         version = active["version"]
         data_loss = msgspec.convert(active["data_loss"], tuple[DataLoss, ...])
-        diff = SchemaDiff(files, version, active["diff"], data_loss)
         # Naming the version makes all three responses describe the same state.
-        path = f"staged/status?diff=summary&version={version}"
+        path = f"staged/status?diff=summary&details=true&version={version}"
         staged = await self._client.get_schema(connection, name, path)
+        duplicates = msgspec.convert(staged.get("duplicates", ()), tuple[DuplicatesStatus, ...])
+        diff = SchemaDiff(
+            files,
+            version,
+            active["diff"],
+            data_loss,
+            warnings=_warnings(active),
+            duplicates=duplicates,
+        )
         if staged["status"] == "none":
             return diff
         path = f"diff?diff=summary&staged=true&version={version}"
         if not diff.summary or (await post(connection, name, path, files))["diff"]:
             return msgspec.structs.replace(diff, staging="other")
+        if staged["status"] == "ready":  # The builds may have found duplicates.
+            diff = msgspec.structs.replace(diff, warnings=_warnings(staged))
         return msgspec.structs.replace(
             diff, staging=staged["status"], staging_summary=staged["pending_summary"]
         )
+
+
+def _warnings(response: Object) -> tuple[str, ...] | None:
+    return tuple(response["warnings"]) if "warnings" in response else None
 
 
 async def connect(kube: KubernetesReader, cluster: Desired) -> tuple[Connection, str] | Blocked:
@@ -327,23 +344,12 @@ async def connect(kube: KubernetesReader, cluster: Desired) -> tuple[Connection,
     if not leaders or not root_secret:
         message = f"FaunaCluster {cluster.name} is not available; see its conditions"
         return Blocked(Reason.CLUSTER_UNAVAILABLE, message)
-    tls, ip = cluster.spec.tls, leaders[0]
-    if tls.mode == "SelfSigned":
-        ca = await kube.get("Secret", cluster.namespace, names.ca(cluster.name))
-        entries = _entries(if_own(ca, cluster.name))
-        ca_pem = pki.bundle({key: text.encode() for key, text in entries.items()}).decode()
-        connected = Connection(ip, root_secret, ca_pem, _service_host(cluster)), ca_pem
-    elif tls.mode == "Secret":
-        name = tls.secret_name
-        server = _entries(await kube.get("Secret", cluster.namespace, name))
-        pinned = server.get("tls.crt", "")
-        connected = Connection(ip, root_secret, pinned), server.get(CA_ENTRY, "")
-    else:
-        return Connection(ip, root_secret), ""
-    if not connected[0].trusted_pem:  # never fall back to sending the root secret unencrypted
+    trust = await read_member_trust(kube, cluster)
+    if trust is None:  # never fall back to sending the root secret unencrypted
         message = f"the TLS Secret of FaunaCluster {cluster.name} is missing; see its conditions"
         return Blocked(Reason.CLUSTER_UNAVAILABLE, message)
-    return connected
+    connection = Connection(leaders[0], root_secret, trust.trusted_pem, trust.host)
+    return connection, trust.client_ca_pem
 
 
 def _unmanaged(observed: Observation, cause: Blocked) -> Observation:
@@ -379,10 +385,6 @@ def _schema_failure(error: OperatorError) -> Blocked:
 
 def _service_host(cluster: Desired) -> str:
     return f"{cluster.name}.{cluster.namespace}.svc"
-
-
-def _entries(secret: Object | None) -> dict[str, str]:
-    return {key: _text(value) for key, value in secret_data(secret or {}).items()}
 
 
 def _text(value: bytes) -> str:

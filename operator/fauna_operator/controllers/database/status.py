@@ -16,6 +16,7 @@ from fauna_operator.controllers.database.model import (
     Plan,
     RetainDatabase,
     RevokeKey,
+    SchemaDiff,
     SetKeyRole,
     WriteDatabase,
 )
@@ -36,9 +37,11 @@ STALLED_REASONS = frozenset(
         Reason.INVALID_SCHEMA,
         Reason.NAMESPACE_NOT_ALLOWED,
         Reason.NAMESPACE_NOT_APPROVED,
+        Reason.SCHEMA_WARNINGS,
         Reason.SECRET_CONFLICT,
     }
 )
+SUSPENDED_REASONS = (Reason.CLUSTER_HIBERNATED, Reason.CLUSTER_IS_STANDBY)
 EVENT_REASONS: dict[type[Action], EventReason] = {
     WriteDatabase: EventReason.DATABASE_APPLIED,
     DeleteDatabase: EventReason.DATABASE_DELETED,
@@ -64,7 +67,10 @@ def status(
     admin_keys = before.get("unmanagedAdminKeys") if isinstance(found, Blocked) else found
     ready = _ready(planned, error, admin_keys or ())
     subject = KIND, database.namespace, database.name
-    states = readiness(ready, stalled=ready[1] in STALLED_REASONS, subject=subject)
+    suspended = ready[1] in SUSPENDED_REASONS and not database.deleting
+    states = readiness(
+        ready, stalled=ready[1] in STALLED_REASONS, suspended=suspended, subject=subject
+    )
     result: DatabaseStatus = {
         "observedGeneration": database.generation,
         "conditions": conditions(states, stored_conditions(before), database.generation, now),
@@ -80,6 +86,11 @@ def status(
         result["internal"] = before["internal"]
     if admin_keys:
         result["unmanagedAdminKeys"] = list(admin_keys)
+    schema = observed.contents.schema if observed.contents else observed.unavailable
+    if isinstance(schema, Blocked) and "duplicates" in before:
+        result["duplicates"] = before["duplicates"]
+    elif isinstance(schema, SchemaDiff) and schema.duplicates:
+        result["duplicates"] = list(schema.duplicates)
     if planned.consent is not None:  # JSON has lists, which equal those of the stored status
         result["consent"] = msgspec.json.decode(msgspec.json.encode(planned.consent))
     return result

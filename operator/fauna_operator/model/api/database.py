@@ -67,6 +67,10 @@ class SchemaSpec(msgspec.Struct, frozen=True, rename="camel"):
     config_map_ref: ConfigMapReference
     """The ConfigMap with the schema. Each key that ends in `.fsl` is one file."""
 
+    fail_on_warnings: bool = False
+    """Whether a schema change that has warnings is held back, with the reason SchemaWarnings.
+    Examples are a removed field, and a new unique constraint over existing duplicates."""
+
 
 class KeySpec(msgspec.Struct, frozen=True, rename="camel"):
     """A key, and the Secret that holds it."""
@@ -212,6 +216,19 @@ class KeyStatus(TypedDict, total=False):
     """The spec's `rotationRequestedAt`, once the Secret holds the key that was issued for it."""
 
 
+class DuplicatesStatus(TypedDict, total=False):
+    """An entry of `status.duplicates`."""
+
+    collection: str
+    """The name of the collection."""
+
+    constraint: str
+    """The unique constraint, such as `unique [.email]`."""
+
+    count: Int64
+    """The number of values that more than one document had at the last count."""
+
+
 class DatabaseStatus(TypedDict, total=False):
     """The observed state of the database."""
 
@@ -225,11 +242,16 @@ class DatabaseStatus(TypedDict, total=False):
     """The IDs of up to 20 keys in the database that have the role admin and were not issued by the
     operator. No rotation revokes them."""
 
+    duplicates: list[DuplicatesStatus]
+    """The active and staged unique constraints that older documents violate. After you have removed
+    the duplicates, the query `COLLECTION.definition.update({})` counts them again."""
+
     consent: Annotated[Object, DecodedAs(Consent)]
     """The data that the schema would discard, and the code for `spec.confirm` that allows it."""
 
     conditions: Annotated[list[Condition], KeyedBy("type")]
-    """The conditions Ready, Reconciling and Stalled."""
+    """The conditions Ready, Reconciling and Stalled. While the cluster is hibernated or a standby,
+    Suspended replaces them."""
 
     internal: Annotated[dict[str, str], INTERNAL]
 
@@ -253,9 +275,9 @@ FAUNA_DATABASE = CustomResource(
     columns=(
         Column("Cluster", ".spec.clusterRef.name"),
         Column("Ready", '.status.conditions[?(@.type=="Ready")].status'),
-        Column("Reason", '.status.conditions[?(@.type=="Ready")].reason'),
+        Column("Reason", ".status.conditions[0].reason"),  # of Ready, or else of Suspended
         Column("Age", ".metadata.creationTimestamp", "date"),
         Column("Database", ".spec.name", wide=True),
-        Column("Message", '.status.conditions[?(@.type=="Ready")].message', wide=True),
+        Column("Message", ".status.conditions[0].message", wide=True),
     ),
 )

@@ -19,6 +19,7 @@ from fauna_operator.controllers.cluster.volumes import (
     in_use,
     new_volume_size,
     target_size,
+    wanted_request,
 )
 from fauna_operator.model import (
     Action,
@@ -37,7 +38,7 @@ from fauna_operator.model import (
     names,
 )
 from fauna_operator.model.actions import Event
-from fauna_operator.model.api.units import iso, quantity, seconds
+from fauna_operator.model.api.units import iso, seconds
 from fauna_operator.model.certificates import RENEW_BEFORE_S
 from fauna_operator.model.enums import EventReason, PodReason, Reason
 from fauna_operator.model.names import (
@@ -56,7 +57,7 @@ from fauna_operator.render import (
     member_pvc,
     services,
 )
-from fauna_operator.render.network_policy import network_policy, network_policy_name
+from fauna_operator.render.network_policy import network_policies
 
 LEADER_GRACE_S = 60.0  # how long the leader may be unresponsive before it counts as absent
 LEADERLESS_S_MAX = 5.0  # a member stays out of the client Services during a shorter election
@@ -110,11 +111,11 @@ def ensure_objects(view: View) -> Outcome:
         actions += _delete_object(
             view, "PodDisruptionBudget", desired.name, "podDisruptionBudget.enabled is false"
         )
-    if desired.spec.network_policy.enabled:
-        manifests.append(network_policy(desired, view.policy.namespace))
-    else:
-        why = "networkPolicy.enabled is false"
-        actions += _delete_object(view, "NetworkPolicy", network_policy_name(desired), why)
+    for name, policy in network_policies(desired, view.policy.namespace).items():
+        if policy is not None:
+            manifests.append(policy)
+        else:
+            actions += _delete_object(view, "NetworkPolicy", name, "the spec does not need it")
     if desired.spec.tls.mode == "SelfSigned" and inventory.ca is not None:
         manifests.append(ca_config_map(desired, inventory.ca.pem))
     for manifest in manifests:
@@ -205,18 +206,16 @@ def ensure_pvcs(view: View) -> Outcome:
 
 
 def resize_pvcs(view: View) -> Outcome:
-    """Request the target size for all smaller PVCs at once, online. Volumes never shrink."""
-    size = target_size(view.desired, view.observed)
-    return Outcome(
-        tuple(
-            ResizePvc(pvc.name, pvc.uid, pvc.resource_version, size)
-            for pvc in in_use(view.desired, view.observed)
-            if pvc.phase == "Bound"  # Kubernetes resizes only bound PVCs
-            and not pvc.deleting
-            and quantity(pvc.size) < quantity(size)
-            and (pvc.resize_error.partition(":")[0] != size or 0 < pvc.resize_retry_at <= view.now)
-        )
-    )
+    """Request the target size for all PVCs at once, online. Volumes never shrink."""
+    target = target_size(view.desired, view.observed)
+    actions = []
+    for pvc in in_use(view.desired, view.observed):
+        size = wanted_request(pvc, target)
+        is_due = pvc.resize_error.partition(":")[0] != size or 0 < pvc.resize_retry_at <= view.now
+        # Kubernetes resizes only bound PVCs.
+        if size != pvc.size and is_due and pvc.phase == "Bound" and not pvc.deleting:
+            actions.append(ResizePvc(pvc.name, pvc.uid, pvc.resource_version, size))
+    return Outcome(tuple(actions))
 
 
 def modify_pvcs(view: View) -> Outcome:

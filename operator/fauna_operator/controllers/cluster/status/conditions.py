@@ -22,7 +22,21 @@ from fauna_operator.controllers.cluster.volumes import (
     space_shortage,
     volumes_ready,
 )
-from fauna_operator.model import Blocked, Desired, MemberResponse, Observed, Plan
+from fauna_operator.model import (
+    Annotate,
+    Apply,
+    Blocked,
+    Delete,
+    Desired,
+    IssueCertificate,
+    MemberResponse,
+    Observed,
+    PersistIdentity,
+    Plan,
+    RecordTemplate,
+    ResizePvc,
+    RotateCa,
+)
 from fauna_operator.model.api.common import Condition
 from fauna_operator.model.api.units import iso
 from fauna_operator.model.conditions import (
@@ -42,8 +56,8 @@ from fauna_operator.model.enums import (
     Reason,
 )
 from fauna_operator.model.enums.next_commands import CLUSTER_COMMANDS, with_next_command
-from fauna_operator.model.names import KIND
-from fauna_operator.model.problems import PERSISTENT_REASONS
+from fauna_operator.model.names import ADMIN_PORT, KIND
+from fauna_operator.model.problems import PEER_POLICY_HINT, PERSISTENT_REASONS, policy_hint
 
 ELECTION_S_MAX = 15.0  # a longer period without a leader is an outage, not an election
 HIBERNATION_REASONS = (Reason.HIBERNATING, Reason.HIBERNATED, Reason.RESUMING)
@@ -68,6 +82,16 @@ UNAVAILABLE_PHASES: dict[AnyReason, ClusterPhase] = {
     Reason.UNOBSERVED: ClusterPhase.UNKNOWN,
 }
 UPDATE_REASONS = (Reason.SCALING, Reason.UPDATING, Reason.REPLACING)
+# The actions that disturb no member. So does the deletion of an object other than a pod.
+MAINTENANCE = (
+    Annotate,
+    Apply,
+    IssueCertificate,
+    PersistIdentity,
+    RecordTemplate,
+    ResizePvc,
+    RotateCa,
+)
 
 
 def condition_states(
@@ -97,11 +121,11 @@ def condition_states(
     if available[1] == Reason.QUORUM_LOST != ready[1]:  # another problem must not hide the remedy
         available = _advised(desired, available)
     is_suspended = desired.spec.paused or ready[1] == Reason.HIBERNATED
-    is_working = not (is_stalled or is_suspended)
+    is_working = not (is_stalled or is_suspended or (ready[0] == "True" and plan.actions))
     activity = _activity(plan, blocked, observed, operation, routine) if is_working else None
     states: ConditionStates = {
         ConditionType.AVAILABLE: available,
-        **({ConditionType.READY: ready} if is_suspended else readiness(ready, stalled=is_stalled)),
+        **readiness(ready, stalled=is_stalled, suspended=is_suspended),
         ConditionType.DEGRADED: degraded(desired, observed, blocked, available[1], activity),
         ConditionType.CREDENTIALS_READY: _credentials_ready(desired, observed, blocked, now),
         ConditionType.VOLUMES_READY: volumes_ready(desired, observed),
@@ -261,13 +285,15 @@ def _available_without_leader(desired: Desired, observed: Observed) -> Condition
             previous.get("message", ""),
         )
     if not observed.responses:
-        return "False", Reason.UNREACHABLE, "the operator cannot reach any member"
+        hint = policy_hint("the operator", ADMIN_PORT)
+        return "False", Reason.UNREACHABLE, f"the operator cannot reach any member; {hint}"
     if damage := _damage_without_leader(desired, observed, members):
         return "False", Reason.QUORUM_LOST, damage
     if len(members) < quorum(voters):
         message = f"{len(members)} of {voters} voters respond; a quorum requires {quorum(voters)}"
         return "False", Reason.QUORUM_LOST, message
-    return "False", Reason.NO_LEADER, "members respond, but none of them can reach a majority"
+    message = f"members respond, but none of them can reach a majority; {PEER_POLICY_HINT}"
+    return "False", Reason.NO_LEADER, message
 
 
 def _damage_without_leader(desired: Desired, observed: Observed, members: set[int]) -> str:
@@ -304,7 +330,7 @@ def _ready(
         break
     if available[0] != "True":
         return "False", available[1], available[2]
-    if plan.actions:
+    if plan.actions and not _stays_ready(desired, observed, plan):
         return "False", Reason.RECONCILING, "; ".join(map(str, plan.actions))
     # Only current members count, because the pod of a removed member may be stuck terminating.
     members = observed.configuration.members if observed.configuration else ()
@@ -315,6 +341,15 @@ def _ready(
     if len(pods) < desired.spec.replicas:
         return "False", Reason.MEMBERS_NOT_READY, "a member pod is missing"
     return "True", Reason.ALL_MEMBERS_READY, ""
+
+
+def _stays_ready(desired: Desired, observed: Observed, plan: Plan) -> bool:
+    """Return whether a cluster that has already reached its spec only gets routine maintenance."""
+    previous = find_condition(observed.status, ConditionType.READY, "True")
+    return previous.get("observedGeneration") == desired.generation and all(
+        action.kind != "Pod" if isinstance(action, Delete) else isinstance(action, MAINTENANCE)
+        for action in plan.actions
+    )
 
 
 def _with_problems(ready: ConditionState, observed: Observed) -> ConditionState:

@@ -129,9 +129,9 @@ class Spec(msgspec.Struct, frozen=True, rename="camel"):
     names in this domain."""
 
     network_policy: NetworkPolicy = NetworkPolicy()
-    """The NetworkPolicy `<cluster>-members`. It leaves the client port open, admits only members to
-    the peer port, and admits members, backup Jobs, the log archiver, the replayer, the operator and
-    the peers below to the admin port."""
+    """The NetworkPolicies `<cluster>-members` and `<cluster>-archive`. They admit the connections
+    of the operator, the cluster's own pods and the peers below. They do not restrict outgoing
+    connections."""
 
     auth: Auth = Auth()
     """Authentication settings."""
@@ -258,10 +258,12 @@ FAUNA_CLUSTER = CustomResource(
             " || (has(oldSelf.status.bootstrapped) && oldSelf.status.bootstrapped)"
             " || (has(oldSelf.spec.bootstrap) && has(oldSelf.spec.bootstrap.source)"
             " ? has(self.spec.bootstrap) && has(self.spec.bootstrap.source)"
-            " && self.spec.bootstrap.source == oldSelf.spec.bootstrap.source"
+            " && (self.spec.bootstrap.source == oldSelf.spec.bootstrap.source"
+            " || has(oldSelf.status.conditions)"
+            " && oldSelf.status.conditions.exists(c, has(c.reason) && c.reason == 'RestoreFailed'))"
             " : !has(self.spec.bootstrap) || !has(self.spec.bootstrap.source))",
-            "bootstrap.source cannot be changed while the cluster is being bootstrapped; delete "
-            "the FaunaCluster and create it again to use another source",
+            "bootstrap.source cannot be changed while the cluster is being bootstrapped, except to "
+            "correct a restore that has failed; delete the FaunaCluster and create it again",
         ),
         Rule(
             "!has(oldSelf.status) || !has(oldSelf.status.clusterID)"
