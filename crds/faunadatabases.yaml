@@ -85,6 +85,14 @@ spec:
                     minLength: 1
                     maxLength: 104
                     pattern: ^([a-z0-9]([-a-z0-9]*[a-z0-9])?/)?[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                  namespace:
+                    description: Always rejected. Write `name` as `NAMESPACE/NAME` instead.
+                    type: string
+                    maxLength: 63
+                    x-kubernetes-validations:
+                    - rule: self == ''
+                      message: >-
+                        remove this field, and write clusterRef.name as NAMESPACE/NAME
                 x-kubernetes-validations:
                 - rule: self == oldSelf
                   message: clusterRef cannot be changed; create another FaunaDatabase

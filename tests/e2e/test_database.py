@@ -16,7 +16,7 @@ from devcluster.cluster import Cluster
 from devcluster.commands import wait_for
 from devcluster.deploy import Database
 from devcluster.paths import REPOSITORY
-from fauna_operator.model.conditions import find_condition
+from fauna_operator.model.conditions import ready_condition
 from fauna_operator.model.tenants import parent_name
 
 pytestmark = pytest.mark.e2e
@@ -150,8 +150,8 @@ class SharingGuide:
         path = f"{deploy.API_PATH}/namespaces/{self.web}/faunadatabases/shop"
 
         def has_reason() -> bool:
-            status = self.orders.cluster.api.get(path)["status"]
-            return find_condition(status, "Ready").get("reason") == reason
+            status = self.orders.cluster.api.get(path).get("status", {})
+            return ready_condition(status).get("reason") == reason
 
         wait_for(f"the reason {reason}", has_reason, seconds_max=TIMEOUT_S)
 
@@ -174,6 +174,8 @@ def test_two_namespaces_share_a_cluster_as_the_guide_describes(
     allow, declare, inspect, withdraw, lock_out, approve = blocks
     apply = declare.partition("\nEOF\n")[0] + "\nEOF\n"
     orders.create(deploy.manifest(kubernetes, replicas=1))
+    separate = apply.replace("name: databases/orders", "name: orders, namespace: other")
+    assert "NAMESPACE/NAME" in guide.run(f"exec 2>&1\n! {separate}")
     guide.run(apply)
     guide.await_reason("NamespaceNotAllowed")
     orders.await_ready()

@@ -47,6 +47,15 @@ class DatabaseClusterRef(msgspec.Struct, frozen=True):
     `spec.sharing` allows this namespace. With the second form, the resource reaches only the
     databases of its own namespace."""
 
+    # Without this field, most tools would drop it silently and so select a local cluster.
+    namespace: Annotated[
+        str,
+        Length(max=63),
+        OPTIONAL,
+        Rule("self == ''", "remove this field, and write clusterRef.name as NAMESPACE/NAME"),
+    ] = ""
+    """Always rejected. Write `name` as `NAMESPACE/NAME` instead."""
+
     @property
     def shared(self) -> Key | None:
         """The namespace and the name of a shared cluster, or None for a local reference."""
