@@ -10,12 +10,14 @@ import pytest
 
 from fauna_operator.clients.admin_api import AdminSession
 from fauna_operator.clients.decoding import outline
+from fauna_operator.controllers.database.model import RECORDS
+from fauna_operator.controllers.database.plan import SUPERSEDED_KEYS_MAX
 from fauna_operator.controllers.database.reconciler import DatabaseReconciler
 from fauna_operator.controllers.tenants import store
 from fauna_operator.controllers.tenants.reconciler import TenantsReconciler
 from fauna_operator.errors import OperatorError, Refused, Unreachable
 from fauna_operator.manager.event_handler import EventHandler
-from fauna_operator.model.conditions import find_condition
+from fauna_operator.model.conditions import ready_condition
 from fauna_operator.model.objects import Object
 from fauna_operator.model.tenants import OWNER
 from fauna_operator.policy import DEFAULT_POLICY
@@ -68,7 +70,9 @@ class Site:
         handler = EventHandler(WorkQueue({}), self.changes)
         handler.enqueue("FaunaDatabase", outline(msgspec.json.encode(last)), deleted=True)
 
-    def converge(self, namespace: str, resource: str = "shop", step_s: float = 0) -> str:
+    def converge(
+        self, namespace: str, resource: str = "shop", step_s: float = 0, times: int = RECONCILES
+    ) -> str:
         """Reconcile a FaunaDatabase, and return the reason of Ready, or "" if it is gone."""
 
         def clock() -> float:
@@ -78,13 +82,17 @@ class Site:
         key = namespace, resource
         tombstones = self.changes.tombstones
         self._run(
-            lambda client: DatabaseReconciler(self.kube, client, key, clock, tombstones=tombstones)
+            lambda client: DatabaseReconciler(self.kube, client, key, clock, tombstones=tombstones),
+            times,
         )
         return str(self.ready(namespace, resource).get("reason", ""))
 
-    def ready(self, namespace: str, resource: str = "shop") -> Object:
+    def status(self, namespace: str, resource: str = "shop") -> Object:
         found = self.kube.of[namespace].objects.get(("FaunaDatabase", resource), {})
-        return dict(find_condition(found.get("status", {}), "Ready"))
+        return dict(found.get("status", {}))
+
+    def ready(self, namespace: str, resource: str = "shop") -> Object:
+        return dict(ready_condition(self.status(namespace, resource)))
 
     def tenants(self) -> dict[str, str]:
         """Run the tenants controller, and return the state of each namespace."""
@@ -97,7 +105,7 @@ class Site:
         [found] = [e for e in self.cluster["status"]["tenants"] if e["namespace"] == namespace]
         return dict(found)
 
-    def _run(self, create: Callable[[PortClient], Reconciler], times: int = RECONCILES) -> None:
+    def _run(self, create: Callable[[PortClient], Reconciler], times: int) -> None:
         async def run() -> None:
             async with AdminSession() as session:
                 client = PortClient(session)
@@ -292,6 +300,32 @@ def test_schema_counts_against_the_quota_but_keys_are_still_issued(new: Site) ->
     assert 0 == new.query("Collection.all().count()", new.key("web")).data
 
 
+def test_deleting_each_new_secret_does_not_accumulate_records(new: Site) -> None:
+    """The records are exempt from the quota, and too many would make the revocation fail."""
+    new.declare("web", keys=KEYS[:1])
+    new.converge("web")
+
+    for _ in range(2 * SUPERSEDED_KEYS_MAX):
+        new.kube.of["web"].remove("Secret", "shop-app")
+        new.converge("web", times=1)
+
+    records = new.query(f'Database.byName("shop")!.data.{RECORDS}', f"{SECRET}:namespace_web:admin")
+    assert len(records.data) <= SUPERSEDED_KEYS_MAX + 3
+    assert "Applied" == new.converge("web")
+    assert new.works(new.key("web", "shop-app"))
+
+
+def test_secret_that_names_the_key_of_another_namespace_does_not_affect_it(site: Site) -> None:
+    victim = site.kube.of["blog"].objects["Secret", "shop-admin"]["metadata"]["annotations"]
+    site.kube.of["web"].objects["Secret", "shop-app"]["metadata"]["annotations"] |= victim
+
+    assert "Applied" == site.converge("web")
+    site.sharing["namespaces"] = []
+    site.tenants()
+
+    assert site.works(site.key("blog"))
+
+
 def test_schema_of_a_tenant_is_applied(new: Site) -> None:
     new.kube.put("ConfigMap", "web", "schema", data={"main.fsl": "collection Note {}"})
     new.declare("web", schema={"configMapRef": {"name": "schema"}})
@@ -337,6 +371,31 @@ def test_withdrawal_revokes_the_issued_keys_and_keeps_the_data(site: Site, case:
     assert ["TenantKeysRevoked"] == site.kube.of["databases"].events
     assert [namespace] == site.notes("x" if state == "Detached" else namespace)
     assert site.works(site.key(other))
+
+
+def test_nothing_in_its_database_lets_a_tenant_keep_an_issued_key(site: Site) -> None:
+    """It redefines the names in the operator's queries, stages a schema and lowers its limits."""
+    admin = site.key("web")
+    for name in ("Key", "Database", "Object", "Time", "id", "name"):
+        site.query(f'Function.create({{ name: "{name}", body: "() => abort(0)" }})', admin)
+        site.query(f'Collection.create({{ name: "For{name}", alias: "{name}" }})', admin)
+    hide = 'Key.all().forEach(.update({ data: { managedBy: 1, name: ["x"] } }))'
+    assert 200 == site.query(hide, admin).status
+    spec = site.kube.of["web"].objects["FaunaDatabase", "shop"]["spec"]
+    spec |= {"schema": {"configMapRef": {"name": "schema"}}}
+    site.kube.put("ConfigMap", "web", "schema", data={"main.fsl": "collection Note {}"})
+    site.converge("web", times=1)
+    spec["confirm"] = site.status("web")["consent"]["code"]
+    site.converge("web", times=1)
+    assert "stage main.fsl" in site.ready("web")["message"]
+    spec |= {"protected": True, "limits": {"storage": "1", "queryTimeout": "1ms"}}
+    site.converge("web", times=1)
+    assert "settings" in site.ready("web")["message"]
+    site.sharing["namespaces"] = []
+
+    site.tenants()
+
+    assert [False, False] == [site.works(each) for each in (admin, site.key("web", "shop-app"))]
 
 
 def test_removing_all_sharing_revokes_the_keys_and_keeps_the_limits(site: Site) -> None:
@@ -390,7 +449,8 @@ def test_keys_are_revoked_once_the_cluster_can_be_written(site: Site, obstacle: 
     assert site.works(key)
     assert "keysRevoked" not in site.tenant("web")
 
-    (site.cluster["status"] if obstacle == "standby" else fields)[name] = before
+    fields = site.cluster["status"] if obstacle == "standby" else fields  # it was replaced
+    fields[name] = before
     site.tenants()
 
     assert not site.works(key)
@@ -511,10 +571,16 @@ def test_policy_that_changed_just_before_the_deletion_counts(deletable: Site) ->
     assert ["web"] == deletable.notes("web")
 
 
+def recreate_and_approve(site: Site) -> None:
+    site.sharing["approvedNamespaceUIDs"] = [site.kube.create_namespace("web")["uid"]]
+    assert "Active" == site.tenants()["web"]
+
+
 OBSTACLES: dict[str, Callable[[Site], object]] = {
     "namespace ending": lambda site: site.web.update(deletionTimestamp="now"),
     "namespace gone": lambda site: site.kube.delete_namespace("web"),
     "namespace re-created": lambda site: site.kube.create_namespace("web"),
+    "namespace re-created and approved": recreate_and_approve,
     "lookup failing": lambda site: site.kube.failures.update(Namespace=Unreachable("timed out")),
     "withdrawn": lambda site: site.sharing.pop("namespaces"),
     "protected": lambda site: site.cluster["spec"].update(deletionProtection=True),

@@ -170,7 +170,8 @@ class Observation(msgspec.Struct, frozen=True):
     shared cluster does not admit the namespace.
 
     `primary` identifies the cluster's current period as a primary, and changes with every promotion
-    and incarnation. It is "" if the cluster is a standby or its role is unknown.
+    and incarnation, and with the UID of a tenant's namespace. It is "" if the cluster is a standby
+    or its role is unknown.
     """
 
     secrets: dict[str, KeySecret] = {}

@@ -118,7 +118,8 @@ class Observer:
         if duplicate := await self._duplicate(database):
             return _unmanaged(observed, duplicate), None
         cluster, status = Desired.from_resource(found.resource), cluster_status(found.resource)
-        observed = _with_role(observed, status)  # the role also counts if no member is available
+        # The role also counts if no member is available.
+        observed = _with_role(observed, status, found.grant)
         observed = msgspec.structs.replace(observed, is_protected=cluster.spec.deletion_protection)
         if isinstance(found.connected, Blocked):
             return msgspec.structs.replace(observed, unavailable=found.connected), None
@@ -170,7 +171,11 @@ class Observer:
             return Blocked(Reason.NAMESPACE_NOT_ALLOWED, message)
         resource = await self._kube.get(names.KIND, database.namespace, name)
         if resource is None or "deletionTimestamp" in resource["metadata"]:
-            return Blocked(Reason.CLUSTER_NOT_FOUND, f"FaunaCluster {name} does not exist")
+            message = (
+                f"FaunaCluster {name} does not exist in namespace {database.namespace}; for a "
+                "cluster in another namespace, write spec.clusterRef.name as NAMESPACE/NAME"
+            )
+            return Blocked(Reason.CLUSTER_NOT_FOUND, message)
         if database.deleting and await is_terminating(self._kube, database.namespace):
             message = f"FaunaCluster {name} is deleted with its namespace"
             return Blocked(Reason.CLUSTER_NOT_FOUND, message)
@@ -369,9 +374,11 @@ def _key_records(stored: object) -> dict[str, KeyRecord]:
     return records
 
 
-def _with_role(observed: Observation, status: ClusterStatus) -> Observation:
+def _with_role(observed: Observation, status: ClusterStatus, grant: Grant | None) -> Observation:
     role, code = status.get("role"), internal(status).get("confirmationCode")
     primary = f"{code}/{status.get('incarnation')}" if role == names.PRIMARY and code else ""
+    if primary and grant:  # a deletion in an earlier namespace of this name must not apply
+        primary += f"/{grant.tenant.uid}"
     return msgspec.structs.replace(observed, is_standby=role == names.STANDBY, primary=primary)
 
 

@@ -196,15 +196,19 @@ def _records(
 ) -> dict[str, KeyRecord]:
     """Return the record that each existing key of a declared name should have, by ID.
 
-    A key is superseded once its Secret holds another, even if the tenant has deleted that one.
+    A key is superseded once its Secret holds another, even if the tenant has deleted that one. A
+    tenant can also delete each new Secret at once, so too many keys are superseded without one.
     """
     records = {}
     for spec in database.spec.keys:
         secret = observed.secrets.get(database.secret_name(spec))
-        held_id, superseded = secret.key_id if secret else "", []
-        for key in (each for each in contents.keys if each.name == spec.name):
+        held_id = secret.key_id if secret else ""
+        keys = [each for each in contents.keys if each.name == spec.name]
+        can_supersede = bool(held_id) or len(keys) > SUPERSEDED_KEYS_MAX
+        superseded = []
+        for key in keys:
             record = records[key.id] = contents.records.get(key.id, KeyRecord(spec.name))
-            if record.revoke_at or held_id not in ("", key.id):
+            if record.revoke_at or (can_supersede and key.id != held_id):
                 latest = now + whole_seconds(spec.overlap)
                 superseded.append((min(record.revoke_at or latest, latest), key.id))
         for position, (revoke_at, key_id) in enumerate(sorted(superseded, reverse=True)):
