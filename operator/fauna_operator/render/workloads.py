@@ -119,7 +119,8 @@ def job(
     rules: list[Manifest] = []
     if permanent_exit_codes:
         (container,) = pod["containers"]
-        pod = {**pod, "containers": [{**container, "env": [PERMANENT_CODE_ENV]}]}
+        env = [*container.get("env", ()), PERMANENT_CODE_ENV]
+        pod = {**pod, "containers": [{**container, "env": env}]}
         values = sorted([*permanent_exit_codes, PERMANENT_EXIT_CODE])
         codes = {"containerName": CONTAINER, "operator": "In", "values": values}
         rules.append({"action": "FailJob", "onExitCodes": codes})

@@ -663,9 +663,8 @@ def _run(
         fail(code, error.reason, error.detail, is_permanent=is_permanent)
     except DirectoryTaken as error:
         fail(1, "directory_taken", str(error), is_permanent=True)
-    except MemberRefused as error:
-        fail(1, error.code, str(error), is_permanent=True)
-    except CopyOutrun as error:
+    except (MemberRefused, CopyOutrun) as error:
+        # The next attempt may reach another member, or have a renewed certificate.
         fail(1, error.code, str(error))
     except DirectoryInUse as error:
         fail(IO_ERROR, "in-use", str(error))

@@ -107,7 +107,7 @@ ERRORS: list[tuple[Exception, str, int, bool]] = [
     (DirectoryInUse("locked"), "in-use", 74, TRANSIENT),
     (CopyOutrun("too slow"), "backup_outrun", 1, TRANSIENT),
     (Corrupt("state_hash", "one member is damaged"), "state_hash", 78, TRANSIENT),
-    (MemberRefused("forbidden", "another certificate"), "forbidden", 1, PERMANENT),
+    (MemberRefused("forbidden", "another certificate"), "forbidden", 1, TRANSIENT),
 ]
 
 
@@ -152,7 +152,7 @@ def test_rejected_request_is_retried_only_if_waiting_can_help(
 
 @pytest.mark.usefixtures("history")
 @pytest.mark.parametrize("case", ERRORS, ids=lambda case: case[1])
-def test_failed_backup_is_retried_unless_a_member_refuses_it(
+def test_failed_backup_is_retried(
     case: tuple[Exception, str, int, bool], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     error, reason, code, is_permanent = case
