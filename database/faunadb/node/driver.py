@@ -57,7 +57,7 @@ class MemberDriver:
         self._cpu_time_s = cpu_time_s
         self._pipeline = pipeline or Pipeline()
         self.member = member
-        member.state.run_queue.guard.send_queued = self._pipeline.send_writes
+        member.state.run_queue.guard.send_queued = self._pipeline.run_replicate
         self._clock = clock
         self._fatal = fatal
         self._loop = asyncio.get_running_loop()

@@ -25,7 +25,7 @@ class Pipeline:
         self._inputs = deque[Work]()
         self._flushes = deque[Work]()
         self._responses = deque[Work]()
-        self._writes = deque[Work]()
+        self._replications = deque[Work]()
 
     def receive(self, work: Work) -> None:
         """Queue the parsing of the input of client connections."""
@@ -41,7 +41,7 @@ class Pipeline:
 
     def replicate(self, work: Work) -> None:
         """Queue a write to a peer or to the WAL thread."""
-        self._add(self._writes, work)
+        self._add(self._replications, work)
 
     def send_output(self) -> None:
         """Run the last two stages now."""
@@ -49,17 +49,17 @@ class Pipeline:
             self._run_stage(self._responses)
         if self._responses:  # An HTTP/2 connection writes all its responses together.
             self._run_stage(self._responses)
-        if self._writes:
-            self.send_writes()
+        if self._replications:
+            self.run_replicate()
 
-    def send_writes(self) -> None:
+    def run_replicate(self) -> None:
         """Run the last stage now. It does not call the member, so an evaluation may do this.
 
         The writes are made in reverse order, because Raft submits an entry before it sends it. The
         WAL thread then wakes when the loop is about to sleep and to release the interpreter lock.
         """
-        while self._writes:
-            self._writes.pop()()
+        while self._replications:
+            self._replications.pop()()
 
     def _add(self, stage: deque[Work], work: Work) -> None:
         stage.append(work)
@@ -75,10 +75,10 @@ class Pipeline:
                 self._run_stage(self._inputs)
             if self._flushes:  # A member has at most one.
                 self._flushes.popleft()()
-            if self._responses or self._writes:
+            if self._responses or self._replications:
                 self.send_output()
         finally:
-            if self._inputs or self._flushes or self._responses or self._writes:
+            if self._inputs or self._flushes or self._responses or self._replications:
                 self._loop.call_soon(self._run)
             else:
                 self._is_scheduled = False

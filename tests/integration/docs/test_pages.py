@@ -377,6 +377,26 @@ def test_import_of_an_earlier_export_undoes_a_deletion(tmp_path: Path) -> None:
     assert "edited" in (tmp_path / "import-rejects.jsonl").read_text()
 
 
+def test_import_of_an_earlier_export_recreates_a_deleted_collection(tmp_path: Path) -> None:
+    """References in the other collections still name the deleted collection."""
+    steps = """faunadb shell '["Note", "Link"].forEach(name => Collection.create({ name: name }))'
+    faunadb shell 'Link.create({ to: Note.create({ text: "mistake" }) }).id'
+    faunadb export copy
+    faunadb shell 'Note.definition.delete()'
+    faunadb import copy || echo "status $?"
+    echo notes $(faunadb shell 'Note.all().map(.text).toArray()')
+    echo linked $(faunadb shell 'Link.all().first()!.to == Note.all().first()')
+    echo repaired $(faunadb shell 'Note.byId(Link.all().first()!.to.id)!.text')
+    """
+    blocks = [f"<!-- terminal 1 -->\n```sh\n{block}\n```" for block in ("faunadb dev", steps)]
+
+    output = run_steps("\n".join(blocks), tmp_path)
+
+    assert 'notes [ "mistake" ]' in output
+    assert "linked false" in output
+    assert 'repaired "mistake"' in output
+
+
 def test_bulk_changes_guide(tmp_path: Path) -> None:
     """Five batches update every document, and five more delete all but ten."""
     output = run_page("how-to/bulk-changes.md", tmp_path)
