@@ -591,6 +591,8 @@ class _Calls:
             if isinstance(link, nodes.Call) and isinstance(callee.type, Unknown):
                 for argument in arguments:
                     self._inference.mistakes.check_argument(argument, ANY, names)
+            elif isinstance(link, nodes.Method):
+                self._observe_callbacks(link.name, given)
             if candidates:
                 return self._overloaded(candidates, link, given)
             if signatures:
@@ -628,6 +630,16 @@ class _Calls:
             self._reporter.observe(found, CALLED if isinstance(expected, Function) else expected)
             self._inference.mistakes.check_argument(node, expected, names)
             self._inference.mistakes.check_keys(node, expected)
+
+    def _observe_callbacks(self, name: str, given: Sequence[Type]) -> None:
+        """Note the arguments that a method would call if its unknown receiver is a set or array."""
+        method = self._inference.members.find(container("Set", ANY), name, called=True)
+        method = method or self._inference.members.find(container("Array", ANY), name, called=True)
+        if method is not None and isinstance(method.type, Function | Overloads):
+            for signature in self._signatures(method.type, (0, 0)):
+                for position, one in enumerate(given if signature.accepts(len(given)) else ()):
+                    if name == "order" or isinstance(signature.parameter(position), Function):
+                        self._reporter.observe(one, CALLED)
 
     def _check_closure(self, callee: Type, given: Sequence[Type]) -> None:
         """Check the body of a lambda again if it is called with documents."""
@@ -739,9 +751,11 @@ class _Calls:
                 links=(nodes.Call(arguments=(accessor,)),),
             ) if wrapper not in names:
                 node = accessor
-        if not isinstance(node, AnyLambda):
-            return self._inference.infer(node, names)
-        return self._callback(node, Function((element,), None, ANY), {}, names)
+        if isinstance(node, AnyLambda):
+            return self._callback(node, Function((element,), None, ANY), {}, names)
+        found = self._inference.infer(node, names)
+        self._reporter.observe(found, CALLED)
+        return found
 
 
 _RULES: dict[type, Callable[[Inference, Any, Names], Type]] = {

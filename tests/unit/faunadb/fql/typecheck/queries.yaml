@@ -82,6 +82,12 @@ valid:
   - 'let top = by => Book.all().order(by).first(); Reader.byId(1) { book: top(.pages) }'
   - 'let all = f => Book.all().map(f).toArray(); Book.byId(1) { titles: all(.title) }'
   - 'let books: Any = Book.all(); Book.byId(1) { titles: books.map(.title) }'
+  - 'let top = by => Book.all().order(by).first(); Book.byId(1) { book: top(.pages) }'
+  - 'let top = by => Book.all().order(desc(by)).first(); Book.byId(1) { book: top(.pages) }'
+  - 'let top = (s, by) => s.order(by).first(); Book.byId(1) { book: top(Book.all(), .pages) }'
+  - 'let top = (s, by) => s.order(desc(by)).first(); Book.byId(1) { book: top(Book.all(), .pages) }'
+  - 'let pluck = (s, f) => s.map(f).toArray(); Book.byId(1) { ids: pluck(Reader.all(), .id) }'
+  - 'let keep = (a, f) => a.filter(f); let book = Book(1); keep([book], .pages > 1)'
   - '[3, 4].reduce(Math.max)'
   - 'let label = d => if (d isa Book) d.title else d.name; [label(Book(1)), label(Reader(1))]'
   - 'Book.all().groupBy(.title, { n: Set.sum(.pages) }).order(desc(.n)).map(.count + .n)'
@@ -177,6 +183,7 @@ mistakes:
   - ['Book.all() { size: Math.abs(.pages) }', 'An argument that starts with a dot is a function']
   - ['let card = r => { name: r.name }; Loan.all() { reader: card(.reader) }', 'Name the value instead']
   - ['let card = r => r { name }; Loan.all().map(loan => card(.reader))', 'this argument is a function']
+  - ['let add = (a, x) => a.append(x); Book.all() { all: add([], .pages) }', 'this argument is a function']
   - ['let card = r => r.name; let outer = r => card(r); outer(x => x)', 'this argument is a function']
   - ['Book.all() { isThin: [90].includes(.pages) == true }', 'this argument is a function']
   - ['let thin = book => book.page < 9; Book.where(b => thin(b))', 'does not have field `page`']
