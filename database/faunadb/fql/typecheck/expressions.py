@@ -462,6 +462,7 @@ def _chain(inference: Inference, node: nodes.Chain, names: Names) -> Type:
     inference.reporter.observe(type_, _USES.get(type(first), ANY))
     optional, end = False, base.span[1]
     conditions = inference.reporter.conditions
+    owner: Type = ANY  # The value whose `data` the previous link has read.
     for link in node.links:
         inference.types.work.charge(1 + type_.size // 4)
         if isinstance(link, nodes.Bang):
@@ -477,6 +478,9 @@ def _chain(inference: Inference, node: nodes.Chain, names: Names) -> Type:
             inference.mistakes.check_called(receiver, type_, node.span)
         elif isinstance(link, nodes.Method) and link.name == "toString":
             inference.mistakes.check_called(ANY, receiver, (node.span[0], end))
+        if isinstance(link, nodes.Field):
+            inference.mistakes.check_stored_field(owner, link)
+        owner = receiver if isinstance(link, nodes.Field) and link.name == "data" else ANY
         end = link.span[1]
     inference.reporter.conditions = conditions
     return union((type_, NULL)) if optional else type_

@@ -19,7 +19,7 @@ from faunadb.fql.typecheck.reporter import (
     not_called,
     part_node,
 )
-from faunadb.fql.typecheck.schema_types import SchemaTypes
+from faunadb.fql.typecheck.schema_types import SchemaTypes, is_open
 from faunadb.fql.typecheck.static_types import (
     ANY,
     ID,
@@ -108,6 +108,18 @@ class LikelyMistakes:
         if element is None or not all(self._members.find(this, name) for name in fields):
             text = f"The projection expects an object or a document, but gets `{error_text(this)}`"
             self._reporter.warn(text, node.span)
+
+    def check_stored_field(self, owner: Type, link: nodes.Field) -> None:
+        """Warn if `link` reads a field that the `data` of the document `owner` cannot have."""
+        owner = without_null(owner)
+        coll = self._types.visible_collection(owner.name) if isinstance(owner, Document) else None
+        if coll is None or is_open(coll) or self._members.schema_may_change:
+            return
+        stored = self._types.field_signatures(coll)
+        if link.name not in stored:
+            hints = self._reporter.suggestion(link.name, link.span, lambda: stored)
+            text = f"The `data` of `{error_text(owner)}` does not have field `{link.name}`"
+            self._reporter.warn(text, link.span, *hints)
 
     def check_keys(self, node: Any, expected: Type) -> None:
         """Warn about each key of an object literal that the parameter's type does not have."""

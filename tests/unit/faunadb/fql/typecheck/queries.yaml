@@ -92,6 +92,7 @@ valid:
   - 'let label = d => if (d isa Book) d.title else d.name; [label(Book(1)), label(Reader(1))]'
   - 'Book.all().groupBy(.title, { n: Set.sum(.pages) }).order(desc(.n)).map(.count + .n)'
   # Comparisons
+  - 'Book.where(.data.title == "a" && Note(1).data.anything == null)'
   - 'Reader.where(.tier == "plus" && .tier < "q" && .email != null && .id == 1 && .id == "1")'
   - 'Loan.where(.reader == Query.identity() || .reader == Patron.byId(1) || .due > .ts)'
   - 'let mode = "short"; if (mode == "long") 1 else 2'
@@ -134,6 +135,8 @@ warnings:
   - ['Reader.byId(1)!.update({ emial: null })', 'Did you mean `email`?']
   - ['let f: ({ limit: Int? }) => Any = o => o.limit; f({ limti: 1 })', 'Did you mean `limit`?']
   - ['Book.all().forEach(.delete)', 'Function is not called.']
+  - ['Book.where(.data.titel != "a")', 'Did you mean `title`?']
+  - ['Book.byId(1)?.data.titel', 'The `data` of `Book` does not have field `titel`']
   - ['Book.all().count', 'Function is not called.']
   - ['{ n: Book.all().count }', 'Function is not called.']
   - ['motto; 1', 'Function is not called.']
