@@ -42,7 +42,7 @@ class Site:
         self.member = member
         self.kube: Any = Namespaces()
         self.changes = ChangeTracker()
-        self.now = 0.0
+        self.now = 1.0  # 0 in a record means that the key is not superseded
         self.web = self.kube.create_namespace("web")
         self.blog = self.kube.create_namespace("blog", tenant="yes")
         owner = self.kube.of["databases"]
