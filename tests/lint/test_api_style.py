@@ -23,7 +23,7 @@ TIME_SPAN = r"([Tt]imeout|[Dd]uration|Period|[Dd]elay|Age|[Oo]verlap|Threshold|D
 # The booleans that are not switches: options of one request, and a setting with the name in FQL.
 OPTIONS = {
     *("acceptDataLoss", "auto", "dryRun", "force", "forcePathStyle", "hibernated", "immediate"),
-    *("keep", "safetyBackup", "standby", "typechecked"),
+    *("failOnWarnings", "keep", "safetyBackup", "standby", "typechecked"),
 }
 
 
@@ -100,8 +100,17 @@ def test_deletion_has_one_policy_which_retains_by_default() -> None:
 
 
 def test_every_reference_is_a_name_and_only_sharing_has_namespaces() -> None:
-    assert {("name",)} == {tuple(each["properties"]) for each in named("Ref$").values()}
-    found = named("[Nn]amespace|^(backup|store|configMap)Name$")
+    rejected = "FaunaDatabase.spec.clusterRef.namespace"
+    fields = {
+        name
+        for path, each in named("Ref$").items()
+        for name in each["properties"]
+        if f"{path}.{name}" != rejected
+    }
+    found = named("[Nn]amespace|^(backup|store|configMap)Name$").keys() - {rejected}
+
+    assert has_rule(SPEC[rejected], "self == ''")
+    assert {"name"} == fields
     assert {"FaunaCluster.spec.sharing"} == {path.rpartition(".")[0] for path in found}
 
 

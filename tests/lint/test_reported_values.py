@@ -13,7 +13,7 @@ OPERATOR = Path(__file__).parents[2] / "operator"
 KUBERNETES_VALUES = {
     *("Pending", "Running", "Succeeded", "Failed", "Unknown", "Bound", "Lost", "Released"),
     "Image",  # a part of several reasons
-    *("DeadlineExceeded", "Evicted", "FailedScheduling", "OOMKilled"),
+    *("DeadlineExceeded", "Evicted", "FailedScheduling", "OOMKilled", "PodFailurePolicy"),
 }
 
 

@@ -73,7 +73,10 @@ def field_names(schema: Schema) -> Iterator[str]:
 
 
 def test_cluster_has_at_most_ten_conditions() -> None:
-    assert len(set(enums.ConditionType) - BACKUP_CONDITIONS) <= CONDITIONS_MAX
+    """`Suspended` does not add to the number, because it replaces `Ready`."""
+    simultaneous = set(enums.ConditionType) - BACKUP_CONDITIONS - {enums.ConditionType.SUSPENDED}
+
+    assert len(simultaneous) <= CONDITIONS_MAX
 
 
 @pytest.mark.parametrize("resource", RESOURCES, ids=lambda resource: resource.kind)

@@ -193,7 +193,7 @@ MUTATIONS = (
     Mutation(
         name="attempt writes after another was reported to have written nothing",
         file="node/leader/leader.py",
-        old="_NOW_WRITES if writes else evaluated.response",
+        old="NOW_WRITES if writes else evaluated.response",
         new="evaluated.response",
         test=f"{NODE}/leader/test_stored_responses.py::test_retry_of_a_request_without_writes_is_evaluated_but_cannot_write",
     ),

@@ -237,6 +237,8 @@ def test_reference_has_the_labels_of_a_member() -> None:
                 template = ast.unparse(name).removeprefix("f").strip("'")
                 for suffix, _, _ in COPY_GAUGES:  # the only names with a variable part
                     declared[template.format(name=suffix)] = tuple(ast.literal_eval(labels))
+            case ast.Call(ast.Name("counter_by" | "gauge_by"), [name, _, label, _]):
+                declared[f"faunadb_{ast.literal_eval(name)}"] = (ast.literal_eval(label),)
     documented = {
         name: labels
         for name, (_, labels) in documented_metrics().items()

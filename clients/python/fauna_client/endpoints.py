@@ -81,7 +81,7 @@ class EndpointDirectory:
         self._endpoints = {endpoint: self._new_state(configured=True) for endpoint in configured}
         is_encrypted = any(endpoint.startswith("https:") for endpoint in self._endpoints)
         self._scheme = "https:" if is_encrypted else "http:"
-        self._weight_threshold = random.random()  # noqa: S311 - not used for security
+        self._weight_threshold = random.uniform(0, 1)  # noqa: S311 - not used for security
         self.cluster: Cluster | None = None
         self.retry_budget_of = budgets_by_secret()
         self.clock_offset_us = 0  # the cluster's time minus the local time

@@ -94,7 +94,7 @@ class Member:
     stored_log: StoredLog
     snapshots: StorageService
     clock: Clock
-    random: Random
+    random_source: Random
 
     # The path of a query
     router: Router
@@ -185,7 +185,7 @@ class Member:
         if stall_ticks != self._stall_ticks:
             self._stall_ticks = stall_ticks
             self.effects.step(DiskState(stall_ticks=stall_ticks))
-        self.effects.step(Tick(self.random.random(), count))
+        self.effects.step(Tick(self.random_source.random(), count))
         self.coordinator.tick(elapsed)
         if elapsed.ends(TIMEOUT_CHECK_EVERY_TICKS):
             self.messenger.replies.tick()
@@ -237,7 +237,7 @@ class Member:
 
     def peer_lost(self, member: MemberId) -> None:
         """Handle a peer that is down: its connection was reset and reconnecting was refused."""
-        self.effects.step(PeerLost(member, self.random.random()))
+        self.effects.step(PeerLost(member, self.random_source.random()))
 
     def disconnected(self, member: MemberId) -> None:
         """Handle a broken connection to or from `member`. Messages in flight may be lost."""

@@ -120,7 +120,7 @@ def create_member(
         stored_log=stored_log,
         snapshots=snapshots,
         clock=clock,
-        random=random,
+        random_source=random,
         router=router,
         callers=callers,
         admission=admission,

@@ -6,15 +6,12 @@ scrape.
 Note: a member that has not joined a cluster reports only connection, request and disk metrics.
 """
 
-from collections.abc import Iterator, Mapping
-from itertools import accumulate
-from typing import Any
+from collections.abc import Iterator
 
 from prometheus_client import CollectorRegistry, ProcessCollector, generate_latest
 from prometheus_client.core import (
     CounterMetricFamily,
     GaugeMetricFamily,
-    HistogramMetricFamily,
     Metric,
 )
 
@@ -24,7 +21,6 @@ from faunadb.cache import CACHES, MEMO
 from faunadb.disk.stream.brake import COMPACTION
 from faunadb.failures import FAILURES
 from faunadb.fql.planner.prepared.plans import PLAN_LOOKUPS
-from faunadb.histogram import BUCKET_BOUNDS_S, Histogram
 from faunadb.net.tls import Credentials
 from faunadb.node.admin.fencing import fencing_report
 from faunadb.node.admin.models import DiskReport, StandbyReport
@@ -33,6 +29,13 @@ from faunadb.node.member import TICK_S
 from faunadb.node.state.recent_mismatches import RecentMismatches
 from faunadb.node.tenants.audit_budget import BURST_BYTES
 from faunadb.raft.events import Role
+from faunadb.server.monitoring.metric_families import (
+    counter,
+    counter_by,
+    duration_histogram,
+    gauge,
+    gauge_by,
+)
 from faunadb.server.process import log_output
 from faunadb.server.root_secrets import RootSecrets
 from faunadb.server.runtime import RunningMember
@@ -70,7 +73,7 @@ class _Collector:
         totals = self._http_state.routes.exports.audit_budget.exceeded_totals
         if self._running is not None:
             totals = totals + self._running.driver.member.leadership.audit_budget.exceeded_totals
-        return _counter_by(
+        return counter_by(
             "audit_budget_exceeded",
             "Requests beyond an audit budget of their database. Only revocations are not refused.",
             "budget",
@@ -81,7 +84,7 @@ class _Collector:
         http_state = self._http_state
         disk = self._disk
         yield from _connection_metrics(http_state)
-        yield _counter_by(
+        yield counter_by(
             "authentication_failures",
             "Invalid secrets and wrong passwords in the requests that this member received.",
             "kind",
@@ -90,25 +93,25 @@ class _Collector:
         yield self._audit_budgets()
         yield _contained_failures()
         yield from _log_metrics()
-        yield _counter(
+        yield counter(
             "export_documents",
             "Documents and credentials that this member has sent for exports.",
             http_state.routes.exports.documents_total,
         )
-        yield _counter_by(
+        yield counter_by(
             "import_records",
             "Records in the import batches that this member answered.",
             "outcome",
             http_state.routes.imports.totals,
         )
         yield from _request_metrics(http_state)
-        yield _gauge("disk_free_bytes", "Free space on the data volume.", disk.free_bytes)
-        yield _gauge(
+        yield gauge("disk_free_bytes", "Free space on the data volume.", disk.free_bytes)
+        yield gauge(
             "db_size_bytes", "Size of the state file, including free pages.", disk.state_bytes
         )
-        yield _gauge("wal_size_bytes", "Total size of the WAL segment files.", disk.log_bytes)
-        yield _gauge("disk_total_bytes", "Size of the data volume.", disk.total_bytes)
-        yield _gauge(
+        yield gauge("wal_size_bytes", "Total size of the WAL segment files.", disk.log_bytes)
+        yield gauge("disk_total_bytes", "Size of the data volume.", disk.total_bytes)
+        yield gauge(
             "disk_available_bytes",
             "Space left before ordinary writes are refused, scaled to the volume's size.",
             disk.available_bytes,
@@ -133,17 +136,17 @@ class _RootSecretCollector:
         self._secrets = root_secrets
 
     def collect(self) -> Iterator[Metric]:
-        yield _gauge(
+        yield gauge(
             "root_secret_generation",
             "Generation of the loaded root secrets. 0 if the file has none.",
             self._secrets.generation,
         )
-        yield _gauge(
+        yield gauge(
             "root_secrets_accepted",
             "Root secrets that this member accepts. More than 1 during an overlap.",
             self._secrets.accepted_count,
         )
-        yield _gauge(
+        yield gauge(
             "root_secret_file_invalid",
             "1 while the root secret file is unusable and the previous secrets remain in force.",
             bool(self._secrets.file_error),
@@ -151,28 +154,28 @@ class _RootSecretCollector:
 
 
 def _connection_metrics(http_state: ServerState) -> Iterator[Metric]:
-    yield _gauge("connections", "Open client connections.", http_state.connections)
-    yield _gauge(
+    yield gauge("connections", "Open client connections.", http_state.connections)
+    yield gauge(
         "connections_limit",
         "Maximum number of client connections.",
         http_state.limits.connections_max,
     )
-    yield _counter(
+    yield counter(
         "connections_refused",
         "Client connections that were closed because the limit was reached.",
         http_state.connections_refused_total,
     )
-    yield _counter(
+    yield counter(
         "connections_moved",
         "Client connections that were chosen to reconnect, because another member had less load.",
         http_state.connections_moved_total,
     )
-    yield _gauge(
+    yield gauge(
         "anonymous_buffered_bytes",
         "Memory held for client connections that have not presented a valid secret.",
         http_state.input.anonymous_bytes,
     )
-    yield _counter(
+    yield counter(
         "anonymous_connections_dropped",
         "Client connections without a valid secret that were closed to free memory.",
         http_state.input.dropped_total,
@@ -182,13 +185,13 @@ def _connection_metrics(http_state: ServerState) -> Iterator[Metric]:
 def _log_metrics() -> Iterator[Metric]:
     output = log_output.current_output()
     kinds = log_output.BACKLOG_BYTES_MAX
-    yield _gauge_by(
+    yield gauge_by(
         "log_output_backlog_bytes",
         "Log lines that wait for the reader of standard error: `audit` or `ordinary`.",
         "kind",
         {kind: output.backlog_bytes[kind] if output else 0 for kind in kinds},
     )
-    yield _counter_by(
+    yield counter_by(
         "log_lines_dropped",
         "Log lines that were dropped because standard error was not read: `audit` or `ordinary`.",
         "kind",
@@ -197,7 +200,7 @@ def _log_metrics() -> Iterator[Metric]:
 
 
 def _contained_failures() -> Metric:
-    return _counter_by(
+    return counter_by(
         "contained_failures",
         "Unexpected errors that ended one piece of work, such as a query or a backup.",
         "boundary",
@@ -206,40 +209,40 @@ def _contained_failures() -> Metric:
 
 
 def _request_metrics(http_state: ServerState) -> Iterator[Metric]:
-    yield _gauge("streams", "Open event streams.", http_state.streams.count)
-    yield _counter(
+    yield gauge("streams", "Open event streams.", http_state.streams.count)
+    yield counter(
         "subscriptions_refused",
         "Requests for streams or live queries that exceeded a share of the connections.",
         http_state.input.subscriptions_refused_total,
     )
     yield from _live_query_metrics(http_state.live.statistics)
-    yield _gauge(
+    yield gauge(
         "requests_in_flight",
         "Requests accepted and not yet answered.",
         len(http_state.in_flight),
     )
-    yield _counter(
+    yield counter(
         "requests",
         "Client requests received, including rejected ones.",
         http_state.requests_total,
     )
-    yield _counter(
+    yield counter(
         "internal_errors",
         "Requests that failed with HTTP status 500.",
         http_state.internal_errors_total,
     )
-    yield _histogram(
+    yield duration_histogram(
         "request_duration",
         "Time from receiving a complete request to starting its response.",
         http_state.durations,
     )
-    yield _counter(
+    yield counter(
         "slow_queries",
         "Queries that reached the slow-query threshold, including those that were not logged.",
         http_state.queries.slow_total,
     )
-    yield _counter("queries", "Queries that have ended.", sum(http_state.queries.durations.counts))
-    yield _counter_by(
+    yield counter("queries", "Queries that have ended.", sum(http_state.queries.durations.counts))
+    yield counter_by(
         "query_failures",
         "Queries that ended with an error.",
         "status",
@@ -248,44 +251,44 @@ def _request_metrics(http_state: ServerState) -> Iterator[Metric]:
 
 
 def _live_query_metrics(live: LiveStatistics) -> Iterator[Metric]:
-    yield _gauge("live_sessions", "Open requests for live queries.", live.sessions)
-    yield _gauge("live_subscriptions", "Live queries in those requests.", live.subscriptions)
-    yield _gauge("live_memory_bytes", "Memory that live queries are charged for.", live.held_bytes)
-    yield _counter(
+    yield gauge("live_sessions", "Open requests for live queries.", live.sessions)
+    yield gauge("live_subscriptions", "Live queries in those requests.", live.subscriptions)
+    yield gauge("live_memory_bytes", "Memory that live queries are charged for.", live.held_bytes)
+    yield counter(
         "live_evaluations",
         "Evaluations of live queries, including those that found no change.",
         live.evaluations_total,
     )
-    yield _counter("live_results", "Results sent to live queries.", live.results_total)
-    yield _counter("live_failures", "Errors sent to live queries.", live.failures_total)
+    yield counter("live_results", "Results sent to live queries.", live.results_total)
+    yield counter("live_failures", "Errors sent to live queries.", live.failures_total)
 
 
 def _storage_metrics(running: RunningMember) -> Iterator[Metric]:
     policy = running.snapshots.policy
-    yield _gauge(
+    yield gauge(
         "db_size_in_use_bytes",
         "Data that counts against the volume's limit: documents, indexes and their history.",
         policy.admission.data if policy.admission else 0,
     )
-    yield _gauge(
+    yield gauge(
         "compaction_in_progress",
         "1 while this member is compacting its state file.",
         policy.compactor.is_running,
     )
-    yield _counter(
+    yield counter(
         "compactions", "Completed compactions of the state file.", policy.compactor.completed
     )
-    yield _gauge(
+    yield gauge(
         "scrub_age_seconds",
         "Time within which the scrub has verified every part of the state on the disk.",
         running.snapshots.scrubber.age_s,
     )
-    yield _gauge(
+    yield gauge(
         "scrub_direct_reads",
         "1 if the scrub bypasses the page cache. 0 if the file system has no direct I/O.",
         running.directory.engine.has_direct_reads,
     )
-    yield _gauge(
+    yield gauge(
         "collation_mismatch_indexes",
         "Indexes that were built with another collation or text analysis and must be rebuilt.",
         len(running.collation.mismatches),
@@ -293,7 +296,7 @@ def _storage_metrics(running: RunningMember) -> Iterator[Metric]:
 
 
 def _copy_metrics(running: RunningMember) -> Iterator[Metric]:
-    yield _gauge(
+    yield gauge(
         "writes_slowed",
         "1 if this leader has delayed a write for a member or a compaction in the last 10 s.",
         running.snapshots.policy.is_slowing_writes,
@@ -306,12 +309,12 @@ def _copy_metrics(running: RunningMember) -> Iterator[Metric]:
     for receiver, rate in running.snapshots.outgoing.brakes.permitted_bytes_s.items():
         limits.add_metric(["compaction" if receiver == COMPACTION else str(receiver)], round(rate))
     yield limits
-    yield _counter(
+    yield counter(
         "db_written_bytes",
         "Keys and values that this member has written to its state, which a write limit counts.",
         running.directory.state.written_bytes(),
     )
-    yield _counter(
+    yield counter(
         "copy_sent_bytes",
         "Bytes that this member has sent for snapshots and backups.",
         running.snapshots.block_reader.sent_bytes,
@@ -375,26 +378,28 @@ def _queue_metrics(running: RunningMember) -> Iterator[Metric]:
         for lane, count in backlog.refusals.items():
             refusals.add_metric([queue, lane.name.lower()], float(count))
     yield from (lengths, refusals)
-    yield _histogram(
+    yield duration_histogram(
         "event_loop_queue_wait",
         "Wait of each group of requests that could not run at once.",
         run_queue.backlog.waits,
     )
-    yield _histogram("worker_queue_wait", "Wait of each job for a worker.", workers.backlog.waits)
-    yield _gauge("workers_busy", "Worker processes that run a job.", workers.busy_count)
-    yield _gauge("workers_limit", "Maximum number of worker processes.", workers.workers_max)
-    yield _counter("worker_busy_seconds", "Time that workers spent on jobs.", workers.busy_s_total)
-    yield _counter(
+    yield duration_histogram(
+        "worker_queue_wait", "Wait of each job for a worker.", workers.backlog.waits
+    )
+    yield gauge("workers_busy", "Worker processes that run a job.", workers.busy_count)
+    yield gauge("workers_limit", "Maximum number of worker processes.", workers.workers_max)
+    yield counter("worker_busy_seconds", "Time that workers spent on jobs.", workers.busy_s_total)
+    yield counter(
         "queries_predicted_long",
         "Queries that were not tried on the event loop, because they were known to take long.",
         run_queue.costs.skips_total,
     )
-    yield _counter(
+    yield counter(
         "event_loop_cooldown_seconds",
         "Time that was kept free for short queries after costly queries.",
         run_queue.guard.cooldown_s_total,
     )
-    yield _counter(
+    yield counter(
         "reads_spilled",
         "Reads that ran in an idle worker, because the event loop was saturated.",
         running.driver.member.reads.spillover.reads_total,
@@ -403,7 +408,7 @@ def _queue_metrics(running: RunningMember) -> Iterator[Metric]:
 
 
 def _password_offloads(running: RunningMember) -> Metric:
-    return _counter_by(
+    return counter_by(
         "password_offloads",
         "Passwords that this member hashed for the leader, which accepted or ignored the result.",
         "result",
@@ -412,12 +417,12 @@ def _password_offloads(running: RunningMember) -> Metric:
 
 
 def _load_metrics(http_state: ServerState) -> Iterator[Metric]:
-    yield _counter(
+    yield counter(
         "event_loop_busy_seconds",
         "Time in which the event loop ran or waited for a CPU. A rate near 1 means saturation.",
         http_state.loop_busy_s_total,
     )
-    yield _gauge(
+    yield gauge(
         "leader_weight",
         "Share of its clients that this member wants to keep. Below 1 only on a busy leader.",
         http_state.leader_weight,
@@ -475,7 +480,7 @@ def _tenant_metrics(running: RunningMember) -> Iterator[Metric]:
             reservations.writes_refused,
         ),
     ):
-        yield _counter(name, help_text, value)
+        yield counter(name, help_text, value)
     storage = GaugeMetricFamily(
         "faunadb_database_storage_bytes",
         "Storage of a child database and its descendants. Reported for at most 500 databases. "
@@ -491,17 +496,17 @@ def _tenant_metrics(running: RunningMember) -> Iterator[Metric]:
 
 def _background_metrics(running: RunningMember) -> Iterator[Metric]:
     leadership = running.driver.member.leadership
-    yield _gauge(
+    yield gauge(
         "background_work_paused",
         "1 if this member was started with --pause-background-work.",
         leadership.is_background_paused,
     )
-    yield _counter(
+    yield counter(
         "index_build_steps",
         "Committed steps of index builds. Only the leader counts.",
         leadership.build_counts.steps,
     )
-    yield _counter(
+    yield counter(
         "index_build_failures",
         "Index builds that were marked as failed. Only the leader counts.",
         leadership.build_counts.failures,
@@ -511,14 +516,12 @@ def _background_metrics(running: RunningMember) -> Iterator[Metric]:
 def _cache_metrics(running: RunningMember) -> Iterator[Metric]:
     programs = running.engine.programs
     callers = running.engine.callers
-    yield _gauge(
+    yield gauge(
         "code_cache_bytes",
         "Estimated memory of the cached queries and stored code.",
         programs.size_bytes + MEMO.size_bytes,
     )
-    yield _gauge(
-        "caller_cache_bytes", "Estimated memory of the cached callers.", callers.size_bytes
-    )
+    yield gauge("caller_cache_bytes", "Estimated memory of the cached callers.", callers.size_bytes)
     lookups = CounterMetricFamily(
         "faunadb_cache_lookups",
         "Hits and misses in the `program`, `type_check`, `plan` and `caller` caches. "
@@ -548,7 +551,7 @@ def _damage_metric(running: RunningMember) -> Metric:
 
 
 def _mismatch_metrics(mismatches: RecentMismatches) -> Iterator[Metric]:
-    yield _counter(
+    yield counter(
         "transaction_mismatches",
         "Transactions that the leader evaluated on other data than this member has.",
         mismatches.total,
@@ -568,49 +571,49 @@ def _member_metrics(running: RunningMember) -> Iterator[Metric]:
     member = running.driver.member
     core = member.core
     running.driver.act(running.state.start_flush)  # Transactions are counted when they are stored.
-    yield _gauge("term", "Current Raft term.", core.term)
-    yield _gauge("is_leader", "1 if this member is the leader.", core.role is Role.LEADER)
-    yield _gauge("has_leader", "1 if this member knows the leader.", core.leader != 0)
-    yield _gauge("last_index", "Index of the last entry in the Raft log.", core.last.index)
-    yield _gauge("commit_index", "Index of the last committed log entry.", core.commit)
-    yield _counter(
+    yield gauge("term", "Current Raft term.", core.term)
+    yield gauge("is_leader", "1 if this member is the leader.", core.role is Role.LEADER)
+    yield gauge("has_leader", "1 if this member knows the leader.", core.leader != 0)
+    yield gauge("last_index", "Index of the last entry in the Raft log.", core.last.index)
+    yield gauge("commit_index", "Index of the last committed log entry.", core.commit)
+    yield counter(
         "transactions_applied",
         "Transactions applied. Several can share one log entry.",
         running.state.transactions_total,
     )
-    yield _gauge("applied_index", "Index of the last applied log entry.", member.state.applied)
-    yield _gauge(
+    yield gauge("applied_index", "Index of the last applied log entry.", member.state.applied)
+    yield gauge(
         "uncommitted_bytes",
         "Size of the entries that this leader has proposed and not yet committed.",
         core.uncommitted_bytes,
     )
-    yield _gauge(
+    yield gauge(
         "queries_pending", "Queries waiting for evaluation or commit.", member.router.pending_count
     )
-    yield _counter(
+    yield counter(
         "stale_reads",
         "Bounded-staleness reads that were served without contacting the leader.",
         member.router.read_points.stale.served_total,
     )
     yield from _cache_metrics(running)
-    yield _gauge(
+    yield gauge(
         "members_diverged",
         "Members whose state hash differs from this member's.",
         len(member.coordinator.checks.differing),
     )
     yield from _mismatch_metrics(member.state.mismatches)
-    yield _gauge(
+    yield gauge(
         "clock_skewed_members",
         "Voters whose clock is more than 1 s off. Reported by the leader.",
         len(member.coordinator.clock_skewed_voters),
     )
     time = member.cluster_clock.estimate()
-    yield _gauge(
+    yield gauge(
         "cluster_time_offset_seconds",
         "Cluster time minus the median of the voters' wall clocks. Negative if it is behind them.",
         time.offset_us / 1e6 if time is not None else 0,
     )
-    yield _gauge(
+    yield gauge(
         "accepting_writes",
         "1 if client writes are enabled, this is no standby, fencing allows them, and there is "
         "disk space for them.",
@@ -624,17 +627,17 @@ def _member_metrics(running: RunningMember) -> Iterator[Metric]:
 def _readiness_metrics(running: RunningMember) -> Iterator[Metric]:
     core = running.driver.member.core
     readiness = running.driver.member.readiness
-    yield _gauge(
+    yield gauge(
         "leader_commit_index",
         "The leader's commit index, as last reported to this member.",
         core.leader_commit,
     )
-    yield _gauge(
+    yield gauge(
         "replication_lag_seconds",
         "Age of the oldest entry that the leader has committed and this member has not applied.",
         readiness.lag_s,
     )
-    yield _gauge(
+    yield gauge(
         "behind",
         "1 while this member is not ready because it is catching up or its disk has stalled.",
         readiness.is_behind,
@@ -642,23 +645,23 @@ def _readiness_metrics(running: RunningMember) -> Iterator[Metric]:
 
 
 def _latency_metrics(running: RunningMember) -> Iterator[Metric]:
-    yield _gauge(
+    yield gauge(
         "election_timeout_seconds",
         "Current election timeout, which grows with slow disks, slow links and failed elections.",
         running.driver.member.core.election_timeout_ticks * TICK_S,
     )
-    yield _histogram(
+    yield duration_histogram(
         "wal_fsync_duration", "Time to write and fsync one WAL batch.", running.wal.syncs
     )
-    yield _histogram(
+    yield duration_histogram(
         "event_loop_delay", "Delay of Raft ticks past their scheduled time.", running.driver.delays
     )
-    yield _gauge(
+    yield gauge(
         "event_loop_delay_max_seconds",
         "Longest delay of a Raft tick in the last 5 minutes.",
         running.driver.longest_delay.value,
     )
-    yield _gauge(
+    yield gauge(
         "event_loop_cpu_max_seconds",
         "Most CPU time that the event loop used while a Raft tick waited, in the last 5 minutes.",
         running.driver.longest_cpu_time.value,
@@ -683,22 +686,11 @@ class _CertificateCollector:
         for use, certificate in uses:
             expiry.add_metric((use, certificate.fingerprint), certificate.not_after)
         yield expiry
-        yield _gauge(
+        yield gauge(
             "certificate_files_invalid",
             "1 while the certificate files are unusable and the previous ones remain in use.",
             bool(loaded.error),
         )
-
-
-def _histogram(name: str, help_text: str, histogram: Histogram) -> Metric:
-    counts = accumulate(histogram.counts)
-    bounds = (*map(str, BUCKET_BOUNDS_S), "+Inf")
-    return HistogramMetricFamily(
-        f"faunadb_{name}_seconds",
-        help_text,
-        buckets=list(zip(bounds, map(float, counts), strict=True)),
-        sum_value=histogram.sum_s,
-    )
 
 
 def _fencing_metrics(running: RunningMember) -> Iterator[Metric]:
@@ -707,29 +699,29 @@ def _fencing_metrics(running: RunningMember) -> Iterator[Metric]:
     role = member.state.record.role
     fencing = role.fencing if role.is_primary else None
     is_required = report is not None and report.is_required
-    yield _gauge(
+    yield gauge(
         "fencing_record_usable",
         "1 if this member can use the fencing record. Absent unless the primary obeys one.",
         report.access in ("ok", "starting") if report and is_required else None,
     )
-    yield _gauge(
+    yield gauge(
         "fencing_credentials_proved",
         "0 if this member's newest key or credentials do not work for the fencing record.",
         not report.warning if report else None,
     )
-    yield _gauge(
+    yield gauge(
         "fencing_lease_remaining_seconds",
         "Rest of this member's lease. Absent unless this primary needs a lease to write.",
         report.lease_ms / 1000
         if report and fencing and fencing.lease_s and not fencing.is_overridden
         else None,
     )
-    yield _gauge(
+    yield gauge(
         "fencing_overridden",
         "1 if this primary writes without having confirmed that it holds the fencing record.",
         fencing.is_overridden if fencing else None,
     )
-    yield _gauge(
+    yield gauge(
         "fenced",
         "1 if the cluster stopped writing for another primary, and follows no source yet.",
         report.unreplicated is not None if report else None,
@@ -742,24 +734,24 @@ class _StandbyCollector:
 
     def collect(self) -> Iterator[Metric]:
         standby = self._standby
-        yield _gauge("standby", "1 if the cluster is a standby.", standby is not None)
+        yield gauge("standby", "1 if the cluster is a standby.", standby is not None)
         replay = standby.replay if standby else None
-        yield _gauge(
+        yield gauge(
             "standby_lag_seconds",
             "Age of the data that this member of a standby serves, including the configured delay.",
             standby.lag_ms / 1000 if standby else None,
         )
-        yield _gauge(
+        yield gauge(
             "standby_delay_seconds",
             "The configured delay of a standby. Reported by the leader.",
             replay.delay_s if replay else None,
         )
-        yield _gauge(
+        yield gauge(
             "standby_refused_objects",
             "Objects in the source's store that failed authentication. Reported by the leader.",
             replay.refused_objects if replay else None,
         )
-        yield _gauge(
+        yield gauge(
             "standby_replaying",
             "1 if the replayer is running and has no problem. Reported by the leader.",
             replay.state == "replaying" and replay.age_ms < REPLAYER_SILENT_S * 1000
@@ -799,28 +791,3 @@ class _BoundedLabels:
                 for name, value in sample.labels.items():
                     sample.labels[name] = shortened(value, LABEL_CHARACTERS_MAX)
             yield metric
-
-
-def _gauge(name: str, help_text: str, value: float | None) -> GaugeMetricFamily:
-    """Return a gauge with one sample, or with none if `value` does not apply."""
-    return GaugeMetricFamily(f"faunadb_{name}", help_text, None if value is None else float(value))
-
-
-def _counter(name: str, help_text: str, value: float) -> CounterMetricFamily:
-    return CounterMetricFamily(f"faunadb_{name}", help_text, value=float(value))
-
-
-def _gauge_by(name: str, help_text: str, label: str, values: Mapping[Any, float]) -> Metric:
-    """Return a gauge with a sample for each value of one label."""
-    family = GaugeMetricFamily(f"faunadb_{name}", help_text, labels=[label])
-    for key, value in values.items():
-        family.add_metric([str(key)], float(value))
-    return family
-
-
-def _counter_by(name: str, help_text: str, label: str, values: Mapping[Any, float]) -> Metric:
-    """Return a counter with a sample for each value of one label."""
-    family = CounterMetricFamily(f"faunadb_{name}", help_text, labels=[label])
-    for key, value in values.items():
-        family.add_metric([str(key)], float(value))
-    return family

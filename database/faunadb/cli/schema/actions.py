@@ -141,9 +141,14 @@ def status(database: SchemaClient) -> None:
     _list("A commit needs confirmation, because it would:", staged.destructive)
     _show_status(staged, builds := database.builds())
     failure = staged.pending_summary if staged.status == "failed" else None
-    duplicates = msgspec.to_builtins(staged.duplicates)
-    details = {"builds": builds, "failure": failure, "duplicates": duplicates}
-    show_result({"status": staged.status, **_changes(staged), **details})
+    result = {
+        "status": staged.status,
+        **_changes(staged),
+        "builds": builds,
+        "failure": failure,
+        "duplicates": msgspec.to_builtins(staged.duplicates),
+    }
+    show_result(result)
 
 
 def commit(database: SchemaClient, *, is_confirmed: bool, fail_on_warnings: bool) -> None:

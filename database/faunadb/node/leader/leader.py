@@ -54,9 +54,7 @@ from faunadb.node.cluster.clock import ClusterClock
 from faunadb.node.cluster.disk_admission import DiskAdmission
 from faunadb.node.cluster.feature_level import FeatureLevels
 from faunadb.node.cluster.write_permit import (
-    Obstacle,
     WritePermit,
-    permit_error,
     withheld_acknowledgement,
 )
 from faunadb.node.leader.index_builder import StepParts
@@ -65,6 +63,25 @@ from faunadb.node.leader.read_index import ReadIndexBatcher
 from faunadb.node.leader.reservations import Attempt, Conflict, ReservationCounts, Reservations
 from faunadb.node.leader.timestamps import LeaderTimestamps
 from faunadb.node.leader.tip import LeaderTip
+from faunadb.node.leader.write_errors import (
+    CONTENDED,
+    EXPIRED,
+    NO_SPACE,
+    NO_SPACE_LEFT,
+    NOW_WRITES,
+    RECLAIMING,
+    RESPONSE_NOT_STORED,
+    RETRY_TOO_OLD,
+    THROTTLED,
+    TIME_STEPPED,
+    TOO_MANY_WRITES,
+    WRITE_TOO_SLOW,
+    check_backlog,
+    not_writable,
+    request_id_out_of_range,
+    response_error,
+    too_large_for_disk,
+)
 from faunadb.node.overload.loop_guard import CoolingDown
 from faunadb.node.query.responses import fill_txn_time
 from faunadb.node.requests import Done, Evaluated, NotLeader, Outcome, Query
@@ -77,9 +94,7 @@ from faunadb.node.tenants.budget import (
     SMALL_BYTES,
     WRITE_BYTES_MAX,
     MemoryBudget,
-    Refusal,
 )
-from faunadb.node.workers.jobs import RESPONSE_BYTES_MAX, RESPONSE_TOO_LARGE
 from faunadb.ports import Clock, SpaceVerdict, WriteCost
 from faunadb.raft.core import Core
 from faunadb.raft.entries import Index
@@ -95,73 +110,9 @@ from faunadb.store.replicated.idempotency import RESPONSE_BYTES_MAX as STORED_RE
 from faunadb.store.writes.effects import PART_PAIRS_MAX, Writes
 from faunadb.store.writes.increments import PART_INCREMENTS_MAX
 
-# With the largest entry, this stays below the 64 MiB at which Raft would refuse a whole batch.
-# Clients' writes reach the memory budget first, but it does not count the leader's own entries.
-UNCOMMITTED_BYTES_MAX = 46 * 1024 * 1024
 UNSTORED_RESPONSES_BYTES_MAX = 2 * 1024 * 1024
-
-NO_SPACE = (
-    "The write was rejected because a member's disk is nearly full; only deletes are accepted. "
-    "Expand the members' volumes, or delete documents, drop indexes, collections or databases, or "
-    "lower history_days. Writes resume when the history of the deleted data has expired, which "
-    "takes history_days plus about 25 minutes."
-)
-NO_SPACE_LEFT = (
-    "The write was rejected because a member's disk is full; even deletes are not accepted. "
-    "Expand the members' volumes."
-)
-RECLAIMING = (
-    "The write was not applied, because the leader was still getting disk space back or sending a "
-    "snapshot when its deadline came. Retry later. If this is frequent, expand the members' "
-    "volumes."
-)
-THROTTLED = (
-    "The write was rejected because a member's disk is nearly full, and each write keeps its "
-    f"response there for {REQUEST_HORIZON_US // 1_000_000} s. Retry later, delete more documents "
-    "in each query, or return less data."
-)
 # A write that waits for space is answered this long before the sender reports an unknown outcome.
 SPACE_WAIT_MARGIN_S = 0.25
-BACKLOG_FULL = (
-    f"The leader has more than {UNCOMMITTED_BYTES_MAX >> 20} MiB of uncommitted writes. "
-    "Retry later."
-)
-_CONTENDED = (
-    "Transaction was aborted due to detection of concurrent modification. The limit of {retries} "
-    "retries (x-max-contention-retries) was reached, so retry later or use a shorter transaction."
-)
-_EXPIRED = (
-    "Transaction was aborted, because a document that it read reached its `ttl` before the "
-    "transaction could commit. Nothing was applied. Use shorter transactions, or read the expiring "
-    "documents in a read-only query and write the result in a second query."
-)
-_TOO_MANY_WRITES = f"The leader has {PROPOSALS_PENDING_MAX} writes in flight. Retry later."
-_WRITES_NOT_ENABLED = "The cluster is not open for writes yet. Retry when all voters have joined."
-_WRITE_TOO_SLOW = (
-    f"The write exceeded the {REQUEST_HORIZON_US // 1_000_000} s limit and was not applied. "
-    "Split it into smaller transactions."
-)
-_RETRY_TOO_OLD = (
-    "The outcome of this request is unknown: it is a retry, and its request ID is older than the "
-    f"{REQUEST_HORIZON_US // 1_000_000} s deduplication window. "
-    "Check whether the write was applied before you send it again."
-)
-_TIME_STEPPED = (
-    "Cluster time was corrected after this request was created. Nothing was applied. "
-    "Retry, with a new request ID if you sent one."
-)
-_RESPONSE_NOT_STORED = (
-    "This request was already applied, but its response was not stored. "
-    "Do not send it again; read the data to see the result."
-)
-_NOW_WRITES = QueryResponse(
-    Contended.http_status,
-    b'{"code":"contended_transaction","message":"An earlier attempt of this request wrote nothing, '
-    b'and the data has changed since. Nothing was applied. Retry with a new request ID."}',
-    "",
-    0,
-    0,
-)
 
 
 class _WriteWaitingForSpace(msgspec.Struct):
@@ -234,7 +185,7 @@ class Leader:
             elif self._clock.monotonic_s() >= write.deadline_s:
                 write.done(DeadlineExceeded("The deadline passed before the query began."))
             elif self.proposals.count + len(self._waiting_for_space) >= PROPOSALS_PENDING_MAX:
-                write.done(TooManyPending(_TOO_MANY_WRITES, retry_after_s=1))
+                write.done(TooManyPending(TOO_MANY_WRITES, retry_after_s=1))
             elif not self.has_worker_number or self._is_staging:
                 self._held.append(partial(self._write_in_turn, [write]))
             elif not self._handle_retry(write, now_us):
@@ -292,13 +243,13 @@ class Leader:
         elif write.is_recorded or not (writes or _needs_idempotency_record(query, evaluated)):
             if ceiling := self.timestamps.raise_ceiling_above(ts):
                 self.propose(ceiling)
-            response = _NOW_WRITES if writes else evaluated.response
+            response = NOW_WRITES if writes else evaluated.response
             self._done_when_confirmed(fill_txn_time(response, ts), write.done)
         elif (obstacle := self._permit.obstacle(self.role)) or not self._tip.is_open:
-            write.done(_not_writable(obstacle))
+            write.done(not_writable(obstacle))
         elif self._clock.monotonic_s() >= write.deadline_s:
             write.done(DeadlineExceeded("The deadline passed before the write was proposed."))
-        elif refusal := _check_backlog(
+        elif refusal := check_backlog(
             self._memory,
             self._core.uncommitted_bytes + self.proposals.payload_bytes,
             share := _share(query, evaluated),
@@ -529,11 +480,11 @@ class Leader:
                 write.done(NotLeader())
                 return True
             if query.attempt > 1 and query.request.created_us < time_us:
-                write.done(OutcomeUnknown(_RETRY_TOO_OLD))
+                write.done(OutcomeUnknown(RETRY_TOO_OLD))
             elif self._cluster_clock.has_just_stepped():
-                write.done(TooManyPending(_TIME_STEPPED, retry_after_s=1))
+                write.done(TooManyPending(TIME_STEPPED, retry_after_s=1))
             else:
-                write.done(_request_id_out_of_range(query.request, time_us))
+                write.done(request_id_out_of_range(query.request, time_us))
             return True
         known = self._tip.find(query)
         return known is not None and self._replay(write, known)
@@ -549,7 +500,7 @@ class Leader:
         response = known.response or self._unstored_responses.get(write.query.request)
         done = partial(self._acknowledge, write.done)
         if response is None:  # An inherited entry may not be committed yet.
-            applied = ResponseNotStored(_RESPONSE_NOT_STORED)
+            applied = ResponseNotStored(RESPONSE_NOT_STORED)
             self.read_index.join(
                 lambda is_confirmed: done(applied if is_confirmed else NotLeader())
             )
@@ -615,7 +566,7 @@ class Leader:
         retries = query.attempts_max - attempts_left
         conflict = Conflict(outcome, self._clock.monotonic_s() - attempt.started_s, ts)
         if _is_request_id_expired(query, ts):
-            write.done(DeadlineExceeded(_WRITE_TOO_SLOW))
+            write.done(DeadlineExceeded(WRITE_TOO_SLOW))
         elif self._handle_retry(write, now_us):
             return  # another attempt with this request ID finished first
         elif attempt.is_pinned and not outcome.writes:
@@ -633,9 +584,9 @@ class Leader:
         elif attempts_left > 1:
             self._evaluate(write, now_us, attempts_left - 1, conflict)
         elif self._tip.expired(outcome, ts):
-            write.done(Contended(_EXPIRED))
+            write.done(Contended(EXPIRED))
         else:
-            write.done(Contended(_CONTENDED.format(retries=retries)))
+            write.done(Contended(CONTENDED.format(retries=retries)))
 
     def _propose_alone(self, write: Call, evaluated: Evaluated, ts: int, cost: WriteCost) -> None:
         """Propose a write in an entry of its own, or hold it back or refuse it (safety rule 21)."""
@@ -668,7 +619,7 @@ class Leader:
         elif verdict is SpaceVerdict.WAIT:
             self._wait_for_space(_WriteWaitingForSpace(write, cost, only_deletes))
         elif verdict is SpaceVerdict.TOO_LARGE:
-            write.done(_too_large_for_disk(cost))
+            write.done(too_large_for_disk(cost))
         elif verdict is SpaceVerdict.THROTTLED:
             write.done(TooManyPending(THROTTLED, retry_after_s=1))
         else:
@@ -731,23 +682,6 @@ class Leader:
         self.read_index.join(on_confirmed)
 
 
-def response_error(
-    memory: MemoryBudget, query: Query, response: QueryResponse
-) -> FaunaError | None:
-    """Return the error for a response that is too large to send, or None."""
-    if len(response.data) + 4 * len(response.summary) > RESPONSE_BYTES_MAX:
-        return InvalidRequest(RESPONSE_TOO_LARGE)
-    if not memory.fits_result(query.tenant.path, len(response.data)):
-        return memory.refuse(Refusal.RESULT)
-    return None
-
-
-def _not_writable(obstacle: Obstacle) -> FaunaError:
-    if obstacle:
-        return permit_error(obstacle)
-    return TooManyPending(_WRITES_NOT_ENABLED, retry_after_s=1)
-
-
 def _with_retry_count(evaluated: Evaluated, retries: int) -> Evaluated:
     """Return `evaluated` with `contention_retries` set in the statistics of its response."""
     if not retries:
@@ -777,23 +711,6 @@ def _share(query: Query, evaluated: Evaluated) -> Share:
     return query.tenant.path, min(size_bytes, WRITE_BYTES_MAX)
 
 
-def _check_backlog(
-    memory: MemoryBudget, uncommitted_bytes: int, share: Share
-) -> TooManyPending | None:
-    """Return the error for a write that does not fit beside those that are not stored yet."""
-    if uncommitted_bytes > UNCOMMITTED_BYTES_MAX:
-        return TooManyPending(BACKLOG_FULL, retry_after_s=1)
-    return None if memory.fits_write(*share) else memory.refuse(Refusal.WRITE)
-
-
-def _too_large_for_disk(cost: WriteCost) -> TooManyPending:
-    return TooManyPending(
-        f"The write was rejected because a member's disk is too nearly full for a transaction of "
-        f"{cost.stored} bytes in {cost.pairs} keys. Split it into smaller transactions, or expand "
-        "the members' volumes."
-    )
-
-
 def _is_request_id_expired(query: Query, now_us: int) -> bool:
     """Return whether a first attempt ran for so long that its ID can no longer be deduplicated."""
     request = query.request
@@ -801,14 +718,6 @@ def _is_request_id_expired(query: Query, now_us: int) -> bool:
         request is not None
         and query.attempt == 1
         and request.created_us < now_us - REQUEST_HORIZON_US
-    )
-
-
-def _request_id_out_of_range(request: RequestId, time_us: int) -> InvalidRequest:
-    offset_s = (request.created_us - time_us) // 1_000_000
-    return InvalidRequest(
-        f"The request ID is dated {abs(offset_s)} s {'after' if offset_s > 0 else 'before'} the"
-        " cluster's time. Generate a new ID for each query, and check the client's clock."
     )
 
 

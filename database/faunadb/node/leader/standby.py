@@ -29,8 +29,9 @@ from faunadb.model.role import Branch, Operation, RoleChange, Tenure
 from faunadb.model.times import format_micros
 from faunadb.node.call import Call
 from faunadb.node.cluster.write_permit import FENCED
-from faunadb.node.leader.leader import Leader, response_error
+from faunadb.node.leader.leader import Leader
 from faunadb.node.leader.reservations import Conflict
+from faunadb.node.leader.write_errors import response_error
 from faunadb.node.query.responses import fill_txn_time
 from faunadb.node.requests import Evaluated, NotLeader
 from faunadb.ports import SpaceVerdict, WriteCost

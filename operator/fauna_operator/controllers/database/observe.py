@@ -40,9 +40,9 @@ from fauna_operator.model.consent import History, reported_history
 from fauna_operator.model.enums import Reason
 from fauna_operator.model.objects import Object, secret_data
 from fauna_operator.model.root_secrets import stored_root_secrets
-from fauna_operator.model.tenants import OWNER
 from fauna_operator.render.ownership import if_own, is_owned_by, is_part_of
 from fauna_operator.runtime.tenant_gate import Grant, TenantGate
+from fauna_operator.runtime.tenant_ownership import OWNER
 
 SETTINGS_QUERY = """
 let database = Database.byName(name)

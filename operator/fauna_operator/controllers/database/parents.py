@@ -1,4 +1,4 @@
-"""The admission of a tenant to its parent database. See `model/tenants.py`.
+"""The admission of a tenant to its parent database. See `runtime/tenant_ownership.py`.
 
 These are the only queries that run in the root database for a tenant, and it chooses none of their
 arguments. All others use the connection that `enter_parent` returns, which cannot leave the parent.
@@ -9,8 +9,14 @@ import msgspec
 from fauna_operator.clients.database_api import Connection, DatabaseClient
 from fauna_operator.model import Blocked
 from fauna_operator.model.enums import Reason, TenantState
-from fauna_operator.model.tenants import OWNER, Owner, parent_name, sharing_of, tenant_state
 from fauna_operator.runtime.tenant_gate import Grant
+from fauna_operator.runtime.tenant_ownership import (
+    OWNER,
+    Owner,
+    parent_name,
+    sharing_of,
+    tenant_state,
+)
 
 OWNER_QUERY = """
 let parent = Database.byName(name)

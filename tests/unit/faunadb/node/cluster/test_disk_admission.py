@@ -8,7 +8,7 @@ import pytest
 from faunadb.errors import TooManyPending
 from faunadb.model.codec import QueryResponse, Transaction, encode_payload
 from faunadb.node.cluster.disk_admission import append_cost
-from faunadb.node.leader.leader import NO_SPACE, NO_SPACE_LEFT
+from faunadb.node.leader.write_errors import NO_SPACE, NO_SPACE_LEFT
 from faunadb.node.tenants.budget import BACKLOG_BYTES_MAX
 from faunadb.ports import WriteCost
 from faunadb.raft.entries import Entry, EntryKind, Index, Term, join_entries

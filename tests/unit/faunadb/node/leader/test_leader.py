@@ -30,9 +30,10 @@ from faunadb.model.codec import decode_payload as decode
 from faunadb.model.role import Role
 from faunadb.node.call import Call
 from faunadb.node.cluster.write_permit import WritePermit
-from faunadb.node.leader.leader import UNCOMMITTED_BYTES_MAX, Leader
+from faunadb.node.leader.leader import Leader
 from faunadb.node.leader.reservations import ReservationCounts
 from faunadb.node.leader.timestamps import LeaderTimestamps
+from faunadb.node.leader.write_errors import UNCOMMITTED_BYTES_MAX
 from faunadb.node.requests import Evaluated, Fql, NotLeader, Outcome, Query
 from faunadb.node.tenants.audit_budget import AuditBudget
 from faunadb.node.tenants.budget import MemoryBudget

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from faunadb.api.limits import Limits
-from faunadb.node.leader.leader import UNCOMMITTED_BYTES_MAX
+from faunadb.node.leader.write_errors import UNCOMMITTED_BYTES_MAX
 from faunadb.node.tenants.budget import REQUEST_BYTES, SMALL_BYTES, WRITE_BYTES_MAX
 from faunadb.node.tenants.shares import Shares
 from faunadb.node.workers.jobs import RESULT_BYTES_MAX
