@@ -11,6 +11,7 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
+from faunadb.model.codec import HashResult
 from faunadb.node.activity.totals import ShapeEntry
 from faunadb.node.requests import Evaluated, Fql, NotLeader, NotReadOnly, Outcome, Query, Reply
 from faunadb.raft.entries import MemberId
@@ -21,12 +22,19 @@ _reply = attrgetter("reply")
 _NO_QUERY = Query(Fql(b""))
 
 
-def _finish(call: "Call", outcome: Outcome) -> None:
-    call.finish(outcome)
+def _reply_once(call: "Call", outcome: Outcome) -> None:
+    """End a call that has not reached the router, unless it has already ended."""
+    reply, call.reply = call.reply, None
+    if reply is not None:
+        reply(outcome)
 
 
 class Call(msgspec.Struct, eq=False):
-    """A query in progress. `on_done` gets the call with its `Result`. Times are monotonic.
+    """A query in progress. Times are monotonic.
+
+    Every stage ends a call with `done`, which passes the result to `on_done`. That is
+    `Router._on_done`, or `ForwardedWrites._on_done` for a write from another member. The router
+    routes the call again, or passes the outcome to `reply`, which belongs to the submitter.
 
     Note: a former leader can still hold a write that is sent again. Each attempt is therefore a
     copy with the same `id`, and the result of an earlier one is ignored.
@@ -35,7 +43,7 @@ class Call(msgspec.Struct, eq=False):
     query: Query = _NO_QUERY
     reply: Reply | None = None  # to the client; None once it has been called
     deadline_s: float = 0.0
-    on_done: "Callable[[Call, Any], None]" = _finish
+    on_done: "Callable[[Call, Any], None]" = _reply_once  # or `Router._on_done`
     id: int = 0
     began_s: float = 0.0
     successor: "Call | None" = None  # continues the work of this call, and is cancelled with it
@@ -55,6 +63,7 @@ class Call(msgspec.Struct, eq=False):
     send_count: int = 0  # from 1, a leader may have proposed it; above 1, a refusal is inconclusive
     leader_count: int = 0  # the leaders that it was sent to
     leader_number: int = -1  # identifies the last of them
+    hashed: HashResult | None = None  # of its password; see `state/password_offload.py`
 
     # Evaluate
     is_costly: bool = False  # It has held the event loop for long; see `overload/loop_guard.py`.
@@ -68,12 +77,6 @@ class Call(msgspec.Struct, eq=False):
         """End the evaluation. After `NotLeader` or `NotReadOnly`, the query is routed again."""
         self.on_done(self, result)
 
-    def finish(self, outcome: Outcome) -> None:
-        """Pass the outcome to `reply`, unless this call has already ended."""
-        reply, self.reply = self.reply, None
-        if reply is not None:
-            reply(outcome)
-
     def cancel(self) -> None:
         """Ask the router to stop the query when it is routed, or on a tick. It still replies."""
         call = self
@@ -85,9 +88,13 @@ class Call(msgspec.Struct, eq=False):
         """End this attempt, whose late result may no longer be true once the next is applied."""
         retry = Call(*_fields(self))
         retry.query = replace(self.query, attempt=self.query.attempt + 1)
-        retry.peer, retry.has_waited, retry.is_recorded = NO_MEMBER, False, False
-        first = retry.first = self.first or self  # A chain would keep every attempt in memory.
-        self.reply, first.successor = None, retry
+        retry.peer = NO_MEMBER
+        retry.has_waited = False
+        retry.is_recorded = False
+        first = self.first or self
+        retry.first = first  # A chain would keep every attempt in memory.
+        self.reply = None
+        first.successor = retry
         return retry
 
 

@@ -25,6 +25,7 @@ from faunadb.node.tenants.tenant import TenantPath
 from faunadb.ports import Clock
 
 SLICE_S = 0.01
+PAUSE_BATCHES = 2  # including the one in which the pause begins
 Work = Callable[[], None]
 Stage = Callable[[Sequence[Call]], None]
 
@@ -34,7 +35,9 @@ class _Turn(list[Call]):
 
     def __init__(self, lane: Lane, tenant: TenantPath, since_s: float, *, may_refuse: bool) -> None:
         self.may_refuse = may_refuse
-        self.lane, self.tenant, self.since_s = lane, tenant, since_s
+        self.lane = lane
+        self.tenant = tenant
+        self.since_s = since_s
         self.path = tenant if lane is Lane.CHEAP else (lane, *tenant)  # in the `FairQueue`
         self.rest: Sequence[Call] = ()  # those that did not fit into the turn
 
@@ -50,6 +53,7 @@ class RunQueue:
         self.guard = LoopGuard(clock)
         self._left_s = SLICE_S
         self._until_s: float | None = None  # the end of the slice, while work is running
+        self._paused_batches = 0
 
     def __len__(self) -> int:
         """Return the number of items that the next slice may run."""
@@ -84,22 +88,27 @@ class RunQueue:
         The others wait in one group for each lane and tenant, which `resume` gets in its turn.
         With `may_refuse`, a call can be refused instead, through its `done` in a later slice.
         """
-        now_s, outer_until_s, count = self._now_s, self._until_s, 0
+        now_s = self._now_s
+        outer_until_s = self._until_s
+        count = 0
         is_continuation = outer_until_s is not None and (len(calls) == 1 or type(calls) is _Turn)
         if is_continuation or not self._waiting.count:
-            started_s = at_s = now_s()
-            until_s = self._until_s = outer_until_s or started_s + self._left_s
+            started_s = now_s()
+            at_s = started_s
+            until_s = outer_until_s or started_s + self._left_s
+            self._until_s = until_s
             if is_continuation:
                 until_s = min(until_s, started_s + QUANTUM_S)
             try:
                 for call in calls:
-                    if at_s >= until_s:
+                    if at_s >= until_s or self._paused_batches:
                         break
                     if self.guard.is_cooling_down and may_refuse and self.costs.is_costly(call):
                         self.enqueue([call], resume)
                     else:
                         yield call
-                    count, at_s = count + 1, now_s()
+                    count = count + 1
+                    at_s = now_s()
             finally:
                 self._until_s = outer_until_s
             if outer_until_s is None:
@@ -120,13 +129,19 @@ class RunQueue:
         """Queue `work` without running it."""
         self._waiting.push(tenant, work)
 
+    def pause(self) -> None:
+        """End the slice after the current call, and leave the next batch to other callbacks."""
+        self._paused_batches = PAUSE_BATCHES
+
     def next_slice(self) -> None:
         """Begin a new time slice and run the waiting work that fits into it."""
         self._left_s = SLICE_S
+        if self._paused_batches:
+            self._paused_batches -= 1
         guard = self.guard
         if guard.is_cooling_down:
             guard.advance_cooldown()
-        while self._waiting.count and self._left_s > 0 and len(self):
+        while self._waiting.count and self._left_s > 0 and len(self) and not self._paused_batches:
             tenant, work = self._waiting.pop((Lane.COSTLY,) if guard.is_cooling_down else ())
             before_s = self._left_s
             self._run(work)
@@ -143,15 +158,18 @@ class RunQueue:
                     self.defer(partial(call.done, refusal), (Lane.RESERVED,))
                     continue
             else:
-                lane, tenant = lane_of_kind(query), query.tenant.path
+                lane = lane_of_kind(query)
+                tenant = query.tenant.path
             if (turn := turns.get((lane, tenant))) is None:
-                turn = turns[lane, tenant] = _Turn(lane, tenant, now_s, may_refuse=may_refuse)
+                turn = _Turn(lane, tenant, now_s, may_refuse=may_refuse)
+                turns[lane, tenant] = turn
             turn.append(call)
             self.backlog.enter(lane, tenant, now_s)
         return list(turns.values())
 
     def _take_turn(self, turn: _Turn, resume: Stage) -> None:
-        count, waited_s = len(turn), self._now_s() - turn.since_s
+        count = len(turn)
+        waited_s = self._now_s() - turn.since_s
         if turn.may_refuse and waited_s > TARGET_S and self._refuse_first_if_late(turn, waited_s):
             turn.rest = turn[1:]
         else:
@@ -172,7 +190,8 @@ class RunQueue:
         return refusal is not None
 
     def _run(self, work: Work) -> None:
-        until_s = self._until_s = self._now_s() + self._left_s
+        until_s = self._now_s() + self._left_s
+        self._until_s = until_s
         try:
             work()
         finally:

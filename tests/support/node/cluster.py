@@ -17,13 +17,14 @@ from faunadb.errors import DeadlineExceeded
 from faunadb.model.codec import QueryResponse, RequestId
 from faunadb.node.call import Call
 from faunadb.node.cluster.compaction_scheduler import CompactionStage
-from faunadb.node.member import TICK_S, Member
+from faunadb.node.member import TICK_S
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.requests import CANCELLED, Caller, IndexBuild, Outcome, Query
 from faunadb.node.state.applied import AppliedState
 from faunadb.node.state.read_watches import ReadWatches
 from faunadb.node.tenants.budget import MemoryBudget
 from faunadb.node.tenants.tenant import TenantPath
+from faunadb.node.wiring import create_member
 from faunadb.node.workers.jobs import JobDone, Workers, evaluate_job
 from faunadb.node.workers.protocol import Job
 from faunadb.ports import NO_HOLD, Identity, LogHold, LogRestart, SpaceVerdict, WriteCost
@@ -137,7 +138,8 @@ class FakeLog:
 class ManualWorkers(Workers):
     """A worker pool whose jobs wait until the test evaluates them against the current state.
 
-    The steps of index builds run by themselves, unless `holds_builds` is set.
+    The steps of index builds run by themselves, unless `holds_builds` is set. Work that does not
+    require a worker comes here only if `has_started` or `spare_count` is set.
     """
 
     def __init__(self, kv: KeyValue, engine: QueryEngine, clock: Clock) -> None:
@@ -145,7 +147,15 @@ class ManualWorkers(Workers):
         self.jobs: deque[tuple[Job, JobDone]] = deque()
         self.build_jobs: deque[tuple[Job, JobDone]] = deque()
         self.holds_builds = False
+        self.has_started = False
+        self.spare_count = 0
         self._ids = IdSource(1000)
+
+    def is_available(self) -> bool:
+        return self.has_started
+
+    def has_spare(self, spilled_count: int) -> bool:
+        return spilled_count < self.spare_count
 
     def submit(
         self,
@@ -157,10 +167,9 @@ class ManualWorkers(Workers):
         *,
         is_pinned: bool = False,
         known_dead: DeadRanges | None = None,
+        is_speculative: bool = False,
     ) -> None:
-        job = Job(
-            query, ts, term, state="", worker=0, share=0, is_pinned=is_pinned, known_dead=known_dead
-        )
+        job = Job(query, ts, term, "", 0, 0, is_pinned, known_dead, is_speculative)
         is_build = isinstance(query.kind, IndexBuild)
         jobs = self.jobs if not is_build or self.holds_builds else self.build_jobs
         jobs.append((job, done))
@@ -304,7 +313,7 @@ class Host:
             joined=True,
             has_state=peer.id not in cluster.without_state,
         )
-        self.member = Member(
+        self.member = create_member(
             identity=Identity(b"c" * 16, peer.id, nonce, *cluster.incarnation, b"k" * 32),
             core=Core(CoreConfig(), peer.id, nonce, restored),
             state=self.state,
@@ -356,7 +365,7 @@ class Host:
         """Submit queries that arrive together, and return a list for the outcome of each."""
         outcomes: list[list[Outcome]] = [[] for _ in queries]
         for each, received in zip(queries, outcomes, strict=True):
-            self.member.submit(Call(each, received.append))
+            self.member.router.submit(Call(each, received.append))
         self.member.router.route()
         return outcomes
 
@@ -398,7 +407,7 @@ class HostDatabase:
     """The part of `api.ports.Database` that authentication, queries and live queries need."""
 
     def __init__(self, host: Host) -> None:
-        self._member, self.submit = host.member, host.member.submit
+        self._member, self.submit = host.member, host.member.router.submit
 
     def accepts(self, caller: Caller) -> bool:
         return self._member.callers.accepts(caller, self._member.leadership.now_us())

@@ -52,7 +52,8 @@ class HttpServer:
         memory: MemoryBudget | None = None,
     ) -> None:
         self._loop = asyncio.get_running_loop()
-        limits, memory = limits or Limits(), memory or MemoryBudget()
+        limits = limits or Limits()
+        memory = memory or MemoryBudget()
         self._keys = KeySets(self._loop.time, allowed=limits.jwks_allowed)
         routes = Routes(
             database,
@@ -75,8 +76,6 @@ class HttpServer:
 
         With `tls`, only TLS connections are accepted. Raises OSError.
         """
-        if tls is not None and not self.state.limits.allows_http2:
-            tls.set_alpn_protocols(["http/1.1"])
         connections_max = self.state.limits.connections_max
         listener = Listener(self._accept, tls, connections_max, on_refused=self._count_refused)
         bound = await listener.start(host, port)
@@ -105,7 +104,8 @@ class HttpServer:
         """
         assert self._server is not None
         self._server.close()
-        self.state.closing = self.state.draining = True
+        self.state.closing = True
+        self.state.draining = True
         self.state.streams.abort_all()
         self.state.live.close_all()
         self._sweep_once()
@@ -116,7 +116,7 @@ class HttpServer:
 
     async def close(self) -> None:
         """Send the responses that are ready, and abort all connections."""
-        self.pipeline.finish()
+        self.pipeline.send_output()
         self.state.failures.report()
         if self._sweeper is not None:
             self._sweeper.cancel()
@@ -173,7 +173,8 @@ class _Connection(asyncio.Protocol):
         self._on_authenticated = on_authenticated
         self._intake: Intake  # set by `connection_made`
         self._paced: PacedTransport  # likewise
-        self._state, self._connections = state, connections
+        self._state = state
+        self._connections = connections
         self._protocol: Http1 | Http2 | None = None
         self._first_bytes = b""
         self._began_s = state.now_s()
@@ -200,7 +201,8 @@ class _Connection(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         if self._intake.parser is None:
-            data = self._first_bytes = self._first_bytes + data
+            data = self._first_bytes + data
+            self._first_bytes = data
             if len(data) < len(PREFACE) and PREFACE.startswith(data):
                 return
             self._first_bytes = b""
@@ -220,7 +222,8 @@ class _Connection(asyncio.Protocol):
         return http1
 
     def _switch(self, protocol: Http1 | Http2) -> None:
-        self._protocol = self._intake.parser = protocol
+        self._protocol = protocol
+        self._intake.parser = protocol
 
     def eof_received(self) -> bool:
         self._intake.after_input(self._on_eof)

@@ -13,12 +13,12 @@ import msgspec
 from faunadb.cache import code_bytes, memoized
 from faunadb.fql.runtime.budget import Budget
 from faunadb.fql.runtime.compile_budget import check_compilable
-from faunadb.fql.syntax.diagnostics import Diagnostic, Hint, InvalidQuery
+from faunadb.fql.syntax.diagnostics import Diagnostic, InvalidQuery
 from faunadb.fql.syntax.nodes import Block
 from faunadb.fql.syntax.parser import parse_query
 from faunadb.fql.typecheck.arguments import ArgumentTypes
 from faunadb.fql.typecheck.expressions import Inference
-from faunadb.fql.typecheck.reporter import Reporter
+from faunadb.fql.typecheck.reporter import Reporter, not_called
 from faunadb.fql.typecheck.schema_types import SchemaTypes
 from faunadb.fql.typecheck.static_types import ANY, Function, Type, type_text
 from faunadb.fql.typecheck.work import Work, WorkExceeded
@@ -38,18 +38,18 @@ def type_query(
     schema: Schema,
     budget: Budget | None = None,
     *,
-    sees_schema: bool = True,
+    roles: tuple[str, ...] | None = None,
 ) -> TypeCheckResult:
     """Infer the type of a query, or raise `InvalidQuery` with all type errors found.
 
-    The outcome depends only on `text`, `arguments`, `sees_schema` and the schema's database and
-    version, so a cache must have exactly these in its key. `sees_schema` is false for a caller that
-    may not read definitions. Raises `OverBudget`, which must not be cached.
+    The outcome depends only on `text`, `arguments`, `roles` and the schema's database and version,
+    so a cache must have exactly these in its key. `roles` is as in `SchemaTypes`. Raises
+    `OverBudget`, which must not be cached.
     """
     if budget is not None and budget.check_time is not None:
         budget.check_time()  # Compiling the query may have used up the time on the event loop.
     tree = _parsed_query(schema.scope, text, len(arguments.placeholders))
-    types = SchemaTypes(schema, _work(budget or Budget()), is_opaque=not sees_schema)
+    types = SchemaTypes(schema, _work(budget or Budget()), roles)
     found, reporter = _infer(tree, arguments, types)
     errors = reporter.errors
     if arguments != ArgumentTypes() and any(error.is_conditional for error in errors):
@@ -62,16 +62,15 @@ def type_query(
         errors = [one for one in errors if not one.is_conditional or one.diagnostic.span in spans]
         found = general_type
     if errors:
-        raise InvalidQuery(*[error.diagnostic for error in errors])
+        raise InvalidQuery(*dict.fromkeys(error.diagnostic for error in errors))
     if isinstance(found, Function):
-        span = tree.statements[-1].span
-        call = Hint("Call the function.", (span[1], span[1]), "()")
-        reporter.warnings.append(Diagnostic("Function is not called.", span, hints=(call,)))
-    return TypeCheckResult(type_text(found), tuple(reporter.warnings))
+        reporter.warnings.append(not_called(tree.statements[-1].span))
+    return TypeCheckResult(type_text(found), tuple(dict.fromkeys(reporter.warnings)))
 
 
 def _infer(tree: Block, arguments: ArgumentTypes, types: SchemaTypes) -> tuple[Type, Reporter]:
     inference = Inference(types, arguments.placeholders)
+    inference.argument_names = frozenset(name for name, _ in arguments.variables)
     try:
         return inference.infer(tree, dict(arguments.variables)), inference.reporter
     except (WorkExceeded, RecursionError):

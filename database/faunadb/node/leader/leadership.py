@@ -13,6 +13,7 @@ from faunadb.node.call import Call
 from faunadb.node.cluster.clock import ClusterClock
 from faunadb.node.cluster.disk_admission import DiskAdmission
 from faunadb.node.cluster.write_permit import WritePermit, withheld_acknowledgement
+from faunadb.node.leader.guess_limit import GuessLimit
 from faunadb.node.leader.index_builder import BuildCounts, IndexBuilder
 from faunadb.node.leader.leader import Leader
 from faunadb.node.leader.reservations import ReservationCounts
@@ -55,21 +56,30 @@ class Leadership:
         workers: Workers,
         clock: Clock,
         cluster_clock: ClusterClock,
-        admission: DiskAdmission,
+        disk_admission: DiskAdmission,
         memory: MemoryBudget,
         verify: Verify,
         permit: WritePermit,
     ) -> None:
-        self.own_id, self._memory, self._verify, self.permit = core.member, memory, verify, permit
+        self.own_id = core.member
+        self._memory = memory
+        self._verify = verify
+        self.permit = permit
         self.leader: Leader | None = None
         self.started_count = 0  # of the `Leader` objects of this process
         self.reservation_counts = ReservationCounts()
         self.audit_budget = AuditBudget()
+        self.guess_limit = GuessLimit()
         self.build_counts = BuildCounts()
         self.is_background_paused = False
         self._builder: IndexBuilder | None = None
-        self._core, self._state, self._engine, self._workers = core, state, engine, workers
-        self._clock, self._cluster_clock, self._admission = clock, cluster_clock, admission
+        self._core = core
+        self._state = state
+        self._engine = engine
+        self._workers = workers
+        self._clock = clock
+        self._cluster_clock = cluster_clock
+        self._disk_admission = disk_admission
         self._ids: IdSource | None = None
         self._read_tokens = 0
 
@@ -169,6 +179,7 @@ class Leadership:
             clock=self._clock,
             generate_id=self._generate_id,
             verify=self._verify,
+            guess_limit=self.guess_limit,
         )
         make_leader = Leader if tip.standby is None else partial(StandbyLeader, tip.standby)
         self.started_count += 1
@@ -179,7 +190,7 @@ class Leadership:
             tip=tip,
             clock=self._clock,
             cluster_clock=self._cluster_clock,
-            admission=self._admission,
+            disk_admission=self._disk_admission,
             memory=self._memory,
             reservation_counts=self.reservation_counts,
             permit=self.permit,
@@ -195,7 +206,9 @@ class Leadership:
     def resign(self) -> None:
         """Discard the `Leader` and its tip, and fail the requests that wait for it."""
         if self.leader is not None:
-            resigned, self.leader, self._builder = self.leader, None, None
+            resigned = self.leader
+            self.leader = None
+            self._builder = None
             resigned.resign()
 
     def check_worker_number(self) -> None:
@@ -223,7 +236,8 @@ class Leadership:
 
         If the router sent them again, it would have to report each refusal as an unknown outcome.
         """
-        self.leader = self._builder = None
+        self.leader = None
+        self._builder = None
         if self._core.role is Role.LEADER and self.start():
             leader.successor = self.write
         leader.resign()
@@ -233,6 +247,7 @@ class Leadership:
         if self.leader is not None:
             self.leader.proposals.expire(self._clock.monotonic_s())
             self.leader.advance_reservations(expire=True)
+            self.guess_limit.forget_old(self._clock.monotonic_s())
             self._remove_expired()
             self._continue_builds(starts_new=True)
 

@@ -1,8 +1,9 @@
 """The evaluation of read-only queries against a member's applied state.
 
 A read waits until the member has applied the log entry of its read point. It then runs on the event
-loop. If it exceeds its budget there, it runs in a worker once the store has that entry. The safety
-rules are listed in `docs/internals/safety.md`.
+loop. If it exceeds its budget there, it runs in a worker once the store has that entry. So do
+some reads while the loop is saturated (`workers/spillover.py`). The safety rules are listed in
+`docs/internals/safety.md`.
 """
 
 import contextlib
@@ -28,6 +29,7 @@ from faunadb.node.state.applied import AppliedState
 from faunadb.node.state.callers import Callers, defer_id_to_leader, defer_id_to_worker
 from faunadb.node.tenants.budget import MemoryBudget, Refusal
 from faunadb.node.workers.jobs import Workers, check_snapshot_is_kept
+from faunadb.node.workers.spillover import Spillover
 from faunadb.ports import Clock
 from faunadb.raft.core import Core
 from faunadb.raft.events import Role
@@ -59,10 +61,15 @@ class LocalReads:
         core: Core,
         memory: MemoryBudget,
     ) -> None:
-        self._state, self._callers, self._clock, self._core = state, callers, clock, core
-        self._engine, self._workers, self._memory = engine, workers, memory
+        self._state = state
+        self._callers = callers
+        self._clock = clock
+        self._core = core
+        self._engine = engine
+        self._workers = workers
+        self._memory = memory
         self.pending = list[tuple[int, Call]]()  # with the index that each one waits for
-        self.cancel = workers.cancel  # Only a read in a worker, or waiting for one, can be stopped.
+        self.spillover = Spillover(state.run_queue, workers, clock)
         self.is_suspended = False
         self._suspensions = 0
         self._probed_failures = FAILURES.total
@@ -90,7 +97,8 @@ class LocalReads:
 
     def is_read_only(self, call: Call) -> bool:
         """Return whether an admitted query is expected not to write. Raises `InvalidRequest`."""
-        query, shape = call.query, call.shape
+        query = call.query
+        shape = call.shape
         if shape and shape.is_read_only and query.attempt == 1 and not is_large(query.kind):
             return True
         database = query.tenant.database
@@ -108,6 +116,10 @@ class LocalReads:
             # Do not compile for an invalid secret. `read_at` makes the authoritative check.
             return True
         return self._is_read_only_in(schema, call)
+
+    def cancel(self, query: Query) -> None:
+        """Stop a read if it is in a worker or waits for one. Any other read cannot be stopped."""
+        self._workers.cancel(query)
 
     def read_at(self, index: int, reads: Sequence[Call]) -> None:
         """Evaluate one or more read-only queries once the log entry `index` is applied."""
@@ -224,6 +236,7 @@ class LocalReads:
     def _on_worker_outcome(
         self, read: Call, suspensions: int, outcome: Outcome | NotReadOnly
     ) -> None:
+        self.spillover.release(read)
         read.done(outcome if suspensions == self._suspensions else no_state_error())
 
     def _fits(self, query: Query, outcome: Outcome | NotReadOnly) -> bool:
@@ -240,7 +253,11 @@ class LocalReads:
             return DeadlineExceeded("The deadline passed before the query began.")
         try:
             check_snapshot_is_kept(self._state.record, read.ts)
-            costs, schemas = self._state.run_queue.costs, self._state.schemas
+            spillover = self.spillover
+            if spillover.is_saturated and spillover.take_and_pause(read, self._is_read_only_at):
+                return None
+            costs = self._state.run_queue.costs
+            schemas = self._state.schemas
             return costs.attempt(read, schemas, self._read, stored, revision, read)
         except CoolingDown:
             raise
@@ -251,7 +268,9 @@ class LocalReads:
             return error.with_traceback(None)
 
     def _read(self, stored: Reader, revision: object, read: Call) -> QueryResponse:
-        state, engine, root_of = self._state, self._engine, partial(self._root, read)
+        state = self._state
+        engine = self._engine
+        root_of = partial(self._root, read)
         guard = state.run_queue.guard
         try:
             response, root = engine.metered(
@@ -265,7 +284,9 @@ class LocalReads:
         return fill_txn_time(response, read.ts) if read.query.kind.has_txn_time else response
 
     def _root(self, read: Call, reader: Reader) -> QueryView:
-        ts, is_local = read.ts, read.query.kind.access is Access.READ
-        schema_of, dead = partial(self._state.schema, reader, ts), self._state.dead_ranges.at(ts)
+        ts = read.ts
+        is_local = read.query.kind.access is Access.READ
+        schema_of = partial(self._state.schema, reader, ts)
+        dead = self._state.dead_ranges.at(ts)
         defer_id = defer_id_to_worker if is_local else defer_id_to_leader
         return self._engine.view(reader, schema_of, ts, defer_id, known_dead=dead)

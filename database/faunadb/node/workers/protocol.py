@@ -13,7 +13,7 @@ from collections.abc import Generator
 import msgspec
 
 from faunadb.errors import Malformed
-from faunadb.model.codec import QueryResponse
+from faunadb.model.codec import HashResult, QueryResponse
 from faunadb.node.requests import Query
 from faunadb.node.tenants.budget import DEFERRED_KEY_BYTES, KEY_BYTES
 from faunadb.store.indexes.entries import DeferredKey
@@ -26,7 +26,8 @@ LENGTH = struct.Struct("<I")
 RESULT_HEAD = struct.Struct("<II")  # the length and `object_bytes`
 READY = b"\x06"
 INTERRUPT = LENGTH.pack(0)  # an empty frame, which asks the worker to abandon its current job
-_EMPTY_BINARY, _BINARY_32 = b"\xc4\x00", b"\xc6"  # in MessagePack
+_EMPTY_BINARY = b"\xc4\x00"  # in MessagePack
+_BINARY_32 = b"\xc6"  # in MessagePack
 _encoder = msgspec.msgpack.Encoder()
 
 
@@ -39,6 +40,7 @@ class Job(msgspec.Struct, frozen=True, array_like=True):
     `ts`, like a read, instead of at the newest state. Its effects can then never be proposed.
     A read skips the ranges in `known_dead`, which must hold at `ts`. A write gets those of the
     tip, and skips them only if they hold for the state that the worker opens.
+    A read that `is_speculative` ends at its first password hash, and returns only that result.
     """
 
     query: Query
@@ -49,6 +51,7 @@ class Job(msgspec.Struct, frozen=True, array_like=True):
     share: int
     is_pinned: bool = False
     known_dead: DeadRanges | None = None
+    is_speculative: bool = False
 
 
 class JobResult(msgspec.Struct, frozen=True, array_like=True):
@@ -71,6 +74,7 @@ class JobResult(msgspec.Struct, frozen=True, array_like=True):
     object_bytes: int = 0
     failures: int = 0  # those that the worker has contained and logged during the job
     keys_read: int = 0
+    hashed: HashResult | None = None  # by a speculative job, whose response is empty
 
 
 class _Part(msgspec.Struct, frozen=True, array_like=True):
@@ -85,7 +89,8 @@ def split_result(result: JobResult) -> JobResult:
     effects = result.effects
     if effects is None:
         return result
-    points, ranges = tuple(effects.reads.points), effects.reads.ranges
+    points = tuple(effects.reads.points)
+    ranges = effects.reads.ranges
     count = max(len(points), len(ranges), len(effects.writes), len(effects.deferred))
     if count <= PART_ITEMS_MAX:
         return result
@@ -137,7 +142,8 @@ def encode_result(result: JobResult) -> tuple[bytes | bytearray, ...]:
     if result.response is None:
         body = _encoder.encode(result)
         return RESULT_HEAD.pack(len(body), 0), body
-    data, response = result.response.data, msgspec.structs.replace(result.response, data=b"")
+    data = result.response.data
+    response = msgspec.structs.replace(result.response, data=b"")
     frame = encode_frame(msgspec.structs.replace(result, response=response))
     at = frame.index(_EMPTY_BINARY, LENGTH.size)  # only the HTTP status precedes the data
     head = frame[LENGTH.size : at] + _BINARY_32 + len(data).to_bytes(4, "big")

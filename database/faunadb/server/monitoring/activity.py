@@ -35,7 +35,8 @@ ACTIVITY_MESSAGE_KIND = 3
 ACTIVITY_FORMAT = 7
 RESPONSE_TIMEOUT_S = 2.0
 # Each top-level database has this many rounds. One that has ended rests, which limits their rate.
-ROUNDS_MAX, REST_S = 8, 0.5
+ROUNDS_MAX = 8
+REST_S = 0.5
 URGENT_BYTES_MAX = 32 * 1024  # a larger response must not delay heartbeats
 REPORTED_SHAPES_MAX = 1000  # so that a response fits in one message, and is merged quickly
 
@@ -71,8 +72,10 @@ class _Round:
 class ActivityCollector:
     """Carries out a request on all members, and responds to the collectors of the others."""
 
-    def __init__(self, node: MemberDriver, peers: Peers) -> None:
-        self._node, self._member, self._peers = node, node.member, peers
+    def __init__(self, driver: MemberDriver, peers: Peers) -> None:
+        self._driver = driver
+        self._member = driver.member
+        self._peers = peers
         self._loop = asyncio.get_running_loop()
         self._rounds: dict[int, _Round] = {}
         self._used = Counter[Scope]()
@@ -80,7 +83,7 @@ class ActivityCollector:
     def collect(self, caller: Caller, request: ActivityRequest, done: Done) -> None:
         """Call `done` once, or raise `Forbidden` or `TooManyPending`."""
         member = self._member
-        scope = self._node.act(member.callers.administered, caller)
+        scope = self._driver.act(member.callers.administered, caller)
         if scope is None:
             raise Forbidden("Query activity requires an admin secret of the database.")
         if self._used[scope[:1]] >= ROUNDS_MAX:
@@ -113,12 +116,13 @@ class ActivityCollector:
         return self._peers.send_node(to, ACTIVITY_MESSAGE_KIND, body, is_bulk=is_bulk)
 
     def _carry_out(self, message: _Request, done: Callable[[Activity], object]) -> None:
-        running, scope = self._member.running, message.scope
+        running = self._member.running
+        scope = message.scope
         match message.request:
             case ListRequest(limit):
-                done(self._node.act(running.oldest, scope, limit) or Activity())
+                done(self._driver.act(running.oldest, scope, limit) or Activity())
             case CancelRequest(target):
-                done(self._node.act(running.cancel, scope, target) or Activity())
+                done(self._driver.act(running.cancel, scope, target) or Activity())
             case TopRequest(sort=sort, interval_s=interval_s):
                 earlier = running.totals.snapshot(scope) if interval_s else {}
                 self._loop.call_later(
@@ -141,7 +145,7 @@ class ActivityCollector:
         result.missing_members = sorted(set(round_.names.values()) - round_.reports.keys())
         rows: list[Shape | RunningQuery] = [*result.shapes, *result.queries]
         paths = {
-            database: self._node.act(self._member.callers.path_of, int(database), len(scope))
+            database: self._driver.act(self._member.callers.path_of, int(database), len(scope))
             for database in {row.database for row in rows}
         }
         for row in rows:

@@ -1,4 +1,4 @@
-"""The slow-query log, which `docs/how-to/slow-queries.md` describes.
+"""The slow-query log, which `docs/how-to/find-expensive-queries.md` describes.
 
 Only the member that received a query from its client logs it, however often it was forwarded or
 evaluated. An entry has no values: the query appears as its shape, and an error as its code.
@@ -12,7 +12,7 @@ import msgspec
 
 from faunadb.api.query_statistics import SlowQuery
 from faunadb.api.transport.tracing import is_valid_traceparent
-from faunadb.fql.wire.query_shape import query_shape
+from faunadb.fql.wire.query_shape import query_name, query_text, text_shape
 from faunadb.model.codec import QueryResponse
 from faunadb.node.requests import Caller, Outcome
 
@@ -41,8 +41,11 @@ class SlowQueryLog:
         database_of: Callable[[Caller], str | None],
         now_s: Callable[[], float],
     ) -> None:
-        self._write, self._database_of, self._now_s = write, database_of, now_s
-        self._allowance, self._refilled_s = float(BURST_ENTRIES_MAX), now_s()
+        self._write = write
+        self._database_of = database_of
+        self._now_s = now_s
+        self._allowance = float(BURST_ENTRIES_MAX)
+        self._refilled_s = now_s()
         self._suppressed = 0
         self._pending: deque[tuple[SlowQuery, int]] = deque()  # with the count suppressed before it
 
@@ -50,7 +53,8 @@ class SlowQueryLog:
         """Log `query`, or count it as suppressed. The member may be in the middle of an event."""
         now_s = self._now_s()
         earned = (now_s - self._refilled_s) * ENTRIES_PER_S
-        self._allowance, self._refilled_s = min(BURST_ENTRIES_MAX, self._allowance + earned), now_s
+        self._allowance = min(BURST_ENTRIES_MAX, self._allowance + earned)
+        self._refilled_s = now_s
         if self._allowance < 1:
             self._suppressed += 1
             return
@@ -70,6 +74,7 @@ class SlowQueryLog:
     def _log(self, query: SlowQuery, suppressed: int) -> None:
         outcome = query.outcome
         stats = msgspec.json.decode(outcome.stats) if isinstance(outcome, QueryResponse) else {}
+        text, is_complete = query_text(query.body)
         fields = {
             "duration_ms": round(query.duration_s * 1000),
             "database": self._database_of(query.caller),
@@ -81,7 +86,8 @@ class SlowQueryLog:
             "plan": (outcome.plan or None) if isinstance(outcome, QueryResponse) else None,
             "request_bytes": len(query.body),
             "suppressed": suppressed or None,
-            "query": query_shape(query.body),
+            "query_name": query_name(text) or None,
+            "query": text_shape(text, is_complete=is_complete),
         }
         self._write({name: value for name, value in fields.items() if value is not None})
 

@@ -14,7 +14,8 @@ import sys
 import time
 import traceback
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from functools import partial
 from pathlib import Path
 from typing import Any, Literal, get_args
 
@@ -39,12 +40,14 @@ class Logger:
 
     def __init__(self, log_format: str, name: str, level_min: Level = "info") -> None:
         self._levels = LEVELS[LEVELS.index(level_min) :]
-        self._json, self._name = log_format == "json", name
+        self._json = log_format == "json"
+        self._name = name
 
     def stop_blocking(self) -> None:
         """Replace this process's standard error with a `LogOutput`, which is drained at exit."""
         if sys.stderr is sys.__stderr__ and sys.stderr is not None:
-            sys.stderr = output = LogOutput(sys.stderr.fileno(), self._describe_gap)
+            output = LogOutput(sys.stderr.fileno(), self._describe_gap)
+            sys.stderr = output
             atexit.register(output.drain)
 
     def _describe_gap(self, counts: Mapping[Kind, int]) -> str:
@@ -62,7 +65,7 @@ class Logger:
         self._write("audit", "notice", {"action": action, **self._quoted(fields)})
 
     def slow_query(self, fields: dict[str, object]) -> None:
-        """Write an entry of the slow-query log (`docs/how-to/slow-queries.md`)."""
+        """Write an entry of the slow-query log (`docs/how-to/find-expensive-queries.md`)."""
         if "warning" in self._levels:
             self._write("slow_query", "warning", self._quoted(fields))
 
@@ -132,6 +135,13 @@ def log_failures(logger: Logger) -> None:
     """Log contained failures from now on, including those that reach the running event loop."""
     FAILURES.report = InternalErrorLog(logger)
     asyncio.get_running_loop().set_exception_handler(_on_loop_exception)
+    sys.unraisablehook = partial(_on_unraisable, sys.unraisablehook)
+
+
+def _on_unraisable(report: Callable[[Any], object], unraisable: "sys.UnraisableHookArgs") -> None:
+    # The ssl module reports a server name that is not ASCII here, and any peer can send one.
+    if not isinstance(unraisable.exc_value, UnicodeDecodeError):
+        report(unraisable)
 
 
 def _on_loop_exception(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:

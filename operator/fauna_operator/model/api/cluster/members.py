@@ -83,7 +83,8 @@ class Storage(msgspec.Struct, frozen=True, rename="camel"):
 
     size: VolumeSize
     """The size of each volume, such as `20Gi`, and at least `128Mi`. Increasing it expands existing
-    volumes if their StorageClass allows expansion. Volumes never shrink."""
+    volumes if their StorageClass allows expansion. Volumes never shrink, but lowering it corrects
+    an expansion that has not finished."""
 
     storage_class_name: Annotated[ObjectName, Length(min=1)] | None = None
     """The StorageClass of the volumes. The operator replaces the members whose volume has another
@@ -235,6 +236,7 @@ TUNING_FLAGS = {
     "queryCacheEntries": "--query-cache-entries",
     "changeCacheKeys": "--change-cache-keys",
     "auditKiBPerMinute": "--audit-kib-per-minute",
+    "passwordOffloadFailureRate": "--password-offload-failure-rate",
 }
 
 
@@ -347,7 +349,9 @@ class Server(msgspec.Struct, frozen=True, rename="camel"):
     `changeCacheKeys` is the number of recently written keys that each member caches for event feeds
     and streams. Its default is 100000, which takes about 12 MB. `auditKiBPerMinute` is the rate at
     which the audit budgets of each top-level database refill. Its default is 256, and 0 means no
-    limit."""
+    limit. `passwordOffloadFailureRate` is the number of wrong passwords per second in one database
+    up to which the member that receives a login hashes its password. Its default is 5, and with 0
+    the leader hashes all passwords."""
 
 
 class SelfHealing(msgspec.Struct, frozen=True, rename="camel"):

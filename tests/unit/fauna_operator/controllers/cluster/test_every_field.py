@@ -61,8 +61,14 @@ TEST_VALUES: dict[Field, Any] = {
     ("server", "logRetentionSize"): "8Gi",
     ("services",): {"client": {"type": "NodePort"}},
     ("auth", "rootSecretOverlap"): "0s",
+    ("networkPolicy", "clientPeers"): [],
     ("networkPolicy", "extraPeers"): [{"podSelector": {}}],
     ("networkPolicy", "monitoringPeers"): [],
+    ("sharing", "namespaces"): ["web"],
+    ("sharing", "namespaceSelector", "matchExpressions"): [{"key": "team", "operator": "Exists"}],
+    ("sharing", "limits", "storage"): "1Gi",
+    ("sharing", "limits", "queryTimeout"): "5s",
+    ("sharing", "approvedNamespaceUIDs"): ["6f1c2b0e-9a7d-4f53-b8e1-d2c3a4f5e607"],
     ("selfHealing", "unreachableAfter"): "10m",
     ("tls", "extraDNSNames"): ["orders.example.com"],
     ("tls", "caRotation", "publishPeriod"): "24h",
@@ -173,8 +179,8 @@ def test_changing_and_reverting_field_restarts_pods_only_for_new_template(
         assert (stayed if template_hash(old) == template_hash(new) else set()) == kept
         assert len(new_pods) == (0 if new.spec.hibernated else new.spec.replicas)
         suspension = "Paused" if new.spec.paused else "Hibernated" if new.spec.hibernated else ""
-        expected = ("False", suspension) if suspension else ("True", "AllMembersReady")
-        assert expected == conditions(env)["Ready"]
+        condition = conditions(env)["Suspended" if suspension else "Ready"]
+        assert ("True", suspension or "AllMembersReady") == condition
 
 
 def test_cluster_converges_to_last_of_many_rapid_edits(converged: ClusterEnvironment) -> None:
