@@ -31,6 +31,7 @@ from collections import Counter, deque
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, contextmanager
 from copy import copy
+from functools import partial
 from itertools import cycle
 from pathlib import Path
 from random import Random
@@ -41,7 +42,7 @@ from bench.compare import results
 from bench.compare.measure import Row, cpu_s
 from bench.compare.orders.terminals import WAREHOUSES, Terminal
 from bench.compare.other_load import recording_other_load
-from bench.compare.systems import environment_of, verify_checkout
+from bench.compare.systems import environment_of, is_listening, verify_checkout
 from bench.scaling_report import Side, means
 
 from devcluster.providers.local import cgroups
@@ -50,7 +51,7 @@ from faunadb.cli.workload.application import Application
 from faunadb.cli.workload.client import QueryFailed, open_client
 from faunadb.cli.workload.database import prepare_database
 from faunadb.cli.workload.teams import Teams
-from support.process.cluster import SECRET, Cluster, cluster
+from support.process.cluster import SECRET, Cluster, cluster, wait_until
 from support.process.memory_limit import cpu_limit, own_cpu_weight
 
 CPU_WEIGHT = 8  # against other programs on the machine
@@ -117,6 +118,12 @@ class Deployment:
         self.members = members
         self.applications: dict[type[Application], Application] = {}
         self._groups = groups
+
+    def form(self) -> None:
+        """Form the cluster. The wait for its ports costs much less than polling its status."""
+        for member in self.members.members:
+            wait_until(partial(is_listening, member.address), "the member listens")
+        self.members.form()
 
     def limit(self, millicores: int) -> None:
         """Set the quota of each member. 0 removes it."""
@@ -210,6 +217,8 @@ async def measure(deployment: Deployment, name: str, settle_s: float, seconds: f
             row["per_second"] = round((outcomes[""] - earlier) / elapsed_s, 1)
             after_s = [time.process_time(), *map(cpu_s, pids)]
         deployment.limit(0)
+        if is_balanced:
+            row["leader_weight"] = leader.metric("faunadb_leader_weight")
     cores = [round((b - a) / elapsed_s, 3) for a, b in zip(before_s, after_s, strict=True)]
     return row | {
         "generator_cores": cores[0],
@@ -244,7 +253,7 @@ async def measure_all(options: argparse.Namespace) -> list[Row]:
         }
 
         async def prepare(deployment: Deployment) -> None:
-            await asyncio.to_thread(deployment.members.form)
+            await asyncio.to_thread(deployment.form)
             deployment.limit(0)
             for name, side in plan:
                 kind = WORKLOADS[name].application

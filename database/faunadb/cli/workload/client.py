@@ -26,7 +26,7 @@ from faunadb.cli.workload.retries import TOKENS_PER_SUCCESS, Attempts, RetryBudg
 CONNECT_S = 3.0
 GRACE_S = 1.0  # for a member to report a timeout itself
 AVOID_S = 5.0  # for which an endpoint that did not respond is passed over
-WEIGHT_S = 2.0  # for which the weight of a saturated leader applies
+WEIGHT_S = 5.0  # for which the weight of a saturated leader applies
 SILENCE_S = 15.0  # three heartbeats of a live query
 BUDGETS_MAX = 1024
 RETRY_WINDOW_S = 100.0  # The cluster deduplicates request IDs for 120 s.
