@@ -246,7 +246,7 @@ class MemberServer:
             directory, running.snapshots, self._context.transfer_log, inbox.on_snapshot
         )
         running.driver.member.readiness.on_change = self._on_serving_changed
-        self._admin_service.node = running.driver
+        self._admin_service.driver = running.driver
         self._database.attach(running, self._http_server.state.queries)
         inbox.collector = self._database.collector
         inbox.activity_collector = self._database.activity_collector
