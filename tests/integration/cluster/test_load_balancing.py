@@ -1,9 +1,11 @@
 """Tests that real members move their clients, with default settings and without a failed query."""
 
 import shutil
+import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from datetime import UTC, datetime
+from functools import partial
 
 import pytest
 
@@ -15,7 +17,7 @@ from support.process.service import service
 pytestmark = pytest.mark.process
 
 LOADS = 4  # each with one connection of each driver
-REQUESTS_MIN = 2000
+REQUEST_COUNTS = range(250, 1001, 250)
 # A member moves its busiest connections first, so these pauses select the driver.
 PAUSES_MS = {"python": (), "javascript": (5, 5, 50)}
 
@@ -44,8 +46,12 @@ def test_official_drivers_move_to_the_idle_members(driver: str, scheme: str) -> 
         endpoint = f"{scheme}://127.0.0.1:{proxy.port}"
         ca_file = str(members.folder / "tls" / "ca.crt")
 
-        def moved() -> float:
-            return sum(each.metric("faunadb_connections_moved_total") for each in members.alive)
+        def total(name: str) -> float:
+            return sum(each.metric(f"faunadb_{name}_total") for each in members.alive)
+
+        def has_received(count: int) -> bool:
+            time.sleep(0.5)  # A scrape costs as much as many queries.
+            return total("requests") >= count
 
         with ExitStack() as loads:
             query = "Key.all().count()"
@@ -59,9 +65,8 @@ def test_official_drivers_move_to_the_idle_members(driver: str, scheme: str) -> 
             wait_until(lambda: proxy.connections_total >= connections, "all drivers are connected")
             proxy.targets = members.followers()
             wait_until(lambda: len(proxy.busy) == 2, "the other follower has clients")
-            wait_until(
-                lambda: first.metric("faunadb_requests_total") > REQUESTS_MIN, "more requests"
-            )
+            for count in REQUEST_COUNTS:
+                wait_until(partial(has_received, count), f"{count} requests have arrived")
 
         assert [] == [error for each in results for one in each.values() for error in one.errors]
-        assert 0 < proxy.connections_total - connections <= moved()
+        assert 0 < proxy.connections_total - connections <= total("connections_moved")
