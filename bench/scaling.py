@@ -15,7 +15,7 @@ Each member has a CPU quota of its own, which needs root. The load generator is 
 and chooses the members as `faunadb workload` does. All clusters stay up, and one has clients at a
 time. The baseline is another checkout, which runs only in the last size. To update the manual:
 
-    make bench NAME=scaling ARGS="--baseline DIRECTORY --output bench/results/scaling.json"
+    make bench NAME=scaling ARGS="--output bench/results/scaling.json"
     make bench NAME=sizing_report
 
 Note: the quota has a period of 10 ms, so a member behaves like one with a slow core. With the
@@ -56,7 +56,7 @@ from support.process.memory_limit import cpu_limit, own_cpu_weight
 
 CPU_WEIGHT = 8  # against other programs on the machine
 PAGE_ROWS = 20
-WARM_UP_S = 1.5
+WARM_UP_S = 1.0  # without the quota, which fills the caches, and again with it
 
 
 class Tracker(Teams):
@@ -94,12 +94,13 @@ class Workload(NamedTuple):
     homes: int = 0
     targets: slice = slice(None)
     quota_share: float = 1.0
+    time_factor: float = 1.0  # for slow transactions, of which a run would count too few
 
 
 WORKLOADS = {
     "teams": Workload(Tracker, Teams.weights, 32),
     # The workers of all members avoid one core of the machine, and must fit on the others.
-    "logins": Workload(Tracker, {"log_in": 1}, 20, quota_share=0.75),
+    "logins": Workload(Tracker, {"log_in": 1}, 15, quota_share=0.75, time_factor=2.5),
     "pages": Workload(Tracker, {"page": 1}, 32),
     "orders-low": Workload(Terminal, Terminal.weights, WAREHOUSES, homes=WAREHOUSES),
     "orders-high": Workload(Terminal, Terminal.weights, WAREHOUSES, homes=1),
@@ -206,13 +207,14 @@ async def measure(deployment: Deployment, name: str, settle_s: float, seconds: f
     is_balanced = len(endpoints) == len(ordered) > 1 and not deployment.side.is_baseline
     row: Row = {"workload": name, **deployment.side._asdict()}
     async with running(application, workload) as outcomes:
+        await asyncio.sleep(WARM_UP_S)
         deployment.limit(round(workload.quota_share * deployment.side.millicores))
         await asyncio.sleep(WARM_UP_S + (settle_s if is_balanced else 0))
         with recording_other_load(row):
             before_s = [time.process_time(), *map(cpu_s, pids)]
             earlier = outcomes[""]
             began_s = time.monotonic()
-            await asyncio.sleep(seconds)
+            await asyncio.sleep(workload.time_factor * seconds)
             elapsed_s = time.monotonic() - began_s
             row["per_second"] = round((outcomes[""] - earlier) / elapsed_s, 1)
             after_s = [time.process_time(), *map(cpu_s, pids)]
@@ -291,7 +293,7 @@ def main() -> None:
     add("--millicores", type=int, default=250, help="the quota of each member")
     add("--baseline", type=lambda text: Path(text).resolve(), help="another checkout")
     add("--rounds", type=int, default=2)
-    add("--settle", type=float, default=3.5, help="the seconds for clients to leave a busy leader")
+    add("--settle", type=float, default=3, help="the seconds for clients to leave a busy leader")
     add("--seconds", type=float, default=4, help="the length of each measurement")
     add("--output", type=Path, help="a file for the results")
     options = parser.parse_args()
