@@ -1,6 +1,7 @@
 """The retries, the accounting and the load generator of `faunadb workload`, without a server."""
 
 import asyncio
+import math
 from contextlib import suppress
 from random import Random
 from types import SimpleNamespace
@@ -202,3 +203,17 @@ def test_each_interval_reports_its_errors_by_reason() -> None:
     ] == statistics.end_interval().splitlines()[1:]
     statistics.end_interval()
     assert [2, 0] == [len(each["reasons"]) for each in statistics.report(1)["intervals"]]
+
+
+@pytest.mark.parametrize(
+    ("weight", "expiry_s", "turns"), [(0.0, math.inf, 0), (0.5, math.inf, 200), (0.0, 0.0, 333)]
+)
+def test_saturated_leader_loses_turns(weight: float, expiry_s: float, turns: int) -> None:
+    client = Client(None, "http://leader", "secret")
+    client.endpoints += ["http://a", "http://b"]
+    client._jitter = Random(0).random
+    client._weights["http://leader"] = weight, expiry_s
+
+    chosen = [client._next_endpoint() for _ in range(1000)]
+
+    assert pytest.approx(turns, rel=0.15) == chosen.count("http://leader")
