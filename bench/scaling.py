@@ -15,7 +15,7 @@ Each member has a CPU quota of its own, which needs root. The load generator is 
 and chooses the members as `faunadb workload` does. All clusters stay up, and one has clients at a
 time. The baseline is another checkout, which runs only in the last size. To update the manual:
 
-    make bench NAME=scaling ARGS="--baseline DIRECTORY --output bench/results/scaling.json"
+    make bench NAME=scaling ARGS="--output bench/results/scaling.json"
     make bench NAME=sizing_report
 
 Note: the quota has a period of 10 ms, so a member behaves like one with a slow core. With the
@@ -31,6 +31,7 @@ from collections import Counter, deque
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, contextmanager
 from copy import copy
+from functools import partial
 from itertools import cycle
 from pathlib import Path
 from random import Random
@@ -41,7 +42,7 @@ from bench.compare import results
 from bench.compare.measure import Row, cpu_s
 from bench.compare.orders.terminals import WAREHOUSES, Terminal
 from bench.compare.other_load import recording_other_load
-from bench.compare.systems import environment_of, verify_checkout
+from bench.compare.systems import environment_of, is_listening, verify_checkout
 from bench.scaling_report import Side, means
 
 from devcluster.providers.local import cgroups
@@ -50,12 +51,12 @@ from faunadb.cli.workload.application import Application
 from faunadb.cli.workload.client import QueryFailed, open_client
 from faunadb.cli.workload.database import prepare_database
 from faunadb.cli.workload.teams import Teams
-from support.process.cluster import SECRET, Cluster, cluster
+from support.process.cluster import SECRET, Cluster, cluster, wait_until
 from support.process.memory_limit import cpu_limit, own_cpu_weight
 
 CPU_WEIGHT = 8  # against other programs on the machine
 PAGE_ROWS = 20
-WARM_UP_S = 1.5
+WARM_UP_S = 1.0  # without the quota, which fills the caches, and again with it
 
 
 class Tracker(Teams):
@@ -93,12 +94,13 @@ class Workload(NamedTuple):
     homes: int = 0
     targets: slice = slice(None)
     quota_share: float = 1.0
+    time_factor: float = 1.0  # for slow transactions, of which a run would count too few
 
 
 WORKLOADS = {
     "teams": Workload(Tracker, Teams.weights, 32),
     # The workers of all members avoid one core of the machine, and must fit on the others.
-    "logins": Workload(Tracker, {"log_in": 1}, 20, quota_share=0.75),
+    "logins": Workload(Tracker, {"log_in": 1}, 15, quota_share=0.75, time_factor=2.5),
     "pages": Workload(Tracker, {"page": 1}, 32),
     "orders-low": Workload(Terminal, Terminal.weights, WAREHOUSES, homes=WAREHOUSES),
     "orders-high": Workload(Terminal, Terminal.weights, WAREHOUSES, homes=1),
@@ -117,6 +119,12 @@ class Deployment:
         self.members = members
         self.applications: dict[type[Application], Application] = {}
         self._groups = groups
+
+    def form(self) -> None:
+        """Form the cluster. The wait for its ports costs much less than polling its status."""
+        for member in self.members.members:
+            wait_until(partial(is_listening, member.address), "the member listens")
+        self.members.form()
 
     def limit(self, millicores: int) -> None:
         """Set the quota of each member. 0 removes it."""
@@ -199,17 +207,20 @@ async def measure(deployment: Deployment, name: str, settle_s: float, seconds: f
     is_balanced = len(endpoints) == len(ordered) > 1 and not deployment.side.is_baseline
     row: Row = {"workload": name, **deployment.side._asdict()}
     async with running(application, workload) as outcomes:
+        await asyncio.sleep(WARM_UP_S)
         deployment.limit(round(workload.quota_share * deployment.side.millicores))
         await asyncio.sleep(WARM_UP_S + (settle_s if is_balanced else 0))
         with recording_other_load(row):
             before_s = [time.process_time(), *map(cpu_s, pids)]
             earlier = outcomes[""]
             began_s = time.monotonic()
-            await asyncio.sleep(seconds)
+            await asyncio.sleep(workload.time_factor * seconds)
             elapsed_s = time.monotonic() - began_s
             row["per_second"] = round((outcomes[""] - earlier) / elapsed_s, 1)
             after_s = [time.process_time(), *map(cpu_s, pids)]
         deployment.limit(0)
+        if is_balanced:
+            row["leader_weight"] = leader.metric("faunadb_leader_weight")
     cores = [round((b - a) / elapsed_s, 3) for a, b in zip(before_s, after_s, strict=True)]
     return row | {
         "generator_cores": cores[0],
@@ -244,7 +255,7 @@ async def measure_all(options: argparse.Namespace) -> list[Row]:
         }
 
         async def prepare(deployment: Deployment) -> None:
-            await asyncio.to_thread(deployment.members.form)
+            await asyncio.to_thread(deployment.form)
             deployment.limit(0)
             for name, side in plan:
                 kind = WORKLOADS[name].application
@@ -282,7 +293,7 @@ def main() -> None:
     add("--millicores", type=int, default=250, help="the quota of each member")
     add("--baseline", type=lambda text: Path(text).resolve(), help="another checkout")
     add("--rounds", type=int, default=2)
-    add("--settle", type=float, default=3.5, help="the seconds for clients to leave a busy leader")
+    add("--settle", type=float, default=3, help="the seconds for clients to leave a busy leader")
     add("--seconds", type=float, default=4, help="the length of each measurement")
     add("--output", type=Path, help="a file for the results")
     options = parser.parse_args()
