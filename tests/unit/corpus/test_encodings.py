@@ -1,7 +1,9 @@
 """The output of the encoders, compared with the samples in the corpus."""
 
 import copy
+from typing import Any
 
+import msgspec
 import pytest
 
 from corpus import census, encoders
@@ -16,6 +18,28 @@ OPTIONAL_FORMATS = {
     "peer activity message": "a member that does not respond is reported as missing",
     "peer load message": "no client is moved to a member that does not respond",
 }
+# The same for the last field of a node message.
+OPTIONAL_FIELDS = {
+    "hashed": "a leader that ignores it hashes the password itself",
+    "is_hash_accepted": "without it, a member only leaves the next passwords to the leader",
+}
+
+
+def without_optional_fields(samples: dict[str, Any]) -> dict[str, Any]:
+    """Return the samples of node messages as a version without `OPTIONAL_FIELDS` encodes them."""
+    labels: dict[bytes, str] = {}
+    for label, sample in samples.items():
+        message = msgspec.msgpack.decode(bytes.fromhex(sample["bytes"]))
+        fields = sample["fields"]
+        is_batch = list(fields) == ["messages"]
+        parts = (
+            zip(message[-1], fields["messages"], strict=True) if is_batch else [(message, fields)]
+        )
+        for values, named in parts:
+            if named and list(named)[-1] in OPTIONAL_FIELDS:
+                values.pop()
+        labels.setdefault(msgspec.msgpack.encode(message), label)
+    return {label: {"bytes": data.hex()} for data, label in labels.items()}
 
 
 def test_encoders_write_the_bytes_of_this_version() -> None:
@@ -31,6 +55,9 @@ def test_every_change_since_a_release_has_a_new_version() -> None:
         current = encoders.record(recorded["inputs"])
         for name in OPTIONAL_FORMATS.keys() - recorded["formats"].keys():
             del current["formats"][name]
+        for formats in (recorded["formats"], current["formats"]):
+            messages = formats["peer node message"]
+            messages["samples"] = without_optional_fields(messages["samples"])
 
         changes = encoders.unversioned_changes(recorded, current)
 
