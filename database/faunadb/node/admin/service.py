@@ -106,14 +106,14 @@ class MemberAdmin:
     def __init__(self, startup: StartupIdentity, server: ServerContext) -> None:
         self._startup = startup
         self._server = server
-        self.node: MemberDriver | None = None
+        self.driver: MemberDriver | None = None
         self.standby = StandbyAdmin(self._require_leader)
         self.removed = False
         self.recovering = False  # true while the data directory is being read
 
     @property
     def _member(self) -> Member | None:
-        return self.node.member if self.node is not None else None
+        return self.driver.member if self.driver is not None else None
 
     async def cluster(self) -> ClusterReport:
         """Return this member's status. Only a confirmed leader includes the configuration."""
@@ -315,7 +315,7 @@ class MemberAdmin:
         It runs an empty read, which waits for a read point like any other.
         """
         self._require_recovered()
-        if self.node is None:
+        if self.driver is None:
             raise AdminError("waiting", _EMPTY_DIRECTORY)
         future: asyncio.Future[Outcome] = asyncio.get_running_loop().create_future()
 
@@ -323,7 +323,7 @@ class MemberAdmin:
             if not future.done():
                 future.set_result(outcome)
 
-        self.node.submit(Call(Query(Fql(_NULL_QUERY), timeout_ms=CATCH_UP_TIMEOUT_MS), resolve))
+        self.driver.submit(Call(Query(Fql(_NULL_QUERY), timeout_ms=CATCH_UP_TIMEOUT_MS), resolve))
         outcome = await future
         if isinstance(outcome, FaunaError):
             raise AdminError("unavailable", f"cannot catch up with the leader: {outcome}")
@@ -387,9 +387,9 @@ class MemberAdmin:
 
     def _require_leader(self) -> tuple[MemberDriver, Member]:
         self._require_recovered()
-        if self.node is None:
+        if self.driver is None:
             raise AdminError("waiting", _EMPTY_DIRECTORY)
-        member = self.node.member
+        member = self.driver.member
         if member.leadership.leader is None:
             leader = _member_name(member.core.leader, member.core.configuration.value)
             if leader is None or leader.id == member.own_id:
@@ -399,7 +399,7 @@ class MemberAdmin:
                 f"member {leader.id} is the leader in term {member.core.term}",
                 leader=leader,
             )
-        return self.node, member
+        return self.driver, member
 
     async def _confirm_leadership(self) -> bool:
         """Return whether a quorum confirms this leader within `CONFIRM_TIMEOUT_S`.
