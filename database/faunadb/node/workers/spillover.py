@@ -18,7 +18,7 @@ from faunadb.node.workers.jobs import Workers
 from faunadb.ports import Clock
 
 SATURATED_MIN = 0.7  # of a core
-READ_S_MIN = 0.0015
+READ_S_MIN = 0.002
 
 
 class Spillover:
