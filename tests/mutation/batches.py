@@ -72,7 +72,7 @@ MUTATIONS = (
     Mutation(
         name="batch ignores the time slice",
         file="node/run_queue.py",
-        old="if at_s >= until_s or self._paused_batches:",
+        old="if at_s >= until_s:",
         new="if False:",
         test=f"{BATCHES}::test_batch_that_exceeds_the_slice_waits_by_tenant",
     ),

@@ -13,14 +13,6 @@ MEDIUM = f"{TESTS}/test_medium_queries.py"
 
 MUTATIONS = (
     Mutation(
-        name="query that writes spills over to a worker",
-        file="node/workers/spillover.py",
-        old=" and is_read_only(read):",
-        new=":",
-        test="tests/unit/faunadb/node/test_medium_queries.py"
-        "::test_read_that_begins_to_write_does_not_spill",
-    ),
-    Mutation(
         name="costly evaluation sends no heartbeats",
         file="node/overload/loop_guard.py",
         old="guard.repeat_heartbeats()",

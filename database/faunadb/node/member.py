@@ -193,7 +193,6 @@ class Member:
             self.router.tick(is_behind=self.readiness.is_behind)
             self.reads.drop_expired(self.clock.monotonic_s())
             self.reads.probe()
-            self.reads.spillover.measure()
             self.state.run_queue.costs.forget_old()
             self.leadership.tick()
 

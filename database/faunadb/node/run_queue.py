@@ -25,7 +25,6 @@ from faunadb.node.tenants.tenant import TenantPath
 from faunadb.ports import Clock
 
 SLICE_S = 0.01
-PAUSE_BATCHES = 2  # including the one in which the pause begins
 Work = Callable[[], None]
 Stage = Callable[[Sequence[Call]], None]
 
@@ -53,7 +52,6 @@ class RunQueue:
         self.guard = LoopGuard(clock)
         self._left_s = SLICE_S
         self._until_s: float | None = None  # the end of the slice, while work is running
-        self._paused_batches = 0
 
     def __len__(self) -> int:
         """Return the number of items that the next slice may run."""
@@ -101,7 +99,7 @@ class RunQueue:
                 until_s = min(until_s, started_s + QUANTUM_S)
             try:
                 for call in calls:
-                    if at_s >= until_s or self._paused_batches:
+                    if at_s >= until_s:
                         break
                     if self.guard.is_cooling_down and may_refuse and self.costs.is_costly(call):
                         self.enqueue([call], resume)
@@ -129,19 +127,13 @@ class RunQueue:
         """Queue `work` without running it."""
         self._waiting.push(tenant, work)
 
-    def pause(self) -> None:
-        """End the slice after the current call, and leave the next batch to other callbacks."""
-        self._paused_batches = PAUSE_BATCHES
-
     def next_slice(self) -> None:
         """Begin a new time slice and run the waiting work that fits into it."""
         self._left_s = SLICE_S
-        if self._paused_batches:
-            self._paused_batches -= 1
         guard = self.guard
         if guard.is_cooling_down:
             guard.advance_cooldown()
-        while self._waiting.count and self._left_s > 0 and len(self) and not self._paused_batches:
+        while self._waiting.count and self._left_s > 0 and len(self):
             tenant, work = self._waiting.pop((Lane.COSTLY,) if guard.is_cooling_down else ())
             before_s = self._left_s
             self._run(work)

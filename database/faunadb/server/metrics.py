@@ -394,11 +394,6 @@ def _queue_metrics(running: RunningMember) -> Iterator[Metric]:
         "Time that was kept free for short queries after costly queries.",
         run_queue.guard.cooldown_s_total,
     )
-    yield _counter(
-        "reads_spilled",
-        "Reads that ran in an idle worker, because the event loop was saturated.",
-        running.driver.member.reads.spillover.reads_total,
-    )
     yield _password_offloads(running)
 
 

@@ -121,7 +121,6 @@ class RunningMember:
             crashed=self._on_worker_crash,
             memory=memory,
             totals=self.engine.totals,
-            spare_cpus_count=plan.spare_cpus_count,
         )
         self.state = self._create_state(clock, random)
         on_loop = self._loop.call_soon_threadsafe

@@ -65,7 +65,6 @@ _RUN_SLICE_S = 0.015  # run time between two sleeps
 _SLEEP_RATIO = 1 / 3  # sleep time as a fraction of CPU time
 _SLEEP_PER_MEMBER_CPU = 4  # a member that uses a twelfth of a CPU gets the full sleep
 _SLEEP_S_MAX = 0.01
-_KEEP_OPEN_S = 0.1  # Mapping the state again would cost about as much as a short job.
 
 
 def run_worker(
@@ -132,7 +131,6 @@ class _Worker:
             "query, or ask an administrator to give the members more memory."
         )
         self._state = ""  # the state directory that `_schemas` was read from
-        self._kv: LmdbEngine | None = None
         self._schemas = SchemaCache()
         self._ids: dict[int, IdSource] = {}
         self._reader: SlicedReader | None = None
@@ -163,7 +161,6 @@ class _Worker:
         sink.flush()
         while len(header := source.read(LENGTH.size)) == LENGTH.size:
             if header == INTERRUPT:
-                self._close()
                 continue
             self.needs_supervision.set()
             parts = self._answer(decode_job(source.read(LENGTH.unpack(header)[0])))
@@ -175,8 +172,6 @@ class _Worker:
             MEMO.shrink(_CACHE_BYTES_MAX)
             self._schemas.shrink(_CACHE_BYTES_MAX)
             self.needs_supervision.clear()
-            if not select.select([source], [], [], _KEEP_OPEN_S)[0]:
-                self._close()
 
     def _answer(self, job: Job) -> tuple[bytes | bytearray, ...]:
         """Return the encoded result of a job."""
@@ -219,9 +214,10 @@ class _Worker:
         finally:
             self._reader = None
             reader.close()
+            kv.close()
 
     def _open(self, state: str) -> LmdbEngine:
-        """Return the state in the directory `state`, which stays open until `_close`."""
+        """Open the state for one job. An idle worker must not keep a replaced file's space."""
         if not (self._data_dir / state / DATA_NAME).exists():
             raise TooManyPending(
                 "The state file was replaced while the query was waiting. Retry the query."
@@ -229,16 +225,7 @@ class _Worker:
         if state != self._state:
             self._state = state
             self._schemas.clear()
-            self._close()
-        if self._kv is None:
-            self._kv = LmdbEngine(self._data_dir, state)
-        return self._kv
-
-    def _close(self) -> None:
-        """Close the state, because an idle worker must not keep a replaced file's space."""
-        if self._kv is not None:
-            self._kv.close()
-            self._kv = None
+        return LmdbEngine(self._data_dir, state)
 
 
 def _error_result(error: FaunaError, *, is_exhausted: bool = False) -> JobResult:

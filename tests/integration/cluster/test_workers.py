@@ -79,13 +79,7 @@ def worker_command(root: Path) -> list[str]:
 class Pool:
     """A worker pool on a state with one document. `exits` counts the workers that exited."""
 
-    def __init__(
-        self,
-        root: Path,
-        command: list[str] | None = None,
-        workers_max: int = 2,
-        spare_cpus: int = 0,
-    ) -> None:
+    def __init__(self, root: Path, command: list[str] | None = None, workers_max: int = 2) -> None:
         self.clock, self.state, self.exits = SystemClock(), STATE, 0
         self.memory = MemoryBudget()
         self.totals = ShapeTotals()
@@ -101,7 +95,6 @@ class Pool:
             crashed=lambda: None,
             memory=self.memory,
             totals=self.totals,
-            spare_cpus_count=spare_cpus,
         )
 
     @staticmethod
@@ -196,31 +189,6 @@ def test_job_of_an_older_request_precedes_those_that_were_queued_before_it(root:
             await newer[0]
             assert older.done()
             await asyncio.gather(*newer)
-
-    asyncio.run(run())
-
-
-@pytest.mark.parametrize(("workers_max", "spare_cpus"), [(2, 0), (1, 1)])
-def test_no_read_spills_without_a_second_core_and_worker(
-    root: Path, workers_max: int, spare_cpus: int
-) -> None:
-    async def run() -> None:
-        async with running(Pool(root, workers_max=workers_max, spare_cpus=spare_cpus)) as pool:
-            await pool.read("1")
-            assert not pool.pool.has_spare(0)
-
-    asyncio.run(run())
-
-
-def test_spilled_reads_take_no_core_from_another_job(root: Path) -> None:
-    async def run() -> None:
-        async with running(Pool(root, spare_cpus=1)) as pool:
-            await until(lambda: pool.pool.has_spare(1))
-            assert not pool.pool.has_spare(2)
-            other = pool.submit(LONG)
-            assert not pool.pool.has_spare(0)
-            await other
-            assert pool.pool.has_spare(0)
 
     asyncio.run(run())
 

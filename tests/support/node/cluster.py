@@ -139,7 +139,7 @@ class ManualWorkers(Workers):
     """A worker pool whose jobs wait until the test evaluates them against the current state.
 
     The steps of index builds run by themselves, unless `holds_builds` is set. Work that does not
-    require a worker comes here only if `has_started` or `spare_count` is set.
+    require a worker comes here only if `has_started` is set.
     """
 
     def __init__(self, kv: KeyValue, engine: QueryEngine, clock: Clock) -> None:
@@ -148,14 +148,10 @@ class ManualWorkers(Workers):
         self.build_jobs: deque[tuple[Job, JobDone]] = deque()
         self.holds_builds = False
         self.has_started = False
-        self.spare_count = 0
         self._ids = IdSource(1000)
 
     def is_available(self) -> bool:
         return self.has_started
-
-    def has_spare(self, spilled_count: int) -> bool:
-        return spilled_count < self.spare_count
 
     def submit(
         self,

@@ -136,11 +136,6 @@ class LoopCosts:
         is_uniform = len(shape.costly_calls) > 1 and self._now_s() >= shape.short_until_s
         return is_uniform or call.query.tenant.path in shape.costly_calls
 
-    def shortest_s(self, call: Call) -> float:
-        """Return the shortest recent time of the call's shape, or 0 if it is cheap or unknown."""
-        shape = self._shapes.get(call.shape)
-        return 0.0 if shape is None else min(shape.times_s)
-
     def expects_worker(self, call: Call) -> bool:
         """Return whether the query has needed a worker, or every recent call of its shape has."""
         shape = self._shapes.get(call.shape)

@@ -1,9 +1,8 @@
 """The evaluation of read-only queries against a member's applied state.
 
 A read waits until the member has applied the log entry of its read point. It then runs on the event
-loop. If it exceeds its budget there, it runs in a worker once the store has that entry. So do
-some reads while the loop is saturated (`workers/spillover.py`). The safety rules are listed in
-`docs/internals/safety.md`.
+loop. If it exceeds its budget there, it runs in a worker once the store has that entry. The safety
+rules are listed in `docs/internals/safety.md`.
 """
 
 import contextlib
@@ -29,7 +28,6 @@ from faunadb.node.state.applied import AppliedState
 from faunadb.node.state.callers import Callers, defer_id_to_leader, defer_id_to_worker
 from faunadb.node.tenants.budget import MemoryBudget, Refusal
 from faunadb.node.workers.jobs import Workers, check_snapshot_is_kept
-from faunadb.node.workers.spillover import Spillover
 from faunadb.ports import Clock
 from faunadb.raft.core import Core
 from faunadb.raft.events import Role
@@ -69,7 +67,6 @@ class LocalReads:
         self._workers = workers
         self._memory = memory
         self.pending = list[tuple[int, Call]]()  # with the index that each one waits for
-        self.spillover = Spillover(state.run_queue, workers, clock)
         self.is_suspended = False
         self._suspensions = 0
         self._probed_failures = FAILURES.total
@@ -236,7 +233,6 @@ class LocalReads:
     def _on_worker_outcome(
         self, read: Call, suspensions: int, outcome: Outcome | NotReadOnly
     ) -> None:
-        self.spillover.release(read)
         read.done(outcome if suspensions == self._suspensions else no_state_error())
 
     def _fits(self, query: Query, outcome: Outcome | NotReadOnly) -> bool:
@@ -253,9 +249,6 @@ class LocalReads:
             return DeadlineExceeded("The deadline passed before the query began.")
         try:
             check_snapshot_is_kept(self._state.record, read.ts)
-            spillover = self.spillover
-            if spillover.is_saturated and spillover.take_and_pause(read, self._is_read_only_at):
-                return None
             costs = self._state.run_queue.costs
             schemas = self._state.schemas
             return costs.attempt(read, schemas, self._read, stored, revision, read)

@@ -81,13 +81,6 @@ class Workers(ABC):
         """Return whether a started worker has no long job, and start one if there is none."""
         return False
 
-    def has_spare(self, spilled_count: int) -> bool:  # noqa: ARG002 - there is no other core
-        """Return whether a worker and a core are free for one more read of `spillover.py`.
-
-        `spilled_count` is the number of such reads that have not finished.
-        """
-        return False
-
     def suits(self, query: Query) -> bool:  # noqa: ARG002 - no process is waiting
         """Return whether a worker should take a read that could also run on the event loop."""
         return False

@@ -136,7 +136,6 @@ class WorkerPool(Workers):
         crashed: Callable[[], None],
         memory: MemoryBudget,
         totals: ShapeTotals,
-        spare_cpus_count: int = 0,
     ) -> None:
         """Create a pool that starts up to `workers_max` workers with `command`.
 
@@ -144,7 +143,6 @@ class WorkerPool(Workers):
         processes. `job_context` returns the state directory and the member's worker number. `act`
         runs a callback in the member's current batch. `ended` frees the resources of a worker that
         has exited. `crashed` is called as well if a signal other than SIGKILL ended it.
-        `spare_cpus_count` is the number of whole CPUs that the member has beside its event loop.
         """
         self._command = command
         self._job_context = job_context
@@ -167,7 +165,6 @@ class WorkerPool(Workers):
         self.exhaustions_total = 0
         self._totals = totals  # counts each job, even if its worker is killed
         self.cpu_time_s: Callable[[int], float] = lambda _pid: 0.0
-        self._spare_cpus_count = spare_cpus_count
         self._workers_count = 0
         self._ready_pids: set[int] = set()
         self.busy_count = 0  # workers that run a job
@@ -187,20 +184,6 @@ class WorkerPool(Workers):
         now_s = self._clock.monotonic_s()
         long_count = sum(now_s - each.since_s >= LONG_S for each in self._scheduler.running)
         return len(self._ready_pids) > long_count
-
-    def has_spare(self, spilled_count: int) -> bool:
-        """Spilled reads may share a core with each other, so that it works during transfers."""
-        jobs_count = max(len(self._tasks), spilled_count)
-        if jobs_count > spilled_count:
-            jobs_max = self._spare_cpus_count
-        else:
-            jobs_max = 2 * self._spare_cpus_count
-        if jobs_count >= min(jobs_max, self._workers_max) or self._workers_max < 2:
-            return False
-        if jobs_count >= self._workers_count:
-            self._wants_spare = True
-            self._changed.set()
-        return jobs_count < len(self._ready_pids)
 
     def suits(self, query: Query) -> bool:
         """Return `is_available`, unless the read has become short."""

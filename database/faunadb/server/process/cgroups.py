@@ -26,13 +26,13 @@ class Cgroups(msgspec.Struct, frozen=True):
             limits += _numbers(directory, "memory.max", "memory.limit_in_bytes")
         return min(limits)
 
-    def cpus(self) -> float:
-        """Return the CPU limit, or `UNLIMITED`."""
-        limits: list[float] = [UNLIMITED]
+    def cpus_count(self) -> int:
+        """Return the CPU limit, rounded up to whole CPUs, or `UNLIMITED`."""
+        limits = [UNLIMITED]
         for directory in self._directories("cpu"):
             match _numbers(directory, "cpu.max", "cpu.cfs_quota_us", "cpu.cfs_period_us"):
                 case [quota_us, period_us] if period_us:
-                    limits.append(quota_us / period_us)
+                    limits.append(-(-quota_us // period_us))
         return min(limits)
 
     def _directories(self, controller: str) -> Iterator[Path]:

@@ -12,7 +12,6 @@ were half of the event loop's cost of sending it.
 
 import asyncio
 import gc
-import math
 import mmap
 from io import FileIO
 from typing import NamedTuple
@@ -65,12 +64,12 @@ SHARES = {
 
 
 class MemoryPlan:
-    """The limits of a member whose container has `limit_bytes` and may use `cpus` CPUs.
+    """The limits of a member whose container has `limit_bytes` and may use `cpus_count` CPUs.
 
     Below `LIMIT_BYTES_MIN`, only the workers shrink, so the shares exceed the limit.
     """
 
-    def __init__(self, limit_bytes: int, cpus: float) -> None:
+    def __init__(self, limit_bytes: int, cpus_count: int) -> None:
         self.limit_bytes = limit_bytes
         spare_bytes = max(0, limit_bytes - LIMIT_BYTES_MIN)
         shares = {
@@ -78,8 +77,7 @@ class MemoryPlan:
             for name, share in SHARES.items()
         }
         self.shares = shares
-        self.workers_count = _workers_count(limit_bytes, math.ceil(cpus))
-        self.spare_cpus_count = max(0, math.floor(cpus) - 1)  # beside that of the event loop
+        self.workers_count = _workers_count(limit_bytes, cpus_count)
         each_bytes = shares["workers"] // max(2, self.workers_count)
         self.worker_bytes_max = max(
             WORKER_BYTES_MIN, min(each_bytes, limit_bytes // 4, WORKER_BYTES_MAX)
@@ -121,7 +119,8 @@ def _workers_count(limit_bytes: int, cpus_count: int) -> int:
 
 def current_plan(pid: int = 0, cgroups: Cgroups = _OWN_CGROUPS) -> MemoryPlan:
     """Return the plan of the member `pid`, which is this process or is in its cgroup."""
-    return MemoryPlan(cgroups.memory_bytes(), min(len(allowed_cpus(pid)), cgroups.cpus()))
+    cpus_count = min(len(allowed_cpus(pid)), cgroups.cpus_count())
+    return MemoryPlan(cgroups.memory_bytes(), cpus_count)
 
 
 def configure_collector() -> None:

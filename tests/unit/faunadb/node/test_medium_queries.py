@@ -11,7 +11,6 @@ from unittest.mock import Mock
 
 import pytest
 
-from faunadb.errors import DeadlineExceeded, Overloaded
 from faunadb.fql.auth.credentials import decode_secret
 from faunadb.fql.executor.scans import CollectionScan
 from faunadb.fql.runtime.budget import OverBudget
@@ -19,13 +18,11 @@ from faunadb.node.call import Call
 from faunadb.node.overload.loop_guard import HEARTBEAT_INTERVAL_S, EvaluationLimit, LoopGuard
 from faunadb.node.requests import Caller, Outcome
 from faunadb.node.tenants.fair_queue import FairQueue
-from faunadb.node.workers.jobs import WorkerDied
-from faunadb.node.workers.spillover import Spillover
 from faunadb.raft.messages import Heartbeat, HeartbeatResponse
 from faunadb.store.transaction import QueryView
 from support.node import Cluster
 from support.node.cluster import Clock, query
-from support.node.helpers import SECONDS, run_workers, statuses, value
+from support.node.helpers import SECONDS, statuses, value
 
 DOCUMENT_S = 0.0002
 INVOICE = """let shop = Shop.byId(1)!
@@ -33,7 +30,6 @@ shop.update({next: shop.next + 1})
 Array.sequence(0, %d).forEach(n => Line.create({invoice: shop.next}))
 shop.next"""
 SUM = "Item.all().fold(0, (sum, item) => sum + item.n)"  # 45 ms
-PAGE = "Item.all().take(20).fold(0, (sum, item) => sum + item.n)"  # 4 ms
 SMALL = "Shop.byId(1)!.id"
 
 
@@ -278,92 +274,3 @@ def test_tenant_with_one_long_item_at_a_time_gets_an_equal_share() -> None:
         spent_ms[tenant[0]] += round(1000 * cost_s)
 
     assert pytest.approx(spent_ms[1], rel=0.1) == spent_ms[2]
-
-
-def spilled(world: World, text: str, clients: int, **options: Any) -> int:
-    """Send `text` in a closed loop for 30 ticks, and count the reads that spill over."""
-    leader = world.leader
-    leader.workers.spare_count = 2
-    leader.member.reads.spillover = Spillover(leader.state.run_queue, leader.workers, leader.clock)
-    expected = leader.data(text, **options)
-    for _ in range(30):
-        sent = leader.submit_all([query(text, **options) for _ in range(clients)])
-        world.cluster.pump()
-        run_workers(leader)
-        assert [expected] * clients == [value(*each) for each in sent]
-        for host in world.cluster.hosts:
-            host.member.tick()
-    return leader.member.reads.spillover.reads_total
-
-
-@pytest.mark.parametrize("is_user", [False, True])
-def test_saturated_loop_gives_reads_to_idle_workers(world: World, is_user: bool) -> None:
-    caller = world.user(1) if is_user else Caller()
-
-    assert spilled(world, PAGE, clients=6, caller=caller) >= 20
-
-
-@pytest.mark.parametrize(
-    ("text", "clients", "share"),
-    [(PAGE, 1, 1), (PAGE, 6, 0.5), (PAGE.replace("20", "4"), 16, 1)],
-    ids=["no other query waits", "the node is crowded", "the read is cheap"],
-)
-def test_read_stays_on_the_loop(world: World, text: str, clients: int, share: float) -> None:
-    world.share = share
-
-    assert 0 == spilled(world, text, clients)
-
-
-def spill_everything(world: World, monkeypatch: pytest.MonkeyPatch) -> Spillover:
-    spillover = world.leader.member.reads.spillover
-    monkeypatch.setattr(spillover, "_qualifies", lambda _: True)
-    monkeypatch.setattr(spillover, "measure", lambda: None)
-    spillover.is_saturated = True
-    world.leader.workers.spare_count = 1
-    return spillover
-
-
-def test_read_that_begins_to_write_does_not_spill(
-    world: World, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """A worker would discard the write, and report success."""
-    leader = world.leader
-    leader.data('Function.create({name: "f", body: "() => 1"}).name')
-    leader.data("f()")
-    leader.data('f.definition.update({body: "() => Line.create({}).id"}).name')
-    spillover = spill_everything(world, monkeypatch)
-    sent = leader.submit(query("f()"))
-    world.cluster.pump()
-    run_workers(leader)
-    spillover.is_saturated = False
-
-    assert [200] == statuses(sent)
-    assert 1 == leader.data("Line.all().count()")
-    assert not spillover._reads
-
-
-@pytest.mark.parametrize("end", ["result", "refusal", "cancel", "timeout", "crash", "suspension"])
-def test_spilled_read_is_released_however_it_ends(
-    world: World, monkeypatch: pytest.MonkeyPatch, end: str
-) -> None:
-    leader = world.leader
-    spillover = spill_everything(world, monkeypatch)
-    if end == "refusal":
-        monkeypatch.setattr(leader.workers, "refusal", lambda _: Overloaded("overloaded"))
-    outcomes: list[Outcome] = []
-    call = Call(query(PAGE), outcomes.append)
-    leader.member.router.submit(call)
-    world.cluster.pump()
-    if end == "cancel":
-        call.cancel()
-        world.cluster.tick(10)
-    elif end in ("timeout", "crash"):
-        _, done = leader.workers.jobs.popleft()
-        done(DeadlineExceeded("late") if end == "timeout" else WorkerDied("died"))
-    elif end == "suspension":
-        leader.member.reads.suspend()
-    run_workers(leader)
-
-    assert 1 == len(outcomes)
-    assert 1 == spillover.reads_total
-    assert not spillover._reads

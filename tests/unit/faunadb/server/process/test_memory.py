@@ -100,11 +100,6 @@ def test_worker_count_follows_the_cpu_limit_and_fits_the_memory_limit(
     assert expected == (plan.workers_count, plan.worker_bytes_max // MIB)
 
 
-@pytest.mark.parametrize(("cpus", "expected"), [(0.25, 0), (1, 0), (1.9, 0), (2, 1), (4.5, 3)])
-def test_only_whole_cpus_are_spare(cpus: float, expected: int) -> None:
-    assert expected == MemoryPlan(1024 * MIB, cpus).spare_cpus_count
-
-
 def test_every_worker_has_its_own_share_of_document_ids() -> None:
     assert WORKERS_COUNT_MAX < SHARES
 
