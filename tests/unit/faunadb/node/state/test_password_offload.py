@@ -3,6 +3,7 @@
 import json
 from collections.abc import Callable
 from typing import Any
+from unittest.mock import Mock
 
 import bcrypt
 import msgspec
@@ -204,13 +205,17 @@ def test_new_hash_is_not_stored_for_another_password(site: Site) -> None:
     assert site.change("Credential.byId(2)!.verify('new')")
 
 
-def test_work_of_a_follower_does_not_depend_on_the_outcome(site: Site) -> None:
+def test_work_of_a_follower_does_not_depend_on_the_outcome(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Its duration would let an attacker test passwords without the leader."""
-    text = "Credential.byId(1)!.login('sesame')\nCredential.byId(1)!.update({ password: 'new' })"
-    site.follower.submit(query(text))
+    create_token = Mock(wraps=system_collections.create_token)
+    monkeypatch.setattr(system_collections, "create_token", create_token)
+    site.follower.submit(site.login("sesame"))
     site.evaluate(site.follower)
 
     assert [site.follower] == site.hashes
+    assert not create_token.called
 
 
 @pytest.mark.parametrize("receiver", ["leader", "follower"])
