@@ -61,7 +61,7 @@ def tables(record: Mapping[str, Any]) -> list[Iterator[Row]]:
     """Return the tables for a result file, which must have all workloads."""
     found = means(record["runs"])
     sides = [side for name, side in found if name == "teams" and not side.is_baseline]
-    return [_members(found, sides), _cores(found), _estimates(found, sides), _conditions(record)]
+    return [_members(found, sides), _estimates(found, sides), _conditions(record)]
 
 
 def _members(found: Means, sides: Sequence[Side]) -> Iterator[Row]:
@@ -78,19 +78,6 @@ def _members(found: Means, sides: Sequence[Side]) -> Iterator[Row]:
                 f"{leader_ms:.1f}",
                 f"{fmean(followers_ms):.1f}" if followers_ms else "",
             )
-
-
-def _cores(found: Means) -> Iterator[Row]:
-    yield "Cores of one member", "Pages per second", "Gain", "Cores used", "By the load generator"
-    for cores in (1, 2):
-        mean = found["cores", Side(1, 1000 * cores)]
-        yield (
-            str(cores),
-            f"{mean.per_second:.0f}",
-            f"{mean.per_second / found['cores', Side(1, 1000)].per_second:.1f}",
-            f"{mean.member_cpu_ms[0] * mean.per_second / 1000:.2f}",
-            f"{mean.generator_cores:.2f}",
-        )
 
 
 def _estimates(found: Means, sides: Sequence[Side]) -> Iterator[Row]:

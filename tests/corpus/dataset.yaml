@@ -183,6 +183,7 @@ second:
   - 'Note(1)!.update({ body: "The scanner is jamming" }).id'
   - 'Person.create({ id: "3", age: 3, note: "new" }).id'
   - 'Dropped.definition.delete().name'
+  - 'Order.definition.update({}).name'  # counts the duplicates under its unique constraint
 
 # After the point in time.
 third:

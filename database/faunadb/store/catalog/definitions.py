@@ -125,10 +125,10 @@ def _search_constraints(
     An active constraint without duplicates cannot gain any. A staged one is not enforced, so its
     commit searches it again, and reports the earlier count until then.
     """
-    if not prepared.get("constraints"):
+    if not before or not prepared.get("constraints"):  # A new collection has no documents.
         return
     backing = {item["id"]: item for item in backing_indexes(prepared)}
-    active = collection_definition(doc_id, before or {"name": prepared["name"]})
+    active = collection_definition(doc_id, before)
     enforced = {index.id for index in active.constraints}
     committed = set() if staging else {index.id for index in active.staged_constraints}
     for index in searchable_constraints(collection_definition(doc_id, prepared)):
