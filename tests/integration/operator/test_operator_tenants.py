@@ -87,12 +87,9 @@ class Site:
         )
         return str(self.ready(namespace, resource).get("reason", ""))
 
-    def status(self, namespace: str, resource: str = "shop") -> Object:
-        found = self.kube.of[namespace].objects.get(("FaunaDatabase", resource), {})
-        return dict(found.get("status", {}))
-
     def ready(self, namespace: str, resource: str = "shop") -> Object:
-        return dict(ready_condition(self.status(namespace, resource)))
+        found = self.kube.of[namespace].objects.get(("FaunaDatabase", resource), {})
+        return dict(ready_condition(found.get("status", {})))
 
     def tenants(self) -> dict[str, str]:
         """Run the tenants controller, and return the state of each namespace."""
@@ -384,8 +381,6 @@ def test_nothing_in_its_database_lets_a_tenant_keep_an_issued_key(site: Site) ->
     spec = site.kube.of["web"].objects["FaunaDatabase", "shop"]["spec"]
     spec |= {"schema": {"configMapRef": {"name": "schema"}}}
     site.kube.put("ConfigMap", "web", "schema", data={"main.fsl": "collection Note {}"})
-    site.converge("web", times=1)
-    spec["confirm"] = site.status("web")["consent"]["code"]
     site.converge("web", times=1)
     assert "stage main.fsl" in site.ready("web")["message"]
     spec |= {"protected": True, "limits": {"storage": "1", "queryTimeout": "1ms"}}

@@ -151,7 +151,8 @@ def test_risk_is_shown_although_the_cluster_is_not_degraded() -> None:
 
 def test_condition_is_shown_only_when_abnormal() -> None:
     kinds = set(ConditionType).difference(output.NOT_PROBLEMS)
-    healthy = {kind: str(kind != ConditionType.DEGRADED) for kind in kinds}
+    abnormal = (ConditionType.DEGRADED, ConditionType.SUSPENDED)
+    healthy = {kind: str(kind not in abnormal) for kind in kinds}
     good = [condition(kind, status) for kind, status in healthy.items()]
     assert "Problems:" not in list(output.cluster_lines(cluster(*good), [], 0))
     opposite = {"True": "False", "False": "True"}
