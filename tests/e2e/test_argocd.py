@@ -140,9 +140,10 @@ def test_every_kind_is_managed_without_a_blocked_sync_or_drift(
     with backup_store(kubernetes, namespace, tmp_path / "s3") as server:
         shop = Shop(kubernetes, namespace, tmp_path / "shop")
         create(shop, storage_spec(server))
-        scale_and_update(shop)
         pause(shop)
+        change_the_schema(shop)
         restore(shop)
+        scale_and_update(shop)
         correct_a_bootstrap_source(shop)
         fail_over(shop)
         kinds = {f"{each['kind'].lower()}s" for each in shop.resources.values()}
@@ -176,6 +177,8 @@ def scale_and_update(shop: Shop) -> None:
     (pod,) = shop.orders.pods()
     assert "600Mi" == pod["spec"]["containers"][0]["resources"]["limits"]["memory"]
 
+
+def change_the_schema(shop: Shop) -> None:
     (shop.folder / "main.fsl").write_text("collection Product {}\ncollection Review {}\n")
     shop.declare("FaunaBackup", "first", **ORDERS, deletionPolicy="Delete")
     shop.sync("changing the schema and taking a backup")

@@ -7,6 +7,7 @@ Kubernetes API in place of Argo CD's API server.
 import contextlib
 import json
 import os
+import socket
 import subprocess
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
@@ -18,7 +19,7 @@ from devcluster.commands import run, wait_for
 from devcluster.tool_versions import ARGO_CD, HELM, KUSTOMIZE, REDIS
 from devcluster.tools import ensure, program
 from support.health_checks import manual_example
-from support.s3 import DIE_WITH_PARENT, free_port, wait_until_listening
+from support.s3 import DIE_WITH_PARENT, free_port
 
 GROUP, VERSION = "argoproj.io", "v1alpha1"
 HOST = "127.0.0.1"
@@ -180,10 +181,21 @@ def _server(
         ) as process,
     ):
         try:
-            wait_until_listening(HOST, port, process, log)
+            wait_for(
+                f"the server that writes {log}",
+                lambda: process.poll() is not None or _is_listening(port),
+                seconds_max=TIMEOUT_S,
+                every=0.5,
+            )
+            assert process.poll() is None, log.read_text()
             yield
         finally:
             process.kill()
+
+
+def _is_listening(port: int) -> bool:
+    with socket.socket() as probe:
+        return probe.connect_ex((HOST, port)) == 0
 
 
 def _install_settings(cluster: Cluster, namespace: str) -> None:

@@ -9,6 +9,7 @@ from fauna_operator.model.api.backup import Record
 from fauna_operator.model.api.stores import BackupStore
 from fauna_operator.model.backups import Backup, SourceCluster
 from fauna_operator.render.backups import backup_job, delete_job
+from fauna_operator.render.workloads import PERMANENT_CODE_ENV
 from support.k8s.fake_jobs import CLUSTER_ID, STORAGE, backup
 
 PVC = {"pvc": {"claimName": "nas", "subPath": "orders"}}
@@ -82,7 +83,7 @@ def test_jobs_meet_restricted_pod_security_standard(storage: dict[str, Any], ver
     assert not container["securityContext"]["allowPrivilegeEscalation"]
     assert {"drop": ["ALL"]} == container["securityContext"]["capabilities"]
     assert container["securityContext"]["readOnlyRootFilesystem"]
-    assert "env" not in container
+    assert [PERMANENT_CODE_ENV] == container["env"], "credentials are files"
     mounted = {mount["name"] for mount in container["volumeMounts"]}
     assert mounted == {volume["name"] for volume in spec["volumes"]}
 

@@ -1,5 +1,5 @@
-encrypted: {archive: 019c806fed50, backup: 597317c089a6, delete: e44995db3c43, inspect: a1485c007b3d,
-  listing: a72b1d57994a, restore: dfe1bd61e8f6, validate: 90f7ad29b107}
+encrypted: {archive: 019c806fed50, backup: c9579f966e04, delete: 0d2d323b5dd8, inspect: a1485c007b3d,
+  listing: a72b1d57994a, restore: 37f3965ba5e6, validate: c1e1a68e0710}
 minimal:
   archive:
     apiVersion: apps/v1
@@ -72,7 +72,7 @@ minimal:
     apiVersion: batch/v1
     kind: Job
     metadata:
-      annotations: {fauna.dev/may-overlap: 'true', fauna.dev/template-hash: 9234df8eb02d}
+      annotations: {fauna.dev/may-overlap: 'true', fauna.dev/template-hash: a77cfe682107}
       labels: {app.kubernetes.io/managed-by: fauna-operator, fauna.dev/backup: one, fauna.dev/cluster: orders,
         fauna.dev/component: backup}
       name: one-backup
@@ -88,7 +88,7 @@ minimal:
           onExitCodes:
             containerName: faunadb
             operator: In
-            values: [64]
+            values: [64, 65]
         - action: Ignore
           onPodConditions:
           - {status: 'True', type: DisruptionTarget}
@@ -117,6 +117,8 @@ minimal:
               --tls-dir=/etc/faunadb/tls, --cluster-id=6f1c2b0e9a7d4f53b8e1d2c3a4f5e607, --backup-id=one-e38ca4d2,
               --cluster-name=default/orders, --verify=checksum, --prefer=follower, --scratch-dir=/scratch,
               '--store=s3://backups', --credentials-dir=/etc/faunadb/store]
+            env:
+            - {name: FAUNADB_PERMANENT_EXIT_CODE, value: '65'}
             image: faunadb:latest
             imagePullPolicy: IfNotPresent
             name: faunadb
@@ -161,7 +163,7 @@ minimal:
     apiVersion: batch/v1
     kind: Job
     metadata:
-      annotations: {fauna.dev/may-overlap: 'true', fauna.dev/template-hash: 4a72ffe97503}
+      annotations: {fauna.dev/may-overlap: 'true', fauna.dev/template-hash: 229013975cdf}
       labels: {app.kubernetes.io/managed-by: fauna-operator, fauna.dev/backup: one, fauna.dev/cluster: orders,
         fauna.dev/component: delete}
       name: one-delete
@@ -177,7 +179,7 @@ minimal:
           onExitCodes:
             containerName: faunadb
             operator: In
-            values: [64]
+            values: [64, 65]
         - action: Ignore
           onPodConditions:
           - {status: 'True', type: DisruptionTarget}
@@ -191,6 +193,8 @@ minimal:
           containers:
           - args: [backup, delete, --cluster-id=6f1c2b0e9a7d4f53b8e1d2c3a4f5e607, --backup-id=one-e38ca4d2,
               '--store=s3://backups', --credentials-dir=/etc/faunadb/store]
+            env:
+            - {name: FAUNADB_PERMANENT_EXIT_CODE, value: '65'}
             image: faunadb:latest
             imagePullPolicy: IfNotPresent
             name: faunadb
@@ -311,7 +315,7 @@ minimal:
     apiVersion: batch/v1
     kind: Job
     metadata:
-      annotations: {fauna.dev/pvc-uid: pvc, fauna.dev/template-hash: 38c0e5ac39aa}
+      annotations: {fauna.dev/pvc-uid: pvc, fauna.dev/template-hash: 21816705fa6e}
       labels: {app.kubernetes.io/managed-by: fauna-operator, fauna.dev/cluster: orders, fauna.dev/component: restore}
       name: r
       namespace: default
@@ -326,7 +330,7 @@ minimal:
           onExitCodes:
             containerName: faunadb
             operator: In
-            values: [64, 78]
+            values: [64, 65, 78]
       template:
         metadata:
           labels: {app.kubernetes.io/managed-by: fauna-operator, fauna.dev/cluster: orders, fauna.dev/component: restore}
@@ -336,6 +340,8 @@ minimal:
           - args: [backup, restore, '--store=s3://backups', --from-cluster-id=c, --backup-id=b, --data-dir=/var/lib/faunadb,
               --cluster-id=c, --incarnation=1, --member-id=1, --name=orders-1.orders-members.default.svc,
               --cluster-name=default/orders]
+            env:
+            - {name: FAUNADB_PERMANENT_EXIT_CODE, value: '65'}
             image: faunadb:latest
             imagePullPolicy: IfNotPresent
             name: faunadb
@@ -370,7 +376,7 @@ minimal:
     apiVersion: batch/v1
     kind: Job
     metadata:
-      annotations: {fauna.dev/may-overlap: 'true', fauna.dev/pvc-uid: pvc, fauna.dev/template-hash: 6cdd5a6bfe7e}
+      annotations: {fauna.dev/may-overlap: 'true', fauna.dev/pvc-uid: pvc, fauna.dev/template-hash: 387c9cdaa79b}
       labels: {app.kubernetes.io/managed-by: fauna-operator, fauna.dev/cluster: orders, fauna.dev/component: restore}
       name: r
       namespace: default
@@ -385,7 +391,7 @@ minimal:
           onExitCodes:
             containerName: faunadb
             operator: In
-            values: [64, 78]
+            values: [64, 65, 78]
       template:
         metadata:
           labels: {app.kubernetes.io/managed-by: fauna-operator, fauna.dev/cluster: orders, fauna.dev/component: restore}
@@ -395,6 +401,8 @@ minimal:
           - args: [backup, restore, '--store=s3://backups', --from-cluster-id=c, --backup-id=b, --data-dir=/var/lib/faunadb,
               --cluster-id=c, --incarnation=1, --member-id=1, --name=orders-1.orders-members.default.svc,
               --dry-run]
+            env:
+            - {name: FAUNADB_PERMANENT_EXIT_CODE, value: '65'}
             image: faunadb:latest
             imagePullPolicy: IfNotPresent
             name: faunadb
@@ -428,9 +436,9 @@ minimal:
             name: data
           - emptyDir: {sizeLimit: 256Mi}
             name: tmp
-scheduled: {archive: bf3bb6e63425, backup: 57f5201afd2d, delete: 8941f6d8708b, inspect: 12a1b4e2ba8b,
-  listing: 47bf0e1776b4, restore: 20a4a50d16b1, validate: 3c1abc5bf3df}
-templated: {archive: edb77dbc8c82, backup: d54bfbbfa8f3, delete: 9ada2b803880, inspect: c25679e82985,
-  listing: 09bc72ad3d79, restore: ac18a9dc0ef7, validate: 7ec37f56aaf6}
-volume: {archive: 1947664bfe89, backup: e9f9395c095d, delete: e243d21225f5, inspect: a1485c007b3d, listing: ce9c5ed329cf,
-  restore: 0c6546e71846, validate: c8cc1d18b3fd}
+scheduled: {archive: bf3bb6e63425, backup: af1df9c1d9bd, delete: aec590914d88, inspect: 12a1b4e2ba8b,
+  listing: 47bf0e1776b4, restore: 13244100c054, validate: 19ec33ba6cf6}
+templated: {archive: edb77dbc8c82, backup: f9c3c0e73b46, delete: 4f00abba3385, inspect: c25679e82985,
+  listing: 09bc72ad3d79, restore: 523284cb14ce, validate: 7facd4e2520e}
+volume: {archive: 1947664bfe89, backup: 99ca5d2851ae, delete: 02fb8ff83a11, inspect: a1485c007b3d, listing: ce9c5ed329cf,
+  restore: 4404180048d2, validate: 66531f7430fe}

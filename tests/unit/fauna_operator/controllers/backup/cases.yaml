@@ -176,7 +176,7 @@
   finished: true
   deleted_s: 3601
   discard: {state: Failed, message: "store: refused"}
-  actions: ["remove finalizer (deleting the data failed; the data is retained at s3://backups)"]
+  actions: ["remove finalizer (deleting the data failed (store: refused); the data is retained at s3://backups)"]
 - name: deletion - data is deleted even after a long operator outage
   started_s: 5
   finished: true
