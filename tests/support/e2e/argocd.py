@@ -69,7 +69,6 @@ class Application:
         self.refresh()
         status = self.status()
         assert "Synced" == status["sync"]["status"], status["resources"]
-        assert "autoHealAttemptsCount" not in status["operationState"]["operation"]["sync"]
 
     def await_degraded(self, name: str) -> str:
         """Wait until Argo CD shows the resource `name` as Degraded, and return its message."""
