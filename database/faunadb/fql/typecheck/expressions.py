@@ -27,7 +27,7 @@ from faunadb.fql.typecheck.library import (
     substitute,
     variables_in,
 )
-from faunadb.fql.typecheck.likely_mistakes import THIS, LikelyMistakes
+from faunadb.fql.typecheck.likely_mistakes import THIS, LikelyMistakes, is_identity_id
 from faunadb.fql.typecheck.members import Member, Members
 from faunadb.fql.typecheck.reporter import CALLED, READ, Reporter, not_called
 from faunadb.fql.typecheck.schema_types import SchemaTypes
@@ -36,6 +36,7 @@ from faunadb.fql.typecheck.static_types import (
     ANY,
     BOOLEAN,
     DATE,
+    ID,
     NEVER,
     NULL,
     NUMBER,
@@ -370,7 +371,8 @@ def _test(inference: Inference, node: nodes.Binary, names: Names) -> None:
             found = inference.infer_conditional(operand, names)
             is_decided = found == NULL
         else:
-            compared.append(inference.infer(operand, names))
+            found = inference.infer(operand, names)
+            compared.append(ID if is_identity_id(operand) else found)
             continue
         # The uses of an undeclared parameter after a test do not show which arguments are valid.
         is_parameter = isinstance(found, Unknown) and isinstance(operand, nodes.Variable)
@@ -460,6 +462,7 @@ def _chain(inference: Inference, node: nodes.Chain, names: Names) -> Type:
     inference.reporter.observe(type_, _USES.get(type(first), ANY))
     optional, end = False, base.span[1]
     conditions = inference.reporter.conditions
+    owner: Type = ANY  # The value whose `data` the previous link has read.
     for link in node.links:
         inference.types.work.charge(1 + type_.size // 4)
         if isinstance(link, nodes.Bang):
@@ -471,9 +474,13 @@ def _chain(inference: Inference, node: nodes.Chain, names: Names) -> Type:
             type_, optional = union([one for one in members(type_) if one != NULL]), True
         receiver = type_
         type_ = _link(inference, receiver, link, names, end)
-        is_last_field = link is node.links[-1] and isinstance(link, nodes.Field)
-        if is_last_field and not isinstance(receiver, Record):
-            inference.mistakes.check_called(type_, node.span)
+        if link is node.links[-1] and isinstance(link, nodes.Field):
+            inference.mistakes.check_called(receiver, type_, node.span)
+        elif isinstance(link, nodes.Method) and link.name == "toString":
+            inference.mistakes.check_called(ANY, receiver, (node.span[0], end))
+        if isinstance(link, nodes.Field):
+            inference.mistakes.check_stored_field(owner, link)
+        owner = receiver if isinstance(link, nodes.Field) and link.name == "data" else ANY
         end = link.span[1]
     inference.reporter.conditions = conditions
     return union((type_, NULL)) if optional else type_
@@ -588,6 +595,8 @@ class _Calls:
             if isinstance(link, nodes.Call) and isinstance(callee.type, Unknown):
                 for argument in arguments:
                     self._inference.mistakes.check_argument(argument, ANY, names)
+            elif isinstance(link, nodes.Method):
+                self._observe_callbacks(link.name, given)
             if candidates:
                 return self._overloaded(candidates, link, given)
             if signatures:
@@ -625,6 +634,16 @@ class _Calls:
             self._reporter.observe(found, CALLED if isinstance(expected, Function) else expected)
             self._inference.mistakes.check_argument(node, expected, names)
             self._inference.mistakes.check_keys(node, expected)
+
+    def _observe_callbacks(self, name: str, given: Sequence[Type]) -> None:
+        """Note the arguments that a method would call if its unknown receiver is a set or array."""
+        method = self._inference.members.find(container("Set", ANY), name, called=True)
+        method = method or self._inference.members.find(container("Array", ANY), name, called=True)
+        if method is not None and isinstance(method.type, Function | Overloads):
+            for signature in self._signatures(method.type, (0, 0)):
+                for position, one in enumerate(given if signature.accepts(len(given)) else ()):
+                    if name == "order" or isinstance(signature.parameter(position), Function):
+                        self._reporter.observe(one, CALLED)
 
     def _check_closure(self, callee: Type, given: Sequence[Type]) -> None:
         """Check the body of a lambda again if it is called with documents."""
@@ -736,9 +755,11 @@ class _Calls:
                 links=(nodes.Call(arguments=(accessor,)),),
             ) if wrapper not in names:
                 node = accessor
-        if not isinstance(node, AnyLambda):
-            return self._inference.infer(node, names)
-        return self._callback(node, Function((element,), None, ANY), {}, names)
+        if isinstance(node, AnyLambda):
+            return self._callback(node, Function((element,), None, ANY), {}, names)
+        found = self._inference.infer(node, names)
+        self._reporter.observe(found, CALLED)
+        return found
 
 
 _RULES: dict[type, Callable[[Inference, Any, Names], Type]] = {

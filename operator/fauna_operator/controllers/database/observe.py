@@ -40,9 +40,9 @@ from fauna_operator.model.consent import History, reported_history
 from fauna_operator.model.enums import Reason
 from fauna_operator.model.objects import Object, secret_data
 from fauna_operator.model.root_secrets import stored_root_secrets
-from fauna_operator.model.tenants import OWNER
 from fauna_operator.render.ownership import if_own, is_owned_by, is_part_of
 from fauna_operator.runtime.tenant_gate import Grant, TenantGate
+from fauna_operator.runtime.tenant_ownership import OWNER
 
 SETTINGS_QUERY = """
 let database = Database.byName(name)
@@ -118,7 +118,8 @@ class Observer:
         if duplicate := await self._duplicate(database):
             return _unmanaged(observed, duplicate), None
         cluster, status = Desired.from_resource(found.resource), cluster_status(found.resource)
-        observed = _with_role(observed, status)  # the role also counts if no member is available
+        # The role also counts if no member is available.
+        observed = _with_role(observed, status, found.grant)
         observed = msgspec.structs.replace(observed, is_protected=cluster.spec.deletion_protection)
         if isinstance(found.connected, Blocked):
             return msgspec.structs.replace(observed, unavailable=found.connected), None
@@ -170,7 +171,11 @@ class Observer:
             return Blocked(Reason.NAMESPACE_NOT_ALLOWED, message)
         resource = await self._kube.get(names.KIND, database.namespace, name)
         if resource is None or "deletionTimestamp" in resource["metadata"]:
-            return Blocked(Reason.CLUSTER_NOT_FOUND, f"FaunaCluster {name} does not exist")
+            message = (
+                f"FaunaCluster {name} does not exist in namespace {database.namespace}; for a "
+                "cluster in another namespace, write spec.clusterRef.name as NAMESPACE/NAME"
+            )
+            return Blocked(Reason.CLUSTER_NOT_FOUND, message)
         if database.deleting and await is_terminating(self._kube, database.namespace):
             message = f"FaunaCluster {name} is deleted with its namespace"
             return Blocked(Reason.CLUSTER_NOT_FOUND, message)
@@ -369,9 +374,11 @@ def _key_records(stored: object) -> dict[str, KeyRecord]:
     return records
 
 
-def _with_role(observed: Observation, status: ClusterStatus) -> Observation:
+def _with_role(observed: Observation, status: ClusterStatus, grant: Grant | None) -> Observation:
     role, code = status.get("role"), internal(status).get("confirmationCode")
     primary = f"{code}/{status.get('incarnation')}" if role == names.PRIMARY and code else ""
+    if primary and grant:  # a deletion in an earlier namespace of this name must not apply
+        primary += f"/{grant.tenant.uid}"
     return msgspec.structs.replace(observed, is_standby=role == names.STANDBY, primary=primary)
 
 

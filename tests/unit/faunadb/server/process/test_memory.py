@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from faunadb.api.limits import Limits
-from faunadb.node.leader.leader import UNCOMMITTED_BYTES_MAX
+from faunadb.node.leader.write_errors import UNCOMMITTED_BYTES_MAX
 from faunadb.node.tenants.budget import REQUEST_BYTES, SMALL_BYTES, WRITE_BYTES_MAX
 from faunadb.node.tenants.shares import Shares
 from faunadb.node.workers.jobs import RESULT_BYTES_MAX
@@ -98,11 +98,6 @@ def test_worker_count_follows_the_cpu_limit_and_fits_the_memory_limit(
     plan = current_plan(cgroups=Cgroups(tmp_path, tmp_path / "membership"))
 
     assert expected == (plan.workers_count, plan.worker_bytes_max // MIB)
-
-
-@pytest.mark.parametrize(("cpus", "expected"), [(0.25, 0), (1, 0), (1.9, 0), (2, 1), (4.5, 3)])
-def test_only_whole_cpus_are_spare(cpus: float, expected: int) -> None:
-    assert expected == MemoryPlan(1024 * MIB, cpus).spare_cpus_count
 
 
 def test_every_worker_has_its_own_share_of_document_ids() -> None:

@@ -1,0 +1,251 @@
+The original shows on purpose how unrelated types compare:
+  reference/fql.md:
+  - 'correct, with a warning: [1 < "2", 1 >= "2", null < 1, "Z" < "a"]'
+  - 'correct, with a warning: [1 == 1.0, 1 == "1", { a: [1] } == { a: [1] }, Book.byId("1")!.author == Author.byId("1")]'
+The original is the page's second way to create the same collection:
+  how-to/search.md:
+  - 'fails without a mistake: // "complete"'
+An index on a whole array is valid. A lookup of one element in it is a type error:
+  how-to/relations.md:
+  - 'indexed without mva: index byBook { terms [«.books»] } (schema)'
+  how-to/sample-data.md:
+  - 'indexed without mva: index byTag { terms [«.tags»] } (schema)'
+  reference/fsl.md:
+  - 'indexed without mva: index byTag { terms [«.tags»] } (schema)'
+  demo:
+  - 'indexed without mva: terms [«.genres»] (schema)'
+The argument is optional or variadic, so the variant is another correct query:
+  reference/fql.md:
+  - 'extra argument: ea(2, 3), count("a", "b"«, 1»)]'
+  - 'missing argument: ), area(2, 3), count("a"«»)]'
+  - 'missing argument: Book.byYear(«»).map(.year)'
+  - 'missing argument: yAuthor(Author.byId("2")«»).map(.year)'
+  tutorials/first-application.md:
+  - 'missing argument: here(.price < 30).order(«») { title, p'
+  - 'missing argument: }).order(«»).toArray()'
+  box-office:
+  - 'missing argument: Show.all().eventsOn(«»)'
+  teams:
+  - 'missing argument: == team).groupBy(.status«»).toArray()'
+  - 'missing argument: re(.team == team).order(«»).first()?.n'
+  - 'missing argument: re(.team == team).order(«»).pageSize(s'
+  how-to/from-sql-and-mongodb.md:
+  - 'missing argument: ock), latest: books.max(«») }'
+  how-to/paginate.md:
+  - 'missing argument: Book.all().order(«»).pageSize(3'
+  - 'missing argument: Book.byYear(«»)'
+  - 'missing argument: ks.map(.title).paginate(«»)'
+  reference/fsl.md:
+  - 'extra argument: actorial(5), sum(1, 2, 3«, 1»)]'
+  - 'missing argument: [factorial(5), sum(1, 2«»)]'
+  how-to/search.md:
+  - 'missing argument: Memo.search("red"«»).map(.team)'
+  - 'missing argument: et.search("printer jamm"«»).map(.title'
+  - 'missing argument: invoice not on one page"«»).map(.title'
+  how-to/upsert.md:
+  - 'missing argument: le.com" }, { visits: 1 }«»)'
+  job_queue:
+  - 'missing argument: Player.all().order(«»).take(10).t'
+The fields of the identity and of a JWT are not declared:
+  tutorials/first-application.md:
+  - 'too deep: king.create({ customer: «Query.identity().id», show: show (schema)'
+  box-office:
+  - 'too deep: king.create({ customer: «Query.identity().id», show: show (schema)'
+  teams:
+  - 'name: Query.identity()?.«emailx» (token)'
+  - 'too deep: Issue.where(.author == «Query.identity().id»).take(10).t (token)'
+  - 'too deep: Membership.byUser(«Query.identity().id»).map(.team) (schema)'
+  reference/fsl.md:
+  - 'extra argument: roups.includes("editors"«, 1»)) } (schema)'
+  - 'missing argument: => jwt.groups.includes(«»)) } (schema)'
+  - 'name: cate (jwt => jwt.groups.«includesx»("editors")) (schema)'
+  - 'name: { predicate (jwt => jwt.«groupsx».includes("e (schema)'
+  - 'too deep: rder.create({ customer: «Query.identity().id», price: pri (schema)'
+  - 'type: => jwt.groups.includes(«7»)) } (schema)'
+Keys, tokens, credentials and definitions have undeclared members, and an `if` without `else` has the type Any:
+  tutorials/first-application.md:
+  - 'extra argument: Time.now().add(1, "day")«, 1»).secret! (schema)'
+  - 'extra argument: dential?.verify(password«, 1») != true) a (schema)'
+  - 'missing argument: edential!.login(password«»).secret! (schema)'
+  - 'missing argument: if (credential?.verify(«») != true) a (schema)'
+  - 'name: credential!.«loginx»(password, T (schema)'
+  - 'name: if (credential?.«verifyx»(password) ! (schema)'
+  - 'name: me.now().add(1, "day")).«secretx»! (schema)'
+  - 'too deep: ) Credential.byDocument(«customer!.id») (schema)'
+  - 'too deep: if («credential?.verify(password).id» != true) ab (schema)'
+  - 'too deep: let credential = if («customer.id» != null) Cr (schema)'
+  - 'too deep: tial.create({ document: «customer.id», password: (schema)'
+  - 'type: al?.verify(password) != «"true"») abort("The (schema)'
+  box-office:
+  - 'extra argument: Time.now().add(1, "day")«, 1»).secret! (schema)'
+  - 'extra argument: dential?.verify(password«, 1») != true) a (schema)'
+  - 'missing argument: edential!.login(password«»).secret! (schema)'
+  - 'missing argument: if (credential?.verify(«») != true) a (schema)'
+  - 'name: credential!.«loginx»(password, T (schema)'
+  - 'name: if (credential?.«verifyx»(password) ! (schema)'
+  - 'name: me.now().add(1, "day")).«secretx»! (schema)'
+  - 'too deep: ) Credential.byDocument(«customer!.id») (schema)'
+  - 'too deep: if («credential?.verify(password).id» != true) ab (schema)'
+  - 'too deep: let credential = if («customer.id» != null) Cr (schema)'
+  - 'too deep: tial.create({ document: «customer.id», password: (schema)'
+  - 'type: al?.verify(password) != «"true"») abort("The (schema)'
+  teams:
+  - 'missing argument: nt(user)!.login(password«»).secret! (schema)'
+  - 'name: ate({ document: user }).«secretx» (key)'
+  - 'name: ntial.byDocument(user)!.«loginx»(password, T (schema)'
+  - 'name: ow().add(3, "minutes")).«secretx»! (schema)'
+  - 'too deep: Credential.byDocument(«user.id»)!.login(pas (schema)'
+  how-to/search.md:
+  - 'name: }).«namex» (key)'
+  how-to/upsert.md:
+  - 'name: nique: [".email"] }] }).«namex» (key)'
+  tutorials/single-node.md:
+  - 'name: reate({ name: "Note" }).«namex» (key)'
+  todo:
+  - 'extra argument: Query.token()!.delete(«1») (schema)'
+  - 'extra argument: Time.now().add(1, "day")«, 1»).secret! (schema)'
+  - 'extra argument: dential?.verify(password«, 1») != true) a (schema)'
+  - 'missing argument: edential!.login(password«»).secret! (schema)'
+  - 'missing argument: if (credential?.verify(«») != true) a (schema)'
+  - 'missing argument: redential.login(password«»).secret! (schema)'
+  - 'name: Query.token()!.«deletex»() (schema)'
+  - 'name: credential!.«loginx»(password, T (schema)'
+  - 'name: credential.«loginx»(password, T (schema)'
+  - 'name: if (credential?.«verifyx»(password) ! (schema)'
+  - 'name: me.now().add(1, "day")).«secretx»! (schema)'
+  - 'no call: Query.token()!.delete«» (schema)'
+  - 'too deep: ) Credential.byDocument(«user!.id») (schema)'
+  - 'too deep: if («credential?.verify(password).id» != true) ab (schema)'
+  - 'too deep: let credential = if («user.id» != null) Cr (schema)'
+  - 'too deep: tial.create({ document: «User.create({ email: email }).id», password: (schema)'
+  - 'type: al?.verify(password) != «"true"») abort("The (schema)'
+Any value or name is valid there, so the variant is another correct query:
+  reference/fql.md:
+  - 'key: ({ "first name": "Ada", «tagsx»: [1, "a"] }'
+  - 'too deep: [book.exists(), «book.id» == null, bo'
+  - 'too shallow: ok.details?.pages ?? 0, «book» == null]'
+  - 'type: .assign({ "first name": «7», tags: [1,'
+  - 'type: 5).map(n => n * n).fold(«"0"», (sum, n) ='
+  - 'type: 7 / 2, 7 / 2.0, -7 % 2, «7» + 7]'
+  - 'type: ["2 + 2 = #{«"2"» + 2}", ''#{x'
+  - 'type: [1 < "2", 1 >= «2», null < 1,'
+  - 'type: [1 < "2", «"1"» >= "2", nul'
+  - 'type: [1 < «2», 1 >= "2",'
+  - 'type: [1 == 1.0, 1 == «1», { a: [1] }'
+  - 'type: [1 == 1.0, «"1"» == "1", { a'
+  - 'type: [«"1"» + 2 * 3, 2'
+  - 'type: [«"1"» < "2", 1 >='
+  tutorials/first-application.md:
+  - 'key: «seatsx»: Set.sum(.s'
+  - 'type: assword) != true) abort(«7») (schema)'
+  box-office:
+  - 'type: assword) != true) abort(«7») (schema)'
+  teams:
+  - 'key: eam).groupBy(.status, { «votesx»: Set.sum(.v'
+  - 'type: s, votes], [issues.fold(«"0"», (sum, each'
+  reference/fsl.md:
+  - 'type: fax: "555 0101", phone: «"5550100"» }).id'
+  - 'type: first()?.price ?? abort(«7») (schema)'
+  how-to/search.md:
+  - 'key: indexes: { «searchx»: { terms: [ (key)'
+  demo:
+  - 'too deep: if («book.id» == null) ab (schema)'
+  - 'too deep: if («customer.id» == null) ab (schema)'
+  - 'type: id: ID(«"1001"» + number), (key)'
+  - 'type: id: ID(«"101"» + entry[0]) (key)'
+  - 'type: id: ID(«"301"» + entry[0]) (key)'
+  - 'type: sign(entry[1], { id: ID(«"201"» + entry[0]) (key)'
+  todo:
+  - 'type: assword) != true) abort(«7») (schema)'
+  - 'type: mail).nonEmpty()) abort(«7») (schema)'
+  - 'type: sword.length < 8) abort(«7») (schema)'
+The collection has a wildcard or no field definitions, or the field has the type Any:
+  reference/fsl.md:
+  - 'indexed name: llection Note { unique [«.textx»] } (schema)'
+  - 'indexed too deep: llection Note { unique [«.text.name»] } (schema)'
+  - 'key: Note.create({ «textx»: "Call Ada"'
+  - 'key: Reading.create({ «idx»: "1", value'
+  - 'key: ading.create({ id: "1", «valuex»: "n/a", sen'
+  - 'key: ate({ text: "Call Ada", «duex»: Date("2030'
+  - 'key: create({ kind: "visit", «countersx»: { clicks:'
+  - 'key: d: "visit", counters: { «clicksx»: 2 }, brows'
+  - 'key: id: "1", value: "n/a", «sensorx»: "roof" }).'
+  - 'key: ounters: { clicks: 2 }, «browserx»: "Firefox"'
+  - 'name: , browser: "Firefox" }).«browserx»'
+  - 'name: 2030-01-05") }) { text, «duex» }'
+  - 'name: Date("2030-01-05") }) { «textx», due }'
+  - 'name: Note.where(.«textx» == "Call Ad'
+  - 'name: e({ text: "Call Ada" }).«textx»'
+  - 'name: n/a", sensor: "roof" }).«idx»'
+  - 'too deep: Note.where(«.text.id» == "Call Ad'
+  - 'too deep: ding.byId("1") { value, «rest { name }» }'
+  - 'type: , value: "n/a", sensor: «7» }).id'
+  - 'type: Note.create({ text: «7» }).text'
+  - 'type: Note.create({ text: «7», due: Date('
+  - 'type: Note.where(.text == «7»).count()'
+  - 'type: reate({ id: "1", value: «7», sensor: "r'
+  - 'type: { clicks: 2 }, browser: «7» }).browser'
+  how-to/search.md:
+  - 'indexed name: text [.title, «.bodyx»] (schema)'
+  - 'indexed name: text [«.titlex», .body] (schema)'
+  - 'indexed too deep: text [.title, «.body.name»] (schema)'
+  - 'indexed too deep: text [«.title.name», .body] (schema)'
+  - 'key: h(team => Memo.create({ «teamx»: team, body'
+  - 'key: mo.create({ team: team, «bodyx»: "Order pap'
+  - 'name: ("red", "printer").map(.«teamx»).toArray()'
+  - 'name: .search("printer").map(.«titlex»).paginate(2'
+  - 'name: e(.team == "blue").map(.«teamx»).toArray()'
+  - 'name: earch("printer").where(.«openx»).map(.title'
+  - 'name: earch("printer").where(.«teamx» == "blue").'
+  - 'name: h("CAFE printers").map(.«titlex»).toArray()'
+  - 'name: ter").where(.open).map(.«titlex»).paginate(1'
+  - 'name: { anyWord: true }).map(.«titlex»).toArray()'
+  - 'name: { prefix: true }).map(.«titlex»).toArray()'
+  - 'too deep: search("printer").where(«.team.id» == "blue").'
+  - 'type: Memo.search(«7», "printer")'
+  - 'type: ate({ team: team, body: «7» }))'
+  - 'type: rinter").where(.team == «7»).map(.team)'
+  how-to/upsert.md:
+  - 'key: "ada@example.com" }, { «namex»: "Ada Lovel'
+  - 'key: "ada@example.com" }, { «namex»: "Ada" })'
+  - 'name: "#{ada.«namex»} of #{Custo'
+  - 'name: "visits: #{visit().«visitsx»}"'
+  - 'name: ada@example.com" }, {}).«namex»'
+  - 'type: ample.com" }, { visits: «"1"» }, c => { v'
+  - 'type: example.com" }, { name: «7» })'
+  - 'type: ustomer.upsert({ email: «7» }, { name:'
+  - 'type: ustomer.upsert({ email: «7» }, { visits'
+  - 'type: ustomer.upsert({ email: «7» }, {}).name'
+  tutorials/single-node.md:
+  - 'key: Note.create({ «textx»: "hello" })'
+  - 'name: eate({ text: "hello" }).«textx»'
+  - 'type: Note.create({ text: «7» }).text'
+'The value has no declared type: it is a parameter, an aggregate, or a computed field without a signature':
+  reference/fql.md:
+  - 'too deep: 0) "sold out" else if («stock.id» < 3) "low"'
+  - 'too deep: et label = stock => if («stock.id» == 0) "sold'
+  - 'type: = stock => if (stock == «"0"») "sold out"'
+  - 'type: [label(0), label(«"2"»), label(9),'
+  - 'type: [label(«"0"»), label(2),'
+  - 'type: d out" else if (stock < «"3"») "low" else'
+  how-to/from-sql-and-mongodb.md:
+  - 'too deep: .where(«.price.id» > 10)'
+  - 'type: .where(.price > «"10"»)'
+  reference/fsl.md:
+  - 'type: Product.byLowerName(«7»).first()?.p (token)'
+Unexplained:
+  teams:
+  - 'indexed too deep: index byAuthor { terms [«.team.name», .author] } (schema)'
+  - 'indexed too deep: unique [.team, «.user.name»] (schema)'
+  - 'indexed too deep: unique [«.team.name», .user] (schema)'
+  - 'indexed too deep: yAuthor { terms [.team, «.author.name»] } (schema)'
+  - 'no call: .number).toArray().order«»'
+  - 'no call: .number).toArray().order«»]'
+  - 'no call: [team.id, scanned.order«», Issue.byTe'
+  orders:
+  - 'extra argument: == key).order(.firstName«, 1»).toArray() (schema)'
+  - 'missing argument: .surname == key).order(«»).toArray() (schema)'
+  - 'name: ines: lines { quantity, «amountx», delivered'
+  - 'name: neCount, lines: lines { «quantityx», amount, de'
+  - 'name: nes { quantity, amount, «deliveredx» } }'
+  - 'type: expected = if (count == «"0"») [0, null,'
