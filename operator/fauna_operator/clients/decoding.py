@@ -33,7 +33,7 @@ _OUTLINE = {
         "labels": dict.fromkeys((names.CLUSTER, names.BACKUP, names.SCHEDULE, names.JOB_NAME)),
     },
     "spec": {
-        "clusterRef": _NAME,
+        "clusterRef": {**_NAME, "namespace": None},
         "deletionPolicy": None,
         "deletionProtection": None,
         "name": None,
@@ -71,10 +71,14 @@ class _Event(msgspec.Struct):
 def _projection(fields: dict[str, Any]) -> Any:
     """Return a type that decodes these fields, where None stands for a scalar, and skips others.
 
-    Every field may be a scalar, because kinds use one name for different types.
+    Every field may be a scalar, because kinds use one name for different types. The exception is
+    `internal`, whose content no schema bounds.
     """
     scalar = str | int | bool
-    types = (scalar if each is None else _projection(each) | scalar for each in fields.values())
+    types = []
+    for name, inner in fields.items():
+        kind = scalar if inner is None else _projection(inner)
+        types.append(kind if name == "internal" else kind | scalar)
     declared = [(f"f{at}", each | UnsetType | None, UNSET) for at, each in enumerate(types)]
     rename = {name: key for (name, _, _), key in zip(declared, fields, strict=True)}
     return msgspec.defstruct("Projection", declared, rename=rename)

@@ -131,10 +131,10 @@ def test_end_of_batch_writes_urgent_frames_at_once() -> None:
         channel = Channel(RecordingOwner(), output.replicate)
         channel.connection_made(transport)
         channel.send(FrameType.MESSAGE, b"note", urgent=False)
-        output.finish()
+        output.send_output()
         channel.send(FrameType.MESSAGE, b"entries")
         assert [] == transport.writes
-        output.finish()
+        output.send_output()
         assert [DEFERRED + URGENT] == transport.writes
         channel.send(FrameType.MESSAGE, b"note", urgent=False)
         await run_loop_iterations()

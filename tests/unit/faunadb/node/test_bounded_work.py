@@ -25,7 +25,7 @@ from faunadb.node.routing.messages import ReadPointRequest
 from faunadb.node.run_queue import SLICE_S
 from faunadb.node.state.flush_queue import BACKLOG_ENTRIES_MAX
 from faunadb.state_machine import STEP_PAIRS_MAX
-from faunadb.store.catalog import index_backfill
+from faunadb.store.catalog import duplicates, index_backfill
 from faunadb.store.replicated.overlay import Overlay
 from faunadb.store.writes import dead_ranges
 from faunadb.store.writes.buffer import DEAD_RUN_KEYS_MIN
@@ -275,6 +275,7 @@ def test_index_build_passes_dead_documents_in_bounded_steps(
     queue: Host, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(index_backfill, "STEP_VISITED_MAX", KEYS_ON_LOOP)
+    monkeypatch.setattr(duplicates, "STEP_VISITED_MAX", KEYS_ON_LOOP)
     run(queue, "Set.sequence(0, 200).forEach(n => Job.create({id: 100000 + n, m: n}))")
     run(queue, 'Job.definition.update({indexes: {byM: {values: [{field: "m"}]}}})')
     queue.state.flush()

@@ -14,7 +14,7 @@ from faunadb.node.pipeline import Pipeline
 from support.http_server import FakeDatabase
 from support.memory_connection import MemoryConnection, memory_server
 
-STAGES = ("receive", "process", "respond", "replicate")
+STAGES = ("receive", "evaluate", "respond", "replicate")
 REQUEST = (
     b"POST /query/1 HTTP/1.1\r\nauthorization: Bearer secret\r\ncontent-length: 13\r\n\r\n"
     b'{"query":"1"}'

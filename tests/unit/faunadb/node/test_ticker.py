@@ -104,7 +104,7 @@ def test_member_does_not_sleep_while_a_query_waits_to_be_sent(three: Cluster) ->
     SleepingCluster(three).run(200)
     leader = three.leaders()[0]
     follower = next(host for host in three.hosts if host is not leader).member
-    follower.submit(Call(query("Collection.create({ name: 'Item' })"), lambda _: None))
+    follower.router.submit(Call(query("Collection.create({ name: 'Item' })"), lambda _: None))
     follower.flush_batch()
     assert follower.ticks_until_due > 1
 

@@ -62,7 +62,8 @@ def structs(annotation: Any) -> list[type]:
 
 def properties(schema: dict[str, Any], prefix: str = "") -> set[str]:
     found = set()
-    for key, inner in schema.get("additionalProperties", schema).get("properties", {}).items():
+    element = schema.get("additionalProperties") or schema.get("items") or schema
+    for key, inner in element.get("properties", {}).items():
         found |= {prefix + key, *properties(inner, f"{prefix}{key}.")}
     return found
 

@@ -24,6 +24,7 @@ from support.k8s.fake_cluster import (
     converge,
     new_environment,
 )
+from support.k8s.network_policies import CHART_VALUES
 from support.yaml_text import load_yaml
 
 PAGES = "".join((ROOT / f"docs/how-to/{page}.md").read_text() for page in ("networking", "tune"))
@@ -157,9 +158,13 @@ def test_certificates_use_the_cluster_domain() -> None:
 
 def test_server_accepts_the_settings_of_the_manual() -> None:
     """Every example changes the spec, and `faunadb serve` parses the resulting arguments."""
-    examples = [load_yaml(text)["spec"] for text in re.findall(r"(?s)```yaml(.*?)```", PAGES)]
+    blocks = [load_yaml(text) for text in re.findall(r"(?s)```yaml(.*?)```", PAGES)]
+    others = [CHART_VALUES, *(each for each in blocks if each.get("kind") == "NetworkPolicy")]
+    examples = [each["spec"] for each in blocks if each not in others]
     assert desired() not in [desired(**example) for example in examples]
     server = {k: value for each in examples for k, value in each.get("server", {}).items()}
+    tunings = [each.get("server", {}).get("tuning", {}) for each in examples]
+    server["tuning"] = {name: value for each in tunings for name, value in each.items()}
     pod = member_pod(desired(server=server), ClusterIdentity("ab", 1, 1, 4, True), 1)
     arguments = container_spec(pod)["args"][1:]
 

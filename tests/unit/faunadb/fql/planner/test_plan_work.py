@@ -307,7 +307,7 @@ def test_search_without_its_terms_covers_every_tenant_and_gets_a_hint(store: Eng
     ("indexes", "predicate", "advice"),
     [
         (
-            "owner: Int",
+            "owner: { *: Any }",
             "d => d.owner == Query.identity()",
             "Add an index that begins with `.owner`.",
         ),

@@ -148,7 +148,7 @@ class LeaderHarness:
             tip=self.tip,
             clock=self.clock,
             cluster_clock=self,
-            admission=self,
+            disk_admission=self,
             memory=MemoryBudget(),
             reservation_counts=ReservationCounts(),
             permit=WritePermit("", self.clock),
