@@ -270,7 +270,8 @@ def uninstall(operator: Application, namespace: str) -> None:
     operator.await_sync(operator.status()["sync"]["revision"])
     values = {"helm": {"valuesObject": {"crds": {"install": False}, "replicas": 1}}}
     cluster.api.merge(operator.path, {"spec": {"source": values}})
-    operator.await_status("the CRDs to be spared", lambda status: "PruneSkipped" in str(status))
+    # One replica has no disruption budget, so its removal shows that this sync has pruned.
+    operator.await_status("the sync without CRDs", lambda status: "Pruned" in str(status))
 
     finalizers = ["resources-finalizer.argocd.argoproj.io"]
     cluster.api.merge(operator.path, {"metadata": {"finalizers": finalizers}})

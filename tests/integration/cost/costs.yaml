@@ -3,14 +3,14 @@
 python: '3.11'
 operations:
   read by ID:
-    reason: One record carries a request, and a pipeline receives and responds in batches.
-    counts: {allocated_bytes: 52786, bytecodes: 11037, syncs: 0.05, system_calls: 5.075}
-    bytecodes_by_package: {api: 1860, cache: 143, disk: 349, errors: 1, fql: 2045, histogram: 90, model: 23, net: 167, node: 4592, other: 233, ports: 2, raft: 785, server: 44, state_machine: 13, store: 637,
+    reason: Members measure their load and count the requests of each connection. The operator also checks the policy of the archiver and failed expansions.
+    counts: {allocated_bytes: 53648, bytecodes: 11406, syncs: 0.05, system_calls: 5.075}
+    bytecodes_by_package: {api: 1882, cache: 143, disk: 349, errors: 1, fql: 2081, histogram: 90, model: 23, net: 167, node: 4779, other: 243, ports: 2, raft: 785, server: 46, state_machine: 13, store: 750,
       syscalls: 50}
   read by index:
-    reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
-    counts: {allocated_bytes: 63212, bytecodes: 12679, syncs: 0.05, system_calls: 5.075}
-    bytecodes_by_package: {api: 1736, cache: 143, disk: 535, errors: 1, fql: 2981, histogram: 91, model: 86, net: 63, node: 4525, other: 333, ports: 2, raft: 785, server: 44, state_machine: 13, store: 1289,
+    reason: Members measure their load and count the requests of each connection. The operator also checks the policy of the archiver and failed expansions.
+    counts: {allocated_bytes: 62134, bytecodes: 13126, syncs: 0.05, system_calls: 5.075}
+    bytecodes_by_package: {api: 1882, cache: 143, disk: 550, errors: 1, fql: 2950, histogram: 91, model: 53, net: 167, node: 4840, other: 333, ports: 2, raft: 785, server: 46, state_machine: 13, store: 1218,
       syscalls: 50}
   page with a projection:
     reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
@@ -67,13 +67,13 @@ operations:
     bytecodes_by_package: {api: 1862, cache: 259, disk: 1685, errors: 7, fql: 2953, histogram: 126, model: 110, net: 167, node: 6941, other: 240, ports: 59, raft: 1677, server: 145, state_machine: 4, store: 2711,
       syscalls: 63}
   16 concurrent creates:
-    reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
-    counts: {allocated_bytes: 65750, bytecodes: 11597, syncs: 0.075, system_calls: 3.013}
-    bytecodes_by_package: {api: 1736, cache: 132, disk: 288, fql: 2904, histogram: 69, model: 103, net: 63, node: 3379, other: 218, ports: 40, raft: 164, server: 33, store: 2460, syscalls: 7}
+    reason: Members measure their load and count the requests of each connection. The operator also checks the policy of the archiver and failed expansions.
+    counts: {allocated_bytes: 66385, bytecodes: 11982, syncs: 0.075, system_calls: 3.013}
+    bytecodes_by_package: {api: 1840, cache: 132, disk: 288, fql: 2953, histogram: 69, model: 103, net: 116, node: 3527, other: 225, ports: 40, raft: 164, server: 35, store: 2479, syscalls: 7}
   read under a role predicate:
-    reason: One record carries a request, and a pipeline receives and responds in batches.
-    counts: {allocated_bytes: 58792, bytecodes: 12551, syncs: 0.05, system_calls: 5.05}
-    bytecodes_by_package: {api: 1876, cache: 227, disk: 350, errors: 1, fql: 3283, histogram: 92, model: 107, net: 167, node: 4670, other: 249, ports: 2, raft: 785, server: 44, state_machine: 13, store: 633,
+    reason: Members measure their load and count the requests of each connection. The operator also checks the policy of the archiver and failed expansions.
+    counts: {allocated_bytes: 59281, bytecodes: 12959, syncs: 0.05, system_calls: 5.05}
+    bytecodes_by_package: {api: 1898, cache: 227, disk: 350, errors: 1, fql: 3355, histogram: 92, model: 107, net: 167, node: 4859, other: 259, ports: 2, raft: 785, server: 46, state_machine: 13, store: 746,
       syscalls: 50}
   scan under a role predicate:
     reason: Queries of up to 50 ms run on the event loop, with prepared plans. Each evaluation is counted, and measures its time more exactly.
@@ -81,15 +81,15 @@ operations:
     bytecodes_by_package: {api: 1906, cache: 320, disk: 5568, errors: 24, failures: 18, fql: 58491, histogram: 394, model: 1662, net: 167, node: 18076, other: 3778, ports: 38, raft: 3622, server: 938, state_machine: 28,
       store: 60546, syscalls: 209}
   idle second:
-    reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
-    counts: {allocated_bytes: 592139, bytecodes: 74686, system_calls: 88.3}
-    bytecodes_by_package: {api: 348, cache: 12, disk: 9841, errors: 133, failures: 90, histogram: 1213, net: 166, node: 37548, other: 5563, ports: 190, raft: 10922, server: 3894, state_machine: 77, store: 3890,
-      syscalls: 799}
+    reason: Members measure their load and count the requests of each connection. The operator also checks the policy of the archiver and failed expansions.
+    counts: {allocated_bytes: 617105, bytecodes: 76290, system_calls: 96.3}
+    bytecodes_by_package: {api: 364, cache: 12, disk: 9841, errors: 133, failures: 90, histogram: 1213, net: 170, node: 38028, other: 6271, ports: 190, raft: 10922, server: 4250, state_machine: 77, store: 3890,
+      syscalls: 839}
   'three members: read on a follower':
-    reason: One record carries a request, and a pipeline receives and responds in batches.
-    counts: {allocated_bytes: 154914, bytecodes: 19750, syncs: 0.15, system_calls: 20.775}
-    bytecodes_by_package: {api: 1860, cache: 143, disk: 431, errors: 1, failures: 3, fql: 2045, histogram: 151, model: 23, net: 2843, node: 8193, other: 368, ports: 4, raft: 2724, server: 253, state_machine: 15,
-      store: 639, syscalls: 54}
+    reason: Members measure their load and count the requests of each connection. The operator also checks the policy of the archiver and failed expansions.
+    counts: {allocated_bytes: 156012, bytecodes: 20384, syncs: 0.15, system_calls: 20.775}
+    bytecodes_by_package: {api: 1882, cache: 143, disk: 431, errors: 1, failures: 3, fql: 2081, histogram: 151, model: 23, net: 2843, node: 8627, other: 384, ports: 4, raft: 2724, server: 266, state_machine: 15,
+      store: 753, syscalls: 54}
   'three members: create on the leader':
     reason: Queries of up to 50 ms run on the event loop, with prepared plans. Each evaluation is counted, and measures its time more exactly.
     counts: {allocated_bytes: 271705, bytecodes: 36579, syncs: 3.075, system_calls: 41.85}
@@ -101,10 +101,10 @@ operations:
     bytecodes_by_package: {api: 1862, cache: 191, disk: 3644, errors: 7, failures: 3, fql: 3474, histogram: 263, model: 136, net: 4820, node: 14664, other: 413, ports: 135, raft: 7836, server: 711, state_machine: 6,
       store: 2717, syscalls: 78}
   'three members: idle second':
-    reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
-    counts: {allocated_bytes: 3795921, bytecodes: 231866, system_calls: 349.6}
-    bytecodes_by_package: {api: 1044, cache: 36, disk: 13382, errors: 158, failures: 270, histogram: 3836, net: 32104, node: 95524, other: 17338, ports: 190, raft: 50915, server: 11470, state_machine: 177,
-      store: 4171, syscalls: 1250}
+    reason: Members measure their load and count the requests of each connection. The operator also checks the policy of the archiver and failed expansions.
+    counts: {allocated_bytes: 3876077, bytecodes: 241109, system_calls: 373.6}
+    bytecodes_by_package: {api: 1092, cache: 36, disk: 13382, errors: 158, failures: 270, histogram: 3836, net: 32118, node: 101378, other: 19462, ports: 190, raft: 50915, server: 12554, state_machine: 177,
+      store: 4171, syscalls: 1370}
   create with one more index:
     reason: Queries of up to 50 ms run on the event loop, with prepared plans. Each evaluation is counted, and measures its time more exactly.
     counts: {allocated_bytes: 113199, bytecodes: 20438, syncs: 1.05, system_calls: 13.8}
@@ -126,6 +126,6 @@ operations:
     bytecodes_by_package: {api: 1873, cache: 345, disk: 21062, errors: 10, failures: 7, fql: 168959, histogram: 216, model: 5065, net: 167, node: 16593, other: 6871, ports: 15, raft: 1860, server: 303,
       state_machine: 19, store: 49669, syscalls: 109}
   idle reconcile:
-    reason: The planner checks each rule against the refused writes, and has more rules.
-    counts: {allocated_bytes: 1127071, bytecodes: 104870, requests: 18.0, system_calls: 8.0}
-    bytecodes_by_package: {clients: 191, controllers: 31416, model: 32160, other: 22878, pki: 1076, render: 15512, runtime: 1637}
+    reason: Members measure their load and count the requests of each connection. The operator also checks the policy of the archiver and failed expansions.
+    counts: {allocated_bytes: 1253147, bytecodes: 116537, requests: 18.0, system_calls: 8.0}
+    bytecodes_by_package: {clients: 191, controllers: 33723, model: 34161, other: 29750, pki: 1076, render: 15999, runtime: 1637}
