@@ -1,3 +1,15 @@
+A value that is either `[]` or an array of documents has elements of the type Any:
+  orders:
+  - 'name: ines: lines { quantity, «amountx», delivered'
+  - 'name: neCount, lines: lines { «quantityx», amount, de'
+  - 'name: nes { quantity, amount, «deliveredx» } }'
+The variable has the name of an argument, and a test of an argument gets no warning:
+  orders:
+  - 'type: expected = if (count == «"0"») [0, null,'
+'`order` accepts any arguments, and checks them when it runs':
+  orders:
+  - 'extra argument: == key).order(.firstName«, 1»).toArray() (schema)'
+  - 'missing argument: .surname == key).order(«»).toArray() (schema)'
 The original shows on purpose how unrelated types compare:
   reference/fql.md:
   - 'correct, with a warning: [1 < "2", 1 >= "2", null < 1, "Z" < "a"]'
@@ -46,6 +58,12 @@ The argument is optional or variadic, so the variant is another correct query:
   - 'missing argument: le.com" }, { visits: 1 }«»)'
   job_queue:
   - 'missing argument: Player.all().order(«»).take(10).t'
+  how-to/reports.md:
+  - 'extra argument: et.paginate(first.after!«, 1»).data'
+  - 'missing argument: .max(.minutes) }).order(«»).first()'
+  - 'missing argument: .min(.minutes), all.max(«»)]'
+  - 'missing argument: rage(.minutes), all.min(«»), all.max(.'
+  - 'missing argument: t.all().groupBy(.product«»).toArray()'
 The fields of the identity and of a JWT are not declared:
   tutorials/first-application.md:
   - 'too deep: king.create({ customer: «Query.identity().id», show: show (schema)'
@@ -53,8 +71,6 @@ The fields of the identity and of a JWT are not declared:
   - 'too deep: king.create({ customer: «Query.identity().id», show: show (schema)'
   teams:
   - 'name: Query.identity()?.«emailx» (token)'
-  - 'too deep: Issue.where(.author == «Query.identity().id»).take(10).t (token)'
-  - 'too deep: Membership.byUser(«Query.identity().id»).map(.team) (schema)'
   reference/fsl.md:
   - 'extra argument: roups.includes("editors"«, 1»)) } (schema)'
   - 'missing argument: => jwt.groups.includes(«»)) } (schema)'
@@ -119,6 +135,9 @@ Keys, tokens, credentials and definitions have undeclared members, and an `if` w
   - 'too deep: let credential = if («user.id» != null) Cr (schema)'
   - 'too deep: tial.create({ document: «User.create({ email: email }).id», password: (schema)'
   - 'type: al?.verify(password) != «"true"») abort("The (schema)'
+  how-to/reports.md:
+  - 'name: ate({ name: "Ticket" }).«namex» (key)'
+  - 'name: } } }).«namex» (key)'
 Any value or name is valid there, so the variant is another correct query:
   reference/fql.md:
   - 'key: ({ "first name": "Ada", «tagsx»: [1, "a"] }'
@@ -159,7 +178,57 @@ Any value or name is valid there, so the variant is another correct query:
   - 'type: assword) != true) abort(«7») (schema)'
   - 'type: mail).nonEmpty()) abort(«7») (schema)'
   - 'type: sword.length < 8) abort(«7») (schema)'
+  how-to/reports.md:
+  - 'key: «minutesx»: Set.sum(.m'
+  - 'key: «openx»: Set.count('
+  - 'key: ion.update({ indexes: { «byProductx»: { (key)'
+  - 'key: ion.update({ indexes: { «byTagx»: { (key)'
 The collection has a wildcard or no field definitions, or the field has the type Any:
+  how-to/reports.md:
+  - 'key: te({ product: "Router", «tagsx»: ["network"'
+  - 'key: Ticket.create({ «productx»: "Printer",'
+  - 'key: Ticket.create({ «productx»: "Router",'
+  - 'key: e({ product: "Printer", «statusx»: "closed",'
+  - 'key: e({ product: "Printer", «statusx»: "open", mi'
+  - 'key: inter", status: "open", «minutesx»: 30 }).id'
+  - 'key: te({ product: "Router", «statusx»: "closed" }'
+  - 'key: te({ product: "Router", «statusx»: "closed",'
+  - 'key: ter", status: "closed", «minutesx»: 15 }).id'
+  - 'key: ter", status: "closed", «minutesx»: 75 }).id'
+  - 'name: "network", "urgent"] }).«idx»'
+  - 'name: "open", minutes: 30 }).«idx»'
+  - 'name: ().order(.minutes).map(.«minutesx»).paginate(2'
+  - 'name: .minutes), all.average(.«minutesx»), all.min(.'
+  - 'name: Ticket.all().groupBy(.«productx», {'
+  - 'name: Ticket.all().groupBy(.«statusx», { longest:'
+  - 'name: Ticket.all().map(.«productx»).distinct()'
+  - 'name: [all.count(), all.sum(.«minutesx»), all.avera'
+  - 'name: age(.minutes), all.min(.«minutesx»), all.max(.'
+  - 'name: closed", minutes: 15 }).«idx»'
+  - 'name: closed", minutes: 75 }).«idx»'
+  - 'name: min(.minutes), all.max(.«minutesx»)]'
+  - 'name: minutes: Set.sum(.«minutesx»),'
+  - 'name: open: Set.count(.«statusx» == "open")'
+  - 'name: r", status: "closed" }).«idx»'
+  - 'name: t.all().groupBy(t => [t.«productx», t.status])'
+  - 'name: t] ?? []).append(ticket.«statusx»)'
+  - 'name: upBy(t => [t.product, t.«statusx»]).where(.co'
+  - 'name: us, { longest: Set.max(.«minutesx») }).order(d'
+  - 'shorthand: .product] ?? []).append(«.status»)'
+  - 'too deep: .product] ?? []).append(«ticket.status.id»)'
+  - 'too deep: open: Set.count(«.status.id» == "open")'
+  - 'too shallow: .product] ?? []).append(«ticket»)'
+  - 'type: duct: "Router", status: «7» }).id'
+  - 'type: duct: "Router", status: «7», minutes: 7'
+  - 'type: icket.create({ product: «7», status: "c'
+  - 'type: icket.create({ product: «7», status: "o'
+  - 'type: icket.create({ product: «7», tags: ["ne'
+  - 'type: n: Set.count(.status == «7»)'
+  - 'type: tatus: "open", minutes: «"30"» }).id'
+  - 'type: tus: "closed", minutes: «"15"» }).id'
+  - 'type: tus: "closed", minutes: «"75"» }).id'
+  - 'type: uct: "Printer", status: «7», minutes: 1'
+  - 'type: uct: "Printer", status: «7», minutes: 3'
   reference/fsl.md:
   - 'indexed name: llection Note { unique [«.textx»] } (schema)'
   - 'indexed too deep: llection Note { unique [«.text.name»] } (schema)'
@@ -233,19 +302,3 @@ The collection has a wildcard or no field definitions, or the field has the type
   - 'type: .where(.price > «"10"»)'
   reference/fsl.md:
   - 'type: Product.byLowerName(«7»).first()?.p (token)'
-Unexplained:
-  teams:
-  - 'indexed too deep: index byAuthor { terms [«.team.name», .author] } (schema)'
-  - 'indexed too deep: unique [.team, «.user.name»] (schema)'
-  - 'indexed too deep: unique [«.team.name», .user] (schema)'
-  - 'indexed too deep: yAuthor { terms [.team, «.author.name»] } (schema)'
-  - 'no call: .number).toArray().order«»'
-  - 'no call: .number).toArray().order«»]'
-  - 'no call: [team.id, scanned.order«», Issue.byTe'
-  orders:
-  - 'extra argument: == key).order(.firstName«, 1»).toArray() (schema)'
-  - 'missing argument: .surname == key).order(«»).toArray() (schema)'
-  - 'name: ines: lines { quantity, «amountx», delivered'
-  - 'name: neCount, lines: lines { «quantityx», amount, de'
-  - 'name: nes { quantity, amount, «deliveredx» } }'
-  - 'type: expected = if (count == «"0"») [0, null,'
