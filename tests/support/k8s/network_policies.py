@@ -12,7 +12,9 @@ Object = dict[str, Any]
 
 _PAGE = "docs/how-to/networking.md"
 CLIENT_PEERS = manifests(_PAGE, "Restrict access to the members")[0]["spec"]
-_EGRESS, CHART_VALUES = manifests(_PAGE, "Run in a namespace that denies traffic by default")
+_EGRESS, APPLICATION_EGRESS, CHART_VALUES = manifests(
+    _PAGE, "Run in a namespace that denies traffic by default"
+)
 DENY_ALL: Object = {
     "apiVersion": "networking.k8s.io/v1",
     "kind": "NetworkPolicy",

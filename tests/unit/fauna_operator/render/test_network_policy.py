@@ -21,6 +21,7 @@ from fauna_operator.render.network_policy import network_policies
 from support.chart import ROOT, of_kind, render
 from support.k8s import fake_cluster, rendered_pods
 from support.k8s.network_policies import (
+    APPLICATION_EGRESS,
     CLIENT_PEERS,
     DENY_ALL,
     Endpoint,
@@ -109,6 +110,20 @@ def test_pod_of_another_cluster_reaches_only_the_client_port(kind: str) -> None:
 
     assert {CLIENT} == open_ports(policies(), Endpoint("elsewhere", labels))
     assert {CLIENT} == open_ports(policies(), Endpoint(NAMESPACE, {**labels, names.CLUSTER: "b"}))
+
+
+def test_application_with_the_policy_of_the_manual_reaches_only_the_client_port() -> None:
+    found = [in_namespace(each, "web") for each in (DENY_ALL, APPLICATION_EGRESS)]
+    application = Endpoint("web", {"app": "web"})
+    reached = {
+        (kind, port)
+        for kind, port in LISTENERS
+        if is_allowed(found, application, Endpoint("shop", ENDPOINTS[kind].labels), port)
+    }
+
+    assert {("member", CLIENT)} == reached
+    assert is_allowed(found, application, DNS, 53)
+    assert not is_allowed(found, application, Endpoint("shop"), CLIENT)
 
 
 def test_policies_restrict_no_outgoing_connection() -> None:
