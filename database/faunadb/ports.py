@@ -162,7 +162,8 @@ class LogHold(msgspec.Struct, frozen=True, array_like=True):
 NO_HOLD = LogHold()
 
 
-Defer = Callable[[Callable[[], None]], object]  # schedules a call for the end of the current batch
+# Schedules a call for the end of the current batch. In a server, it is `Pipeline.replicate`.
+Defer = Callable[[Callable[[], None]], object]
 
 
 class Log(Protocol):

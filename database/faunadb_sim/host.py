@@ -280,9 +280,9 @@ class Process:
 
     def _persisted(self, tokens: Sequence[Token]) -> None:
         """Report synced writes to the member, as `server/runtime.py` does."""
-        written = [token for token in tokens if token.sequence > 0 or token.term == 0]
+        written = [token for token in tokens if not token.is_restart]
         for token in tokens:
-            if token.sequence < 0:
+            if token.is_restart:
                 self._host.act(self.snapshots.end_install)
         if written:
             self._host.act(lambda: self.member.persisted(written[-1]))
@@ -332,7 +332,7 @@ class Host:
         self.is_corrupted = False  # a bit was flipped, so `Corrupt` is expected now or later
         self.may_lack_state = False  # its state was damaged, or is to be replaced from the leader
         self.has_found_damage = False  # the next start records that first
-        self._is_batch_open = self._is_flushing = False
+        self._is_batch_open = self._is_ending_batch = False
         self.tick_label, self._batch_label = f"m{member_id} tick", f"m{member_id} batch"
         self._delayed_label = f"m{member_id} delayed"
         self.identity = self._create_empty_directory()
@@ -455,7 +455,7 @@ class Host:
     def _start(self) -> None:
         self.checker.started(self.id)
         self._next_generation()
-        self._is_batch_open = self._is_flushing = False
+        self._is_batch_open = self._is_ending_batch = False
         if self.has_found_damage:
             record_damage(self.disk)
             self.has_found_damage = False
@@ -525,7 +525,7 @@ class Host:
 
     def _close(self) -> None:
         assert self.process is not None
-        self.process.member.flush_batch()
+        self.process.member.end_batch()
         self.process.log.close()
         self.process.directory.close_cleanly()
 
@@ -573,10 +573,10 @@ class Host:
         return gate
 
     def act(self, event: Callable[[], object]) -> None:
-        """Run `event` now and schedule the member's next `flush_batch`, as `MemberDriver` does."""
+        """Run `event` now and schedule the member's next `end_batch`, as `MemberDriver` does."""
         if not self._is_batch_open:
             self._open_batch()
-            if self.process is not None and not self._is_flushing:
+            if self.process is not None and not self._is_ending_batch:
                 self.process.catch_up()
         event()
 
@@ -600,15 +600,15 @@ class Host:
             scheduler.after(
                 scheduler.uniform_us(0, BATCH_US_MAX),
                 self._batch_label,
-                self._flush_batch,
+                self._end_batch,
                 self._gate,
             )
 
-    def _flush_batch(self) -> None:
+    def _end_batch(self) -> None:
         assert self.process is not None
-        self._is_batch_open, self._is_flushing = False, True
-        self.process.member.flush_batch()
-        self._is_flushing = False
+        self._is_batch_open, self._is_ending_batch = False, True
+        self.process.member.end_batch()
+        self._is_ending_batch = False
         self.process.set_timer()
         if self.process.member.has_backlog:
             self._open_batch()

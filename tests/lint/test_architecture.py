@@ -11,8 +11,8 @@ STACKS = re.findall(r"```stack\n(.*?)```", (ROOT / "ARCHITECTURE.md").read_text(
 FRAMES = [tuple(line.split()) for stack in STACKS for line in stack.splitlines()]
 
 
-def test_architecture_has_three_stacks() -> None:
-    assert 3 == len(STACKS)
+def test_architecture_has_its_stacks() -> None:
+    assert 5 == len(STACKS)
 
 
 @pytest.mark.parametrize(("name", "path"), FRAMES)

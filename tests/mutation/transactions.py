@@ -95,7 +95,7 @@ MUTATIONS = (
     Mutation(
         name="tip drops entries that are appended but not applied",
         file="node/leader/tip.py",
-        old="self._overlay.prune(self._open_view.applied_index)",
+        old="self._overlay.prune(self._open_view.stored_index)",
         new="self._overlay.prune(self._overlay.last_index)",
         test=f"{NODE}/test_member.py::test_tip_includes_unapplied_entries_across_batches",
     ),

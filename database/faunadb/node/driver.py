@@ -1,6 +1,6 @@
 """The asyncio driver of a `Member`, which delivers its events and timer ticks.
 
-All events in one iteration of the event loop form a batch. The first event schedules its flush in
+All events in one iteration of the event loop form a batch. The first event schedules its end in
 the `Pipeline`, so batches grow under load and a single client sees no added latency.
 
 A batch begins with the ticks that have passed, and ends by setting a timer for the member's next
@@ -61,8 +61,8 @@ class MemberDriver:
         self._clock = clock
         self._fatal = fatal
         self._loop = asyncio.get_running_loop()
-        self._flush_scheduled = False
-        self._is_flushing = False
+        self._is_end_scheduled = False
+        self._is_ending_batch = False
         self._stopped = False
         self._ticker: Ticker | None = None
         self._timer: asyncio.TimerHandle | None = None
@@ -92,9 +92,9 @@ class MemberDriver:
         if self._stopped:
             return None
         try:
-            if not self._flush_scheduled:
-                self._schedule_flush()
-                if not self._is_flushing:  # a reply can submit the next query of its connection
+            if not self._is_end_scheduled:
+                self._schedule_end()
+                if not self._is_ending_batch:  # a reply can submit the next query of its connection
                     self._catch_up()
             return event(*arguments)
         except Exception as error:  # noqa: BLE001 - every exception is fatal
@@ -177,23 +177,23 @@ class MemberDriver:
 
     # ------------------------------------------------------------ batches
 
-    def _schedule_flush(self) -> None:
-        if not self._flush_scheduled:
-            self._flush_scheduled = True
-            self._pipeline.evaluate(self._flush_batch)
+    def _schedule_end(self) -> None:
+        if not self._is_end_scheduled:
+            self._is_end_scheduled = True
+            self._pipeline.evaluate(self._end_batch)
 
-    def _flush_batch(self) -> None:
-        self._flush_scheduled = False
+    def _end_batch(self) -> None:
+        self._is_end_scheduled = False
         if self._stopped:
             return
-        self._is_flushing = True
+        self._is_ending_batch = True
         try:
-            self.member.flush_batch()
+            self.member.end_batch()
             self._pipeline.send_output()  # Peers and clients need not wait for the timer to be set.
-            self._is_flushing = False
+            self._is_ending_batch = False
             self._set_timer()
             if self.member.has_backlog:
-                self._schedule_flush()
+                self._schedule_end()
         except Exception as error:  # noqa: BLE001 - every exception is fatal
             self._crash(error)
 

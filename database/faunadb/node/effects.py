@@ -104,7 +104,7 @@ class EffectRunner:
         finally:
             self._running = False
 
-    def flush(self) -> None:
+    def propose_pending(self) -> None:
         """Propose the payloads evaluated since the last event, and report the applied entries."""
         assert not self._running
         self._running = True

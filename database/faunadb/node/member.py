@@ -1,7 +1,7 @@
 """The synchronous core of a cluster member, which receives its events.
 
 The asyncio driver (`driver.py`) and the simulator run the same `Member`. They deliver each event
-with one method call, and call `flush_batch` after a group of events. A batch shares one log entry,
+with one method call, and call `end_batch` after a group of events. A batch shares one log entry,
 one message per peer, one fsync and one ReadIndex round.
 
 `Member` passes each event to the component that handles it: queries to `Router`, Raft's input to
@@ -125,7 +125,7 @@ class Member:
 
     # ------------------------------------------------------------ events from the driver
 
-    def flush_batch(self) -> None:
+    def end_batch(self) -> None:
         """End the current batch: route its queries, propose its writes and confirm its reads.
 
         Work that earlier batches left over first gets one time slice. Call this again soon while
@@ -137,16 +137,16 @@ class Member:
         self._pace_apply()
         self.router.admit()  # against the queue that the queries met on arrival
         self.state.run_queue.next_slice()
-        self.router.flush_batch()
-        self.effects.flush()
+        self.router.route_batch()
+        self.effects.propose_pending()
         if (read_round := self.leadership.begin_read_round()) is not None:
             self.effects.step(read_round)
         self.leadership.end_view()
-        self.forwarded.flush()
+        self.forwarded.send_responses()
 
     @property
     def has_backlog(self) -> bool:
-        """Whether work is waiting for the next `flush_batch`."""
+        """Whether work is waiting for the next `end_batch`."""
         return (
             self.state.unstored.can_continue_flush
             or bool(self.state.run_queue)

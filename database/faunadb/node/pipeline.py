@@ -1,7 +1,7 @@
 """The order in which one iteration of the event loop runs the stages of its batch.
 
     receive    parse the input of every client connection that was readable
-    evaluate   admit, route, evaluate and propose its queries (`Member.flush_batch`)
+    evaluate   admit, route, evaluate and propose its queries (`Member.end_batch`)
     respond    encode the outcomes that are ready, and then send them
     replicate  write once to each peer, and hand the new entries to the WAL thread
 
@@ -23,7 +23,7 @@ class Pipeline:
         self._loop = asyncio.get_running_loop()
         self._is_scheduled = False
         self._inputs = deque[Work]()
-        self._flushes = deque[Work]()
+        self._evaluations = deque[Work]()
         self._responses = deque[Work]()
         self._replications = deque[Work]()
 
@@ -33,7 +33,7 @@ class Pipeline:
 
     def evaluate(self, work: Work) -> None:
         """Queue the end of a member's batch."""
-        self._add(self._flushes, work)
+        self._add(self._evaluations, work)
 
     def respond(self, work: Work) -> None:
         """Queue the encoding or the sending of responses."""
@@ -73,12 +73,12 @@ class Pipeline:
                 self._run_stage(self._responses)
             if self._inputs:
                 self._run_stage(self._inputs)
-            if self._flushes:  # A member has at most one.
-                self._flushes.popleft()()
+            if self._evaluations:  # A member has at most one.
+                self._evaluations.popleft()()
             if self._responses or self._replications:
                 self.send_output()
         finally:
-            if self._inputs or self._flushes or self._responses or self._replications:
+            if self._inputs or self._evaluations or self._responses or self._replications:
                 self._loop.call_soon(self._run)
             else:
                 self._is_scheduled = False

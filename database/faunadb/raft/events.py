@@ -38,6 +38,11 @@ class Token(msgspec.Struct, frozen=True, gc=False, order=True, array_like=True):
     term: Term
     sequence: int
 
+    @property
+    def is_restart(self) -> bool:
+        """Whether the write restarts the log after a snapshot. The core does not issue those."""
+        return self.sequence < 0
+
 
 class Tick(msgspec.Struct, frozen=True, gc=False):
     """`count` ticks of time have passed. `random`, in [0, 1), is used to randomize timeouts.

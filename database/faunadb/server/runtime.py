@@ -314,14 +314,12 @@ class RunningMember:
         self.driver.act(event)
 
     def _on_persisted(self, tokens: Sequence[Token]) -> None:
-        written = [token for token in tokens if token.sequence > 0 or token.term == 0]
+        written = [token for token in tokens if not token.is_restart]
         for token in tokens:
-            if token.sequence < 0:
+            if token.is_restart:
                 self._act(self.snapshots.end_install)
-        if written:
-            self.driver.act(
-                self.driver.member.persisted, written[-1]
-            )  # It implies the earlier ones.
+        if written:  # The last write implies the earlier ones.
+            self.driver.act(self.driver.member.persisted, written[-1])
 
     def _release_stale_readers(self) -> None:
         self.directory.engine.reader_check()

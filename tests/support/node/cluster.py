@@ -462,7 +462,7 @@ class Cluster:
                 host.deliver()
                 host.workers.run_builds()
                 host.sync()
-                host.member.flush_batch()
+                host.member.end_batch()
             if not any(host.is_busy for host in self.hosts):
                 return
         raise AssertionError("the cluster did not become idle")

@@ -79,7 +79,7 @@ class ForwardedWrites:
         self._responses.pop(member, None)
         self._messenger.replies.forget(member)
 
-    def flush(self) -> None:
+    def send_responses(self) -> None:
         """Send the responses that are ready."""
         while self._responses:
             to, responses = self._responses.popitem()

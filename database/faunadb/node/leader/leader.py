@@ -110,7 +110,7 @@ from faunadb.store.replicated.idempotency import RESPONSE_BYTES_MAX as STORED_RE
 from faunadb.store.writes.effects import PART_PAIRS_MAX, Writes
 from faunadb.store.writes.increments import PART_INCREMENTS_MAX
 
-UNSTORED_RESPONSES_BYTES_MAX = 2 * 1024 * 1024
+UNLOGGED_RESPONSES_BYTES_MAX = 2 * 1024 * 1024
 # A write that waits for space is answered this long before the sender reports an unknown outcome.
 SPACE_WAIT_MARGIN_S = 0.25
 
@@ -165,10 +165,10 @@ class Leader:
         self._is_staging = False  # a large transaction, or that entry
         self._waiting_for_space: list[_WriteWaitingForSpace] = []
         # A client that fails over from a slow login must still get its token from the retry.
-        self._unstored_responses = SizedCache[RequestId, QueryResponse](
-            UNSTORED_RESPONSES_BYTES_MAX
+        self._unlogged_responses = SizedCache[RequestId, QueryResponse](
+            UNLOGGED_RESPONSES_BYTES_MAX
         )
-        self.has_worker_number = False
+        self.has_worker_number = False  # the part of new document IDs that this process leases
         self._resigned = False
         self.successor: Callable[[Sequence[Call]], None] | None = None  # gets the held writes
 
@@ -262,9 +262,9 @@ class Leader:
         ):
             write.done(over)
         else:
-            self._propose_admitted(write, evaluated, ts, share)
+            self._propose_checked(write, evaluated, ts, share)
 
-    def _propose_admitted(self, write: Call, evaluated: Evaluated, ts: int, share: Share) -> None:
+    def _propose_checked(self, write: Call, evaluated: Evaluated, ts: int, share: Share) -> None:
         """Propose a write that has passed all checks but that of the disk space."""
         writes = evaluated.writes
         if writes and 0 < len(evaluated.effects.increments) <= PART_INCREMENTS_MAX:
@@ -284,7 +284,7 @@ class Leader:
         evaluated: Evaluated,
         ts: int,
         cost: WriteCost,
-        writes: Writes,
+        sealed: Writes,
         *,
         share: Share,
     ) -> None:
@@ -295,16 +295,16 @@ class Leader:
         stored_response, digest = response_to_store(response, effects) if is_stored else (None, b"")
         if digest and query.request is not None and len(response.data) <= SMALL_BYTES:
             kept = result_only(response)
-            self._unstored_responses.put(query.request, kept, len(kept.data) + len(kept.stats))
+            self._unlogged_responses.put(query.request, kept, len(kept.data) + len(kept.stats))
         fields = (
             ts,
             self.timestamps.ceiling_for(ts),
-            writes,
+            sealed,
             query.request,
             stored_response,
             digest,
             self._tip.requests_end(ts),
-            effects.replaces if writes else (),
+            effects.replaces if sealed else (),
         )
         audit = effects.audit
         charge = effects.audit_charge
@@ -313,7 +313,7 @@ class Leader:
         transaction = AuditedTransaction(*fields, audit) if audit else Transaction(*fields)
         index = self.proposals.add(transaction, cost, write, response, share)
         self._tip.add(index, transaction)
-        if writes and effects.quotas:
+        if sealed and effects.quotas:
             self._tip.claim_quotas(index, effects)
 
     # -------------------------------------------------------------- reads
@@ -497,7 +497,7 @@ class Leader:
             write.is_recorded = True
             return False
         assert write.query.request is not None
-        response = known.response or self._unstored_responses.get(write.query.request)
+        response = known.response or self._unlogged_responses.get(write.query.request)
         done = partial(self._acknowledge, write.done)
         if response is None:  # An inherited entry may not be committed yet.
             applied = ResponseNotStored(RESPONSE_NOT_STORED)

@@ -173,7 +173,7 @@ class LeaderTip:
         Only transactions evict them, and clients may have stopped writing.
         """
         view = self._view()
-        if self._eviction_index > view.applied_index or not is_eviction_overdue(view.reader, ts):
+        if self._eviction_index > view.stored_index or not is_eviction_overdue(view.reader, ts):
             return None
         self._eviction_index = self._overlay.last_index + 1
         return Evaluated(EMPTY_RESPONSE, Effects(self._overlay.last, self._term, ts, ReadSet()))
@@ -194,7 +194,7 @@ class LeaderTip:
         is_pinned: bool = False,
         after_conflict: bool = False,
     ) -> None:
-        """Evaluate a long query in a worker process, against the applied state (see `Job`)."""
+        """Evaluate a long query in a worker process, against the stored state (see `Job`)."""
 
         def on_result(outcome: Evaluated | FaunaError) -> None:
             if isinstance(outcome, Evaluated):
@@ -253,7 +253,7 @@ class LeaderTip:
     def check_quotas(self, effects: Effects) -> QuotaExceeded | None:
         """Return the error for writes that would exceed a storage quota, or None if they fit."""
         view = self._view()
-        while self._claims and self._claims[0][0] <= view.applied_index:
+        while self._claims and self._claims[0][0] <= view.stored_index:
             _, database, size_bytes = self._claims.popleft()
             self._claimed_bytes[database] -= size_bytes
             if not self._claimed_bytes[database]:
@@ -360,7 +360,7 @@ class LeaderTip:
     def _view(self) -> "_TipView":
         if self._open_view is None:
             self._open_view = _TipView(self._state.kv, self._overlay)
-            self._overlay.prune(self._open_view.applied_index)
+            self._overlay.prune(self._open_view.stored_index)
         return self._open_view
 
 
@@ -378,7 +378,7 @@ class _TipView:
         self.reader: Reader = self._context.__enter__()
         self.tip = overlay.over(self.reader)
         self.requests = RequestTable(self.reader)
-        self.applied_index = read_metadata(self.reader).applied_index
+        self.stored_index = read_metadata(self.reader).applied_index
 
     def close(self) -> None:
         self._context.__exit__(None, None, None)

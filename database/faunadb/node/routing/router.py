@@ -5,7 +5,7 @@ to the leader, which may be this member. Clients are never redirected. A forward
 remaining timeout and a request ID, so it is applied at most once even if the router resends it. See
 safety rules 1, 6 and 7 in `docs/internals/safety.md`.
 
-`submit` adds a `Call` to the batch. `flush_batch` takes the calls of a batch through each
+`submit` adds a `Call` to the batch. `route_batch` takes the calls of a batch through each
 stage together: admit, classify, send the writes to the leader, and get a read point for the reads
 (`read_points.py`). The writes travel in one message. Every result returns to `_on_done`.
 
@@ -149,7 +149,7 @@ class Router:
 
     @property
     def has_backlog(self) -> bool:
-        """Whether queries are waiting for `flush_batch`."""
+        """Whether queries are waiting for `route_batch`."""
         return bool(self._arrived or self._admitted or self._writes or self._reads)
 
     @property
@@ -179,7 +179,7 @@ class Router:
         if len(self._arrived) >= ARRIVED_MAX:
             self.admit()
 
-    def flush_batch(self) -> None:
+    def route_batch(self) -> None:
         """Route the queries of the current batch, and request one read point for its reads."""
         if self._arrived or self._admitted or self._writes:
             self.route()
@@ -296,11 +296,11 @@ class Router:
         if message.response is not None:
             if write.hashed is not None:
                 self._passwords.on_response(write, is_accepted=message.is_hash_accepted)
-            self._on_done(write, message.response)
+            write.done(message.response)
+        elif message.not_leader:
+            write.done(NotLeader())
         else:
-            self._on_done(
-                write, NotLeader() if message.not_leader else parse_refusal(message.error)
-            )
+            write.done(parse_refusal(message.error))
 
     def _on_done(self, call: Call, result: Result) -> None:
         """Reply to the client or route the query again, unless this attempt has already ended."""

@@ -96,7 +96,7 @@ class Workers(ABC):
         is_pinned: bool = False,
         known_dead: DeadRanges | None = None,
     ) -> None:
-        """Evaluate a write against the applied state. The effects record which state was used.
+        """Evaluate a write against the stored state. The effects record which state was used.
 
         See `Job` for `is_pinned` and `known_dead`.
         """

@@ -182,7 +182,7 @@ def test_cancelled_write_reports_whether_it_was_applied(hosts, is_forwarded, mom
     cluster, leader, follower = hosts
     host, outcomes = follower if is_forwarded else leader, []
     host.member.router.submit(Call(query(LONG_WRITE), outcomes.append))
-    steps = [host.member.flush_batch, cluster.tick, lambda: deliver_job(leader)]
+    steps = [host.member.end_batch, cluster.tick, lambda: deliver_job(leader)]
     for step in steps[:moment]:
         step()
     assert [] == outcomes

@@ -235,7 +235,7 @@ def test_schema_api_is_reported(audited: Audited) -> None:
 def test_next_leader_reports_a_change_that_it_commits(audited: Audited) -> None:
     cluster, old = audited.cluster, audited.leader
     old.submit(query("Key.create({ role: 'admin' })", source="10.0.0.9"))
-    old.member.flush_batch()
+    old.member.end_batch()
     for host in cluster.others(old):
         host.deliver()
     cluster.isolate(old)

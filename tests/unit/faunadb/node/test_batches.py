@@ -79,11 +79,11 @@ def test_forwarded_writes_share_a_message_an_entry_and_a_record(three: Cluster) 
     submitted = follower.submit_all(creates(10))
     assert [ForwardBatch] == message_types(leader)
     leader.deliver()
-    leader.member.flush_batch()
+    leader.member.end_batch()
     for host in (follower, leader):
         host.deliver()
         host.sync()
-        host.member.flush_batch()
+        host.member.end_batch()
     assert [ForwardedBatch] == message_types(follower)
     three.pump()
 
@@ -127,7 +127,7 @@ def test_resent_batch_is_applied_once_and_gets_its_own_responses(three: Cluster)
     submitted = follower.submit_all([query(INCREMENT)] * 5)
     for host in (leader, follower, third, leader):
         host.deliver()
-        host.member.flush_batch()
+        host.member.end_batch()
         host.sync()
     three.isolate(leader)
     assert [[]] * 5 == submitted

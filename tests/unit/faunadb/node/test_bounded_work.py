@@ -328,7 +328,7 @@ def batches(host: Host) -> list[float]:
         host.deliver()
         host.workers.run_builds()
         host.sync()
-        host.member.flush_batch()
+        host.member.end_batch()
         times_s.append(store(host).waited_s - before_s)
     return times_s
 
@@ -448,7 +448,7 @@ def begin_staging(leader: Host, text: str, monkeypatch: pytest.MonkeyPatch) -> l
     last = leader.member.core.last
     leader.workers.jobs.rotate(1)
     leader.workers.evaluate()()
-    leader.member.flush_batch()
+    leader.member.end_batch()
     assert (last, True) == (leader.member.core.last, leader.member.has_backlog)
     return outcomes
 

@@ -45,7 +45,7 @@ def test_write_submitted_from_callback_is_tracked_by_its_own_index(
     for number in range(count):
         text = f"A.create({{id: {1000 + number}}})"
         member.router.submit(Call(query(text), lambda _, n=number: on_response(n)))  # type: ignore[misc]
-    member.flush_batch()
+    member.end_batch()
     leader.sync()
     for other in others:
         other.deliver()
@@ -62,16 +62,16 @@ def test_write_submitted_from_callback_is_tracked_by_its_own_index(
         lambda t: ChangeRequested(t, ChangeOp.ADD_LEARNER, fourth, configuration_id), lambda _: None
     )
     changed, _ = member.core.configuration
-    member.flush_batch()
+    member.end_batch()
     for other in others:
         arrived = [each for each in other.inbox if _last_index(each[1]) <= changed.index]
         other.inbox = deque(arrived)
         other.deliver()
         other.sync()
-        other.member.flush_batch()
+        other.member.end_batch()
     leader.sync()
     leader.deliver()
-    member.flush_batch()
+    member.end_batch()
     leader.inbox.clear()
     cluster.isolate(leader)
 

@@ -486,9 +486,9 @@ def test_forwarded_write_is_applied_once_after_leader_loss(three: Cluster) -> No
     old = three.leaders()[-1]
     follower = three.others(old)[0]
     responses = follower.submit(query("A.create({n: 1}).n", timeout_ms=60_000))
-    follower.member.flush_batch()
+    follower.member.end_batch()
     old.deliver()
-    old.member.flush_batch()
+    old.member.end_batch()
     three.isolate(old)
     new = three.elect(after=old)
     three.tick(SECONDS)

@@ -62,7 +62,7 @@ def releases_everything(cluster: Cluster) -> Iterator[None]:
         yield
         for host in cluster.hosts:
             host.state.flush()
-            host.member.flush_batch()
+            host.member.end_batch()
             assert 0 == host.member.memory.client_bytes
             assert 0 == host.member.memory.backlog.used
             assert 0 == host.member.admission._in_flight.used

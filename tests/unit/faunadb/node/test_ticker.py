@@ -39,7 +39,7 @@ class SleepingCluster:
                     self.tickers[host].catch_up(now_s)
                     host.deliver()
                     host.sync()
-                    host.member.flush_batch()
+                    host.member.end_batch()
                 due = [host for host in self.tickers if host.is_busy]
         return ticks
 
@@ -91,7 +91,7 @@ def test_single_request_leaves_no_timer_behind(three: Cluster, text: str) -> Non
     outcomes: list[object] = []
 
     leader.member.router.submit(Call(query(text), outcomes.append))
-    leader.member.flush_batch()
+    leader.member.end_batch()
     assert leader.member.ticks_until_due > 1
     three.pump()
 
@@ -105,7 +105,7 @@ def test_member_does_not_sleep_while_a_query_waits_to_be_sent(three: Cluster) ->
     leader = three.leaders()[0]
     follower = next(host for host in three.hosts if host is not leader).member
     follower.router.submit(Call(query("Collection.create({ name: 'Item' })"), lambda _: None))
-    follower.flush_batch()
+    follower.end_batch()
     assert follower.ticks_until_due > 1
 
     follower.router.disconnected(leader.member.own_id)

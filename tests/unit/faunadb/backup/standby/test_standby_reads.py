@@ -168,10 +168,10 @@ def test_slow_follower_never_reads_a_snapshot_whose_history_was_removed(
     overwrite_and_remove_history(sites, east)
     follower = west.cluster.others(west.leader)[0]
     outcomes: Any = follower.submit(query(READ))
-    follower.member.flush_batch()
+    follower.member.end_batch()
     for host in west.leader, *west.cluster.others(west.leader), west.leader:
         host.deliver()
-        host.member.flush_batch()
+        host.member.end_batch()
     (read_point,) = (each for each in follower.inbox if isinstance(each[1], tuple))
     follower.inbox.remove(read_point)
 

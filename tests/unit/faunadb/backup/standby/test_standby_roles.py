@@ -41,7 +41,7 @@ def test_writes_around_a_demotion_are_acknowledged_and_kept_or_plainly_refused(
 ) -> None:
     leader, cluster = east.leader, east.cluster
     before = [host.submit(query(CREATE)) for host in cluster.hosts]
-    cluster.others(leader)[0].member.flush_batch()
+    cluster.others(leader)[0].member.end_batch()
     leader.deliver()
     assert leader.member.leadership.leader is not None
     leader.member.leadership.leader.end_with(lambda ts, _: Demote(ts, seeded(ts)))
@@ -64,7 +64,7 @@ def test_long_write_commits_before_a_demotion_or_not_at_all(
     host, outcomes = east.leader, east.leader.submit(query(LARGE))
     east.cluster.pump()
     deliver = host.workers.evaluate()
-    for step in (deliver, host.member.flush_batch, host.member.flush_batch)[:steps]:
+    for step in (deliver, host.member.end_batch, host.member.end_batch)[:steps]:
         step()
 
     demotion = sites.loop.create_task(east.admin.demote(RoleRequest(), lambda: None))

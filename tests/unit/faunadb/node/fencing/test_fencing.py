@@ -110,7 +110,7 @@ def test_write_that_commits_after_the_lease_is_not_acknowledged() -> None:
     leader = east.leader
     request = RequestId(leader.member.leadership.now_us(), b"r" * 16)
     outcomes = leader.submit(query(WRITE, request=request, timeout_ms=60_000))
-    leader.member.flush_batch()
+    leader.member.end_batch()
 
     east.cluster.now_s += LEASE_S
     east.cluster.pump()

@@ -21,7 +21,7 @@ def test_late_refusal_fails_only_the_reads_that_caused_it(names: tuple[str, ...]
     cluster = Cluster(2)
     follower = cluster.others(cluster.elect())[0]
     outcomes = follower.submit_all([READS[name][0] for name in names])
-    follower.member.flush_batch()
+    follower.member.end_batch()
     cluster.now_s += 0.3
     follower.member.router.tick()
     cluster.pump()

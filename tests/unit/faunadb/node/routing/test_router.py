@@ -92,7 +92,7 @@ def make_router(
 
     def submit() -> None:
         router.submit(Call(Query(Fql(b"{}")), responses.append))
-        router.flush_batch()
+        router.route_batch()
 
     return router, follower, responses, submit
 
@@ -103,7 +103,7 @@ def test_rejection_by_second_leader_is_unknown_outcome() -> None:
     submit()
     follower.leader_id = MemberId(3)
     router.leader_changed()
-    router.flush_batch()
+    router.route_batch()
     router.on_forwarded(Forwarded(follower.sent[-1].call, error=LATE))
 
     assert 2 == len(follower.sent)
@@ -139,16 +139,16 @@ def test_write_that_outlived_two_leaders_is_resent_with_growing_delays(
     clock, delays_s = Fixed(), []
     router, follower, _, _ = make_router(clock=clock)
     router.submit(Call(Query(Fql(b"{}"), timeout_ms=60_000), lambda _: None))
-    router.flush_batch()
+    router.route_batch()
     for leader in leaders:
         sent_count, elected_s = len(follower.sent), clock.now_s
         for follower.leader_id in (MemberId(0), MemberId(leader)):
             router.leader_changed()
-        router.flush_batch()
+        router.route_batch()
         while len(follower.sent) == sent_count and clock.now_s < 60:
             clock.now_s += 0.25
             router.tick()
-            router.flush_batch()
+            router.route_batch()
         delays_s.append(clock.now_s - elected_s)
 
     assert [0, RESEND_DELAY_S, 2 * RESEND_DELAY_S, 4 * RESEND_DELAY_S] == delays_s
@@ -160,9 +160,9 @@ def test_held_back_write_delays_no_other_and_ends_with_unknown_outcome() -> None
     submit()
     for follower.leader_id in (MemberId(3), MemberId(2)):
         router.leader_changed()
-        router.flush_batch()
+        router.route_batch()
     router.submit(Call(Query(Fql(b"other"), timeout_ms=600_000), responses.append))
-    router.flush_batch()
+    router.route_batch()
     clock.now_s += 500
     router.tick()
 
@@ -177,6 +177,6 @@ def test_refusals_by_one_leader_do_not_delay_a_write() -> None:
     for _ in range(3):
         router.on_forwarded(Forwarded(follower.sent[-1].call, not_leader=True))
         router.tick()
-        router.flush_batch()
+        router.route_batch()
 
     assert 4 == len(follower.sent)

@@ -132,7 +132,7 @@ class FakeMember:
         query = Query(Fql(body), timeout_ms=timeout_ms, last_txn_ts=last_txn_ts)
         self.router.submit(Call(query, responses.append))
         if body != READ:  # the tests of reads end their batches themselves
-            self.router.flush_batch()
+            self.router.route_batch()
 
     def advance_time(self, seconds: float) -> None:
         self.now_s += seconds
@@ -141,7 +141,7 @@ class FakeMember:
     def elect(self, leader: MemberId) -> None:
         self.leader_id = leader
         self.router.leader_changed()
-        self.router.flush_batch()
+        self.router.route_batch()
 
     @property
     def forwards(self) -> list[Forward]:
@@ -259,10 +259,10 @@ def test_query_gets_exactly_one_accurate_outcome(case: str) -> None:
     body, leader, steps, expected = OUTCOME_CASES[case]
     member = FakeMember(leader)
     member.submit(body)
-    member.router.flush_batch()
+    member.router.route_batch()
     for step in steps:
         step(member)
-        member.router.flush_batch()
+        member.router.route_batch()
 
     assert [expected] == member.outcome_types()
     assert 0 == member.router.pending_count
@@ -297,7 +297,7 @@ def test_local_write_is_forwarded_after_losing_leadership() -> None:
     member.leader_id = OTHER
     member.writes[0][1](NotLeader())
     member.router.leader_changed()
-    member.router.flush_batch()
+    member.router.route_batch()
     respond(member)
 
     assert 1 == len(member.forwards)
@@ -335,7 +335,7 @@ def test_reads_in_one_batch_share_read_point_request() -> None:
     member = FakeMember()
     for name in "abc":
         member.submit(READ, name)
-    member.router.flush_batch()
+    member.router.route_batch()
     (request,) = member.read_point_requests
     member.router.read_points.received(ReadPoint(request.call, 50, 9))
 
@@ -348,7 +348,7 @@ def test_future_last_txn_ts_fails_only_its_own_read() -> None:
     member = FakeMember()
     for name, last_txn_ts in {"a": 0, "b": 0, "future": 10**18, "c": 3}.items():
         member.submit(READ, name, last_txn_ts=last_txn_ts)
-    member.router.flush_batch()
+    member.router.route_batch()
     seen = 0
     while seen < len(member.read_point_requests):
         request = member.read_point_requests[seen]
@@ -372,10 +372,10 @@ def test_lost_read_point_request_is_retried(lost: Step) -> None:
     """A late response to the first request is ignored."""
     member = FakeMember()
     member.submit(READ)
-    member.router.flush_batch()
+    member.router.route_batch()
     lost(member)
     member.router.tick()
-    member.router.flush_batch()
+    member.router.route_batch()
     first, second = member.read_point_requests
     member.router.read_points.received(ReadPoint(first.call, 40, 8))
     member.router.read_points.received(ReadPoint(second.call, 50, 9))
@@ -387,10 +387,10 @@ def test_read_point_from_former_leader_is_retried() -> None:
     """Timestamp 0 means that the member is no longer the leader."""
     member = FakeMember()
     member.submit(READ)
-    member.router.flush_batch()
+    member.router.route_batch()
     member.router.read_points.received(ReadPoint(member.read_point_requests[0].call, 0, 0))
     member.elect(THIRD)
-    member.router.flush_batch()
+    member.router.route_batch()
 
     assert [OTHER, THIRD] == [to for to, _ in member.sent]
     assert [] == member.responses["q"]
@@ -400,10 +400,10 @@ def test_read_that_turns_out_to_write_is_forwarded() -> None:
     """The member had not applied a new collection yet, or a function now writes."""
     member = FakeMember()
     member.submit(READ)
-    member.router.flush_batch()
+    member.router.route_batch()
     member.router.read_points.received(ReadPoint(member.read_point_requests[0].call, 50, 9))
     member.reads[0][2](NotReadOnly())
-    member.router.flush_batch()
+    member.router.route_batch()
     respond(member)
 
     assert [SUCCESS] == member.responses["q"]
@@ -416,7 +416,7 @@ def test_request_id_is_generated_only_once_cluster_time_is_known() -> None:
     assert [] == member.forwards
     member.time_us = 9
     member.router.leader_changed()
-    member.router.flush_batch()
+    member.router.route_batch()
 
     assert [9] == [f.query.request.created_us for f in member.forwards if f.query.request]
 
@@ -439,10 +439,10 @@ def test_queries_wait_while_leader_is_unreachable() -> None:
     unreachable(member)
     member.submit(WRITE)
     member.submit(READ, "r")
-    member.router.flush_batch()
+    member.router.route_batch()
     member.reachable = True
     member.advance_time(0.1)
-    member.router.flush_batch()
+    member.router.route_batch()
 
     assert 1 == len(member.forwards)
     assert 1 == len(member.read_point_requests)
@@ -462,7 +462,7 @@ def test_write_that_is_cancelled_while_it_waits_for_a_leader_is_never_sent() -> 
     member, outcomes = FakeMember(NO_LEADER), list[Outcome]()
     member.router.submit(call := Call(Query(Fql(WRITE)), outcomes.append))
     cancel = call.cancel
-    member.router.flush_batch()
+    member.router.route_batch()
 
     cancel()
     member.elect(OTHER)
@@ -474,7 +474,7 @@ def test_write_that_is_cancelled_while_it_waits_for_a_leader_is_never_sent() -> 
 def test_read_point_request_without_a_response_is_forgotten() -> None:
     member = FakeMember()
     member.submit(READ)
-    member.router.flush_batch()
+    member.router.route_batch()
 
     member.advance_time(11)
     member.advance_time(1)
@@ -486,7 +486,7 @@ def test_read_point_request_without_a_response_is_forgotten() -> None:
 def test_member_that_is_behind_makes_only_reads_retryable(body: Body, error: type) -> None:
     member = FakeMember()
     member.submit(body)
-    member.router.flush_batch()
+    member.router.route_batch()
 
     member.now_s += 11
     member.router.tick(is_behind=True)

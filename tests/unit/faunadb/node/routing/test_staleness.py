@@ -51,7 +51,7 @@ def test_isolated_member_serves_reads_until_the_bound_and_then_fails_them() -> N
 def test_age_of_a_read_point_counts_from_its_request() -> None:
     cluster, _, follower = start()
     first = follower.submit(query(READ, max_staleness_ms=1000))
-    follower.member.flush_batch()
+    follower.member.end_batch()
     cluster.now_s += 0.9  # the leader's response is delayed
     for host in cluster.hosts:
         host.member.router.read_points.stale.is_renewing = False
