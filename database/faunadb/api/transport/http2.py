@@ -16,6 +16,7 @@ Any call for a stream can therefore find that the stream or the connection has a
 
 import asyncio
 import base64
+import math
 import struct
 from collections.abc import Callable
 from contextlib import suppress
@@ -49,6 +50,9 @@ _STREAM_ID_MAX = 2**31 - 1
 _HOLD_S = 0.25  # time for which output is held back before GOAWAY; see `_ask_to_reconnect`
 _HOLDS_MAX = 8  # for a client that has not acknowledged the raised limit of concurrent requests
 _OPTIONAL_HOLDS_MAX = 2  # if the client is only moved to balance the load
+_KEEP_S = 10.0  # time for which a client is not moved after `_could_fail_if_moved`
+# These user agents fail their requests in flight on any GOAWAY (for Java, see JDK-8335181).
+_AGENTS_WITHOUT_GOAWAY = ("Java-http-client/", "python-httpx/")
 
 _Fields = tuple[tuple[bytes, bytes], ...]
 # Replaces a request once its response has begun. The client decides how long the stream then stays
@@ -157,6 +161,7 @@ class Http2:
         self._closed = False
         self._goaway_sent = False
         self._holding = False  # no output is written until GOAWAY has been sent
+        self._kept_until_s = 0.0  # Until then, the client is not moved to balance the load.
         self._requests_max = self._limits.requests_per_connection_max
         self._settings_unacknowledged = 1
         self._paused = False
@@ -393,6 +398,8 @@ class Http2:
     def _respond(self, stream_id: int, stream: _Stream, response: Response) -> None:
         request, stream.request = stream.request, _NO_REQUEST
         intake = self._intake
+        if not self._holding and self._could_fail_if_moved(request):
+            self._keep_client(_KEEP_S)
         if (
             self._state.wants_reconnect(self._connected_s)
             or intake.must_reconnect
@@ -536,6 +543,22 @@ class Http2:
                 self._closed = True
                 self._transport.abort()  # closing would keep the backlog
 
+    def _could_fail_if_moved(self, request: Request) -> bool:
+        """Return whether the client cannot handle GOAWAY, or may have a queue of requests.
+
+        A move raises the limit of concurrent streams, which would release the whole queue at once.
+        Some of the client's streams are in transit, so half of the limit counts as reaching it.
+        """
+        agent = request.headers.get("user-agent", "")
+        may_have_queue = 2 * len(self._streams) > self._requests_max
+        return may_have_queue or agent.startswith(_AGENTS_WITHOUT_GOAWAY)
+
+    def _keep_client(self, duration_s: float) -> None:
+        """Exempt the connection from load balancing, and cancel a move that was requested."""
+        self._kept_until_s = max(self._kept_until_s, self._state.now_s() + duration_s)
+        self._intake.can_move = False
+        self._intake.should_move = False
+
     def _ask_to_reconnect(self) -> None:
         """Hold back all output for `_HOLD_S`, and then send GOAWAY ahead of it.
 
@@ -576,8 +599,7 @@ class Http2:
         if is_unsafe and holds < (_OPTIONAL_HOLDS_MAX if is_optional else _HOLDS_MAX):
             self._loop.call_later(_HOLD_S, self._end_hold, holds + 1, self._last_stream_id)
         elif is_unsafe and is_optional:
-            self._intake.can_move = False
-            self._intake.should_move = False
+            self._keep_client(math.inf)
             self._holding = False
             self._write()
         else:
@@ -652,6 +674,7 @@ class Http2:
             )
             if began_s is not None and began_s < late_s:
                 self._reset(stream_id, ErrorCode.CANCEL)
+        self._intake.can_move = now_s >= self._kept_until_s
         if self._state.wants_reconnect(self._connected_s) or self._intake.must_reconnect:
             self._ask_to_reconnect()
         self._flush()

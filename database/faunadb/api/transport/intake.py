@@ -110,7 +110,7 @@ class Intake:
         self.local_address = ("", 0)
         self.authority = ""  # the Host header of the first request
         self.recent_requests = 0.0  # a count that decays
-        self.can_move = True  # until an attempt has shown that it could fail a request
+        self.can_move = True  # False while a move could fail a request
         self.should_move = False
 
     def authenticate(self, tenant: TenantPath = ()) -> None:

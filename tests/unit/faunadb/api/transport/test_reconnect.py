@@ -58,8 +58,9 @@ class Connection:
     def is_closing(self) -> bool:
         return self.closed
 
-    def request(self) -> None:
-        self.client.send_headers(self.client.get_next_available_stream_id(), PING, end_stream=True)
+    def request(self, *headers: tuple[str, str]) -> None:
+        stream_id = self.client.get_next_available_stream_id()
+        self.client.send_headers(stream_id, [*PING, *headers], end_stream=True)
         self.server.feed(self.client.data_to_send())
 
     def frames(self) -> list[str]:
@@ -191,11 +192,62 @@ def test_move_is_abandoned_if_goaway_could_fail_a_request(
                 connection.request()
             await holds(1)
         await holds(20)
+        connection.server.expire(60)
 
         is_safe = acknowledges and (has_tls or not keeps_sending)
         frames = connection.frames()
         assert (is_safe or is_required) == ("GoAway" in frames)
         assert (is_safe or is_required) == bool(connection.intake.can_move)
         assert (11 if keeps_sending else 1) == frames.count("Headers")
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize(
+    ("agent", "is_moved"),
+    [
+        ("Java-http-client/17.0.15", False),
+        ("python-httpx/0.28.1", False),
+        ("Go-http-client/2.0", True),
+    ],
+)
+def test_client_that_fails_its_requests_on_goaway_is_not_moved(agent: str, is_moved: bool) -> None:
+    async def main() -> None:
+        connection = Connection()
+        connection.has_tls = True
+        connection.intake.should_move = True
+        connection.request(("user-agent", agent))
+        connection.client.receive_data(connection.output)
+        connection.server.feed(connection.client.data_to_send())
+        await holds(20)
+
+        assert (["GoAway", "Headers"] if is_moved else ["Headers"]) == connection.frames()
+        assert is_moved == bool(connection.intake.can_move)
+
+    asyncio.run(main())
+
+
+def test_client_is_not_moved_while_it_may_have_a_queue() -> None:
+    """Raising its limit would release the whole queue, and GOAWAY would fail what does not fit."""
+
+    async def main() -> None:
+        connection = Connection()
+        connection.has_tls = True
+        connection.request()
+        connection.intake.should_move = True
+        connection.request()
+        await holds(2)
+        connection.client.receive_data(connection.output)
+        connection.server.feed(connection.client.data_to_send())
+        await holds(20)
+
+        assert ["Headers", "Headers"] == connection.frames()
+        assert 2 == connection.client.remote_settings.max_concurrent_streams
+        assert not connection.intake.should_move
+
+        connection.server.expire(1)
+        assert not connection.intake.can_move
+        connection.server.expire(60)
+        assert connection.intake.can_move
 
     asyncio.run(main())
