@@ -47,7 +47,7 @@ class FlushQueue:
         self._store = store
         self._on_stored = on_stored
         self._now_s = now_s
-        self._is_disk_behind = is_disk_behind
+        self.is_disk_behind = is_disk_behind
         self.entries: list[Entry] = []
         self._held_sizes: list[int] = []  # the part of `held_bytes` for each entry
         self.size_bytes = 0
@@ -74,7 +74,7 @@ class FlushQueue:
     @property
     def can_continue_flush(self) -> bool:
         """Whether `is_flushing`, and the flush does not wait for a checkpoint."""
-        return self.is_flushing and not self._is_disk_behind()
+        return self.is_flushing and not self.is_disk_behind()
 
     @property
     def is_backlogged(self) -> bool:
@@ -134,7 +134,7 @@ class FlushQueue:
         Yields True where it should wait for a checkpoint.
         """
         while self.entries:
-            if self._is_disk_behind():
+            if self.is_disk_behind():
                 yield True
             count = 0
             size = 0

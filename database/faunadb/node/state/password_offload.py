@@ -68,6 +68,7 @@ class PasswordOffload:
             and write.shape is not None
             and self._callers.is_login(write.query, write.shape)
             and self._clock.monotonic_s() >= write.shape.offload_from_s
+            and not self._state.unstored.is_disk_behind()  # The job would wait for the store.
             and self._workers.is_available()
             and self._workers.refusal(write.query) is None
         )

@@ -419,3 +419,17 @@ def test_messages_are_compatible_with_those_of_version_0_2() -> None:
 
     assert OldForward(1, sent) == msgspec.msgpack.decode(new, type=OldForward)
     assert not msgspec.msgpack.decode(old, type=Forwarded).is_hash_accepted
+
+
+def test_login_does_not_wait_for_the_slow_disk_of_a_follower(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(site.follower.state.unstored, "is_disk_behind", lambda: True)
+    site.change("User.create({})")
+    site.cluster.tick(20)
+    write = site.run(site.follower, query("User.create({})"))
+    outcomes = site.follower.submit(site.login("sesame"))
+    site.finish()
+
+    assert 200 == write.http_status
+    assert [200] == statuses(outcomes)
