@@ -145,10 +145,15 @@ class Tap:
         return call
 
 
+def responding(data: object) -> Any:
+    """Return a database client that answers every query with `data`."""
+    client: Any = type("Database", (), {})()
+    client.query = lambda *_, **__: asyncio.sleep(0, {"data": data, "schema_version": 1})
+    return client
+
+
 def reconcilers(kube: Any, env: RestoreEnvironment) -> dict[str, Reconciler]:
-    data = {"roles": [], "keys": [], "id": "1", "secret": "s"}
-    database: Any = type("Database", (), {})()
-    database.query = lambda *_, **__: asyncio.sleep(0, {"data": data, "schema_version": 1})
+    database = responding({"roles": [], "keys": [], "id": "1", "secret": "s"})
     key = NAMESPACE, NAME
     return {
         "FaunaCluster": ClusterReconciler(kube, env, key),
@@ -159,7 +164,7 @@ def reconcilers(kube: Any, env: RestoreEnvironment) -> dict[str, Reconciler]:
         "FaunaRestore": RestoreReconciler(kube, key, lambda *_: None),
         "FaunaRoleChange": RoleChangeReconciler(kube, key),
         "FaunaScheduledBackup": ScheduleReconciler(kube, key),
-        "Tenants": TenantsReconciler(kube, database, TenantGate(kube, DEFAULT_POLICY), key),
+        "Tenants": TenantsReconciler(kube, responding([]), TenantGate(kube, DEFAULT_POLICY), key),
         "Job": JobReconciler(kube, (NAMESPACE, f"{NAME}-validate")),
     }
 

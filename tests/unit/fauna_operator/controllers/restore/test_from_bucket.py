@@ -74,8 +74,9 @@ def of_kind(env: RestoreEnvironment, kind: str) -> list[Object]:
 
 
 def ready_message(env: RestoreEnvironment) -> str:
+    """Return the message of `Ready`, or that of `Suspended`, which takes its place."""
     found = env.objects[names.KIND, NAME]["status"]["conditions"]
-    return str(next(each["message"] for each in found if each["type"] == "Ready"))
+    return str(next(each["message"] for each in found if each["type"] in ("Ready", "Suspended")))
 
 
 def test_latest_is_selected_once_and_every_job_restores_that_point() -> None:
