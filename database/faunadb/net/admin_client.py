@@ -6,6 +6,7 @@ the caller.
 
 import asyncio
 import json
+import re
 import ssl
 from collections.abc import Callable, Iterable
 from contextlib import AbstractAsyncContextManager
@@ -108,4 +109,5 @@ class AdminClient:
             ):
                 return AdminResponse(response.status, json.loads(await response.text()))
         except aiohttp.ClientError as error:
-            raise ConnectionError(str(error)) from error
+            message = re.sub(r" ssl:<[^>]*>", "", str(error))  # aiohttp prints the `SSLContext`
+            raise ConnectionError(message) from error

@@ -346,12 +346,13 @@ async def connect(kube: KubernetesReader, cluster: Desired) -> tuple[Connection,
     copy = await kube.get("Secret", cluster.namespace, cluster.member_auth_secret)
     stored = stored_root_secrets(if_own(copy, cluster.name))
     root_secret = stored.current if stored else ""
+    described = f"FaunaCluster {cluster.namespace}/{cluster.name}"
     if not leaders or not root_secret:
-        message = f"FaunaCluster {cluster.name} is not available; see its conditions"
+        message = f"{described} is not available; its conditions give the reason"
         return Blocked(Reason.CLUSTER_UNAVAILABLE, message)
     trust = await read_member_trust(kube, cluster)
     if trust is None:  # never fall back to sending the root secret unencrypted
-        message = f"the TLS Secret of FaunaCluster {cluster.name} is missing; see its conditions"
+        message = f"the TLS Secret of {described} is missing; its conditions give the reason"
         return Blocked(Reason.CLUSTER_UNAVAILABLE, message)
     connection = Connection(leaders[0], root_secret, trust.trusted_pem, trust.host)
     return connection, trust.client_ca_pem

@@ -54,6 +54,7 @@ from fauna_operator.model.enums import (
     ExternalReason,
     OperationType,
     Reason,
+    RestorePhase,
 )
 from fauna_operator.model.enums.next_commands import CLUSTER_COMMANDS, with_next_command
 from fauna_operator.model.names import ADMIN_PORT, KIND
@@ -285,8 +286,7 @@ def _available_without_leader(desired: Desired, observed: Observed) -> Condition
             previous.get("message", ""),
         )
     if not observed.responses:
-        hint = policy_hint("the operator", ADMIN_PORT)
-        return "False", Reason.UNREACHABLE, f"the operator cannot reach any member; {hint}"
+        return "False", Reason.UNREACHABLE, _unreachable_message(observed)
     if damage := _damage_without_leader(desired, observed, members):
         return "False", Reason.QUORUM_LOST, damage
     if len(members) < quorum(voters):
@@ -294,6 +294,14 @@ def _available_without_leader(desired: Desired, observed: Observed) -> Condition
         return "False", Reason.QUORUM_LOST, message
     message = f"members respond, but none of them can reach a majority; {PEER_POLICY_HINT}"
     return "False", Reason.NO_LEADER, message
+
+
+def _unreachable_message(observed: Observed) -> str:
+    """Explain why no member responds."""
+    for request in observed.restore_requests:
+        if request.status.phase in (RestorePhase.FENCING, RestorePhase.RESTORING):
+            return f"the operator has stopped the members for the FaunaRestore {request.name}"
+    return f"the operator cannot reach any member; {policy_hint('the operator', ADMIN_PORT)}"
 
 
 def _damage_without_leader(desired: Desired, observed: Observed, members: set[int]) -> str:
