@@ -367,14 +367,13 @@ def run_scenario(seed: int, outcomes: Counter[str]) -> None:
 
 
 @pytest.mark.parametrize(
-    "seeds", [range(16), pytest.param(range(16, 400), marks=pytest.mark.extended)], ids=str
+    "seeds", [range(36), pytest.param(range(36, 400), marks=pytest.mark.extended)], ids=str
 )
 def test_planned_queries_equal_plain_scans(seeds: range) -> None:
     outcomes = Counter[str]()
     for seed in seeds:
         run_scenario(seed, outcomes)
-    # The mean is about 3.4 for each seed, and any change to the generated data moves it.
-    assert outcomes["found with fewer reads"] > 2.5 * len(seeds), outcomes
+    assert outcomes["found with fewer reads"] > outcomes["all"] / 12, outcomes
     expected = {
         "index",
         "merge",
