@@ -34,7 +34,7 @@ from faunadb.disk.stream.outgoing import RESUMABLE_S
 from faunadb.disk.stream.outrun import OutrunWatch
 from faunadb.disk.stream.receiver import Receiver
 from faunadb.errors import Corrupt, Malformed
-from faunadb.net.admin_client import UNREACHABLE_HINT, AdminClient
+from faunadb.net.admin_client import UNREACHABLE_HINT, AdminClient, error_message
 from faunadb.net.tls import RenewingContext, split_name, with_port
 
 Prefer = Literal["follower", "leader", "any"]
@@ -185,7 +185,7 @@ class _Download:
             try:
                 return await self._attempt(source, before)
             except (aiohttp.ClientError, TimeoutError, ConnectionError, Malformed) as error:
-                reason = f"{type(error).__name__}: {error}"
+                reason = f"{type(error).__name__}: {error_message(error)}"
                 if isinstance(error, TimeoutError) and self._origin is not None:
                     break  # The other members release the log while a frozen one is retried.
             except _RetryLater as later:

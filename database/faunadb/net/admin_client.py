@@ -89,7 +89,7 @@ class AdminClient:
         try:
             status, body = await self.get(f"https://{address}/cluster{query}", timeout_s=timeout_s)
         except (OSError, ValueError) as error:
-            return MemberReport(address, None, str(error) or "request timed out")
+            return MemberReport(address, None, error_message(error))
         match status, body:
             case 200, _:
                 return MemberReport(address, body)
@@ -109,5 +109,15 @@ class AdminClient:
             ):
                 return AdminResponse(response.status, json.loads(await response.text()))
         except aiohttp.ClientError as error:
-            message = re.sub(r" ssl:<[^>]*>", "", str(error))  # aiohttp prints the `SSLContext`
-            raise ConnectionError(message) from error
+            raise ConnectionError(error_message(error)) from error
+
+
+def error_message(error: BaseException) -> str:
+    """Return the message of a failed request, without the `SSLContext` that aiohttp prints.
+
+    >>> error_message(OSError("cannot reach n1 ssl:<ssl.SSLContext object at 0x7e> [refused]"))
+    'cannot reach n1 [refused]'
+    >>> error_message(TimeoutError())
+    'request timed out'
+    """
+    return re.sub(r" ssl:<[^>]*>", "", str(error)) or "request timed out"

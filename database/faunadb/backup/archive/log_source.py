@@ -24,7 +24,7 @@ from faunadb.backup.archive_format import Incarnation
 from faunadb.backup.snapshot_source import admin_address
 from faunadb.errors import Malformed
 from faunadb.model.role import Role
-from faunadb.net.admin_client import AdminClient
+from faunadb.net.admin_client import AdminClient, error_message
 from faunadb.net.tls import RenewingContext, sibling_address, split_name
 from faunadb.node.admin.models import AdminError, ReadPointReport, ReplayRequest, ReplayResponse
 from faunadb.raft.entries import Entry
@@ -138,7 +138,7 @@ class LogSource:
                     raise MemberFailed(f"{address}: {response.status} {await response.text()}")
                 return await _read_batch(response, bytes_max)
         except (aiohttp.ClientError, TimeoutError, OSError, ValueError, KeyError) as error:
-            raise MemberFailed(f"{address}: {str(error) or 'request timed out'}") from error
+            raise MemberFailed(f"{address}: {error_message(error)}") from error
         except Malformed as error:
             raise MemberFailed(f"{address}: {error}") from error
 
@@ -151,7 +151,7 @@ class LogSource:
                 raise MemberFailed(f"{address}: {status} {body}")
             return msgspec.convert(body, ReadPointReport)
         except (OSError, ValueError, msgspec.MsgspecError) as error:
-            raise MemberFailed(f"{address}: {str(error) or 'request timed out'}") from error
+            raise MemberFailed(f"{address}: {error_message(error)}") from error
 
     async def replay(self, request: ReplayRequest) -> ReplayResponse:
         """Send a request to the leader. Raises `MemberFailed`, or `AdminError` for a refusal."""
@@ -168,7 +168,7 @@ class LogSource:
                     return msgspec.msgpack.decode(await response.read(), type=ReplayResponse)
                 error = (await response.json())["error"]
         except (aiohttp.ClientError, OSError, ValueError, KeyError, msgspec.MsgspecError) as cause:
-            error = {"code": "", "message": str(cause) or "request timed out"}
+            error = {"code": "", "message": error_message(cause)}
         if error["code"] == "replay_refused":
             raise AdminError("replay_refused", error["message"])
         self._leader = ""
