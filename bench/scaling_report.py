@@ -1,12 +1,15 @@
 """The means of the runs of `bench.scaling`, and the tables that `bench.sizing_report` publishes."""
 
+import json
 from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
 from statistics import fmean
 from typing import Any, NamedTuple
 
 from faunadb.cli.workload.orders import Orders
 from faunadb.cli.workload.teams import Teams
 
+RESULTS = Path(__file__).parent / "results" / "scaling.json"
 TITLES = {
     "pages": "Pages of 20 rows",
     "teams": "`teams`",
@@ -21,6 +24,7 @@ WRITE_SHARES = {  # of the workloads whose throughput is estimated
 }
 ESTIMATED_SIZES = (9, 15, 31)
 Row = Sequence[str]
+Record = Mapping[str, Any]  # the content of a result file
 
 
 class Side(NamedTuple):
@@ -42,6 +46,12 @@ class Mean(NamedTuple):
 Means = Mapping[tuple[str, Side], Mean]
 
 
+def read() -> Record:
+    """Return the published results."""
+    record: Record = json.loads(RESULTS.read_text())
+    return record
+
+
 def means(runs: Sequence[Mapping[str, Any]]) -> Means:
     """Return the mean for each workload and side, in the order of the runs."""
     groups: dict[tuple[str, Side], list[Mapping[str, Any]]] = {}
@@ -57,10 +67,15 @@ def means(runs: Sequence[Mapping[str, Any]]) -> Means:
     return found
 
 
-def tables(record: Mapping[str, Any]) -> list[Iterator[Row]]:
+def sizes(found: Means) -> list[Side]:
+    """Return the sides on which the applications ran, without the baseline."""
+    return [side for name, side in found if name == "teams" and not side.is_baseline]
+
+
+def tables(record: Record) -> list[Iterator[Row]]:
     """Return the tables for a result file, which must have all workloads."""
     found = means(record["runs"])
-    sides = [side for name, side in found if name == "teams" and not side.is_baseline]
+    sides = sizes(found)
     return [_members(found, sides), _estimates(found, sides), _conditions(record)]
 
 
@@ -85,8 +100,8 @@ def _estimates(found: Means, sides: Sequence[Side]) -> Iterator[Row]:
     smaller, largest = sides[-2:]
     less_ms, more_ms = (found["replication", side].member_cpu_ms[0] for side in sides[-2:])
     follower_ms = max(0.0, more_ms - less_ms) / (largest.members - smaller.members)
-    sizes = (f"{size} members" for size in ESTIMATED_SIZES)
-    yield "Estimated gain", *sizes, f"Limit with {ESTIMATED_SIZES[-1]}"
+    columns = (f"{size} members" for size in ESTIMATED_SIZES)
+    yield "Estimated gain", *columns, f"Limit with {ESTIMATED_SIZES[-1]}"
     for name, write_share in WRITE_SHARES.items():
         total_ms = sum(found[name, largest].member_cpu_ms)
         leader_ms = found[name if write_share else "read-points", largest].member_cpu_ms[0]
@@ -100,7 +115,7 @@ def _estimates(found: Means, sides: Sequence[Side]) -> Iterator[Row]:
         yield TITLES[name], *gains, limit
 
 
-def _conditions(record: Mapping[str, Any]) -> Iterator[Row]:
+def _conditions(record: Record) -> Iterator[Row]:
     runs = record["runs"]
     yield "Measured commit", "Quota", "Each run", "Cores used by other programs", "Failures"
     yield (

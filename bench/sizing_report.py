@@ -55,7 +55,7 @@ def pages() -> dict[Path, str]:
             list(_load(large)),
             list(_verification(sizing)),
         ],
-        CPU_GUIDE: [list(table) for table in scaling_report.tables(_read("scaling.json"))],
+        CPU_GUIDE: [list(table) for table in scaling_report.tables(scaling_report.read())],
         DESIGN: [[row for row in _measurements(sizing, large) if row[1]]],
     }
     return {page: _with_tables(page.read_text(), each) for page, each in tables.items()}

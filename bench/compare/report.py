@@ -1,4 +1,4 @@
-"""Generator of the tables and charts in the performance page and the README from the result file.
+"""Generator of the tables and charts in the performance page and the README from the result files.
 
     make bench NAME=compare.report
 
@@ -13,6 +13,7 @@ import sys
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
+from bench import scaling_report
 from bench.compare import publication, results
 from bench.compare.charts import COLOURS, bar_chart, number
 from bench.compare.figures import (
@@ -43,18 +44,25 @@ MORE_CORES = (
 REPLICAS_MAX = 28  # 31 members, of which three vote
 RIVALS = ("MongoDB", "etcd", "PostgreSQL")
 SUMMARY = {  # the workload and the number of clients
+    "A page of 20 with authors, 8 clients": ("page-authors", 8),
+    "A page of 20 with authors, counts and flags, 8 clients": ("page-flags", 8),
+    "A page of 20 from an index, 1 client": ("page-20", None),
     "Order entry (`orders`), low contention": ("orders-low", None),
     "Order entry (`orders`), high contention": ("orders-high", None),
     "Durable writes, 1 client": ("create", 1),
     "Durable writes, 64 clients": ("create", 64),
     "Linearizable reads by ID, 64 clients": ("read", 64),
     "Shop checkout transactions": ("checkout", None),
-    "A page of 20 from an index, 1 client": ("page-20", None),
-    "A page of 20 with authors, counts and flags, 8 clients": ("page-flags", 8),
     "Counting a collection": ("count", None),
     "Filtering without an index": ("filtered-scan", None),
     "Sums by group, from a scan": ("grouped-sum", None),
     "Sums by group, declared in the schema": ("declared-sum", None),
+}
+SCALING = {
+    "pages": "A page of 20 issues with authors",
+    "orders-low": "Order entry (`orders`), low contention",
+    "teams": "An issue tracker (`teams`), a third writes",
+    "logins": "Logins with a password",
 }
 
 
@@ -80,6 +88,21 @@ def table(header: Sequence[str], rows: Iterable[Sequence[str | float | None]]) -
     return "\n".join([line(header), "|---" * len(kept) + "|", *map(line, body)])
 
 
+def _scaling(record: scaling_report.Record) -> str:
+    """Return the throughput of the largest cluster as a multiple of the smallest one's."""
+    found = scaling_report.means(record["runs"])
+    smallest, *_, largest = scaling_report.sizes(found)
+    rows = [
+        (title, comparison(found[name, largest].per_second / found[name, smallest].per_second))
+        for name, title in SCALING.items()
+    ]
+    header = ("Throughput", f"{largest.members} members against {smallest.members}")
+    return (
+        f"{table(header, rows)}\n\nMeasured on commit `{record['commit']}`, with a quota of "
+        f"{largest.millicores / 1000:g} cores for each member."
+    )
+
+
 class Report:
     """The generated sections of the page, and the charts that they refer to by file name."""
 
@@ -89,6 +112,7 @@ class Report:
         speed, cpu = "Operations per second (more is better)", "Server CPU time, µs"
         self.sections = {
             "summary": self._summary(),
+            "scaling": _scaling(scaling_report.read()),
             "basic": self._compared("basic", speed, BASIC, "per_second"),
             "basic-cpu": self._table(f"{cpu} per operation", BASIC, "cpu_us"),
             "latency": self._latency(),
