@@ -10,6 +10,7 @@ import json
 import os
 import re
 import shutil
+import tomllib
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -27,6 +28,7 @@ from devcluster.providers.local import cluster as local
 from devcluster.release import CHECKSUMS, NATIVE_ARCHITECTURE, VERSION, file_names
 from devcluster.tool_versions import HELM, KUBERNETES
 from devcluster.tools import ensure
+from released_versions import released_versions
 from support.clients.typescript import NODE, NPM
 from support.e2e.markers import local_provider_only
 from support.git import commit_everything
@@ -118,7 +120,7 @@ def workstation(files: Path, tmp_path_factory: pytest.TempPathFactory) -> Workst
         (home / "bin" / name).write_text(f'#!/bin/sh\nexec {interpreter} {path} "$@"\n')
         (home / "bin" / name).chmod(0o755)
     prepared = Workstation(files, home)
-    _, variables = commands(PAGE, "Get the files")
+    *_, variables = commands(PAGE, "Get the files")
     [install] = commands(PAGE, "Install the commands and the clients")
     prepared.run(variables + install)
     return prepared
@@ -150,6 +152,24 @@ def empty_cluster() -> Iterator[local.LocalCluster]:
         yield local.up(folder, 3)
     finally:
         local.down(folder)
+
+
+def test_guide_checks_out_a_commit_that_describes_the_latest_release(tmp_path: Path) -> None:
+    """A patch release keeps the figures of an earlier release."""
+    releases = released_versions()
+    version = releases[-1].version
+    check_out, *_ = commands(PAGE, "Get the files")
+    run("git", "clone", "--quiet", "--shared", REPOSITORY, tmp_path)
+
+    run("bash", "-euc", check_out, folder=tmp_path)
+
+    project = tomllib.loads((tmp_path / "pyproject.toml").read_text())["project"]
+    heading, *_ = re.findall(r"^## (.*)", (tmp_path / "CHANGELOG.md").read_text(), re.MULTILINE)
+    measured = re.findall(r"on commit `(\w+)`", (tmp_path / "README.md").read_text())
+    assert version == project["version"]
+    assert re.fullmatch(rf"{re.escape(version)} - \d{{4}}-\d\d-\d\d", heading)
+    assert 1 == len(measured)
+    assert any(each.commit.startswith(measured[0]) for each in releases)
 
 
 def test_release_has_exactly_its_files_and_a_checksum_for_each(files: Path) -> None:
