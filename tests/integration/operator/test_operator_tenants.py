@@ -2,6 +2,7 @@
 
 import asyncio
 import itertools
+import secrets
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -10,7 +11,7 @@ import pytest
 
 from fauna_operator.clients.admin_api import AdminSession
 from fauna_operator.clients.decoding import outline
-from fauna_operator.controllers.database.model import RECORDS
+from fauna_operator.controllers.database.model import MANAGER, RECORDS
 from fauna_operator.controllers.database.plan import SUPERSEDED_KEYS_MAX
 from fauna_operator.controllers.database.reconciler import DatabaseReconciler
 from fauna_operator.controllers.tenants import store
@@ -295,6 +296,30 @@ def test_schema_counts_against_the_quota_but_keys_are_still_issued(new: Site) ->
 
     assert "quota" in new.ready("web")["message"]
     assert 0 == new.query("Collection.all().count()", new.key("web")).data
+
+
+@pytest.mark.parametrize("field", ["role", "overlap"])
+def test_operator_does_not_copy_the_data_of_a_key_beyond_the_quota(new: Site, field: str) -> None:
+    """Each change of the field makes the operator store the tenant's large key again."""
+    quota_bytes = 150_000
+    new.sharing["limits"] = {"storage": str(quota_bytes)}
+    keys = [{"name": "app", "role": "server", "overlap": "9h"}, KEYS[1]]
+    app = new.declare("web", keys=keys)["keys"][0]
+    new.converge("web")
+    large = new.key("web", "shop-app")
+    text = secrets.token_urlsafe(quota_bytes // 2)
+    inflate = f'Key.firstWhere(.role == "server")!.update({{ data: {{ text: "{text}" }} }}).id'
+    assert 200 == new.query(inflate, new.key("web")).status
+    app["rotationRequestedAt"] = "2026-01-01T00:00:00Z"
+
+    for value in {"role": ["server-readonly", "server"], "overlap": ["8h", "7h"]}[field]:
+        app[field] = value
+        assert "Applied" == new.converge("web")
+
+    assert new.works(large)
+    assert 200 == new.query('Collection.create({ name: "Note" })', new.key("web")).status
+    data = new.query('Key.all().where(.role != "admin").map(.data).toArray()', new.key("web")).data
+    assert [{"managedBy": MANAGER, "name": "app"}] * 2 == data
 
 
 def test_deleting_each_new_secret_does_not_accumulate_records(new: Site) -> None:

@@ -29,6 +29,7 @@ from fauna_operator.controllers.database.model import (
     DeleteDatabase,
     DeleteSecret,
     IssueKey,
+    Key,
     KeyRecord,
     KeySecret,
     RecordKeys,
@@ -53,8 +54,11 @@ CREATE_KEY = """
 let key = Key.create({ role: role, data: { managedBy: manager, name: name } })
 { id: key.id.toString(), secret: key.secret }
 """
-SET_KEY_ROLE = "Key.byId(id)?.update({ role: role }); null"
-EXPIRE_KEY = 'Key.byId(id)?.update({ ttl: Time.now().add(after_s, "seconds") }); null'
+# An update stores the whole key again, and ignores the quota. It must not copy a tenant's `data`.
+_RESET_KEY = """
+Key.byId(id)?.update({ data: null })?.update({ data: { managedBy: manager, name: name } })"""
+SET_KEY_ROLE = _RESET_KEY + "?.update({ role: role }); null"
+EXPIRE_KEY = _RESET_KEY + '?.update({ ttl: Time.now().add(after_s, "seconds") }); null'
 DELETE_KEY = "Key.byId(id)?.delete(); null"
 
 
@@ -93,10 +97,10 @@ class Actor:
             case RecordKeys():
                 await self._record(action.changes)
             case SetKeyRole():
-                await self._query(spec.name, SET_KEY_ROLE, id=action.key.id, role=action.role)
+                await self._change_key(SET_KEY_ROLE, action.key, role=action.role)
             case RevokeKey():
                 fql = EXPIRE_KEY if action.after_s else DELETE_KEY
-                await self._query(spec.name, fql, id=action.key.id, after_s=action.after_s)
+                await self._change_key(fql, action.key, after_s=action.after_s)
             case UpdateSecret():
                 await self._write_secret(action.secret.name, action.secret, {}, {})
             case DeleteSecret():
@@ -124,6 +128,10 @@ class Actor:
     async def _query(self, database: str, fql: str, **arguments: object) -> Any:
         assert self.connection is not None, "planned without an available cluster"
         return (await self.client.query(self.connection, database, fql, **arguments))["data"]
+
+    async def _change_key(self, fql: str, key: Key, **arguments: object) -> None:
+        database = self.database.spec.name
+        await self._query(database, fql, id=key.id, manager=MANAGER, name=key.name, **arguments)
 
     async def _post(self, path: str, files: Mapping[str, str]) -> None:
         assert self.connection is not None, "planned without an available cluster"
