@@ -67,6 +67,7 @@ NOT_RUN = (
     "logs",
     "console",
     "completion",
+    "lock-out",
     "shell",
     "schema",
     "import",
