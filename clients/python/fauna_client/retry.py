@@ -265,7 +265,8 @@ def _backoff(state: _RetryState, jitter: float) -> float:
 
 def _timeout_error(state: _RetryState, call: Call) -> FaunaError:
     """Return the exception for a query that ran out of time."""
-    summary = f"query failed after {state.attempts} attempts in {call.timeout_s:g} s"
+    attempts = "1 attempt" if state.attempts == 1 else f"{state.attempts} attempts"
+    summary = f"query failed after {attempts} in {call.timeout_s:g} s"
     if state.maybe_applied:
         return OutcomeUnknown(f"{summary} and may have been applied: {state.last_error}")
     if isinstance(state.last_error, QueryError) and state.last_error.status == 409:

@@ -64,6 +64,10 @@ OUTCOME_GRACE_S = 0.25  # extra wait past the deadline for the leader's own 440 
 # has led for this long. The delay doubles with each further leader.
 RESEND_DELAY_S = 1.0
 RESEND_DOUBLINGS_MAX = 5
+_SENT_BEFORE = (
+    "The outcome is unknown, because an earlier leader may have applied the write. Check that "
+    "before you send it again."
+)
 _BEHIND = "This member is behind the leader. Nothing was applied. Retry on a new connection."
 
 
@@ -313,7 +317,7 @@ class Router:
                 self._reroute(call, result)
                 return
             if call.send_count > 1 and not isinstance(result, ResponseNotStored):
-                result = OutcomeUnknown(f"{result} An earlier leader may have applied it.")
+                result = OutcomeUnknown(f'{_SENT_BEFORE} The last attempt failed with: "{result}"')
         call.reply = None
         call.first = None
         del self._calls[call.id]

@@ -108,6 +108,7 @@ def test_rejection_by_second_leader_is_unknown_outcome() -> None:
 
     assert 2 == len(follower.sent)
     assert [OutcomeUnknown] == [type(response) for response in responses]
+    assert str(responses[0]).startswith("The outcome is unknown")
 
 
 def test_rejection_by_first_leader_is_definite() -> None:
