@@ -178,6 +178,7 @@ def test_fatal_warning_holds_back_the_schema_until_its_cause_is_gone(
 
     assert "SchemaWarnings" == ready["reason"]
     assert "1 duplicate value" in ready["message"]
+    assert "set spec.schema.failOnWarnings to false" in ready["message"]
     assert "SchemaWarnings" == shop.kube.events[-1]
     assert 200 == shop.query('Product.create({ name: "tea" })').status
     shop.query('Product.where(.name == "tea").drop(1).forEach(.delete())')

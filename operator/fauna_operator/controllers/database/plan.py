@@ -268,7 +268,10 @@ def _schema(database: Database, contents: Contents, consent: Consent | None) -> 
         yield from [AbandonSchema(diff.version)] if diff.staging == "other" else []
     elif spec.fail_on_warnings and diff.warnings != ():
         listed = "\n".join(diff.warnings or ["the members must be upgraded to report warnings"])
-        message = "the schema was not applied, because spec.schema.failOnWarnings is set"
+        message = (
+            "the schema was not applied, because it has warnings. Correct their causes, or set "
+            "spec.schema.failOnWarnings to false to accept them"
+        )
         yield Blocked(Reason.SCHEMA_WARNINGS, f"{message}:\n{listed}")
     elif consent is not None and database.spec.confirm != consent.code:
         message = (

@@ -56,6 +56,7 @@ COMMANDS: dict[AnyReason, str] = {
     Reason.OBJECT_TOO_LARGE: EDIT,
     Reason.ROLE_NOT_FOUND: EDIT,
     Reason.SCHEMA_NOT_FOUND: EDIT,
+    Reason.SCHEMA_WARNINGS: EDIT,
     Reason.SECRET_CONFLICT: SECRETS,
     Reason.STORE_NOT_FOUND: STORES,
     RestorePhase.AWAITING_CONSENT: CONFIRM,

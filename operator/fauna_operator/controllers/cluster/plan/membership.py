@@ -63,7 +63,7 @@ def require_leader(view: View) -> Outcome:
     members_by_error: dict[str, list[str]] = {}
     for member_id, why in view.observed.query_errors.items():
         members_by_error.setdefault(why, []).append(str(member_id))
-    errors = ", ".join(f"{', '.join(ids)}: {why}" for why, ids in members_by_error.items())
+    errors = " and ".join(f"{', '.join(ids)} ({why})" for why, ids in members_by_error.items())
     return Outcome.stop(
         Reason.NO_LEADER,
         "no member reports a committed Raft configuration"
