@@ -42,6 +42,7 @@ from faunadb.fql.typecheck.static_types import (
     union,
 )
 from faunadb.fql.wire.tagged import DocumentArgument, ModuleArgument
+from faunadb.model.limits import NAME_CHARACTERS_MAX
 from faunadb.model.values import Date, Long, Time, Uuid
 
 _SCALARS: dict[type, Type] = {
@@ -150,10 +151,11 @@ def _shape(value: Any, depth: int) -> Any:
         return list, tuple(dict.fromkeys(_shapes(value, depth + 1)))
     if kind is float:
         return NUMBER if value.is_integer() else DOUBLE  # 2.0 is a valid argument for an Int.
-    if kind is ModuleArgument:
+    # `Type.size` does not count the name of a collection, so a longer one must not enter a type.
+    if kind is ModuleArgument and len(value.name) <= NAME_CHARACTERS_MAX:
         found = built_in_global(value.name.removeprefix("FQL."))
         return found or Module(value.name, is_collection=True)
-    if kind is DocumentArgument:
+    if kind is DocumentArgument and len(value.coll) <= NAME_CHARACTERS_MAX:
         coll = value.coll
         name = "Credential" if coll == "Credentials" else DEFINITION_TYPES.get(coll, coll)
         return Document(name, Presence.EITHER)

@@ -116,7 +116,7 @@ class Inference:
         self.nesting += 1
         found = _RULES[type(node)](self, node, names)
         self.nesting -= 1
-        self.types.work.charge(1 + found.size // 4)
+        self.types.work.charge_type(found)
         return found
 
     def infer_conditional(self, node: Any, names: Names) -> Type:
@@ -335,8 +335,12 @@ def _sequence(inference: Inference, node: nodes.Array | nodes.Tuple, names: Name
 
 def _logical(inference: Inference, node: nodes.Logical, names: Names) -> Type:
     if node.operator == "??":
-        *first, last = [inference.infer_conditional(operand, names) for operand in node.operands]
-        return union((*map(without_null, first), last))
+        *first, last = node.operands
+        found: Type = NEVER
+        for operand in first:
+            found = union((found, without_null(inference.infer_conditional(operand, names))))
+            inference.types.work.charge_type(found)
+        return union((found, inference.infer_conditional(last, names)))
     inference.expect(node.operands[0], BOOLEAN, names)
     inference.reporter.conditions += 1
     for operand in node.operands[1:]:
@@ -464,7 +468,7 @@ def _chain(inference: Inference, node: nodes.Chain, names: Names) -> Type:
     conditions = inference.reporter.conditions
     owner: Type = ANY  # The value whose `data` the previous link has read.
     for link in node.links:
-        inference.types.work.charge(1 + type_.size // 4)
+        inference.types.work.charge_type(type_)
         if isinstance(link, nodes.Bang):
             type_, optional = without_null(type_), False
             continue
@@ -647,12 +651,15 @@ class _Calls:
 
     def _check_closure(self, callee: Type, given: Sequence[Type]) -> None:
         """Check the body of a lambda again if it is called with documents."""
-        parameters = tuple([one if _holds_documents(one) else ANY for one in given])
+        parameters = []
+        for one in given:
+            self._inference.types.work.charge_type(one)
+            parameters.append(one if _holds_documents(one) else ANY)
         is_too_deep = self._reporter.lambdas >= _CHECKED_CALLS_DEPTH_MAX
         if not is_too_deep and any(one != ANY for one in parameters):
             _, node, names = self._inference.closures[id(callee)]
             with self._reporter.checking_again():
-                self._inference.lambda_(node, names, Function(parameters, None, ANY))
+                self._inference.lambda_(node, names, Function(tuple(parameters), None, ANY))
 
     def _signatures(self, callee: Type, span: Span) -> Sequence[Function]:
         """Return the signatures of a callee, or none if they are unknown or it is not callable."""
@@ -725,6 +732,8 @@ class _Calls:
                 bound[name] = widen_deeply(bound.get(name, ANY)) if attempt < 2 else ANY
             assumed = dict(bound)
             parameters = tuple([substitute(one, bound) for one in expected.parameters])
+            for one in parameters:
+                self._inference.types.work.charge_type(one)
             signature = Function(parameters, expected.variadic, ANY)
             del reporter.errors[errors:], reporter.warnings[warnings:]
             found, result = self._inference.lambda_(node, names, signature)

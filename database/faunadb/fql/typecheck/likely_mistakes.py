@@ -166,6 +166,7 @@ class LikelyMistakes:
     def _owner(self, field: str, names: dict[str, Type]) -> str:
         """Return the innermost variable with a document that can have `field`, or ""."""
         for name in islice(reversed(names), _VARIABLES_MAX):
+            self._types.work.charge_type(names[name])
             found = without_null(names[name])
             if isinstance(found, Document) and self._members.find(found, field):
                 return name

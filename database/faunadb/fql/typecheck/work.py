@@ -6,6 +6,8 @@ any cache, so every member gives up at the same point. Code beyond that point is
 
 from collections.abc import Callable
 
+from faunadb.fql.typecheck.static_types import Type
+
 WORK_MAX = 200_000
 _REPORTED_UNITS = 32
 
@@ -36,3 +38,11 @@ class Work:
             self._on_work(units)
         if self.used > WORK_MAX:
             raise WorkExceeded
+
+    def charge_type(self, type_: Type) -> None:
+        """Count one pass over the parts of a type.
+
+        Note: a loop must charge in each iteration. Units that are charged in advance do not let
+        the time limit interrupt it.
+        """
+        self.charge(1 + type_.size // 4)

@@ -1,15 +1,19 @@
 """Type checking of queries against a schema: verdicts, confidentiality, caching and limits."""
 
+import sys
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from faunadb.fql.runtime.budget import Budget, OverBudget
+from faunadb.fql.syntax.diagnostics import InvalidQuery
 from faunadb.fql.typecheck import work
 from faunadb.fql.typecheck.arguments import ArgumentTypes, argument_shapes, argument_types
 from faunadb.fql.typecheck.checker import type_query
 from faunadb.fql.wire.request_body import DecodedQuery
+from faunadb.fql.wire.tagged import DocumentArgument, ModuleArgument
 from support.fql.engine_store import EngineStore
 from support.fql.schemas import EMPTY_SCHEMA
 from support.fql.typed_library import ADMIN, library
@@ -177,6 +181,77 @@ def test_hostile_query_is_accepted_after_bounded_work(
 
     assert type_query(text, ArgumentTypes(), EMPTY_SCHEMA, budget).type
     assert 0 < len(time_checks) <= 20_000 // 32 + 1
+
+
+WIDE_TYPES = {
+    "union": f"{list(range(130))}.first()",
+    "tuple": str(list(range(130))),
+}
+# The start of a query, a part that it repeats, and its end. The variable `a` has a wide type.
+REPETITIONS = [
+    ("", "a ?? ", "a"),
+    ("a", " ?? 1", ""),
+    ("[", "a, ", "]; 1"),
+    ("a", "!", ""),
+    ("a", "?.x", ""),
+    ("log(", "a, ", ")"),
+    ("let f = (...x) => 1; f(", "a, ", ")"),
+    ("let f: Any = 1; f(", ".x, ", ")"),
+    ("[a].order(", "x => 1, ", ")"),
+]
+
+
+def _most_calls_between_time_checks(text: str) -> int:
+    """Return the Python calls in the longest part of a type check that cannot be interrupted."""
+    calls = [0]
+
+    def count(_frame: object, event: str, _argument: object) -> None:
+        calls[-1] += event == "call"
+
+    with suppress(InvalidQuery):
+        type_query(text, ArgumentTypes(), EMPTY_SCHEMA)  # The parser has a limit of its own.
+    budget = Budget(check_time=lambda: calls.append(0))
+    previous = sys.getprofile()
+    sys.setprofile(count)
+    try:
+        with suppress(InvalidQuery):
+            type_query(text, ArgumentTypes(), EMPTY_SCHEMA, budget)
+    finally:
+        sys.setprofile(previous)
+    return max(calls)
+
+
+@pytest.mark.parametrize("wide", WIDE_TYPES.values(), ids=WIDE_TYPES.keys())
+@pytest.mark.parametrize(("start", "part", "end"), REPETITIONS)
+def test_repeated_use_of_a_wide_type_does_not_postpone_the_time_limit(
+    wide: str, start: str, part: str, end: str
+) -> None:
+    few = _most_calls_between_time_checks(f"let a = {wide}; {start}{part * 2}{end}")
+    many = _most_calls_between_time_checks(f"let a = {wide}; {start}{part * 10}{end}")
+
+    assert many < 2 * few
+
+
+LONG_NAME = "A" * 50_000
+
+
+@pytest.mark.parametrize(
+    "value",
+    [
+        ModuleArgument(LONG_NAME),
+        DocumentArgument(LONG_NAME, 1, None, "@ref"),
+        {LONG_NAME: 1},
+        [ModuleArgument(LONG_NAME)],
+    ],
+    ids=["module", "reference", "key", "element"],
+)
+@pytest.mark.parametrize("use", ["x", "x!"])
+def test_static_type_does_not_multiply_a_long_name_in_an_argument(value: Any, use: str) -> None:
+    arguments = argument_types(argument_shapes([], {"x": value}))
+
+    found = type_query(f"[{', '.join([use] * 100)}]", arguments, EMPTY_SCHEMA)
+
+    assert len(found.type) < 3 * len(LONG_NAME)
 
 
 def test_check_leaves_the_event_loop_when_its_time_runs_out() -> None:
