@@ -613,7 +613,7 @@ class _Calls:
             given = [self._ordering(argument, callee.element, names) for argument in arguments]
         else:
             given = [
-                self._argument(argument, signature.parameter(position), bound, names)
+                self._argument(argument, self._parameter(signature, position), bound, names)
                 for position, argument in enumerate(arguments)
             ]
         typed = list(zip(arguments, given, strict=True))
@@ -630,11 +630,17 @@ class _Calls:
         result = substitute(signature.result, bound)
         return _with_aggregates(result, given[-1]) if is_grouping else result
 
+    def _parameter(self, signature: Function, position: int) -> Type:
+        """Return and charge for a parameter's type. A variadic one serves many arguments."""
+        expected = signature.parameter(position)
+        self._inference.types.work.charge_type(expected)
+        return expected
+
     def _check_likely_mistakes(
         self, signature: Function, arguments: Sequence[Argument], names: Names
     ) -> None:
         for position, (node, found) in enumerate(arguments):
-            expected = signature.parameter(position)
+            expected = self._parameter(signature, position)
             self._reporter.observe(found, CALLED if isinstance(expected, Function) else expected)
             self._inference.mistakes.check_argument(node, expected, names)
             self._inference.mistakes.check_keys(node, expected)
@@ -694,7 +700,9 @@ class _Calls:
             substitute(signature.result, {})
             for signature in candidates
             if not any(
-                find_mismatch(types, one, substitute(signature.parameter(position), {}), Use.PASSED)
+                find_mismatch(
+                    types, one, substitute(self._parameter(signature, position), {}), Use.PASSED
+                )
                 for position, one in enumerate(given)
             )
         ]

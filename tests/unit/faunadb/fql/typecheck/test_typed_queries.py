@@ -232,6 +232,24 @@ def test_repeated_use_of_a_wide_type_does_not_postpone_the_time_limit(
     assert many < 2 * few
 
 
+WIDE_PARAMETERS = {
+    "union": f"({' | '.join(map(str, range(130)))})",
+    "object": f"{{ {', '.join(f'k{n}: Int' for n in range(130))} }}",
+}
+
+
+@pytest.mark.parametrize("wide", WIDE_PARAMETERS.values(), ids=WIDE_PARAMETERS.keys())
+@pytest.mark.parametrize("signature", ["(...$) => 1", "((...$) => 1) & ((...Any) => 2)"])
+def test_many_arguments_for_a_wide_parameter_do_not_postpone_the_time_limit(
+    wide: str, signature: str
+) -> None:
+    start = f"let x: Any = 1; let f: {signature.replace('$', wide)} = x; f("
+    few = _most_calls_between_time_checks(f"{start}{'x, ' * 2})")
+    many = _most_calls_between_time_checks(f"{start}{'x, ' * 30})")
+
+    assert many < 2 * few
+
+
 LONG_NAME = "A" * 50_000
 
 
