@@ -22,8 +22,9 @@ from msgspec.structs import replace
 
 from faunadb.fql.syntax import nodes
 from faunadb.fql.typecheck.annotations import SYSTEM_DOCUMENTS
+from faunadb.fql.typecheck.calls import Names
 from faunadb.fql.typecheck.compatibility import Use, find_mismatch
-from faunadb.fql.typecheck.expressions import NESTING_MAX, Inference, Names
+from faunadb.fql.typecheck.expressions import NESTING_MAX, Inference
 from faunadb.fql.typecheck.members import Member, Members
 from faunadb.fql.typecheck.schema_types import SchemaTypes
 from faunadb.fql.typecheck.signatures import DEFINITION_TYPES

@@ -18,14 +18,11 @@ from faunadb.fql.runtime.errors import FILTER_HINT
 from faunadb.fql.syntax import nodes
 from faunadb.fql.syntax.diagnostics import Hint, HintKind, Span
 from faunadb.fql.typecheck.annotations import GENERIC_TYPES
-from faunadb.fql.typecheck.collection_calls import WRITES, Argument, CollectionCalls
+from faunadb.fql.typecheck.calls import NOT_AGGREGATED, WRITES, AnyLambda, Calls, Names
 from faunadb.fql.typecheck.compatibility import Mismatch, Use, error_text, find_mismatch
 from faunadb.fql.typecheck.library import (
-    Bindings,
-    bind_variables,
     built_in_global,
     substitute,
-    variables_in,
 )
 from faunadb.fql.typecheck.likely_mistakes import THIS, LikelyMistakes, is_identity_id
 from faunadb.fql.typecheck.members import Member, Members
@@ -66,16 +63,12 @@ from faunadb.fql.typecheck.static_types import (
     without_null,
 )
 from faunadb.model.schema import CollectionDefinition, ComputedField, FunctionDefinition
-from faunadb.text import MESSAGE
 
 NESTING_MAX = 64
-Names = dict[str, Type]
-AnyLambda = nodes.Lambda | nodes.ShortLambda
 # A function's name inside its own `let`, without and with a declared type.
 _SELF_REFERENCE, _TYPED_SELF_REFERENCE = Unknown("itself"), Unknown("itself")
 _NO_RECURSION = "A function in a `let` cannot call itself. Define it in the schema instead."
 _IF_WITHOUT_ELSE = Unknown("Null")  # Fauna reports the type Null, but it can have a value.
-_NOT_AGGREGATED = Unknown("Any")  # The other fields of a group whose aggregates are all known.
 _LOWERCASE_TYPE_NAMES = {
     name.lower(): name for name in ("Any", "Null", "Number", "String", "Boolean")
 }
@@ -83,8 +76,6 @@ _ADDABLE = union((NUMBER, STRING))
 _NAMED_PARTS = (Record, Document, Module)  # The types whose `[]` takes a name.
 _INSTANT = union((TIME, DATE))
 _USES: dict[type, Type] = {nodes.Field: READ, nodes.Method: READ, nodes.Call: CALLED}
-_SEARCHES = ("includes", "indexOf", "lastIndexOf")  # They compare an argument with each element.
-_CHECKED_CALLS_DEPTH_MAX = 8  # Lambdas that call each other could be checked exponentially often.
 
 
 class Inference:
@@ -100,7 +91,7 @@ class Inference:
         self.reporter = Reporter(types)
         self.members = Members(types, self.computed_type)
         self.mistakes = LikelyMistakes(types, self.members, self.reporter)
-        self.calls = _Calls(self)
+        self.calls = Calls(self)
         # The lambdas whose parameters were unknown and that had no error, with their variables, by
         # the `id()` of their type. Each is checked again where it is called or passed on.
         self.closures: dict[int, tuple[Type, AnyLambda, Names]] = {}
@@ -515,7 +506,7 @@ def _member(
 ) -> Member:
     """Return a member, or report that it does not exist. `end` is where the receiver ends."""
     found = inference.members.find(receiver, name, called=called)
-    if found is not None and found.type is not _NOT_AGGREGATED:
+    if found is not None and found.type is not NOT_AGGREGATED:
         return found
     if receiver == NULL:
         hints: tuple[Hint, ...] = (
@@ -564,219 +555,6 @@ def _index(inference: Inference, receiver: Type, link: nodes.Index, names: Names
         case [Tuple(elements=parts)], Constant(value=int(position)) if 0 <= position < len(parts):
             return parts[position]
     return union([element_of(one) or STRING for one in by_position])
-
-
-def _holds_documents(type_: Type) -> bool:
-    """Return whether a value is a document, or an array or a set of documents."""
-    type_ = without_null(type_)
-    return all(isinstance(one, Document) for one in members(element_of(type_) or type_))
-
-
-def _with_aggregates(groups: Type, aggregates: Type) -> Type:
-    """Add the names of the aggregates to the result of `groupBy`, if all of them are known."""
-    match groups, aggregates:
-        case Container(element=Record(fields=fields)), Record(fields=named, rest=None):
-            added = {name: ANY for name, _ in named}
-            return container("Set", record(dict(fields) | added, _NOT_AGGREGATED))
-    return groups
-
-
-class _Calls:
-    """Checks the arguments of calls and infers their results."""
-
-    def __init__(self, inference: Inference) -> None:
-        self._inference = inference
-        self._reporter = inference.reporter
-        self._collections = CollectionCalls(inference.types, inference.members, inference.reporter)
-
-    def call(self, callee: Member, link: nodes.Call | nodes.Method, names: Names) -> Type:
-        """Return the result type of a call, and report the errors in its arguments."""
-        arguments = link.arguments
-        signatures = self._signatures(callee.type, link.span)
-        candidates = [one for one in signatures if one.accepts(len(arguments))]
-        if len(candidates) != 1:
-            given = [self._inference.infer(argument, names) for argument in arguments]
-            if isinstance(link, nodes.Call) and isinstance(callee.type, Unknown):
-                for argument in arguments:
-                    self._inference.mistakes.check_argument(argument, ANY, names)
-            elif isinstance(link, nodes.Method):
-                self._observe_callbacks(link.name, given)
-            if candidates:
-                return self._overloaded(candidates, link, given)
-            if signatures:
-                self._wrong_arity(signatures, len(arguments), link.span)
-            return NEVER if callee.type == NEVER else ANY
-        (signature,) = candidates
-        bound: Bindings = {} if callee.element is None else {"A": callee.element}
-        name = link.name if isinstance(link, nodes.Method) else ""
-        if name == "order" and callee.element is not None:
-            given = [self._ordering(argument, callee.element, names) for argument in arguments]
-        else:
-            given = [
-                self._argument(argument, self._parameter(signature, position), bound, names)
-                for position, argument in enumerate(arguments)
-            ]
-        typed = list(zip(arguments, given, strict=True))
-        if name != "order" and callee.index is None:
-            self._check_likely_mistakes(signature, typed, names)
-        if id(callee.type) in self._inference.closures:
-            self._check_closure(callee.type, given)
-        if name in _SEARCHES and callee.element is not None:
-            self._inference.mistakes.check_comparison(callee.element, given[0], link.span)
-        is_grouping = name == "groupBy" and callee.element is not None
-        if is_grouping:
-            self._check_aggregates(arguments[-1], callee.element or ANY, names)
-        self._collections.check_call(callee, name, typed)
-        result = substitute(signature.result, bound)
-        return _with_aggregates(result, given[-1]) if is_grouping else result
-
-    def _parameter(self, signature: Function, position: int) -> Type:
-        """Return and charge for a parameter's type. A variadic one serves many arguments."""
-        expected = signature.parameter(position)
-        self._inference.types.work.charge_type(expected)
-        return expected
-
-    def _check_likely_mistakes(
-        self, signature: Function, arguments: Sequence[Argument], names: Names
-    ) -> None:
-        for position, (node, found) in enumerate(arguments):
-            expected = self._parameter(signature, position)
-            self._reporter.observe(found, CALLED if isinstance(expected, Function) else expected)
-            self._inference.mistakes.check_argument(node, expected, names)
-            self._inference.mistakes.check_keys(node, expected)
-
-    def _observe_callbacks(self, name: str, given: Sequence[Type]) -> None:
-        """Note the arguments that a method would call if its unknown receiver is a set or array."""
-        method = self._inference.members.find(container("Set", ANY), name, called=True)
-        method = method or self._inference.members.find(container("Array", ANY), name, called=True)
-        if method is not None and isinstance(method.type, Function | Overloads):
-            for signature in self._signatures(method.type, (0, 0)):
-                for position, one in enumerate(given if signature.accepts(len(given)) else ()):
-                    if name == "order" or isinstance(signature.parameter(position), Function):
-                        self._reporter.observe(one, CALLED)
-
-    def _check_closure(self, callee: Type, given: Sequence[Type]) -> None:
-        """Check the body of a lambda again if it is called with documents."""
-        parameters = []
-        for one in given:
-            self._inference.types.work.charge_type(one)
-            parameters.append(one if _holds_documents(one) else ANY)
-        is_too_deep = self._reporter.lambdas >= _CHECKED_CALLS_DEPTH_MAX
-        if not is_too_deep and any(one != ANY for one in parameters):
-            _, node, names = self._inference.closures[id(callee)]
-            with self._reporter.checking_again():
-                self._inference.lambda_(node, names, Function(tuple(parameters), None, ANY))
-
-    def _signatures(self, callee: Type, span: Span) -> Sequence[Function]:
-        """Return the signatures of a callee, or none if they are unknown or it is not callable."""
-        options = [one for one in members(callee) if one != NULL]
-        if any(isinstance(one, Unknown) or one == NEVER for one in options):
-            return ()
-        if len(options) == 1 and isinstance(options[0], Module):
-            constructor = self._inference.members.find(options[0], "()")
-            options = [] if constructor is None else [constructor.type]
-        match options:
-            case [Function() as signature]:
-                return (signature,)
-            case [Overloads(signatures=signatures)]:
-                return signatures
-        if not any(isinstance(one, Function | Overloads | Module | Unknown) for one in options):
-            self._reporter.error(f"Type `{error_text(callee)}` cannot be used as a function", span)
-        return ()
-
-    def _wrong_arity(self, signatures: Sequence[Function], given: int, span: Span) -> None:
-        counts = sorted({len(signature.parameters) for signature in signatures})
-        problem = "called with too many" if given > counts[-1] else "not called with enough"
-        expected = " or ".join(map(str, counts))
-        text = f"Function was {problem} arguments. Expected {expected}, received {given}"
-        self._reporter.error(text, span)
-
-    def _overloaded(
-        self, candidates: Sequence[Function], link: nodes.Call | nodes.Method, given: Sequence[Type]
-    ) -> Type:
-        """Return the result of a call for which several signatures have the right length."""
-        types = self._inference.types
-        results = [
-            substitute(signature.result, {})
-            for signature in candidates
-            if not any(
-                find_mismatch(
-                    types, one, substitute(self._parameter(signature, position), {}), Use.PASSED
-                )
-                for position, one in enumerate(given)
-            )
-        ]
-        if results:
-            return union(results)
-        text = (
-            f"No signature of the function accepts ({MESSAGE.join(', ', map(error_text, given))})"
-        )
-        return self._reporter.error(text, link.span)
-
-    def _argument(self, node: Any, expected: Type, bound: Bindings, names: Names) -> Type:
-        """Check an argument, and add the type variables that it determines to `bound`."""
-        if isinstance(expected, Function) and isinstance(node, AnyLambda):
-            return self._callback(node, expected, bound, names)
-        found = self._inference.infer(node, names)
-        if isinstance(expected, Function) and id(found) in self._inference.closures:
-            _, node, names = self._inference.closures[id(found)]
-            return self._callback(node, expected, bound, names)
-        self._reporter.expect(node, found, substitute(expected, {}))
-        bind_variables(expected, found, bound)
-        return found
-
-    def _callback(self, node: AnyLambda, expected: Function, bound: Bindings, names: Names) -> Type:
-        """Check a lambda that is passed as an argument.
-
-        A reducer receives its own results. It is checked again until the type of its accumulator
-        is stable, and in the end with `Any`.
-        """
-        reporter = self._reporter
-        inputs = {name for parameter in expected.parameters for name in variables_in(parameter)}
-        fed_back = inputs & variables_in(expected.result)
-        errors, warnings = len(reporter.errors), len(reporter.warnings)
-        for attempt in range(3):
-            for name in fed_back:
-                bound[name] = widen_deeply(bound.get(name, ANY)) if attempt < 2 else ANY
-            assumed = dict(bound)
-            parameters = tuple([substitute(one, bound) for one in expected.parameters])
-            for one in parameters:
-                self._inference.types.work.charge_type(one)
-            signature = Function(parameters, expected.variadic, ANY)
-            del reporter.errors[errors:], reporter.warnings[warnings:]
-            found, result = self._inference.lambda_(node, names, signature)
-            bind_variables(expected.result, result, bound)
-            if all(widen_deeply(bound[name]) == assumed[name] for name in fed_back):
-                break
-        count = len(expected.parameters)
-        if isinstance(found, Function) and expected.variadic is None and not found.accepts(count):
-            text = f"Expected a function with {count} parameter{'s' * (count != 1)}"
-            reporter.error(f"{text}, but it has {len(found.parameters)}", node.span)
-        reporter.expect(node.body, result, substitute(expected.result, {}))
-        return found
-
-    def _check_aggregates(self, node: Any, element: Type, names: Names) -> None:
-        """Check the selectors in an argument of `groupBy` such as `{ total: Set.sum(.price) }`."""
-        for entry in node.entries if isinstance(node, nodes.Object) else ():
-            match entry.value:
-                case nodes.Chain(
-                    base=nodes.Variable(name="Set"), links=(nodes.Method(arguments=(selector,)),)
-                ) if isinstance(selector, AnyLambda):
-                    self._callback(selector, Function((element,), None, ANY), {}, names)
-
-    def _ordering(self, node: Any, element: Type, names: Names) -> Type:
-        """Check an argument of `order`: an accessor, which may be wrapped in `asc` or `desc`."""
-        match node:
-            case nodes.Chain(
-                base=nodes.Variable(name="asc" | "desc" as wrapper),
-                links=(nodes.Call(arguments=(accessor,)),),
-            ) if wrapper not in names:
-                node = accessor
-        if isinstance(node, AnyLambda):
-            return self._callback(node, Function((element,), None, ANY), {}, names)
-        found = self._inference.infer(node, names)
-        self._reporter.observe(found, CALLED)
-        return found
 
 
 _RULES: dict[type, Callable[[Inference, Any, Names], Type]] = {
