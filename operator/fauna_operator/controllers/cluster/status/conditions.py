@@ -4,6 +4,7 @@ Note: Ready pods do not prove that the cluster has a quorum. Only a configuratio
 has confirmed with a majority does.
 """
 
+from collections import Counter
 from collections.abc import Iterable, Sequence
 
 from fauna_operator.controllers.cluster.role import replaying, role_status
@@ -58,6 +59,7 @@ from fauna_operator.model.enums import (
 )
 from fauna_operator.model.enums.next_commands import CLUSTER_COMMANDS, with_next_command
 from fauna_operator.model.names import ADMIN_PORT, KIND
+from fauna_operator.model.observed import CONTACT_MS_MAX
 from fauna_operator.model.problems import PEER_POLICY_HINT, PERSISTENT_REASONS, policy_hint
 
 ELECTION_S_MAX = 15.0  # a longer period without a leader is an outage, not an election
@@ -285,6 +287,12 @@ def _available_without_leader(desired: Desired, observed: Observed) -> Condition
             previous.get("reason", ExternalReason("")),
             previous.get("message", ""),
         )
+    if previous.get("status") == "True" and (leader_id := _silent_leader(observed, voters)):
+        message = (
+            f"the leader {desired.member(leader_id)} has not reported to the operator in time and"
+            " may be overloaded, but a majority of the voters is in contact with it"
+        )
+        return "True", Reason.QUORUM_DEGRADED, message
     if not observed.responses:
         return "False", Reason.UNREACHABLE, _unreachable_message(observed)
     if damage := _damage_without_leader(desired, observed, members):
@@ -294,6 +302,19 @@ def _available_without_leader(desired: Desired, observed: Observed) -> Condition
         return "False", Reason.QUORUM_LOST, message
     message = f"members respond, but none of them can reach a majority; {PEER_POLICY_HINT}"
     return "False", Reason.NO_LEADER, message
+
+
+def _silent_leader(observed: Observed, voters: int) -> int | None:
+    """Return the ID of a leader that forms a majority with the followers that it has contacted."""
+    followers = Counter(
+        response.leader.id
+        for response in observed.responses.values()
+        if response.role == "follower"
+        and response.leader is not None
+        and response.leader_silent_ms is not None
+        and response.leader_silent_ms <= CONTACT_MS_MAX
+    )
+    return next((each for each, count in followers.items() if count + 1 >= quorum(voters)), None)
 
 
 def _unreachable_message(observed: Observed) -> str:

@@ -240,6 +240,34 @@ def test_available_stays_true_during_short_election(
     assert expected == condition(status_for(observation), "Available")[0]
 
 
+@pytest.mark.parametrize(
+    ("voters", "others", "expected"),
+    [
+        (3, [("follower", 1, 50), ("follower", 1, 50)], "QuorumDegraded"),
+        (3, [("follower", 1, 50)], "QuorumDegraded"),
+        (5, [("follower", 1, 50), ("follower", 1, 50)], "QuorumDegraded"),
+        (3, [("follower", 1, 5000), ("follower", 1, 5000)], "NoLeader"),
+        (3, [("pre-candidate", 1, 50), ("learner", 1, 50)], "NoLeader"),
+        (5, [("follower", 1, 50), ("follower", 5, 50), ("follower", 1, 5000)], "NoLeader"),
+        (5, [("follower", 1, 50)], "QuorumLost"),
+    ],
+)
+def test_slow_report_of_a_leader_that_has_a_majority_is_not_an_outage(
+    voters: int, others: list[tuple[str, int, int]], expected: str
+) -> None:
+    """Each other member has a role, a leader, and the milliseconds since their last contact."""
+    responses = {
+        n: MemberResponse("member", ID, 1, n, role=role, leader=Peer(to, ""), leader_silent_ms=ms)
+        for n, (role, to, ms) in enumerate(others, 2)
+    }
+    before = {"type": "Available", "status": "True", "reason": "QuorumHealthy", "message": ""}
+    stored = {"voters": voters, "conditions": [before]}
+
+    found = status_for(observed(responses=responses, status=stored, since_leader_s=20.0))
+
+    assert (str(expected == "QuorumDegraded"), expected) == condition(found, "Available")
+
+
 def test_transition_time_changes_with_status_but_not_with_reason() -> None:
     first = status_for(observed())
     later = msgspec.structs.replace(observed(contact_ms=None), status=first)
