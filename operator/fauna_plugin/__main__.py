@@ -11,7 +11,6 @@ import click
 from fauna_plugin.arguments import names_of
 from fauna_plugin.client_commands.console import console
 from fauna_plugin.client_commands.forwarded import bulk, export, import_, query, schema, workload
-from fauna_plugin.client_commands.lock_out import lock_out
 from fauna_plugin.client_commands.shell import shell
 from fauna_plugin.commands import backup, cluster, fencing, member, namespace, standby, volume
 from fauna_plugin.commands.status import status
@@ -92,7 +91,7 @@ commands.add_section(
     "Backups and disaster recovery", backup.commands, standby.commands, fencing.commands
 )
 commands.add_section(
-    "Maintenance", cluster.commands, member.commands, volume.commands, namespace.commands, lock_out
+    "Maintenance", cluster.commands, member.commands, volume.commands, namespace.commands
 )
 commands.add_section("Troubleshooting", query, logs, report)
 for _, _command in walk(commands):

@@ -23,6 +23,7 @@ from fauna_plugin.connection import connect
 from fauna_plugin.kubectl import CLUSTER, Kubectl, Refused
 from faunadb.cli.cluster_client import ClusterClient, RequestRefused
 from faunadb.cli.connection import Connection
+from faunadb.cli.output import output_option, show_result
 
 BATCH_SIZE = 100  # Each document can have 256 KiB of `data`.
 ATTEMPTS_MAX = 100  # for one database, without the full batches
@@ -38,6 +39,7 @@ CHILDREN = f"Database.all().drop(offset).take({BATCH_SIZE}).map(.name).toArray()
 @click.command("lock-out")
 @cluster_argument
 @click.argument("database")
+@output_option
 @click.pass_obj
 def lock_out(kubectl: Kubectl, name: str, database: str) -> None:
     """Remove all access of a former tenant to its databases in cluster NAME.
@@ -56,17 +58,20 @@ def lock_out(kubectl: Kubectl, name: str, database: str) -> None:
             "wait until status.tenants reports that"
         )
     with connect(kubectl, name, (database,)) as connection:
-        _lock_out(replace(connection, secret=f"{connection.secret}:@unlimited"))
+        deleted = _lock_out(replace(connection, secret=f"{connection.secret}:@unlimited"))
+    show_result({"deleted": deleted}, f"The tenant has no access to {database} any more.")
 
 
-def _lock_out(connection: Connection) -> None:
+def _lock_out(connection: Connection) -> dict[str, int]:
+    """Return the number of deleted keys, tokens and access providers, by the database's path."""
     path = "/".join(connection.database)
     with closing(ClusterClient(connection, PATIENCE_S)) as client:
-        deleted = _delete_access(client, path)
+        deleted = {path: _delete_access(client, path)}
         children = list(_children(client))
-    click.echo(f"{path}: deleted {deleted} keys, tokens and access providers")
+    click.echo(f"{path}: deleted {deleted[path]} keys, tokens and access providers")
     for child in children:
-        _lock_out(connection.in_database((*connection.database, child)))
+        deleted |= _lock_out(connection.in_database((*connection.database, child)))
+    return deleted
 
 
 def _delete_access(client: ClusterClient, path: str) -> int:

@@ -1,5 +1,6 @@
-"""`kubectl fauna lock-out` against a real member, and a tenant that resists it."""
+"""`kubectl fauna cluster lock-out` against a real member, and a tenant that resists it."""
 
+import json
 from collections.abc import Callable, Iterator
 from contextlib import closing, nullcontext
 from typing import Any
@@ -79,11 +80,12 @@ def site(member: MemberProcess, monkeypatch: pytest.MonkeyPatch) -> Site:
     return Site(member)
 
 
-def run(database: str = PARENT) -> None:
+def run(database: str = PARENT) -> Any:
     kubectl = Kubectl("kubectl", "", "")
-    arguments = ["orders", database]
+    arguments = ["orders", database, "--output=json"]
     result = CliRunner().invoke(lock_out.lock_out, arguments, obj=kubectl, catch_exceptions=False)
     assert 0 == result.exit_code, result.output
+    return json.loads(result.stdout)
 
 
 MANY_KEYS = f'Set.sequence(0, {lock_out.BATCH_SIZE}).forEach(n => Key.create({{ role: "admin" }}))'
@@ -103,8 +105,10 @@ RESISTANCE: dict[str, Callable[[Site], object]] = {
 def test_all_access_of_the_tenant_is_removed_and_nothing_else(site: Site, case: str) -> None:
     RESISTANCE[case](site)
 
-    run()
+    deleted = run()["deleted"]
 
+    assert [PARENT, *PATHS] == list(deleted)
+    assert 3 == deleted[PARENT]
     assert [0, 0] == [site.access(path) for path in PATHS]
     assert [1, 1] == [site.query(path, "Note.all().count()") for path in PATHS]
     assert 3 == site.access("namespace_blog")

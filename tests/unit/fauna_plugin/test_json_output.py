@@ -67,7 +67,7 @@ NOT_RUN = (
     "logs",
     "console",
     "completion",
-    "lock-out",
+    "cluster lock-out",  # It needs a member, and has a test in `tests/integration/operator/`.
     "shell",
     "schema",
     "import",
@@ -150,5 +150,5 @@ def test_standard_output_is_one_json_object(
 
 def test_every_command_has_a_case() -> None:
     for path, command in walk(commands):
-        if not isinstance(command, click.Group) and path[0] not in NOT_RUN:
+        if not isinstance(command, click.Group) and {path[0], " ".join(path)}.isdisjoint(NOT_RUN):
             assert any(tuple(line.split()[: len(path)]) == path for line in CASES), path
