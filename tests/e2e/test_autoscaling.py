@@ -3,6 +3,7 @@
 import re
 import time
 from collections.abc import Callable, Iterator
+from contextlib import ExitStack
 
 import pytest
 from kubernetes.utils import parse_quantity
@@ -31,6 +32,9 @@ SPEC: Json = {
 }
 LIGHT_READ = 'Item.byId("1")!.price'
 HEAVY_READ = 'Set.sequence(0, 100000).fold(Item.byId("1")!.price, (sum, n) => sum + n)'
+# A member keeps a connection that carries most of its load, so the test needs more clients than
+# members. Each instance of the light load has two.
+LIGHT_INSTANCES = 6
 VOTERS = frozenset({"orders-1", "orders-2", "orders-3"})
 
 
@@ -88,7 +92,11 @@ def test_read_load_adds_read_replicas_that_are_removed_afterwards(installed: Dat
             return False
         return all(requests_received(installed, pod) > 20 for pod in readers)
 
-    with driver_load(url, secret, LIGHT_READ, pauses_ms=(150,), ca_file=ca_file) as light:
+    with ExitStack() as stack:
+        light = [
+            stack.enter_context(driver_load(url, secret, LIGHT_READ, (900,), ca_file))
+            for _ in range(LIGHT_INSTANCES)
+        ]
         # On a busy host the load fluctuates, so scaling down is delayed until the load has ended.
         cluster.apply(autoscaler(installed.namespace, stabilization_s=600))
         await_step("a light load", lambda: 0 < millicores() < 75 and has_members(3))
@@ -99,8 +107,9 @@ def test_read_load_adds_read_replicas_that_are_removed_afterwards(installed: Dat
         topology.await_stable(3)
 
     print(light, heavy)
-    for result in (*light.values(), *heavy.values()):
-        assert ([], True) == (result.errors, result.succeeded > 0)
+    for load in (*light, heavy):
+        for result in load.values():
+            assert ([], True) == (result.errors, result.succeeded > 0)
     assert pods == pod_uids(topology)
     # The log has every configuration. The status has none while the leader is slow to respond.
     log = cluster.kubectl("logs", "-n", installed.namespace, "orders-1")
