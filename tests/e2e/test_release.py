@@ -165,11 +165,11 @@ def test_guide_checks_out_a_commit_that_describes_the_latest_release(tmp_path: P
 
     project = tomllib.loads((tmp_path / "pyproject.toml").read_text())["project"]
     heading, *_ = re.findall(r"^## (.*)", (tmp_path / "CHANGELOG.md").read_text(), re.MULTILINE)
-    measured = re.findall(r"on commit `(\w+)`", (tmp_path / "README.md").read_text())
+    measured = set(re.findall(r"on commit `(\w+)`", (tmp_path / "README.md").read_text()))
     assert version == project["version"]
     assert re.fullmatch(rf"{re.escape(version)} - \d{{4}}-\d\d-\d\d", heading)
     assert 1 == len(measured)
-    assert any(each.commit.startswith(measured[0]) for each in releases)
+    assert any(each.commit.startswith(tuple(measured)) for each in releases)
 
 
 def test_release_has_exactly_its_files_and_a_checksum_for_each(files: Path) -> None:
