@@ -179,7 +179,7 @@ class World(ArchivedCluster):
         def run_work(_name: str, _options: object, work: Callable[..., object]) -> None:
             result.update(msgspec.to_builtins(work(self._context(store))))
 
-        def fail(_code: int, reason: str, detail: str) -> None:
+        def fail(_code: int, reason: str, detail: str, **_fields: object) -> None:
             raise TargetUnreachable(reason, detail)
 
         with mock.patch.multiple(run, _run=run_work, fail=fail, open_store=lambda *_: store):
