@@ -113,7 +113,7 @@ def test_single_member_is_drained_moved_and_hibernated(
         manifest = {**database.resource(), "metadata": {"name": "orders"}, "status": {}}
         kubernetes.kubectl("delete", "faunacluster", "orders", "-n", namespace)
         database.create(manifest)
-        session.await_condition("Ready", "spec.hibernated is true")
+        session.await_condition("Suspended", "spec.hibernated is true")
         code, output = session.terminal.run("kubectl fauna -n shop status orders")
         assert (1, True, {}) == (code, "orders: Hibernated" in output, session.pods())
         session.run(RESUME)
