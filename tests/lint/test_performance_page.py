@@ -236,7 +236,7 @@ def test_example_autoscaler_adds_members_for_reads_and_not_for_writes(report: Mo
     example = load_yaml((ROOT / "examples/autoscale.yaml").read_text())["spec"]
     target = example["metrics"][0]["resource"]["target"]["averageValue"]
     threshold_cores = 1.1 * int(target.removesuffix("m")) / 1000  # with Kubernetes' tolerance
-    scaling = json.loads((ROOT / "bench/results/scaling.json").read_text())["runs"]
+    scaling = report.scaling_report.read()["runs"]
     basic = report.results.read(report.results.RESULTS)["basic"]["runs"]
     usages = [(run["workload"], run["member_cores"]) for run in scaling if run["members"] > 1]
     usages += [
