@@ -53,17 +53,26 @@ Resolver = Callable[[nodes.TypeName | nodes.TypeApplication], Type]
 
 
 def static_type(
-    node: nodes.Type, resolve: Resolver, depth: int = 0, *, keeps_variants: bool = False
+    node: nodes.Type,
+    resolve: Resolver,
+    depth: int = 0,
+    *,
+    keeps_variants: bool = False,
+    on_part: Callable[[Type], None] = lambda _: None,
 ) -> Type:
     """Return the static type that `node` denotes, or `Any` where it cannot be represented.
 
-    `keeps_variants` is passed to `union`.
+    `keeps_variants` is passed to `union`. `on_part` receives each part after its conversion.
     """
 
     def convert(part: nodes.Type) -> Type:
         if depth >= DEPTH_MAX:
             return ANY
-        return static_type(part, resolve, depth + 1, keeps_variants=keeps_variants)
+        found = static_type(
+            part, resolve, depth + 1, keeps_variants=keeps_variants, on_part=on_part
+        )
+        on_part(found)
+        return found
 
     match node:
         case nodes.TypeName(name=name):

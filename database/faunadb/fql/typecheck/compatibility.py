@@ -109,6 +109,7 @@ def find_mismatch(types: SchemaTypes, given: Type, expected: Type, use: Use) -> 
         return None
     if given == NULL and use in (Use.LOOKED_UP, Use.COMPARED, Use.MERGED):
         return None
+    types.work.charge(len(members(given)) // 4)
     if expected == NULL and any(map(_may_be_null, members(given))):
         return None
     detailed = None

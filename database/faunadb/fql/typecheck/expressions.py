@@ -122,7 +122,8 @@ class Inference:
         self.reporter.expect(node, self.infer(node, names), expected)
 
     def inner_scope(self, names: Names) -> Names:
-        self.types.work.charge(len(names) // 64)
+        """Copy the variables in scope. The charge bounds the memory of the copies in `closures`."""
+        self.types.work.charge(len(names) // 8)
         return dict(names)
 
     def lambda_(

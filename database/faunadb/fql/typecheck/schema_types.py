@@ -116,7 +116,7 @@ class SchemaTypes:
 
     def written_type(self, node: nodes.Type, on_unknown: Callable[[Any], object]) -> Type:
         """Convert a written type. `on_unknown` receives the node of each invalid part."""
-        self.work.charge(1 + (node.span[1] - node.span[0]) // _CHARS_PER_UNIT)
+        self.work.charge(1)
 
         def resolve(named: nodes.TypeName | nodes.TypeApplication) -> Type:
             is_misapplied = isinstance(named, nodes.TypeApplication) and named.name in GENERIC_TYPES
@@ -125,7 +125,9 @@ class SchemaTypes:
                 on_unknown(named)
             return found or ANY
 
-        return static_type(node, resolve, keeps_variants=self.keeps_variants)
+        return static_type(
+            node, resolve, keeps_variants=self.keeps_variants, on_part=self.work.charge_type
+        )
 
     def parsed_type(self, text: str) -> nodes.Type:
         """Parse a stored field type or signature."""

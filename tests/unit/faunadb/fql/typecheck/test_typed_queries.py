@@ -1,6 +1,7 @@
 """Type checking of queries against a schema: verdicts, confidentiality, caching and limits."""
 
 import sys
+import tracemalloc
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -12,6 +13,9 @@ from faunadb.fql.syntax.diagnostics import InvalidQuery
 from faunadb.fql.typecheck import work
 from faunadb.fql.typecheck.arguments import ArgumentTypes, argument_shapes, argument_types
 from faunadb.fql.typecheck.checker import type_query
+from faunadb.fql.typecheck.compatibility import Use, find_mismatch
+from faunadb.fql.typecheck.schema_types import SchemaTypes
+from faunadb.fql.typecheck.static_types import NULL, NUMBER, Type, constant, union
 from faunadb.fql.wire.request_body import DecodedQuery
 from faunadb.fql.wire.tagged import DocumentArgument, ModuleArgument
 from support.fql.engine_store import EngineStore
@@ -248,6 +252,47 @@ def test_many_arguments_for_a_wide_parameter_do_not_postpone_the_time_limit(
     many = _most_calls_between_time_checks(f"{start}{'x, ' * 30})")
 
     assert many < 2 * few
+
+
+@pytest.mark.parametrize("wide", WIDE_PARAMETERS.values(), ids=WIDE_PARAMETERS.keys())
+@pytest.mark.parametrize("wrapper", ["($)?", "($ | true)", "[$]?", "Array<$>?", "{ a: $ }?"])
+def test_nesting_of_a_wide_written_type_does_not_postpone_the_time_limit(
+    wide: str, wrapper: str
+) -> None:
+    def calls(depth: int, copies: int) -> int:
+        written = wide
+        for _ in range(depth):
+            written = wrapper.replace("$", written)
+        parts = ", ".join([written] * copies)
+        return _most_calls_between_time_checks(f"let x: Any = 1; let y: [{parts}] = x; 1")
+
+    assert calls(depth=8, copies=4) < 2 * calls(depth=1, copies=1)
+
+
+@pytest.mark.parametrize("expected", [NULL, NUMBER], ids=["null", "first member"])
+def test_comparison_charges_for_a_wide_union_that_it_accepts_early(expected: Type) -> None:
+    given = union([*map(constant, range(400)), NULL])
+    types = SchemaTypes(EMPTY_SCHEMA, work.Work(lambda _: None, lambda _: None))
+
+    assert find_mismatch(types, given, expected, Use.PASSED) is None
+    assert types.work.used >= given.size // 4
+
+
+def test_lambdas_in_a_large_scope_keep_bounded_memory(monkeypatch: pytest.MonkeyPatch) -> None:
+    """At the real limit of work, the bound of 200 bytes for each unit amounts to 40 MB."""
+    monkeypatch.setattr(work, "WORK_MAX", 10_000)
+    arguments = argument_types(argument_shapes([], {f"v{n}": 1 for n in range(1400)}))
+    text = f"[{'x => 1, ' * 300}]"
+    type_query(text, ArgumentTypes(), EMPTY_SCHEMA)  # The parsed query is cached.
+
+    tracemalloc.start()
+    try:
+        type_query(text, arguments, EMPTY_SCHEMA)
+        _, peak_bytes = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+
+    assert peak_bytes < 200 * work.WORK_MAX
 
 
 LONG_NAME = "A" * 50_000
