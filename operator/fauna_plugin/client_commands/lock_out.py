@@ -10,7 +10,6 @@ without a staged schema. Its ancestors are done before it, so the tenant cannot 
 from collections.abc import Iterator
 from contextlib import closing, suppress
 from dataclasses import replace
-from itertools import count
 from typing import Any
 
 import click
@@ -25,15 +24,15 @@ from faunadb.cli.cluster_client import ClusterClient, RequestRefused
 from faunadb.cli.connection import Connection
 from faunadb.cli.output import output_option, show_result
 
-BATCH_SIZE = 100  # Each document can have 256 KiB of `data`.
+BATCH_SIZE = 100
 ATTEMPTS_MAX = 100  # for one database, without the full batches
 PATIENCE_S = 60.0
-DELETE_ACCESS = f"""
-let batch = AccessProvider.all().concat(Key.all()).concat(Token.all()).take({BATCH_SIZE}).toArray()
+DELETE_ACCESS = """
+let batch = AccessProvider.all().concat(Key.all()).concat(Token.all()).take(size).toArray()
 batch.forEach(.delete())
 batch.length
 """
-CHILDREN = f"Database.all().drop(offset).take({BATCH_SIZE}).map(.name).toArray()"
+CHILDREN = f"Database.all().map(.name).paginate({BATCH_SIZE})"
 
 
 @click.command("lock-out")
@@ -66,8 +65,14 @@ def _lock_out(connection: Connection) -> dict[str, int]:
     """Return the number of deleted keys, tokens and access providers, by the database's path."""
     path = "/".join(connection.database)
     with closing(ClusterClient(connection, PATIENCE_S)) as client:
-        deleted = {path: _delete_access(client, path)}
-        children = list(_children(client))
+        try:
+            deleted = {path: _delete_access(client, path)}
+            children = list(_children(client))
+        except RequestRefused as error:
+            raise Refused(
+                f"the tenant still has access to {path} or its children; run the command again, or "
+                f"delete that database with its data. The cluster refused a request: {error}"
+            ) from None
     click.echo(f"{path}: deleted {deleted[path]} keys, tokens and access providers")
     for child in children:
         deleted |= _lock_out(connection.in_database((*connection.database, child)))
@@ -78,17 +83,24 @@ def _delete_access(client: ClusterClient, path: str) -> int:
     """Delete the keys, tokens and access providers of one database, and return their number."""
     deleted = 0
     attempts = 0
+    batch_size = BATCH_SIZE
     while attempts < ATTEMPTS_MAX:
         staged = client.request("GET", "/schema/1/staged/status", b"", {}).json()
         is_staged = staged["status"] != "none"
         if is_staged:
             with suppress(RequestRefused):  # The tenant may have abandoned it first.
                 client.post("/schema/1/staged/abandon?force=true", b"")
-        response = _query(client, DELETE_ACCESS)
+        try:
+            response = _query(client, DELETE_ACCESS, size=batch_size)
+        except RequestRefused:
+            if batch_size == 1:
+                raise
+            batch_size //= 2  # Large documents can exceed the memory limit of a query.
+            continue
         if not (response["data"] or is_staged) and response["schema_version"] == staged["version"]:
             return deleted
         deleted += response["data"]
-        attempts += response["data"] < BATCH_SIZE
+        attempts += response["data"] < batch_size
     raise Refused(
         f"the tenant still has access to {path}, which it has restored {ATTEMPTS_MAX} times; set "
         "that database's limits.requests_per_second to 1, and run the command again"
@@ -96,11 +108,11 @@ def _delete_access(client: ClusterClient, path: str) -> int:
 
 
 def _children(client: ClusterClient) -> Iterator[str]:
-    for offset in count(step=BATCH_SIZE):
-        names = _query(client, CHILDREN, offset=offset)["data"]
-        yield from names
-        if len(names) < BATCH_SIZE:
-            return
+    page = _query(client, CHILDREN)["data"]
+    yield from page["data"]
+    while page.get("after"):
+        page = _query(client, "Set.paginate(cursor)", cursor=page["after"])["data"]
+        yield from page["data"]
 
 
 def _query(client: ClusterClient, fql: str, **arguments: object) -> dict[str, Any]:

@@ -132,6 +132,41 @@ def test_command_fails_while_the_tenant_hides_its_provider_before_each_query(
         run()
 
 
+def refuse_batches(monkeypatch: pytest.MonkeyPatch, size_max: int) -> None:
+    """Make the member refuse larger batches, as it does if they exceed the memory of a worker."""
+    guard = f'if (size > {size_max}) abort("too large")'
+    monkeypatch.setattr(lock_out, "DELETE_ACCESS", guard + lock_out.DELETE_ACCESS)
+
+
+@pytest.mark.parametrize("size_max", [1, 10])
+def test_command_deletes_smaller_batches_if_the_member_refuses_large_ones(
+    site: Site, monkeypatch: pytest.MonkeyPatch, size_max: int
+) -> None:
+    site.query(SHOP, MANY_KEYS)
+    refuse_batches(monkeypatch, size_max)
+
+    assert 3 + lock_out.BATCH_SIZE == run()["deleted"][SHOP]
+    assert [0, 0] == [site.access(path) for path in PATHS]
+
+
+def test_command_names_the_database_in_which_every_batch_is_refused(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    refuse_batches(monkeypatch, size_max=0)
+
+    with pytest.raises(Refused, match=f"still has access to {PARENT} .*aborted"):
+        run()
+
+
+def test_command_reaches_the_children_after_the_first_page(site: Site) -> None:
+    count = lock_out.BATCH_SIZE + 1
+    site.query(
+        SHOP, f'Set.sequence(0, {count}).forEach(n => Database.create({{ name: "d#{{n}}" }}))'
+    )
+
+    assert 1 + len(PATHS) + count == len(run()["deleted"])
+
+
 def test_command_refuses_every_database_but_that_of_a_former_tenant(site: Site) -> None:
     for database in ("", "/", SHOP, "namespace_blog"):
         with pytest.raises(Refused, match=r"status\.tenants"):
