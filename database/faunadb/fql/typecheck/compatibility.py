@@ -51,6 +51,7 @@ _CONVERTIBLE = frozenset(
     )
 )
 _EMPTY = Record(())
+_MEMBERS_PER_UNIT = 4  # Scanning this many members of a union costs one unit of work.
 
 
 class Use(Enum):
@@ -109,7 +110,7 @@ def find_mismatch(types: SchemaTypes, given: Type, expected: Type, use: Use) -> 
         return None
     if given == NULL and use in (Use.LOOKED_UP, Use.COMPARED, Use.MERGED):
         return None
-    types.work.charge(len(members(given)) // 4)
+    types.work.charge(len(members(given)) // _MEMBERS_PER_UNIT)
     if expected == NULL and any(map(_may_be_null, members(given))):
         return None
     detailed = None
