@@ -26,6 +26,7 @@ from faunadb.cli.output import output_option, show_result
 
 BATCH_SIZE = 100
 ATTEMPTS_MAX = 100  # for one database, without the full batches
+PROGRESS_STEP = 1000  # the deletions between two lines of progress
 PATIENCE_S = 60.0
 DELETE_ACCESS = """
 let batch = AccessProvider.all().concat(Key.all()).concat(Token.all()).take(size).toArray()
@@ -82,6 +83,7 @@ def _lock_out(connection: Connection) -> dict[str, int]:
 def _delete_access(client: ClusterClient, path: str) -> int:
     """Delete the keys, tokens and access providers of one database, and return their number."""
     deleted = 0
+    reported = 0
     attempts = 0
     batch_size = BATCH_SIZE
     while attempts < ATTEMPTS_MAX:
@@ -101,6 +103,13 @@ def _delete_access(client: ClusterClient, path: str) -> int:
             return deleted
         deleted += response["data"]
         attempts += response["data"] < batch_size
+        if deleted >= reported + PROGRESS_STEP:
+            reported = deleted
+            click.echo(
+                f"{path}: deleted {deleted} so far; if the tenant keeps creating more, set that "
+                "database's limits.requests_per_second to 1",
+                err=True,
+            )
     raise Refused(
         f"the tenant still has access to {path}, which it has restored {ATTEMPTS_MAX} times; set "
         "that database's limits.requests_per_second to 1, and run the command again"

@@ -132,6 +132,34 @@ def test_command_fails_while_the_tenant_hides_its_provider_before_each_query(
         run()
 
 
+def test_command_shows_progress_until_a_rate_limit_stops_a_tenant_that_creates_keys(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The tenant adds a full batch before each query, and the administrator follows the advice."""
+    query = lock_out._query
+    tenant = {"authorization": f"Bearer {SECRET}:{SHOP}:admin"}
+    advice: list[str] = []
+
+    def create_keys_and_query(*arguments: Any, **values: Any) -> Any:
+        site.member.query(MANY_KEYS, headers=tenant)
+        return query(*arguments, **values)
+
+    def follow_advice(line: str, *, err: bool = False) -> None:
+        if err:
+            advice.append(line)
+            site.limit("requests_per_second")
+
+    monkeypatch.setattr(lock_out, "_query", create_keys_and_query)
+    monkeypatch.setattr(lock_out.click, "echo", follow_advice)
+    connection = Connection(site.member.address.endpoint, f"{SECRET}:@unlimited")
+
+    deleted = lock_out._lock_out(connection.in_database((PARENT, "shop")))
+
+    assert deleted[SHOP] >= lock_out.PROGRESS_STEP
+    assert advice[0].startswith(f"{SHOP}: deleted {lock_out.PROGRESS_STEP} so far")
+    assert "limits.requests_per_second" in advice[0]
+
+
 def refuse_batches(monkeypatch: pytest.MonkeyPatch, size_max: int) -> None:
     """Make the member refuse larger batches, as it does if they exceed the memory of a worker."""
     guard = f'if (size > {size_max}) abort("too large")'
