@@ -87,6 +87,15 @@ def calibration_ms() -> float:
     return 1000 * (time.thread_time() - began_s)
 
 
+def calibrate_until(is_done: Callable[[], bool]) -> float:
+    """Return the mean of `calibration_ms`, which is sampled twice a second until `is_done`."""
+    timings = [calibration_ms()]
+    while not is_done():
+        time.sleep(0.5)
+        timings.append(calibration_ms())
+    return mean(timings)
+
+
 def metric_totals(page: str) -> dict[str, float]:
     families = text_string_to_metric_families(page)
     return {family.name: sum(each.value for each in family.samples) for family in families}
@@ -129,13 +138,11 @@ def await_usage(site: Database) -> Usage:
 
 def sample_interval(site: Database, mix: Mix, previous: Sample) -> Sample:
     """Time the calibration loop until the next interval ends, and print that interval."""
-    timings = [calibration_ms()]
-    while len(intervals := mix.intervals()) <= previous.number:
-        time.sleep(0.5)
-        timings.append(calibration_ms())
+    calibration = calibrate_until(lambda: len(mix.intervals()) > previous.number)
+    intervals = mix.intervals()
     rates, failed = zip(*intervals[previous.number :], strict=True)
     usage = await_usage(site)
-    sample = Sample(len(intervals), usage, mean(rates), mean(timings))
+    sample = Sample(len(intervals), usage, mean(rates), calibration)
     say(
         f"{sample.number:3}  {sample.per_s:6.1f}/s  {sum(failed)} failed or skipped"
         f"  CPU {sample.cpu_ms(previous):.2f} ms each  calibration {sample.calibration_ms:.2f} ms"
@@ -149,14 +156,20 @@ def sample_interval(site: Database, mix: Mix, previous: Sample) -> Sample:
 
 
 def measure_capacity(site: Database, folder: Path) -> float:
-    """Return the transactions per second after a warm-up.
+    """Return the transactions per second after a warm-up, and print the machine's speed.
 
     The child database stays, because removing it would add to the CPU time of the main run.
     """
     options = ("--name=capacity", "--clients=16", "--duration=30s", "--interval=10s")
-    output = faunadb(site, "workload", "run", "--no-discover", "--output=json", *options)
-    (folder / "capacity.json").write_text(output)
-    return float(mean(each["completed_per_s"] for each in json.loads(output)["intervals"][1:]))
+    command = ("workload", "run", "--no-discover", "--output=json", *options)
+    with ThreadPoolExecutor(1) as pool:
+        load = pool.submit(faunadb, site, *command)
+        calibration = calibrate_until(load.done)
+    (folder / "capacity.json").write_text(load.result())
+    intervals = json.loads(load.result())["intervals"]
+    capacity = float(mean(each["completed_per_s"] for each in intervals[1:]))
+    say(f"capacity: {capacity:.0f} transactions per second  calibration {calibration:.2f} ms")
+    return capacity
 
 
 def endure(env: BackupEnv, folder: Path, minutes: int, rate: int | None) -> Iterator[Verdict]:
