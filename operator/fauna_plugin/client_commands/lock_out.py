@@ -22,11 +22,10 @@ from fauna_plugin.connection import connect
 from fauna_plugin.kubectl import CLUSTER, Kubectl, Refused
 from faunadb.cli.cluster_client import ClusterClient, RequestRefused
 from faunadb.cli.connection import Connection
-from faunadb.cli.output import output_option, show_result
+from faunadb.cli.output import ProgressLine, output_option, show_result
 
 BATCH_SIZE = 100
 ATTEMPTS_MAX = 100  # for one database, without the full batches
-PROGRESS_STEP = 1000  # the deletions between two lines of progress
 PATIENCE_S = 60.0
 DELETE_ACCESS = """
 let batch = AccessProvider.all().concat(Key.all()).concat(Token.all()).take(size).toArray()
@@ -47,6 +46,9 @@ def lock_out(kubectl: Kubectl, name: str, database: str) -> None:
     DATABASE is the tenant's top-level database in status.tenants, such as namespace_web. In it and
     in all databases below it, the command deletes every key, token and access provider, and
     abandons any staged schema. The documents stay. Withdraw the namespace's permission first.
+
+    If the command does not end, the tenant keeps creating keys or tokens. Set
+    limits.requests_per_second to 1 on the database that the progress names.
     """
     tenants = cluster_status(kubectl.get(CLUSTER, name)).get("tenants", [])
     states = {each["database"]: each["state"] for each in tenants}
@@ -67,7 +69,8 @@ def _lock_out(connection: Connection) -> dict[str, int]:
     path = "/".join(connection.database)
     with closing(ClusterClient(connection, PATIENCE_S)) as client:
         try:
-            deleted = {path: _delete_access(client, path)}
+            with closing(ProgressLine()) as progress:
+                deleted = {path: _delete_access(client, path, progress)}
             children = list(_children(client))
         except RequestRefused as error:
             raise Refused(
@@ -80,10 +83,9 @@ def _lock_out(connection: Connection) -> dict[str, int]:
     return deleted
 
 
-def _delete_access(client: ClusterClient, path: str) -> int:
+def _delete_access(client: ClusterClient, path: str, progress: ProgressLine) -> int:
     """Delete the keys, tokens and access providers of one database, and return their number."""
     deleted = 0
-    reported = 0
     attempts = 0
     batch_size = BATCH_SIZE
     while attempts < ATTEMPTS_MAX:
@@ -103,13 +105,7 @@ def _delete_access(client: ClusterClient, path: str) -> int:
             return deleted
         deleted += response["data"]
         attempts += response["data"] < batch_size
-        if deleted >= reported + PROGRESS_STEP:
-            reported = deleted
-            click.echo(
-                f"{path}: deleted {deleted} so far; if the tenant keeps creating more, set that "
-                "database's limits.requests_per_second to 1",
-                err=True,
-            )
+        progress.show(f"{path}: deleted {deleted} so far; see --help if this does not end")
     raise Refused(
         f"the tenant still has access to {path}, which it has restored {ATTEMPTS_MAX} times; set "
         "that database's limits.requests_per_second to 1, and run the command again"

@@ -10,6 +10,7 @@ from click.testing import CliRunner
 
 from fauna_plugin.client_commands import lock_out
 from fauna_plugin.kubectl import Kubectl, Refused
+from faunadb.cli import output
 from faunadb.cli.connection import Connection
 from faunadb.cli.schema.client import SchemaClient
 from support.process.cluster import SECRET, MemberProcess, cluster
@@ -138,26 +139,29 @@ def test_command_shows_progress_until_a_rate_limit_stops_a_tenant_that_creates_k
     """The tenant adds a full batch before each query, and the administrator follows the advice."""
     query = lock_out._query
     tenant = {"authorization": f"Bearer {SECRET}:{SHOP}:admin"}
-    advice: list[str] = []
+    progress: list[str] = []
+    patience_batches = 10
 
     def create_keys_and_query(*arguments: Any, **values: Any) -> Any:
         site.member.query(MANY_KEYS, headers=tenant)
         return query(*arguments, **values)
 
-    def follow_advice(line: str, *, err: bool = False) -> None:
+    def follow_advice(line: str, *, err: bool = False, nl: bool = True) -> None:
         if err:
-            advice.append(line)
-            site.limit("requests_per_second")
+            progress.append(line)
+            if len(progress) == patience_batches:
+                site.limit("requests_per_second")
 
     monkeypatch.setattr(lock_out, "_query", create_keys_and_query)
     monkeypatch.setattr(lock_out.click, "echo", follow_advice)
+    monkeypatch.setattr(output, "LOG_INTERVAL_S", 0)
     connection = Connection(site.member.address.endpoint, f"{SECRET}:@unlimited")
 
     deleted = lock_out._lock_out(connection.in_database((PARENT, "shop")))
 
-    assert deleted[SHOP] >= lock_out.PROGRESS_STEP
-    assert advice[0].startswith(f"{SHOP}: deleted {lock_out.PROGRESS_STEP} so far")
-    assert "limits.requests_per_second" in advice[0]
+    assert deleted[SHOP] >= patience_batches * lock_out.BATCH_SIZE
+    assert progress[0].startswith(f"{SHOP}: deleted {lock_out.BATCH_SIZE} so far; see --help")
+    assert "limits.requests_per_second" in str(lock_out.lock_out.help)
 
 
 def refuse_batches(monkeypatch: pytest.MonkeyPatch, size_max: int) -> None:
