@@ -38,6 +38,7 @@ from faunadb.fql.typecheck.static_types import (
     type_text,
     widen,
 )
+from faunadb.fql.typecheck.work import PARTS_PER_UNIT
 
 Path = tuple[str | int, ...]
 # Pairs of distinct scalar types that have values in common or that are converted to each other.
@@ -51,7 +52,6 @@ _CONVERTIBLE = frozenset(
     )
 )
 _EMPTY = Record(())
-_MEMBERS_PER_UNIT = 4  # Scanning this many members of a union costs one unit of work.
 
 
 class Use(Enum):
@@ -110,7 +110,7 @@ def find_mismatch(types: SchemaTypes, given: Type, expected: Type, use: Use) -> 
         return None
     if given == NULL and use in (Use.LOOKED_UP, Use.COMPARED, Use.MERGED):
         return None
-    types.work.charge(len(members(given)) // _MEMBERS_PER_UNIT)
+    types.work.charge(len(members(given)) // PARTS_PER_UNIT)
     if expected == NULL and any(map(_may_be_null, members(given))):
         return None
     detailed = None

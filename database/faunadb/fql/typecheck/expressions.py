@@ -62,10 +62,10 @@ from faunadb.fql.typecheck.static_types import (
     widen_deeply,
     without_null,
 )
+from faunadb.fql.typecheck.work import NAMES_PER_UNIT
 from faunadb.model.schema import CollectionDefinition, ComputedField, FunctionDefinition
 
 NESTING_MAX = 64
-_NAMES_PER_UNIT = 8  # Copying this many variables costs one unit of work.
 # A function's name inside its own `let`, without and with a declared type.
 _SELF_REFERENCE, _TYPED_SELF_REFERENCE = Unknown("itself"), Unknown("itself")
 _NO_RECURSION = "A function in a `let` cannot call itself. Define it in the schema instead."
@@ -124,7 +124,7 @@ class Inference:
 
     def inner_scope(self, names: Names) -> Names:
         """Copy the variables in scope. The charge bounds the memory of the copies in `closures`."""
-        self.types.work.charge(len(names) // _NAMES_PER_UNIT)
+        self.types.work.charge(len(names) // NAMES_PER_UNIT)
         return dict(names)
 
     def lambda_(

@@ -9,6 +9,8 @@ from collections.abc import Callable
 from faunadb.fql.typecheck.static_types import Type
 
 WORK_MAX = 200_000
+PARTS_PER_UNIT = 4  # Scanning this many parts of a type costs one unit.
+NAMES_PER_UNIT = 8  # Copying this many variables costs one unit.
 _REPORTED_UNITS = 32
 
 
@@ -45,4 +47,4 @@ class Work:
         Note: a loop must charge in each iteration. Units that are charged in advance do not let
         the time limit interrupt it.
         """
-        self.charge(1 + type_.size // 4)
+        self.charge(1 + type_.size // PARTS_PER_UNIT)
