@@ -24,7 +24,7 @@ import resource
 import statistics
 import time
 from collections import deque
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from functools import partial
 from typing import Any, NamedTuple, cast
 from urllib.parse import urlsplit
@@ -71,12 +71,32 @@ class Pipeline(asyncio.Protocol):
     ).encode()
     _STATUS = re.compile(rb"HTTP/1\.1 (\d{3})")
 
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._transport, self._rest = cast("asyncio.Transport", transport), b""
+    def __init__(self, endpoint: str) -> None:
+        self._url = urlsplit(endpoint)
+        self._transport: asyncio.Transport | None = None
+        self._rest = b""
         self._awaited = deque[asyncio.Future[str]]()
+        self._lost = asyncio.Event()
+
+    async def stay_connected(self) -> None:
+        """Reconnect until cancelled. A busy member closes connections to move their clients."""
+        connect = asyncio.get_running_loop().create_connection
+        while True:
+            self._lost.clear()
+            transport, _ = await connect(
+                lambda: self, self._url.hostname or "", self._url.port or 0
+            )
+            with contextlib.closing(transport):
+                await self._lost.wait()
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """Send the reads that the previous connection has left unanswered."""
+        self._transport, self._rest = cast("asyncio.Transport", transport), b""
+        self._transport.write(self._REQUEST * len(self._awaited))
 
     def send(self) -> Awaitable[str]:
-        self._transport.write(self._REQUEST)
+        if self._transport and not self._transport.is_closing():
+            self._transport.write(self._REQUEST)
         self._awaited.append(asyncio.Future())
         return self._awaited[-1]
 
@@ -86,19 +106,20 @@ class Pipeline(asyncio.Protocol):
             error = {b"200": "", b"429": "limit_exceeded"}.get(status, "failed")
             self._awaited.popleft().set_result(error)
 
-    def connection_lost(self, exc: Exception | None) -> None:
-        for response in self._awaited:
-            response.set_exception(exc or ConnectionResetError())
+    def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002
+        self._lost.set()
 
 
-async def pipelined_reads(endpoints: Sequence[str], stack: contextlib.ExitStack) -> Send:
-    pipelines, connect = [], asyncio.get_running_loop().create_connection
-    for url in itertools.islice(itertools.cycle(map(urlsplit, endpoints)), PIPELINES):
-        transport, pipeline = await connect(Pipeline, url.hostname or "", url.port or 0)
-        stack.callback(transport.close)
-        pipelines.append(pipeline)
+@contextlib.asynccontextmanager
+async def pipelined_reads(endpoints: Sequence[str]) -> AsyncIterator[Send]:
+    """Yield a function that sends `READ` on each of `PIPELINES` connections in turn."""
+    pipelines = list(map(Pipeline, itertools.islice(itertools.cycle(endpoints), PIPELINES)))
     turns = itertools.cycle(pipelines)
-    return lambda: next(turns).send()
+    async with asyncio.TaskGroup() as group:
+        tasks = [group.create_task(pipeline.stay_connected()) for pipeline in pipelines]
+        yield lambda: next(turns).send()
+        for task in tasks:
+            task.cancel()
 
 
 async def error_of(client: Client, text: str) -> str:
@@ -199,12 +220,13 @@ async def measure(members: Cluster, query: str, seconds: float) -> Series:
         client.endpoints += others
         client.policy = RetryPolicy(1, TIMEOUT_S)
         report, read = (partial(error_of, client, text) for text in (REPORT, READ))
-        with contextlib.ExitStack() as stack:
-            send = report if query == "Report" else await pipelined_reads(client.endpoints, stack)
-            series = await curve(send, read, query, seconds)
         if query == "Report":
+            series = await curve(report, read, query, seconds)
             impatient = partial(with_three_tries, report)
             series["recovery_s"] = await recovery_s(impatient, series["capacity"], seconds)
+        else:
+            async with pipelined_reads(client.endpoints) as send:
+                series = await curve(send, read, query, seconds)
     return series | {"elections": members.leader().status()["term"] - term}
 
 
