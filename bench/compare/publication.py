@@ -1,7 +1,6 @@
 """The conditions under which results may appear in the README and the manual.
 
-They must cover every part, on one unmodified commit and an otherwise idle machine. Only a
-part in `SEPARATE_PARTS` may be missing or have a commit of its own, which the pages then name.
+They must cover every part, on one unmodified commit and an otherwise idle machine.
 """
 
 import statistics
@@ -12,20 +11,14 @@ from bench.compare.results import MODIFIED, Part, Results
 
 OTHER_CORES_MAX = 0.25  # as the mean of a part's measurements
 RUN_S_MIN = 3.0  # shorter samples are dominated by checkpoints and other periodic work
-SEPARATE_PARTS = {"pages": "The pages with joins"}  # with their names in the README
 
 
 def objections(parts: Results) -> dict[str, list[str]]:
     """Return the reasons against publishing the results, by the part that must run again."""
-    together = [part for name, part in parts.items() if name not in SEPARATE_PARTS]
-    newest = max(together, key=lambda part: part["date"], default={})
-    found = {}
-    for name in PARTS:
-        if name in parts:
-            reference = parts[name] if name in SEPARATE_PARTS else newest
-            found[name] = list(_objections(parts[name], commit(reference)))
-        elif name not in SEPARATE_PARTS:
-            found[name] = ["it has not run"]
+    newest = max(parts.values(), key=lambda part: part["date"], default={})
+    found = {name: ["it has not run"] for name in PARTS}
+    for name in found.keys() & parts.keys():
+        found[name] = list(_objections(parts[name], commit(newest)))
     return {name: reasons for name, reasons in found.items() if reasons}
 
 

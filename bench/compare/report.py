@@ -171,17 +171,7 @@ class Report:
             f"{summary}\n\nMeasured on commit `{publication.commit(part)}`, with all servers and "
             f"clients on one machine with {part['machine']['processors']} cores.\n"
             f"The scans read {part['large_documents']:,} documents. An empty cell was not measured."
-            f"{self._separate_runs(part)}\n{MORE_CORES}"
-        )
-
-    def _separate_runs(self, main: results.Part) -> str:
-        """Return a line for each part that measured another commit than `main`."""
-        return "".join(
-            f"\n{title} were measured separately, on commit `{publication.commit(part)}` with "
-            f"{part['machine']['processors']} cores."
-            for name, title in publication.SEPARATE_PARTS.items()
-            if (part := self._parts.get(name))
-            and publication.commit(part) != publication.commit(main)
+            f"\n{MORE_CORES}"
         )
 
     def _orders(self) -> str:
@@ -244,7 +234,7 @@ class Report:
             "a large one {large_documents:,}."
         )
         header = ("Part", "Each measurement", "Cores used by other programs", "fsync, µs")
-        about = about.format_map(part) + self._separate_runs(part)
+        about = about.format_map(part)
         return f"{about}\n\n{table((*header, 'Failed requests'), rows)}"
 
 

@@ -68,6 +68,13 @@ def test_recorded_results_can_be_published(report: ModuleType) -> None:
     assert not recorded or {} == report.publication.objections(recorded)
 
 
+def test_comparison_and_scaling_were_measured_on_one_commit(report: ModuleType) -> None:
+    scaling = json.loads(report.results.RESULTS.with_name("scaling.json").read_text())
+    recorded = report.results.read(report.results.RESULTS)
+
+    assert {scaling["commit"]} == set(map(report.publication.commit, recorded.values()))
+
+
 def test_summary_begins_with_pages_and_orders_and_keeps_the_losses(
     report: ModuleType, parts: Parts
 ) -> None:
@@ -92,23 +99,6 @@ def test_summary_begins_with_pages_and_orders_and_keeps_the_losses(
     ] == generated.sections["summary"].splitlines()[:5]
     assert "gain more from further cores" in generated.sections["summary"]
     assert "| Order entry, low contention | 201 | 601 | 101 |" in generated.sections["orders"]
-
-
-def test_pages_can_be_measured_on_a_commit_of_their_own(report: ModuleType, parts: Parts) -> None:
-    parts["pages"]["date"] = "2031-01-01T00:00"
-    parts["pages"]["versions"]["faunadb"] = "def"
-    parts["pages"]["runs"] = [
-        run(system, value, clients=8) | {"workload": "page-flags"}
-        for system, value in {"faunadb": 100, "mongodb": 200}.items()
-    ]
-
-    summary = report.Report(parts).sections["summary"]
-
-    assert {} == report.publication.objections(parts)
-    assert "counts and flags, 8 clients | 2.0 times slower |" in summary
-    assert "measured separately, on commit `def`" in summary
-    parts["pages"]["versions"]["faunadb"] = "def (modified)"
-    assert ["pages"] == list(report.publication.objections(parts))
 
 
 def test_no_performance_figure_is_typed_by_hand(report: ModuleType) -> None:
