@@ -69,7 +69,7 @@ def test_recorded_results_can_be_published(report: ModuleType) -> None:
 
 
 def test_comparison_and_scaling_were_measured_on_one_commit(report: ModuleType) -> None:
-    scaling = json.loads(report.results.RESULTS.with_name("scaling.json").read_text())
+    scaling = report.scaling_report.read()
     recorded = report.results.read(report.results.RESULTS)
 
     assert {scaling["commit"]} == set(map(report.publication.commit, recorded.values()))
