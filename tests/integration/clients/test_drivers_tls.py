@@ -31,7 +31,9 @@ PYTHON = {
         "from fauna import fql; from fauna.client import Client;"
         "print(Client().query(fql('1 + 1')).data)"
     ),
-    "`fauna_client`": "from fauna_client import Client; print(Client().query('1 + 1'))",
+    "This project's Python and TypeScript clients": (
+        "from fauna_client import Client; print(Client().query('1 + 1'))"
+    ),
 }
 
 
