@@ -47,7 +47,7 @@ UNIT_OPTIONS = (
 )
 # The tests of a module share their members, so they stay in one worker.
 BY_MODULE = ("--dist", "loadfile", "-n")
-GATE_PYTHON = ("env", "FAUNA_TEST_TIER=gate", PYTHON)  # Some scenarios then wait for fewer writes.
+GATE_PYTHON = ("env", "FAUNA_TEST_EFFORT=small", PYTHON)  # See tests/support/effort.py.
 SIMULATOR = (*NICE_PYTHON, "-m", "faunadb_sim")
 COVERAGE_FILE = ".run/coverage.json"
 WITH_COVERAGE = (
@@ -89,8 +89,8 @@ class Selection:
 UNIT, PROCESS, E2E = ("tests/unit", "tests/lint"), ("tests/integration",), ("tests/e2e",)
 # The tests of each stage. Those of `make test-full` include every test that is not extended.
 SELECTIONS = {
-    "unit-quick": Selection(UNIT, excluded=("extended", "alone", "sim", "tools")),
-    "chart": Selection(("tests/unit/fauna_operator",), ("tools",), ("extended",)),
+    "unit-quick": Selection(UNIT, excluded=("extended", "alone", "sim", "tools", "slow")),
+    "chart": Selection(("tests/unit/fauna_operator",), ("tools",), ("extended", "slow")),
     "process-gate": Selection(PROCESS, ("gate",), ("extended", "alone")),
     "e2e-gate": Selection(E2E, ("gate",), ("extended",)),
     "unit": Selection(UNIT, excluded=("extended", "alone", "sim")),
@@ -193,7 +193,7 @@ def all_stages(areas: Sequence[str] = ()) -> dict[str, Stage]:
         (".venv/bin/lint-imports", "--no-cache"),
     ]
     build = [(PYTHON, "-m", "devcluster", "build")]
-    quick = tests("unit-quick", "-p", "slow_tests", *UNIT_OPTIONS)
+    quick = tests("unit-quick", "-p", "slow_tests", *UNIT_OPTIONS, python=GATE_PYTHON)
     process_gate = tests("process-gate", *BY_MODULE, "2", python=GATE_PYTHON)
     return {
         "venv": Stage([(*MAKE, "venv")], budget_s=10),

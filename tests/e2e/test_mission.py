@@ -32,7 +32,6 @@ from support.e2e.lost_writes import Writers, presence_runs
 from support.e2e.members import Members, assert_only_pods_recreated
 from support.e2e.releases import NAME, Release, await_leader, installed_release
 from support.e2e.restores import Restores, format_target_time
-from support.e2e.tier import IS_GATE
 from support.e2e.topology import (
     FAST_UPDATES,
     Topology,
@@ -43,6 +42,7 @@ from support.e2e.topology import (
     under_load,
 )
 from support.e2e.workload import Workload
+from support.effort import IS_SMALL
 
 pytestmark = pytest.mark.e2e
 
@@ -50,7 +50,7 @@ MEGABYTES = 1
 CLIENTS = 4
 CLIENTS_DURING_FAULT = 12  # enough that a write is always in flight when the fault is injected
 WRITES = 50  # acknowledged between two steps of a scenario
-WRITES_BEFORE_LOSS = 100 if IS_GATE else 500
+WRITES_BEFORE_LOSS = 100 if IS_SMALL else 500
 
 
 @pytest.fixture(scope="module")

@@ -24,9 +24,9 @@ from support.e2e.lost_writes import Writers, presence_runs
 from support.e2e.restores import format_target_time
 from support.e2e.sessions import connect
 from support.e2e.sites import Sites, await_following, await_reason, await_status, two_sites
-from support.e2e.tier import IS_GATE
 from support.e2e.topology import FAST_UPDATES
 from support.e2e.workload import Workload
+from support.effort import IS_SMALL
 
 pytestmark = pytest.mark.e2e
 
@@ -60,7 +60,7 @@ def access(site: Database) -> tuple[list[str], str, str | None]:
 
 
 @contextlib.contextmanager
-def clients(site: Database, *, is_paced: bool = IS_GATE) -> Iterator[Workload]:
+def clients(site: Database, *, is_paced: bool = IS_SMALL) -> Iterator[Workload]:
     """Run clients against a site, and check their history at the end."""
     endpoints, secret, ca_file = access(site)
     with Workload(endpoints, secret, ca_file=ca_file, clients=2, is_paced=is_paced) as workload:

@@ -26,9 +26,9 @@ from devcluster.locks import held
 from devcluster.paths import run_folder
 from devcluster.progress import say
 from devcluster.providers import lifecycle
-from support.e2e.tier import IS_GATE
+from support.effort import IS_SMALL
 
-SIZE = sizes.GATE if IS_GATE else sizes.FULL
+SIZE = sizes.GATE if IS_SMALL else sizes.FULL
 KEEP = "FAUNA_KEEP_CLUSTER"
 STARTING = "test-cluster"  # the lock under which a process starts, joins or removes the cluster
 

@@ -23,11 +23,11 @@ from fauna.http.httpx_client import HTTPXClient
 
 import fauna_client
 from devcluster.deploy import Database, trusting
-from support.e2e.tier import IS_GATE
+from support.effort import IS_SMALL
 
 QUERY_TIMEOUT_S = 10.0
 # Some tests allow `fauna_client` no failure. In the gate, a slow response must not count as one.
-CLIENT_QUERY_TIMEOUT_S = 60.0 if IS_GATE else QUERY_TIMEOUT_S
+CLIENT_QUERY_TIMEOUT_S = 60.0 if IS_SMALL else QUERY_TIMEOUT_S
 CONNECT_TIMEOUT_S = 60.0
 
 

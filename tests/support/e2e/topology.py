@@ -16,11 +16,11 @@ from devcluster.deploy import Database, condition, describe
 from devcluster.paths import run_folder
 from kind_test_helpers.faults import Faults
 from support.e2e.documents import MEGABYTES, assert_documents_intact, fill
-from support.e2e.tier import IS_GATE
 from support.e2e.workload import ACKNOWLEDGED_MIN, Workload
+from support.effort import IS_SMALL
 
 TIMEOUT_S = 400.0
-WRITES_MIN = 200 if IS_GATE else ACKNOWLEDGED_MIN  # in the history of each scenario
+WRITES_MIN = 200 if IS_SMALL else ACKNOWLEDGED_MIN  # in the history of each scenario
 ROLE_COUNTS = {  # members: voters, read replicas
     1: (1, 0),
     3: (3, 0),
