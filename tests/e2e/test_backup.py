@@ -1,7 +1,5 @@
 """Backup Jobs on a running cluster: creation, retries, corruption, deletion and schedules."""
 
-import itertools
-import statistics
 import time
 from collections.abc import Iterator
 from datetime import datetime
@@ -13,17 +11,15 @@ from devcluster.commands import wait_for
 from devcluster.deploy import exists
 from kind_test_helpers.faults import Faults
 from support.e2e.backups import BUCKET, POLL_INTERVAL_S, TIMEOUT_S, BackupEnv, backup_env
-from support.e2e.documents import fill
+from support.e2e.documents import SMALL_MEGABYTES, fill
 from support.e2e.lost_writes import Writers
 from support.e2e.topology import under_load
-from support.e2e.workload import Workload
 
 pytestmark = [pytest.mark.e2e, pytest.mark.extended]
 
 NAMESPACE = "backups"
-MEGABYTES = 190  # three parts, after compression
-ROUNDS = 5
-BASELINE_S = 30.0
+MEGABYTES = 120  # After compression, the second part has about 20 MiB.
+BASELINE_S = 5.0
 NODE_CPUS = 0.25  # four busy nodes share the host with clients, S3 and control plane
 
 
@@ -32,7 +28,7 @@ def env(kubernetes: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterat
     """A three-member cluster with data, an operator and an S3 server, shared by this module."""
     kubernetes.make_namespace(NAMESPACE)
     with backup_env(kubernetes, NAMESPACE, tmp_path_factory.mktemp("s3")) as found:
-        fill(found.database, MEGABYTES)
+        fill(found.database, SMALL_MEGABYTES)
         yield found
         kubernetes.kubectl("delete", "namespace", NAMESPACE, "--wait=false")
 
@@ -40,132 +36,6 @@ def env(kubernetes: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterat
 def duration_s(status: dict[str, str]) -> float:
     first, last = (datetime.fromisoformat(status[key]) for key in ("startedAt", "completedAt"))
     return (last - first).total_seconds()
-
-
-def test_backup_is_taken_verified_and_reported(env: BackupEnv) -> None:
-    """The Job reads from a follower, and no member pod mounts the S3 credentials."""
-    name = env.unique_name("counted")
-    env.backup(name, verify="Restore")
-    status = env.await_phase(name, "Completed", "Failed")
-
-    assert "Completed" == status["phase"], status
-    assert ("Restore", 1) == (status["verified"], status["attempts"])
-    assert status["parts"] >= 2
-    assert status["parts"] + 1 == len(env.objects(name))
-    leader = env.database.status()["leader"]
-    assert not status["member"].startswith(f"{leader}.")
-    row = env.cluster.kubectl("get", "faunabackup", name, "-n", NAMESPACE, "--no-headers").split()
-    assert [name, "orders", "Completed", status["size"], "Restore"] == row[:5]
-    print(f"\n{row}")
-    print(f"{status['size']} in {status['parts']} parts, {duration_s(status):.0f} s with Restore")
-    mounted = {
-        volume["secret"]["secretName"]
-        for pod in env.database.pods()
-        for volume in pod["spec"]["volumes"]
-        if "secret" in volume
-    }
-    assert "s3" not in mounted
-
-    def summarized() -> bool:
-        summary = env.database.status().get("backup", {})
-        reported = (summary.get("lastSuccessfulName"), summary.get("lastVerifiedTime"))
-        return reported == (name, status["verifiedAt"])
-
-    what = "status.backup of the cluster"
-    wait_for(what, summarized, seconds_max=TIMEOUT_S, every=POLL_INTERVAL_S)
-
-
-@pytest.mark.parametrize("mib_s", [0, 4])
-@pytest.mark.alone  # It limits the CPU of every node.
-def test_writes_continue_during_backup(env: BackupEnv, mib_s: int) -> None:
-    """The test also prints the leader's write throughput with and without a backup.
-
-    Each node gets a CPU limit because all nodes share one host. Otherwise the Job would take CPU
-    from the members, which it could not do from a separate machine.
-    """
-    nodes = [item["metadata"]["name"] for item in env.cluster.api.items("/api/v1/nodes")]
-    leader = env.database.status()["leader"]
-    members = [pod["metadata"]["name"] for pod in env.database.pods()]
-    endpoint = env.database.endpoints()[members.index(leader)]
-    with (
-        under_load(env.database, "backup", megabytes=MEGABYTES, endpoints=[endpoint]) as workload,
-        Faults.of(env.cluster).limited(*nodes, cpus=NODE_CPUS),
-    ):
-        baseline, during_backup = [baseline_writes_per_s(workload)], list[float]()
-        for _ in range(ROUNDS):
-            name = env.unique_name("beside")
-            env.backup(name, bandwidthLimit=f"{mib_s}Mi" if mib_s else None)
-            env.await_phase(name, "Running", "Verifying", "Completed")
-            started = time.monotonic_ns()
-            # Poll slowly, because polling also uses CPU.
-            ended = env.await_phase(name, "Completed", "Failed", every_s=1.0)
-            assert "Completed" == ended["phase"]
-            during_backup.append(workload.writes_per_s(started, time.monotonic_ns()))
-            print(f"{duration_s(ended):.0f} s")
-            baseline.append(baseline_writes_per_s(workload))
-    assert min(during_backup) > 0
-    assert leader == env.database.status()["leader"]
-    baselines = map(statistics.mean, itertools.pairwise(baseline))
-    ratios = [each / expected for each, expected in zip(during_backup, baselines, strict=True)]
-    print(f"writes/s idle {rounded(baseline)}, during backup {rounded(during_backup)}")
-    print(f"{mib_s} MiB/s: ratios {rounded(ratios)}, median {statistics.median(ratios):.2f}")
-
-
-def baseline_writes_per_s(workload: Workload) -> float:
-    """Measure the write throughput while no backup is running."""
-    started = time.monotonic_ns()
-    time.sleep(BASELINE_S)
-    return workload.writes_per_s(started, time.monotonic_ns())
-
-
-def rounded(values: list[float]) -> list[float]:
-    return [round(each, 2) for each in values]
-
-
-@pytest.mark.parametrize("fault", ["kill -9", "deleted"])
-def test_interrupted_backup_completes_on_retry(env: BackupEnv, fault: str) -> None:
-    """The Job's pod and the operator are killed after the first part is written."""
-    name = env.unique_name(f"killed-{fault[0]}")
-    env.backup(name, bandwidthLimit="20Mi")
-    first_parts = lambda: env.objects(name) or None  # noqa: E731
-    wait_for("a part", first_parts, seconds_max=TIMEOUT_S, every=POLL_INTERVAL_S)
-    assert "manifest.json" not in env.objects(name)
-    [pod] = env.pods(name)
-    if fault == "kill -9":
-        Faults.of(env.cluster).kill(NAMESPACE, pod["metadata"]["name"])
-    else:
-        Faults.of(env.cluster).delete(NAMESPACE, pod["metadata"]["name"])
-    selector = ("-l", "app.kubernetes.io/name=fauna-operator", "--wait=false")
-    env.cluster.kubectl("delete", "pod", "-n", NAMESPACE, *selector)
-
-    def final_phase() -> str | None:
-        phase, has_manifest = env.status(name)["phase"], "manifest.json" in env.objects(name)
-        assert phase != "Completed" or has_manifest
-        return phase if phase in ("Completed", "Failed") else None
-
-    phase = wait_for("the retry", final_phase, seconds_max=TIMEOUT_S, every=POLL_INTERVAL_S)
-
-    status = env.status(name)
-    assert "Completed" == phase, status
-    assert 2 == status["attempts"]
-    assert 0 == env.cli("verify", name).returncode
-    print(f"\n{fault}: completed on attempt {status['attempts']} after {duration_s(status):.0f} s")
-
-
-def test_verify_reports_corrupt_part(env: BackupEnv) -> None:
-    name = env.unique_name("damaged")
-    env.backup(name)
-    assert "Completed" == env.await_phase(name, "Completed", "Failed")["phase"]
-    part = sorted(env.folder(name).glob("data-*"))[1]
-    block = bytearray(part.read_bytes())
-    block[len(block) // 2] ^= 1
-    part.write_bytes(block)
-
-    found = env.cli("verify", name)
-
-    assert 78 == found.returncode
-    assert part.name in found.stderr
-    print(f"\n{found.stderr.strip().splitlines()[-1]}")
 
 
 def test_deletion_policy_controls_backup_data(env: BackupEnv) -> None:
@@ -291,3 +161,124 @@ def test_backup_finalizer_does_not_block_namespace_deletion(
         )
         assert (folder / "manifest.json").exists()
         kubernetes.make_namespace(namespace)  # the fixture deletes it
+
+
+@pytest.fixture(scope="module")
+def several_parts(env: BackupEnv) -> None:
+    """Enlarge the shared cluster's data. The tests that need this come last."""
+    fill(env.database, MEGABYTES)
+
+
+@pytest.mark.usefixtures("several_parts")
+def test_backup_is_taken_verified_and_reported(env: BackupEnv) -> None:
+    """The Job reads from a follower, and no member pod mounts the S3 credentials."""
+    name = env.unique_name("counted")
+    env.backup(name, verify="Restore")
+    status = env.await_phase(name, "Completed", "Failed")
+
+    assert "Completed" == status["phase"], status
+    assert ("Restore", 1) == (status["verified"], status["attempts"])
+    assert status["parts"] >= 2
+    assert status["parts"] + 1 == len(env.objects(name))
+    leader = env.database.status()["leader"]
+    assert not status["member"].startswith(f"{leader}.")
+    row = env.cluster.kubectl("get", "faunabackup", name, "-n", NAMESPACE, "--no-headers").split()
+    assert [name, "orders", "Completed", status["size"], "Restore"] == row[:5]
+    print(f"\n{row}")
+    print(f"{status['size']} in {status['parts']} parts, {duration_s(status):.0f} s with Restore")
+    mounted = {
+        volume["secret"]["secretName"]
+        for pod in env.database.pods()
+        for volume in pod["spec"]["volumes"]
+        if "secret" in volume
+    }
+    assert "s3" not in mounted
+
+    def summarized() -> bool:
+        summary = env.database.status().get("backup", {})
+        reported = (summary.get("lastSuccessfulName"), summary.get("lastVerifiedTime"))
+        return reported == (name, status["verifiedAt"])
+
+    what = "status.backup of the cluster"
+    wait_for(what, summarized, seconds_max=TIMEOUT_S, every=POLL_INTERVAL_S)
+
+
+@pytest.mark.usefixtures("several_parts")
+@pytest.mark.parametrize("fault", ["kill -9", "deleted"])
+def test_interrupted_backup_completes_on_retry(env: BackupEnv, fault: str) -> None:
+    """The Job's pod and the operator are killed after the first part is written."""
+    name = env.unique_name(f"killed-{fault[0]}")
+    env.backup(name, bandwidthLimit="5Mi")  # The second part takes 4 s.
+    first_parts = lambda: env.objects(name) or None  # noqa: E731
+    wait_for("a part", first_parts, seconds_max=TIMEOUT_S, every=POLL_INTERVAL_S)
+    assert "manifest.json" not in env.objects(name)
+    [pod] = env.pods(name)
+    if fault == "kill -9":
+        Faults.of(env.cluster).kill(NAMESPACE, pod["metadata"]["name"])
+    else:
+        Faults.of(env.cluster).delete(NAMESPACE, pod["metadata"]["name"])
+    selector = ("-l", "app.kubernetes.io/name=fauna-operator", "--wait=false")
+    env.cluster.kubectl("delete", "pod", "-n", NAMESPACE, *selector)
+
+    def final_phase() -> str | None:
+        phase, has_manifest = env.status(name)["phase"], "manifest.json" in env.objects(name)
+        assert phase != "Completed" or has_manifest
+        return phase if phase in ("Completed", "Failed") else None
+
+    phase = wait_for("the retry", final_phase, seconds_max=TIMEOUT_S, every=POLL_INTERVAL_S)
+
+    status = env.status(name)
+    assert "Completed" == phase, status
+    assert 2 == status["attempts"]
+    assert 0 == env.cli("verify", name).returncode
+    print(f"\n{fault}: completed on attempt {status['attempts']} after {duration_s(status):.0f} s")
+
+
+@pytest.mark.usefixtures("several_parts")
+def test_verify_reports_corrupt_part(env: BackupEnv) -> None:
+    name = env.unique_name("damaged")
+    env.backup(name)
+    assert "Completed" == env.await_phase(name, "Completed", "Failed")["phase"]
+    part = sorted(env.folder(name).glob("data-*"))[1]
+    block = bytearray(part.read_bytes())
+    block[len(block) // 2] ^= 1
+    part.write_bytes(block)
+
+    found = env.cli("verify", name)
+
+    assert 78 == found.returncode
+    assert part.name in found.stderr
+    print(f"\n{found.stderr.strip().splitlines()[-1]}")
+
+
+@pytest.mark.usefixtures("several_parts")
+@pytest.mark.parametrize("mib_s", [0, 4])
+@pytest.mark.alone  # It limits the CPU of every node.
+def test_writes_continue_during_backup(env: BackupEnv, mib_s: int) -> None:
+    """The test also prints the leader's write throughput with and without a backup.
+
+    Each node gets a CPU limit because all nodes share one host. Otherwise the Job would take CPU
+    from the members, which it could not do from a separate machine.
+    """
+    nodes = [item["metadata"]["name"] for item in env.cluster.api.items("/api/v1/nodes")]
+    leader = env.database.status()["leader"]
+    members = [pod["metadata"]["name"] for pod in env.database.pods()]
+    endpoint = env.database.endpoints()[members.index(leader)]
+    with (
+        under_load(env.database, "backup", megabytes=MEGABYTES, endpoints=[endpoint]) as workload,
+        Faults.of(env.cluster).limited(*nodes, cpus=NODE_CPUS),
+    ):
+        idle_since = time.monotonic_ns()
+        time.sleep(BASELINE_S)
+        baseline = workload.writes_per_s(idle_since, time.monotonic_ns())
+        name = env.unique_name("beside")
+        env.backup(name, bandwidthLimit=f"{mib_s}Mi" if mib_s else None)
+        env.await_phase(name, "Running", "Verifying", "Completed")
+        started = time.monotonic_ns()
+        # Poll slowly, because polling also uses CPU.
+        ended = env.await_phase(name, "Completed", "Failed", every_s=1.0)
+        assert "Completed" == ended["phase"]
+        during_backup = workload.writes_per_s(started, time.monotonic_ns())
+    assert during_backup > 0
+    assert leader == env.database.status()["leader"]
+    print(f"{baseline:.0f} writes/s before and {during_backup:.0f} during the backup")

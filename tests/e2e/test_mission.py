@@ -5,14 +5,12 @@ leaves three healthy members, and can run alone. Clients run during every scenar
 history is checked. A restore discards writes on purpose, so those tests check exactly which writes
 were kept, and then check linearizability on the restored cluster.
 
-The extended suite runs the same operations with large data, more kinds of faults, and clients that
-never pause.
+The other modules run the same operations with more kinds of faults, and some with large data.
 """
 
 import json
 import secrets
 from collections.abc import Iterator
-from contextlib import AbstractContextManager
 
 import pytest
 
@@ -27,7 +25,7 @@ from support.e2e.backups import (
     backup_store,
     take_retained_backup,
 )
-from support.e2e.documents import assert_documents_intact, fill, overflow_log
+from support.e2e.documents import SMALL_MEGABYTES, assert_documents_intact, fill, overflow_log
 from support.e2e.lost_writes import Writers, presence_runs
 from support.e2e.members import Members, assert_only_pods_recreated
 from support.e2e.releases import NAME, Release, await_leader, installed_release
@@ -39,18 +37,14 @@ from support.e2e.topology import (
     empty_directory,
     follower,
     pod_uids,
-    under_load,
+    under_light_load,
 )
-from support.e2e.workload import Workload
-from support.effort import IS_SMALL
 
 pytestmark = pytest.mark.e2e
 
-MEGABYTES = 1
-CLIENTS = 4
 CLIENTS_DURING_FAULT = 12  # enough that a write is always in flight when the fault is injected
 WRITES = 50  # acknowledged between two steps of a scenario
-WRITES_BEFORE_LOSS = 100 if IS_SMALL else 500
+WRITES_BEFORE_LOSS = 500
 
 
 @pytest.fixture(scope="module")
@@ -75,7 +69,7 @@ def backups(release: Release, tmp_path_factory: pytest.TempPathFactory) -> Itera
         try:
             database.create(deploy.manifest(cluster, updateStrategy=FAST_UPDATES, backup=backup))
             database.await_ready()
-            fill(database, MEGABYTES)
+            fill(database, SMALL_MEGABYTES)
             yield BackupEnv(database, server)
         finally:
             # Finalizers need the operator and the S3 server, so these resources go first.
@@ -97,21 +91,12 @@ def truncated_log(backups: BackupEnv) -> None:
     overflow_log(backups.database)
 
 
-def checked_clients(
-    database: Database, name: str, clients: int = CLIENTS
-) -> AbstractContextManager[Workload]:
-    """Run clients during a block, then check their history and the documents."""
-    return under_load(
-        database, f"mission-{name}", clients=clients, megabytes=MEGABYTES, is_paced=True
-    )
-
-
 def assert_serves_clients(database: Database, name: str) -> None:
     """Check that a cluster has all documents and produces a linearizable history."""
     assert_documents_intact(
-        database, MEGABYTES
+        database, SMALL_MEGABYTES
     )  # first, because `under_load` rewrites missing documents
-    with checked_clients(database, name):
+    with under_light_load(database, name):
         Topology(database).await_stable(3)
 
 
@@ -145,7 +130,7 @@ def test_applied_cluster_becomes_ready(topology: Topology) -> None:
 @pytest.mark.gate
 def test_killed_leader_loses_no_write(topology: Topology) -> None:
     database, members, voters = topology.database, Members(topology.database), topology.voters()
-    with checked_clients(database, "killed-leader", CLIENTS_DURING_FAULT) as workload:
+    with under_light_load(database, "killed-leader", CLIENTS_DURING_FAULT) as workload:
         leader, restarts = members.leader(), members.restarts()
         with workload.fault(f"kill -9 of {leader}") as fault:
             Faults.of(database.cluster).kill(database.namespace, leader)
@@ -157,12 +142,11 @@ def test_killed_leader_loses_no_write(topology: Topology) -> None:
     assert voters == topology.voters()
 
 
-@pytest.mark.gate
 def test_deleting_all_pods_at_once_loses_no_write(topology: Topology) -> None:
     database, members = topology.database, Members(topology.database)
     members.await_healthy()
     before = members.uids()
-    with checked_clients(database, "all-at-once", CLIENTS_DURING_FAULT) as workload:
+    with under_light_load(database, "all-at-once", CLIENTS_DURING_FAULT) as workload:
         workload.run_until(writes=WRITES_BEFORE_LOSS)
         with workload.fault("forced deletion of all pods") as fault:
             for pod in pod_uids(topology):
@@ -173,11 +157,10 @@ def test_deleting_all_pods_at_once_loses_no_write(topology: Topology) -> None:
     assert_only_pods_recreated(before, members.uids())
 
 
-@pytest.mark.gate
 def test_rolling_update_fails_no_request(topology: Topology) -> None:
     topology.await_template()
     pods, voters = pod_uids(topology), topology.voters()
-    with checked_clients(topology.database, "rolling-update") as workload:
+    with under_light_load(topology.database, "rolling-update") as workload:
         topology.edit(resources={"requests": {"cpu": "90m", "memory": "256Mi"}})
         topology.await_true("new pods", lambda: not pods.items() & pod_uids(topology).items())
         topology.await_stable(3)
@@ -186,13 +169,15 @@ def test_rolling_update_fails_no_request(topology: Topology) -> None:
     assert voters == topology.voters()
     containers = [pod["spec"]["containers"][0] for pod in topology.database.pods()]
     assert ["90m"] * 3 == [each["resources"]["requests"]["cpu"] for each in containers]
+    rollout_events = [reason for reason in topology.events() if reason.startswith("Rollout")]
+    assert ["RolloutStarted", "RolloutFinished"] == rollout_events
 
 
 @pytest.mark.usefixtures("truncated_log")
 @pytest.mark.gate
 def test_scale_from_three_to_five_and_back(topology: Topology) -> None:
     three = topology.voters()
-    with checked_clients(topology.database, "scale") as workload:
+    with under_light_load(topology.database, "scale") as workload:
         topology.edit(replicas=5)
         topology.await_stable(5)
         five = topology.voters()
@@ -212,7 +197,7 @@ def test_scale_from_three_to_five_and_back(topology: Topology) -> None:
 @pytest.mark.usefixtures("truncated_log")
 @pytest.mark.gate
 def test_member_with_lost_volume_is_replaced(topology: Topology) -> None:
-    with checked_clients(topology.database, "lost-volume", CLIENTS_DURING_FAULT) as workload:
+    with under_light_load(topology.database, "lost-volume", CLIENTS_DURING_FAULT) as workload:
         assert_replaced(topology, workload, follower(topology), "lost volume", empty_directory)
 
     assert "MemberReplaced" in topology.events()
@@ -221,7 +206,7 @@ def test_member_with_lost_volume_is_replaced(topology: Topology) -> None:
 @pytest.mark.gate
 def test_backup_to_s3(topology: Topology, backups: BackupEnv) -> None:
     name = backups.unique_name("backup")
-    with checked_clients(topology.database, "backup"):
+    with under_light_load(topology.database, "backup"):
         backups.backup(name, verify="Restore")
         status = backups.await_phase(name, "Completed", "Failed")
 
@@ -230,16 +215,19 @@ def test_backup_to_s3(topology: Topology, backups: BackupEnv) -> None:
     assert status["parts"] + 1 == len(backups.objects(name))
 
 
+@pytest.mark.gate
 def test_restore_in_place(topology: Topology, backups: BackupEnv) -> None:
     """Only the writes between the backup and the restore are discarded."""
     database, before = topology.database, topology.status()
+    volumes = {claim["metadata"]["uid"] for claim in topology.claims()}
+    name = backups.unique_name("in-place")
     with Writers(database, is_paced=True) as writers:
         writers.run_until(writes=WRITES)
         before_backup = set(writers.acknowledged)
         backup = take_retained_backup(backups, "in-place")
         writers.run_until(writes=WRITES)
 
-        status = restore(database, backups.unique_name("in-place"), {"backupRef": {"name": backup}})
+        status = restore(database, name, {"backupRef": {"name": backup}})
 
         after = topology.await_stable(3)
         writers.run_until(writes=WRITES)
@@ -249,7 +237,9 @@ def test_restore_in_place(topology: Topology, backups: BackupEnv) -> None:
     assert [True, False, True] == presence_runs(writers.acknowledged, present)
     assert backups.status(backup)["stateHash"] == status["stateHash"]
     assert before["clusterID"] == after["clusterID"]
-    assert before["incarnation"] + 1 == after["incarnation"]
+    assert before["incarnation"] + 1 == after["incarnation"] == status["newIncarnation"]
+    assert "Completed" == backups.status(f"{name}-safety")["phase"]
+    assert volumes <= {claim["metadata"]["uid"] for claim in topology.claims()}
     assert_serves_clients(database, "in-place")
 
 
@@ -312,7 +302,6 @@ def test_restore_to_a_new_cluster(topology: Topology, backups: BackupEnv) -> Non
         copy.cluster.kubectl("delete", "faunacluster", copy.name, *where)
 
 
-@pytest.mark.gate
 def test_recovery_from_a_lost_majority(topology: Topology, backups: BackupEnv) -> None:
     """Two of three volumes are lost. Only writes that the survivor never received may be lost."""
     database, before, survivor = topology.database, topology.status(), follower(topology)

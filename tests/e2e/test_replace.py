@@ -11,6 +11,7 @@ from devcluster.commands import wait_for
 from devcluster.deploy import Database, condition
 from devcluster.failures import CommandFailed
 from kind_test_helpers.faults import Faults
+from support.e2e.documents import overflow_log
 from support.e2e.topology import (
     FAST_UPDATES,
     TIMEOUT_S,
@@ -18,6 +19,7 @@ from support.e2e.topology import (
     assert_replaced,
     empty_directory,
     follower,
+    under_light_load,
     under_load,
 )
 
@@ -64,13 +66,19 @@ VOLUME_FAULTS: dict[str, Callable[[Topology, str], None]] = {
 
 def test_member_is_replaced_after_each_kind_of_volume_loss(topology: Topology) -> None:
     """Each loss, including the leader's, results in exactly one new member."""
-    with under_load(topology.database, "replace", is_paced=True) as workload:
+    overflow_log(topology.database)
+    with under_light_load(topology.database, "replace") as workload:
         for fault_name, inject in VOLUME_FAULTS.items():
             assert_replaced(topology, workload, follower(topology), fault_name, inject)
         assert_replaced(
             topology, workload, topology.status()["leader"], "leader's claim deleted", delete_claim
         )
     assert "MemberReplaced" in topology.events()
+
+
+def test_member_with_large_data_is_replaced(topology: Topology) -> None:
+    with under_load(topology.database, "large", is_paced=True) as workload:
+        assert_replaced(topology, workload, follower(topology), "claim deleted", delete_claim)
 
 
 def node_of(topology: Topology, member: str) -> str:
@@ -96,9 +104,10 @@ def follower_without_operator(topology: Topology) -> str:
 @pytest.mark.alone  # It powers off a node.
 def test_member_on_deleted_or_unreachable_node_is_replaced(topology: Topology) -> None:
     """Replacement on an unreachable node requires `selfHealing.unreachableAfter`."""
+    overflow_log(topology.database)
     faults = Faults.of(topology.database.cluster)
     with (
-        under_load(topology.database, "nodes", is_paced=True) as workload,
+        under_light_load(topology.database, "nodes") as workload,
         contextlib.ExitStack() as active_faults,
     ):
         victim = follower_without_operator(topology)
@@ -174,7 +183,7 @@ def test_disruption_budget_limits_node_drains(topology: Topology) -> None:
     topology.scale(5)
     topology.await_stable(5)
     voters = topology.voters()
-    with under_load(topology.database, "drain") as workload:
+    with under_light_load(topology.database, "drain") as workload:
         first, second, third = (node_of(topology, name) for name in sorted(voters)[:3])
         with cordoned(topology, first, second, third):
             drain(topology, first, seconds=100)

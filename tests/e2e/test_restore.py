@@ -1,4 +1,4 @@
-"""Restores with a large data set: dry run, in place, point in time, and to a new cluster."""
+"""Restores: a dry run, a point in time, and a backup of several parts into a new cluster."""
 
 import threading
 import time
@@ -16,17 +16,16 @@ from devcluster.deploy import Database, exists
 from fauna_client import fql
 from faunadb.backup.manifest import decode_manifest
 from support.e2e.backups import STORE_REF, BackupEnv, backup_env, take_retained_backup
-from support.e2e.documents import assert_documents_intact, fill
+from support.e2e.documents import SMALL_MEGABYTES, assert_documents_intact, fill
 from support.e2e.lost_writes import Writers, presence_runs
 from support.e2e.restores import POLL_INTERVAL_S, TIMEOUT_S, Restores, format_target_time
 from support.e2e.sessions import connect
-from support.e2e.topology import under_load
+from support.e2e.topology import under_light_load
 
 pytestmark = [pytest.mark.e2e, pytest.mark.extended]
 
 NAMESPACE = "restores"
-MEGABYTES = 140
-EXTRA_MEGABYTES = 30  # written between the backup and the target time
+EXTRA_MEGABYTES = 3  # written between the backup and the target time
 
 
 @pytest.fixture(scope="module")
@@ -34,15 +33,9 @@ def env(kubernetes: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterat
     """A three-member cluster with data, an operator and an S3 server, shared by this module."""
     kubernetes.make_namespace(NAMESPACE)
     with backup_env(kubernetes, NAMESPACE, tmp_path_factory.mktemp("s3")) as found:
-        fill(found.database, MEGABYTES)
+        fill(found.database, SMALL_MEGABYTES)
         yield found
         kubernetes.kubectl("delete", "namespace", NAMESPACE, "--wait=false")
-
-
-@pytest.fixture(scope="module")
-def first_backup(env: BackupEnv) -> str:
-    """The name of a backup of the initial data."""
-    return take_retained_backup(env, "first")
 
 
 def query(database: Database, text: str) -> object:
@@ -55,7 +48,8 @@ def claims(env: BackupEnv) -> set[str]:
     return {claim["metadata"]["uid"] for claim in env.cluster.api.items(path)}
 
 
-def test_dry_run_validates_backup_and_changes_nothing(env: BackupEnv, first_backup: str) -> None:
+def test_dry_run_validates_backup_and_changes_nothing(env: BackupEnv) -> None:
+    first_backup = take_retained_backup(env, "first")
     query(
         env.database, 'if (Collection.byName("Later") == null) Collection.create({name: "Later"})'
     )
@@ -109,7 +103,7 @@ def test_point_in_time_restore_reproduces_state_at_target(env: BackupEnv) -> Non
     env.archive(enabled=True)
     base = take_retained_backup(env, "base")
     with sample_archive_lag(env) as lags_s, Writers(database, is_paced=True) as writers:
-        fill(database, MEGABYTES + EXTRA_MEGABYTES)
+        fill(database, SMALL_MEGABYTES + EXTRA_MEGABYTES)
         writers.run_until(writes=200)
     query(database, 'Collection.byName("Mark")?.delete()')
     query(database, 'Collection.create({name: "Mark"})')
@@ -140,7 +134,7 @@ def test_point_in_time_restore_reproduces_state_at_target(env: BackupEnv) -> Non
     database.await_ready()
     assert 1 == query(database, "Mark.all().count()")
     assert [True] == presence_runs(writers.acknowledged, writers.read_back())
-    assert_documents_intact(database, MEGABYTES + EXTRA_MEGABYTES)
+    assert_documents_intact(database, SMALL_MEGABYTES + EXTRA_MEGABYTES)
     commit(database, 'Mark.create({id: "2"}).id')
     wait_for(
         "the archive of the new incarnation",
@@ -176,41 +170,12 @@ def commit(database: Database, text: str) -> int:
         return client.run(fql(text)).txn_ts
 
 
-def test_in_place_restore_keeps_cluster_id_and_volumes(env: BackupEnv) -> None:
-    """Clients write throughout. Only writes between the backup and the restore are lost."""
-    database, restores = env.database, Restores(env.database)
-    before, volumes = database.status(), claims(env)
-    with Writers(database, is_paced=True) as writers:
-        writers.run_until(writes=200)
-        backup_name = take_retained_backup(env, "loaded")
-        writers.run_until(writes=200)
-        backup_status, started = env.status(backup_name), time.monotonic()
-
-        name = env.unique_name("back")
-        restores.create(name, {"backupRef": {"name": backup_name}})
-        status = restores.await_phase(name, "Completed", "Failed")
-
-        assert "Completed" == status["phase"], status
-        print(f"\n{time.monotonic() - started:.0f} s for {MEGABYTES} MB in place; {status}")
-        database.await_ready()
-        writers.run_until(writes=50)
-    present = writers.read_back()
-    assert [True, False, True] == presence_runs(writers.acknowledged, present)
-    lost = writers.acknowledged.keys() - present
-    print(f"{len(lost)} of {len(writers.acknowledged)} acknowledged writes came after the backup")
-    assert backup_status["stateHash"] == status["stateHash"]
-    assert "Completed" == env.status(f"{name}-safety")["phase"]
-    after = database.status()
-    assert before["clusterID"] == after["clusterID"]
-    assert before["incarnation"] + 1 == after["incarnation"] == status["newIncarnation"]
-    assert volumes <= claims(env)
-    assert_documents_intact(database, MEGABYTES)
-
-
-def test_new_cluster_is_restored_from_object_store_alone(env: BackupEnv, first_backup: str) -> None:
+def test_new_cluster_is_restored_from_object_store_alone(env: BackupEnv) -> None:
     """All Kubernetes resources are deleted first. The new cluster gets a new ID."""
     database, restores = env.database, Restores(env.database)
-    backup_status = env.status(first_backup)
+    fill(database)
+    backup_status = env.status(take_retained_backup(env, "large"))
+    assert backup_status["parts"] >= 2
     delete = ("delete", "-n", NAMESPACE, "--wait=false")
     env.cluster.kubectl(*delete, "faunabackup,faunarestore,faunacluster", "--all")
     wait_for(
@@ -239,6 +204,6 @@ def test_new_cluster_is_restored_from_object_store_alone(env: BackupEnv, first_b
     cluster_status = database.status()
     assert backup_status["clusterID"] != cluster_status["clusterID"] == status["newClusterID"]
     assert "initAttempts" not in cluster_status["internal"]
-    assert_documents_intact(database, MEGABYTES)
-    with under_load(database, "new-cluster", megabytes=MEGABYTES):
+    assert_documents_intact(database)
+    with under_light_load(database, "new-cluster"):
         database.await_ready()

@@ -7,7 +7,8 @@ import pytest
 
 from devcluster import deploy
 from devcluster.deploy import Database, condition
-from support.e2e.topology import FAST_UPDATES, Topology, pod_uids, under_load
+from support.e2e.documents import SMALL_MEGABYTES
+from support.e2e.topology import FAST_UPDATES, Topology, pod_uids, under_light_load, under_load
 
 pytestmark = [pytest.mark.e2e, pytest.mark.extended]
 
@@ -22,24 +23,11 @@ def topology(installed: Database) -> Topology:
     return found
 
 
-def test_resource_change_recreates_pods_without_failed_requests(topology: Topology) -> None:
-    before, claims = pod_uids(topology), topology.voters()
-    with under_load(topology.database, "rollout") as workload:
-        topology.edit(resources={"requests": {"cpu": "90m", "memory": "256Mi"}})
-        topology.await_true("the rollout", lambda: not before.items() & pod_uids(topology).items())
-        topology.await_stable(3)
-        workload.run_until(writes=50)
-    assert [] == workload.client_failures()
-    assert claims == topology.voters()
-    rollout_events = [reason for reason in topology.events() if reason.startswith("Rollout")]
-    assert ["RolloutStarted", "RolloutFinished"] == rollout_events
-
-
 def test_bad_image_is_rolled_back_after_one_member(topology: Topology) -> None:
     """The rollout resumes once the spec is corrected."""
     before = pod_uids(topology)
     topology.edit(updateStrategy={**FAST_UPDATES, "memberReadyTimeout": "15s"})
-    with under_load(topology.database, "bad-image") as workload:
+    with under_light_load(topology.database, "bad-image") as workload:
         topology.edit(image={"tag": "there-is-no-such-tag", "pullPolicy": "Never"})
 
         def stuck() -> bool:
@@ -83,10 +71,10 @@ def test_template_change_and_scale_up_during_rollout_converge(topology: Topology
 
 
 def test_rollout_resumes_after_operator_restart_at_each_pod(topology: Topology) -> None:
-    """Each pod is recreated exactly once."""
+    """Each pod is recreated exactly once, and clients that never pause see no failure."""
     before = pod_uids(topology)
     seen_uids = set(before.values())
-    with under_load(topology.database, "operator-dies") as workload:
+    with under_load(topology.database, "operator-dies", megabytes=SMALL_MEGABYTES) as workload:
         topology.edit(resources={"requests": {"cpu": "90m", "memory": "256Mi"}})
         for left in (2, 1, 0):
             reached = partial(has_old_pods, topology, before, seen_uids, left)

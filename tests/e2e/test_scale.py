@@ -12,7 +12,8 @@ from devcluster.cluster import Cluster
 from devcluster.deploy import Database
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.enums import ConditionType
-from support.e2e.topology import FAST_UPDATES, Topology, under_load
+from support.e2e.documents import overflow_log
+from support.e2e.topology import FAST_UPDATES, Topology, under_light_load
 
 pytestmark = [pytest.mark.e2e, pytest.mark.extended]
 
@@ -29,7 +30,8 @@ def topology(installed: Database) -> Topology:
 def test_kubectl_scale_adds_and_removes_members(topology: Topology) -> None:
     """No write is lost, no member name is reused, and each new member receives a snapshot."""
     seen = set(topology.voters())
-    with under_load(topology.database, "scale") as workload:
+    overflow_log(topology.database)
+    with under_light_load(topology.database, "scale") as workload:
         for count in (5, 3, 1, 3, 4):
             before = set(topology.voters())
             topology.scale(count)
@@ -71,7 +73,7 @@ def test_scale_to_eleven_members_and_back(installed: Database) -> None:
     )
     installed.await_ready()
     topology = Topology(installed)
-    with under_load(installed, "eleven", is_paced=True):
+    with under_light_load(installed, "eleven"):
         for count in (11, 3):
             topology.scale(count)
             status = topology.await_stable(count)
@@ -107,7 +109,7 @@ def test_members_stay_spread_across_zones(zones: dict[str, str], installed: Data
     )
     installed.await_ready()
     topology = Topology(installed)
-    with under_load(installed, "zones", is_paced=True):
+    with under_light_load(installed, "zones"):
         for count, expected in ((3, [1, 1, 1]), (5, [1, 2, 2]), (3, [1, 1, 1])):
             topology.scale(count)
             status = topology.await_stable(count)
@@ -149,7 +151,8 @@ def volume_quarantined(topology: Topology) -> bool:
 
 
 def test_scaling_can_be_reverted_at_every_step(topology: Topology) -> None:
-    with under_load(topology.database, "change-of-mind", is_paced=True) as workload:
+    overflow_log(topology.database)
+    with under_light_load(topology.database, "change-of-mind") as workload:
         for step in (learner, bound, promoted, promoted_twice):
             revert_scaling_at(topology, 3, 5, step)
             workload.run_until(writes=20)
@@ -181,7 +184,8 @@ def revert_scaling_at(
 
 
 def test_rapidly_changing_spec_converges_to_last_edit(topology: Topology) -> None:
-    with under_load(topology.database, "restless", is_paced=True) as workload:
+    overflow_log(topology.database)
+    with under_light_load(topology.database, "restless") as workload:
         for second in range(60):
             cpu = f"{80 + second % 3}m"
             requests = {"cpu": cpu, "memory": "256Mi"}

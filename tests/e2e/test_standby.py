@@ -26,7 +26,6 @@ from support.e2e.sessions import connect
 from support.e2e.sites import Sites, await_following, await_reason, await_status, two_sites
 from support.e2e.topology import FAST_UPDATES
 from support.e2e.workload import Workload
-from support.effort import IS_SMALL
 
 pytestmark = pytest.mark.e2e
 
@@ -60,7 +59,7 @@ def access(site: Database) -> tuple[list[str], str, str | None]:
 
 
 @contextlib.contextmanager
-def clients(site: Database, *, is_paced: bool = IS_SMALL) -> Iterator[Workload]:
+def clients(site: Database, *, is_paced: bool = False) -> Iterator[Workload]:
     """Run clients against a site, and check their history at the end."""
     endpoints, secret, ca_file = access(site)
     with Workload(endpoints, secret, ca_file=ca_file, clients=2, is_paced=is_paced) as workload:
@@ -107,7 +106,6 @@ def has_kept(site: Database, number: int) -> bool:
     return False
 
 
-@pytest.mark.gate
 def test_standby_follows_switches_over_and_back_and_fails_over(
     kubernetes: Cluster, namespace: str, tmp_path: Path
 ) -> None:

@@ -6,7 +6,7 @@
 A document's text is derived from its number, so it can be verified in a restored cluster or by
 another process. Every scenario that adds, removes or replaces members should use this data set. At
 its default size it exceeds the 32 MiB of log that members keep in memory, so a new member receives
-a snapshot.
+a snapshot. A scenario that does not depend on the size uses `SMALL_MEGABYTES` and `overflow_log`.
 """
 
 import base64
@@ -22,7 +22,8 @@ from devcluster.deploy import Database
 from fauna_client import Client, Contended, DeadlineExceeded, OutcomeUnknown, Unavailable
 from faunadb.disk.wal.writer import LOG_MEMORY_BYTES
 
-MEGABYTES = 110
+MEGABYTES = 110  # A backup of this size has two parts.
+SMALL_MEGABYTES = 1
 TEXT_BYTES = 150_000  # random characters, which compress to three quarters
 BATCH_SIZE = 2  # documents per transaction; a larger one would run in a worker process
 THREADS = 4

@@ -15,7 +15,7 @@ from devcluster.commands import wait_for
 from devcluster.deploy import Database, condition, describe
 from devcluster.paths import run_folder
 from kind_test_helpers.faults import Faults
-from support.e2e.documents import MEGABYTES, assert_documents_intact, fill
+from support.e2e.documents import MEGABYTES, SMALL_MEGABYTES, assert_documents_intact, fill
 from support.e2e.workload import ACKNOWLEDGED_MIN, Workload
 from support.effort import IS_SMALL
 
@@ -172,6 +172,13 @@ def under_load(
         raise
     finally:
         print(f"\n{workload.report()}")
+
+
+def under_light_load(
+    database: Database, name: str, clients: int = 4
+) -> contextlib.AbstractContextManager[Workload]:
+    """Return `under_load` with the small data set and paced clients."""
+    return under_load(database, name, clients=clients, megabytes=SMALL_MEGABYTES, is_paced=True)
 
 
 def pod_uids(topology: Topology) -> dict[str, str]:
