@@ -1,8 +1,8 @@
 """Settings for all tests.
 
 Hypothesis has no deadline, because the machine may be slow. By default it generates the same
-examples in every run, so that a failure in CI can be reproduced. `--hypothesis-profile=random`
-generates new examples, as the tests of `make test-extended` do.
+examples in every run, so that a failure in CI can be reproduced. At the large effort of
+`support.effort`, it generates new examples.
 """
 
 import gc
@@ -13,14 +13,24 @@ import tracemalloc
 from typing import Any
 
 import pytest
-from hypothesis import settings
+from hypothesis import is_hypothesis_test, settings
 
+from support.effort import EFFORT, examples
 from support.failures import contained_failures  # noqa: F401 - applies to every test
 
-settings.register_profile("random", deadline=None, derandomize=False)
-settings.register_profile("reproducible", deadline=None, derandomize=True)
+settings.register_profile(
+    "effort", deadline=None, derandomize=EFFORT != "large", max_examples=examples(100)
+)
 if settings.get_current_profile_name() == "default":
-    settings.load_profile("reproducible")
+    settings.load_profile("effort")
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    """Mark a test as generated if it has the parameter `seed` or uses Hypothesis."""
+    if isinstance(item, pytest.Function) and (
+        "seed" in item.fixturenames or is_hypothesis_test(item.obj)
+    ):
+        item.add_marker(pytest.mark.generated)
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:

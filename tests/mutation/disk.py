@@ -427,7 +427,7 @@ MUTATIONS = (
         old="if start_ts == last_ts or not",
         new="if True or not",
         test="tests/unit/faunadb/disk/stream/test_transfer.py"
-        "::test_receiver_ends_with_the_senders_state[20]",
+        "::test_receiver_ends_with_the_senders_state",
     ),
     Mutation(
         name="block has pairs that are newer than its entries",
@@ -435,7 +435,7 @@ MUTATIONS = (
         old="if is_current and self",
         new="if self",
         test="tests/unit/faunadb/disk/stream/test_transfer.py"
-        "::test_receiver_ends_with_the_senders_state[20]",
+        "::test_receiver_ends_with_the_senders_state",
     ),
     Mutation(
         name="removal misses the parked pairs of a snapshot",
@@ -443,7 +443,7 @@ MUTATIONS = (
         old="[*passed, *self._parked_pairs(max(start, self._cursor), end)]",
         new="[*passed]",
         test="tests/unit/faunadb/disk/stream/test_transfer.py"
-        "::test_receiver_ends_with_the_senders_state[20]",
+        "::test_receiver_ends_with_the_senders_state",
     ),
     Mutation(
         name="writes outrun a snapshot",

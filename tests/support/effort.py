@@ -7,13 +7,15 @@
 A generated test runs at every effort, and takes its number of cases from this module:
 
     @pytest.mark.parametrize("seed", seeds(2, 20))
-    @settings(max_examples=by_effort(10, 200))
+    @settings(max_examples=examples(200))
+    for write in sample(range(writes), 3):
 
 An assertion about the distribution of the cases belongs under `if not IS_SMALL`. A slow unit test
 that cannot shrink has the marker `slow` instead, which leaves it to `make test-full`.
 """
 
 import os
+from collections.abc import Iterable
 from typing import TypeVar
 
 T = TypeVar("T")
@@ -34,3 +36,20 @@ def by_effort(small: T, normal: T, large: T | None = None) -> T:
 def seeds(small: int, normal: int, large: int | None = None) -> range:
     """Return as many seeds as the effort demands, starting at `FAUNA_TEST_SEED` or 0."""
     return range(FIRST_SEED, FIRST_SEED + by_effort(small, normal, large))
+
+
+def examples(normal: int) -> int:
+    """Return a number of random inputs: a tenth of `normal`, `normal` itself, or twice as many."""
+    return by_effort(max(3, normal // 10), normal, 2 * normal)
+
+
+def fuzz_inputs(normal: int) -> int:
+    """Return `examples(normal)`, unless `make fuzz` has set the number in `FAUNA_FUZZ`."""
+    return int(os.environ.get("FAUNA_FUZZ") or examples(normal))
+
+
+def sample(cases: Iterable[T], small: int) -> list[T]:
+    """Return all cases, or at the small effort at most `small` evenly spaced ones."""
+    every = list(cases)
+    count = min(len(every), by_effort(small, len(every)))
+    return [every[(2 * number + 1) * len(every) // (2 * count)] for number in range(count)]

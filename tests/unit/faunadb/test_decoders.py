@@ -8,7 +8,6 @@ have saved in `tests/fuzz/decoders/corpus`.
 """
 
 import contextlib
-import os
 import random
 import time
 
@@ -16,8 +15,9 @@ import pytest
 
 from fuzz.decoders.catalogue import DECODERS, Decoder
 from fuzz.decoders.corpus import CORPUS_BYTES_MAX, CORPUS_DIR, corpus_path, load_corpus
+from support.effort import fuzz_inputs
 
-INPUTS = int(os.environ.get("FAUNA_FUZZ", "300"))  # per decoder
+INPUTS = fuzz_inputs(300)  # per decoder
 DEEP = 100_000
 
 

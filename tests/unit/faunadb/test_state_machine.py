@@ -58,6 +58,7 @@ from faunadb.store.keyspace.keys import META, REQUESTS, REQUESTS_END, document_p
 from faunadb.store.keyspace.mvcc import DELETED, encode_version
 from faunadb.store.replicated.idempotency import REQUEST_HORIZON_US, EvictionPlanner, RequestTable
 from faunadb.store.replicated.mismatches import Mismatch
+from support.effort import examples
 from support.store import Crash, LogEntry, MemoryKeyValue, compute_state_hash
 
 ROOT = Path(__file__).parents[3]
@@ -119,7 +120,7 @@ steps = st.lists(
 )
 
 
-@settings(max_examples=100, deadline=None)
+@settings(max_examples=examples(100), deadline=None)
 @given(steps, st.lists(st.integers(1, 7), min_size=1), st.lists(st.integers(0, 3), max_size=5))
 def test_state_is_independent_of_batching_and_crashes(
     log_steps: list[tuple[int, int, int]], batches: list[int], crashes: list[int]
@@ -154,7 +155,7 @@ def test_state_is_independent_of_batching_and_crashes(
         )
 
 
-@settings(max_examples=100, deadline=None)
+@settings(max_examples=examples(100), deadline=None)
 @given(steps, st.integers(0, 25), st.randoms())
 def test_applying_commutes_with_restricting_to_any_keys(
     log_steps: list[tuple[int, int, int]], applied_first: int, rng: Random
@@ -174,7 +175,7 @@ def test_applying_commutes_with_restricting_to_any_keys(
     }
 
 
-@settings(max_examples=50, deadline=None)
+@settings(max_examples=examples(50), deadline=None)
 @given(steps, st.integers(1, 25))
 def test_reported_hash_changes_sum_to_the_hash_of_each_pair(
     log_steps: list[tuple[int, int, int]], batch_size: int

@@ -3,7 +3,6 @@
 # ruff: noqa: PLR0917 - an operation is a row of a table
 
 import itertools
-import os
 import random
 from collections.abc import Sequence
 from typing import Any
@@ -24,8 +23,9 @@ from faunadb_sim.linearizable import (
     check_key,
     check_order,
 )
+from support.effort import fuzz_inputs, seeds
 
-FUZZ = int(os.environ.get("FAUNA_FUZZ", "400"))
+FUZZ = fuzz_inputs(400)
 OK, FAILED, UNKNOWN = Outcome.OK, Outcome.FAILED, Outcome.UNKNOWN
 
 
@@ -332,7 +332,7 @@ def test_hot_key_is_checked() -> None:
     assert check(generate_history(2, 8000, clients=16, keys=1, lost=0.001)) is None
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", seeds(1, 8))
 def test_single_stale_read_in_large_history_is_found(seed: int) -> None:
     history = generate_history(seed, 3000, clients=8, keys=3, lost=0.005)
     reads = [n for n, o in enumerate(history) if o.kind == "read" and o.outcome is OK]

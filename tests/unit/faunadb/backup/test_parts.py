@@ -14,6 +14,7 @@ from faunadb.backup.parts import Pair, PartWriter, iter_copy_pairs, read_part
 from faunadb.errors import Corrupt
 from faunadb_sim.disk import SimDisk, SimEngines
 from support.backup import make_part
+from support.effort import examples
 
 PAIRS: list[Pair] = [(b"d%04d" % number, b"value %d" % number * 30) for number in range(300)]
 FOLDER = "cluster/backup"
@@ -23,7 +24,7 @@ def unpack(part: Part, block: bytes) -> list[Pair]:
     return [pair for pairs in read_part(part, memoryview(block), FOLDER) for pair in pairs]
 
 
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=examples(60), deadline=None)
 @given(st.dictionaries(st.binary(min_size=1, max_size=20), st.binary(max_size=3000), min_size=1))
 def test_part_round_trip(mapping: dict[bytes, bytes]) -> None:
     """The part's manifest entry has the correct count, key range, sizes and digest."""

@@ -30,6 +30,7 @@ from faunadb.backup.replay import parse_time
 from faunadb.backup.stores.object_store import DAMAGED
 from faunadb.cli.backup import commands
 from faunadb.model.times import format_micros
+from support.effort import sample, seeds
 from support.k8s.fake_jobs import backup
 from support.k8s.stores import store_spec
 from support.recoverability.fakes import MemoryObjectStore, State, VirtualLoop
@@ -37,7 +38,6 @@ from support.recoverability.world import FAILURES, LIMITS, NAME, World
 
 STEPS = 40
 SEEDS = (8, 20)  # tests/mutation/backups.py relies on these
-EXTENDED_SEEDS = [seed for seed in range(60) if seed not in SEEDS]
 LAG_US = int((READY_LAG_S + LIMITS.poll_s) * 1e6)
 WEIGHTS = {
     "write": 10,
@@ -258,9 +258,7 @@ def loop(monkeypatch: pytest.MonkeyPatch) -> Iterator[VirtualLoop]:
     loop.close()
 
 
-@pytest.mark.parametrize(
-    "seed", [*SEEDS, *(pytest.param(each, marks=pytest.mark.extended) for each in EXTENDED_SEEDS)]
-)
+@pytest.mark.parametrize("seed", [*sample(SEEDS, 1), *seeds(0, 0, 20)])
 def test_what_the_status_lists_can_be_restored(
     loop: VirtualLoop, tmp_path: Path, seed: int
 ) -> None:

@@ -21,6 +21,7 @@ from faunadb.fql.runtime.storable import without_nulls
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.model.schema import SystemCollection
 from faunadb.model.values import LONG_MAX, Date, Ref, Time
+from support.effort import examples
 from support.exporting import export, without_manifest
 from support.fql.engine_store import EngineStore
 from support.importing import ImportHarness, write_export
@@ -157,7 +158,7 @@ def answers(store: EngineStore, content: Content) -> list[Any]:
     return found
 
 
-@settings(max_examples=30, suppress_health_check=list(HealthCheck))
+@settings(max_examples=examples(30), suppress_health_check=list(HealthCheck))
 @given(contents, st.booleans())
 def test_export_and_import_reproduce_a_database(content: Content, compress: bool) -> None:
     with tempfile.TemporaryDirectory() as name:

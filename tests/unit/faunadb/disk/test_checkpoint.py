@@ -24,8 +24,8 @@ from faunadb.disk.wal.writer import WalLimits
 from faunadb.errors import Corrupt
 from faunadb.store.keyspace.ports import PAGE_BYTES
 from support.disk.member import StoredMember
+from support.effort import seeds
 
-SEEDS = int(os.environ.get("CHECKPOINT_SEEDS", "3"))
 LIMITS = WalLimits(segment_bytes=1 << 20, start_bytes=4096)
 DUE_BYTES = checkpoint_bytes(LIMITS.segment_bytes)
 KEYS = 1500
@@ -159,7 +159,8 @@ def run_failures(machine: Machine, fail: Callable[[Machine], None]) -> None:
         machine.start()
 
 
-@pytest.mark.parametrize("machine", range(SEEDS), indirect=True)
+@pytest.mark.generated
+@pytest.mark.parametrize("machine", seeds(1, 3), indirect=True)
 @pytest.mark.parametrize("fail", [lose_power, crash_then_lose_power, fail_sync])
 def test_start_returns_to_the_checkpoint(machine: Machine, fail: Callable[[Machine], None]) -> None:
     run_failures(machine, fail)

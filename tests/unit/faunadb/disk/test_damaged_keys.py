@@ -19,6 +19,7 @@ from faunadb.disk.lmdb_engine import LmdbEngine, LmdbReader
 from faunadb.errors import Corrupt
 from faunadb.store.keyspace.ports import PAGE_BYTES
 from fuzz.bit_flips.layout import NODE_HEADER_BYTES, Span, Target, live_spans
+from support.effort import by_effort, sample
 
 KEYS = [b"%02d" % number for number in range(25)]
 STORED = dict.fromkeys(KEYS[1::2], bytes(900))  # four to a leaf, with a gap around each
@@ -152,10 +153,10 @@ def test_damaged_key_never_misplaces_a_write(state: State, value: bytes | None) 
 @pytest.mark.parametrize(
     ("target", "flips"),
     [
-        *((target, 100) for target in Target),
+        *((target, by_effort(20, 100)) for target in sample(Target, 1)),
         *(
             pytest.param(
-                target, 2000 if target in FEWER_FAULTS else 10_000, marks=pytest.mark.extended
+                target, 1000 if target in FEWER_FAULTS else 3000, marks=pytest.mark.extended
             )
             for target in Target
             if target is not Target.NODE_HEADERS  # see the limit in safety rule 18

@@ -5,7 +5,6 @@ part of the unsynced data. "Safety rule" refers to docs/internals/safety.md.
 """
 
 import errno
-import os
 from random import Random
 
 import pytest
@@ -16,8 +15,9 @@ from faunadb.errors import Corrupt
 from faunadb_sim.disk import PowerLoss, SimDisk
 from support.disk.lifetime import prepare_leader, run_workload
 from support.disk.member import LIMITS, Storage
+from support.effort import by_effort
 
-STRIDE = int(os.environ.get("FAULT_STRIDE", "4"))  # 1 injects each fault at every operation
+STRIDE = by_effort(23, 4, 1)  # 1 injects each fault at every operation
 
 
 LEADER = prepare_leader(Storage(SimDisk(Random(99)), Random(99), member_id=2))
@@ -70,6 +70,7 @@ def restart_and_write(storage: Storage, rng: Random) -> None:
             storage.disk.crash_process()
 
 
+@pytest.mark.generated
 @pytest.mark.parametrize("kind", ["power", "eio", "enospc"])
 @pytest.mark.parametrize("restart", ["process", "power", "both"])
 def test_fail_every_operation(kind: str, restart: str) -> None:

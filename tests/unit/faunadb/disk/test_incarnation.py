@@ -5,7 +5,6 @@ The survivor becomes the only voter. See safety rule 25 in docs/internals/safety
 
 import contextlib
 import errno
-import os
 from random import Random
 
 import pytest
@@ -40,8 +39,9 @@ from faunadb.raft.entries import (
 from faunadb.raft.events import Write
 from faunadb_sim.disk import PowerLoss, SimDisk, SimEngines
 from support.disk.member import CLUSTER, LIMITS, Storage, describe
+from support.effort import by_effort
 
-STRIDE = int(os.environ.get("FAULT_STRIDE", "4"))  # 1 injects each fault at every operation
+STRIDE = by_effort(23, 4, 1)  # 1 injects each fault at every operation
 ME = Peer(MemberId(1), "a", b"n" * 16)
 THREE_VOTERS = Configuration(
     voters=(ME, Peer(MemberId(2), "b", b"o" * 16), Peer(MemberId(6), "c", b"p" * 16)),

@@ -29,9 +29,10 @@ from faunadb.errors import Corrupt
 from faunadb.store.keyspace import blocks as pair_blocks
 from faunadb.store.keyspace.blocks import BLOCK_BYTES_MAX
 from faunadb_sim.disk import SimDisk, SimEngine, SimEngines
+from support.effort import by_effort
 
 MAP_BYTES = 1 << 30
-KILLS = int(os.environ.get("LMDB_KILLS", "8"))
+KILLS = by_effort(1, 8)
 HANG_S = 60
 
 

@@ -26,6 +26,7 @@ from faunadb.store.keyspace.ports import KEY_BYTES_MAX, PAGE_BYTES
 from faunadb.store.replicated.metadata import metadata_pair, read_metadata
 from faunadb_sim.disk import SimDisk
 from support.disk.member import Storage, StoredMember
+from support.effort import seeds
 
 PAIRS = 400
 VALUE_BYTES = 80  # a pair then counts as 100 bytes, so a batch has 10 and a range 40
@@ -120,7 +121,7 @@ def member() -> Member:
     return member
 
 
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", seeds(1, 12))
 def test_table_equals_a_recomputation_after_writes_splits_and_power_losses(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:

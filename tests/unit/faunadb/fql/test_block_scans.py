@@ -29,6 +29,7 @@ from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.keyspace.blocks import newest_blocks
 from faunadb.store.writes.buffer import DEAD_RUN_KEYS_MIN, Buffer
 from faunadb.store.writes.effects import conflicts
+from support.effort import IS_SMALL, by_effort, seeds
 from support.fql.engine_store import SECOND_US, EngineStore
 from support.fql.scan_data import (
     CALLERS,
@@ -215,9 +216,7 @@ def block_rows(monkeypatch: pytest.MonkeyPatch) -> Counter[str]:
     return counts
 
 
-@pytest.mark.parametrize(
-    "seed", [*range(2), *(pytest.param(n, marks=pytest.mark.extended) for n in range(2, 20))]
-)
+@pytest.mark.parametrize("seed", seeds(1, 2, 8))
 def test_block_scans_match_the_general_evaluator(
     seed: int, monkeypatch: pytest.MonkeyPatch, block_rows: Counter[str]
 ) -> None:
@@ -234,15 +233,16 @@ def test_block_scans_match_the_general_evaluator(
     store, times = random_store(rng)
     statuses = Counter[int]()
 
-    for _ in range(200):
+    for _ in range(by_effort(50, 200)):
         text, is_whole = random_query(rng, times)
         who = rng.choice(["server"] * 8 + ["@role/some", "@role/either"] * 2 + CALLERS)
         statuses[assert_same_as_general(store, text, who, is_whole=is_whole)] += 1
 
-    assert statuses[200] > 80
-    assert statuses[400] > 10
-    assert block_rows["read"] > 1000
-    assert block_rows["entries"] > 50
+    if not IS_SMALL:
+        assert statuses[200] > 80
+        assert statuses[400] > 10
+        assert block_rows["read"] > 1000
+        assert block_rows["entries"] > 50
 
 
 @pytest.fixture(scope="module")
@@ -537,12 +537,12 @@ def test_block_scan_on_the_event_loop_is_metered(source: str, block_rows: Counte
         evaluate_on_loop(store, text)
 
 
-@pytest.mark.parametrize("seed", range(2))
+@pytest.mark.parametrize("seed", seeds(1, 2))
 def test_event_loop_reads_what_a_worker_reads(seed: int) -> None:
     rng = random.Random(seed)
     store, times = random_store(rng)
     compared = 0
-    for _ in range(150):
+    for _ in range(by_effort(30, 150)):
         text, _ = random_query(rng, times)
         who = rng.choice(CALLERS)
         expected, expected_effects = evaluate(store, text, who)
@@ -553,4 +553,4 @@ def test_event_loop_reads_what_a_worker_reads(seed: int) -> None:
             assert expected_effects.reads.points == effects.reads.points, text
             compared += 1
 
-    assert compared > 140
+    assert compared > by_effort(25, 140)

@@ -17,6 +17,7 @@ from faunadb.errors import InvalidRequest, Unauthorized
 from faunadb.fql.auth.database_scope import DATABASE_DEPTH_MAX
 from faunadb.model.codec import QueryResponse
 from faunadb.node.requests import FeedRequest, Query
+from support.effort import examples
 from support.node import Cluster, Host
 from support.node.cluster import query
 from support.node.helpers import identified
@@ -181,7 +182,7 @@ OPERATIONS: st.SearchStrategy[str] = st.one_of(
 )
 
 
-@settings(max_examples=25, deadline=None)
+@settings(max_examples=examples(25), deadline=None)
 @given(st.lists(st.tuples(st.sampled_from(["", "a", "a/b", "c"]), OPERATIONS), max_size=40))
 def test_databases_are_isolated(operations: list[tuple[str, str]]) -> None:
     """Each database responds as it would if it were the only one in the cluster."""

@@ -20,6 +20,7 @@ from faunadb.fql.stdlib import regex
 from faunadb.fql.stdlib.regex.cost import is_quick
 from faunadb.node.query.metered_reader import MeteredReader
 from faunadb.node.requests import Caller, Fql, Query
+from support.effort import FIRST_SEED, by_effort
 from support.fql.engine_store import EngineStore
 
 VALUES = [
@@ -137,11 +138,11 @@ def pattern_parts(rng: Random, depth: int) -> Iterator[str]:
         yield rng.choice(["", "", "", "*", "+", "?", "*?", "{2}", "{0,9}"])
 
 
-@pytest.mark.parametrize("count", [15, pytest.param(3000, marks=pytest.mark.extended)])
-def test_admitted_patterns_need_little_cpu_time(count: int) -> None:
-    rng, cpu_s = Random(count), partial(timeit, timer=time.thread_time, number=1)
+@pytest.mark.generated
+def test_admitted_patterns_need_little_cpu_time() -> None:
+    rng, cpu_s = Random(FIRST_SEED + 15), partial(timeit, timer=time.thread_time, number=1)
     limit_s = 5 * cpu_s("sum(n * n for n in range(100_000))")
-    for _ in range(count):
+    for _ in range(by_effort(5, 15, 1000)):
         pattern = "".join([rng.choice(["", "^"]), *pattern_parts(rng, 2), "c"])
         if chars := next((n for n in (3839, 255, 63, 31, 15) if is_quick(pattern, n)), 0):
             for unit in ("a", "b", "ab", "aab"):

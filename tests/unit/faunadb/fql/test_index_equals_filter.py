@@ -20,6 +20,7 @@ from hypothesis import strategies as st
 from faunadb.errors import QueryError
 from faunadb.store.catalog import definitions as catalog_writes
 from faunadb.store.catalog import index_backfill
+from support.effort import examples
 from support.fql.real_store import RealStore
 from support.store import next_build_step
 
@@ -302,7 +303,7 @@ class Scenario:
         assert expected == found, (self.terms, self.values, call)
 
 
-@settings(max_examples=100, phases=[Phase.generate])  # A seed cannot be shrunk.
+@settings(max_examples=examples(100), phases=[Phase.generate])  # A seed cannot be shrunk.
 @given(
     st.randoms(use_true_random=True), st.sampled_from(["first", "later", "background", "staged"])
 )

@@ -10,6 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from faunadb.errors import QueryError
+from support.effort import examples
 from support.fql.real_store import RealStore
 
 Documents = dict[int, dict[str, Any]]
@@ -113,7 +114,7 @@ def literal(value: Any) -> str:
     return "null" if value is None else repr(value)
 
 
-@settings(max_examples=25, deadline=None)
+@settings(max_examples=examples(25), deadline=None)
 @given(st.data())
 def test_migrated_collection_equals_a_new_one(data: st.DataObject) -> None:
     """Both the documents and the index lookups match."""

@@ -15,6 +15,7 @@ from faunadb.fql.evaluate import run
 from faunadb.fql.runtime.budget import Budget, OverBudget
 from faunadb.fql.runtime.state import Context
 from faunadb.fql.wire.tagged import Format, encode_error, encode_result
+from support.effort import seeds
 from support.fql.real_store import RealStore
 from support.fql.specification import load
 
@@ -126,7 +127,7 @@ def mutate(tokens: list[str], rng: random.Random) -> str:
     return "".join(tokens)
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", seeds(1, 3))
 def test_mutated_queries_raise_no_internal_error(seed: int) -> None:
     rng = random.Random(seed)
     store = database()

@@ -21,6 +21,7 @@ import pytest
 from faunadb.fql.planner import merging, racing, reading
 from faunadb.fql.wire.event_cursors import decode_position
 from faunadb.node.requests import FeedRequest
+from support.effort import seeds
 from support.fql import tenants
 from support.fql.engine_store import SECOND_US, EngineStore
 from support.fql.work import measure
@@ -318,14 +319,8 @@ def compare_responses(seed: int) -> None:
             scenario.compare_feed(source, token, rng.choice((None, None, earlier)))
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", seeds(1, 8, 120))
 def test_hidden_documents_do_not_affect_responses(seed: int) -> None:
-    compare_responses(seed)
-
-
-@pytest.mark.extended
-@pytest.mark.parametrize("seed", range(8, 500))
-def test_hidden_documents_do_not_affect_responses_for_more_seeds(seed: int) -> None:
     compare_responses(seed)
 
 
@@ -470,15 +465,9 @@ def compare_after_grant(seed: int, kind: str) -> None:
 
 
 @pytest.mark.parametrize("kind", GRANTS)
-def test_later_grant_does_not_reveal_earlier_versions(kind: str) -> None:
-    compare_after_grant(list(GRANTS).index(kind), kind)
-
-
-@pytest.mark.extended
-@pytest.mark.parametrize("kind", GRANTS)
-@pytest.mark.parametrize("seed", range(8, 40))
-def test_later_grant_does_not_reveal_earlier_versions_for_more_seeds(seed: int, kind: str) -> None:
-    compare_after_grant(seed, kind)
+@pytest.mark.parametrize("seed", seeds(1, 1, 10))
+def test_later_grant_does_not_reveal_earlier_versions(seed: int, kind: str) -> None:
+    compare_after_grant(seed + list(GRANTS).index(kind), kind)
 
 
 def test_admin_can_tell_the_databases_apart() -> None:

@@ -17,6 +17,7 @@ from faunadb.fql.fsl.to_definition import split_path
 from faunadb.fql.syntax import nodes
 from faunadb.fql.syntax.parser import parse_expression, parse_lambda, parse_schema_type
 from faunadb.model.schema import SystemCollection
+from support.effort import examples
 from support.fql.real_store import RealStore
 
 COLLECTIONS, FUNCTIONS, ROLES = ["Ship", "index", "_c1"], ["fee", "role"], ["clerk", "read"]
@@ -262,7 +263,7 @@ def check_round_trip(store: RealStore) -> RealStore:
     return copy
 
 
-@settings(max_examples=15, phases=[Phase.generate])  # A seed cannot be shrunk.
+@settings(max_examples=examples(15), phases=[Phase.generate])  # A seed cannot be shrunk.
 @given(st.randoms(use_true_random=True))
 def test_pull_then_push_changes_nothing(rng: Random) -> None:
     """The schema is made by a query, then by a push, then by a push with later queries."""

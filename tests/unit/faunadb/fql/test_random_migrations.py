@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 from faunadb.errors import QueryError
 from faunadb.fql.fsl.printer import print_definition
 from faunadb.model.schema import SystemCollection
+from support.effort import examples
 from support.fql.real_store import RealStore
 
 # Each type, and some of its values.
@@ -75,7 +76,7 @@ def migrate(rng: Random, store: RealStore, changed: dict[str, Any]) -> str:
     return ""
 
 
-@settings(max_examples=40, phases=[Phase.generate])  # A seed cannot be shrunk.
+@settings(max_examples=examples(40), phases=[Phase.generate])  # A seed cannot be shrunk.
 @given(st.randoms(use_true_random=True))
 def test_migration_is_rejected_or_leaves_valid_documents_and_indexes(rng: Random) -> None:
     store = RealStore()

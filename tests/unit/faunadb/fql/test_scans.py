@@ -20,6 +20,7 @@ from faunadb.model.values import Time
 from faunadb.store import documents, row_blocks, rows
 from faunadb.store.keyspace import keys
 from faunadb.store.writes.effects import conflicts
+from support.effort import seeds
 from support.fql.engine_store import SECOND_US, EngineStore
 from support.fql.scan_data import (
     CALLERS,
@@ -103,9 +104,7 @@ def assert_same_as_plain(store: EngineStore, text: str, who: str) -> int:
     return fast.http_status
 
 
-@pytest.mark.parametrize(
-    "seed", [*range(4), *(pytest.param(n, marks=pytest.mark.extended) for n in range(4, 60))]
-)
+@pytest.mark.parametrize("seed", seeds(1, 4, 20))
 def test_scans_match_plain_evaluation(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     rng = random.Random(seed)
     monkeypatch.setattr(scans, "WHOLE_DOCUMENTS_MAX", rng.choice([0, 0, 2]))
@@ -146,7 +145,7 @@ def test_scanned_document_is_read_again_when_privileges_time_or_data_change(
         assert 200 == assert_same_as_plain(store, text, who), text
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", seeds(1, 3))
 def test_covered_read_conflicts_with_every_write_that_changes_its_result(seed: int) -> None:
     rng = random.Random(seed)
     store, _ = random_store(rng)

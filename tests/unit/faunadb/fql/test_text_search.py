@@ -26,6 +26,7 @@ from faunadb.store.indexes.text import _weight, analyze
 from faunadb.store.keyspace import keys
 from faunadb.store.meter import UNMETERED
 from faunadb.store.writes import buffer
+from support.effort import seeds
 from support.fql.engine_store import EngineStore
 from support.fql.real_store import RealStore
 from support.node.cluster import Cluster, query
@@ -256,7 +257,7 @@ def expected_ids(
     return [str(doc_id) for _, doc_id in sorted(ranked)]
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", seeds(1, 4))
 def test_search_equals_ranking_without_an_index(seed: int) -> None:
     """This holds within the writing query, on every page, and at earlier times."""
     rng, store = random.Random(seed), store_with()
@@ -376,7 +377,7 @@ def test_search_does_not_meet_the_documents_that_its_loop_writes(search: str) ->
     assert [60, 30] == store.data("[T.all().count(), T.where(.n == 1).count()]")
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", seeds(1, 3))
 def test_long_write_that_searches_conflicts_with_each_write_that_changes_its_results(
     seed: int,
 ) -> None:

@@ -33,9 +33,10 @@ from faunadb.model.values import (
     TransactionTime,
     Value,
 )
+from support.effort import examples, fuzz_inputs
 from support.store.values import values
 
-FUZZ_EXAMPLES = 2000  # random inputs per decoder; vary them with `pytest --hypothesis-seed`
+FUZZ_EXAMPLES = fuzz_inputs(2000)  # per decoder
 requests = st.builds(RequestId, st.integers(0, 2**62), st.binary(min_size=16, max_size=16))
 pairs = st.tuples(st.binary(max_size=20), st.binary(max_size=20))
 responses = st.builds(
@@ -70,7 +71,7 @@ def _integers(payload: Payload) -> list[int]:
     ]
 
 
-@settings(max_examples=300, deadline=None)
+@settings(max_examples=examples(300), deadline=None)
 @given(values)
 def test_value_round_trips(value: Value) -> None:
     """The test compares encodings instead of values because NaN is not equal to itself."""
@@ -79,7 +80,7 @@ def test_value_round_trips(value: Value) -> None:
     assert encoded == encode_value(decode_value(memoryview(encoded)))
 
 
-@settings(max_examples=200, deadline=None)
+@settings(max_examples=examples(200), deadline=None)
 @given(payloads)
 def test_payload_round_trips(payload: Payload) -> None:
     encoded = encode_payload(payload)
@@ -97,7 +98,7 @@ def test_arbitrary_bytes_decode_or_raise_malformed(data: bytes) -> None:
             continue
 
 
-@settings(max_examples=300, deadline=None)
+@settings(max_examples=examples(300), deadline=None)
 @given(payloads, st.integers(0, 10_000), st.integers(1, 255))
 def test_damaged_payload_decodes_or_raises_malformed(
     payload: Payload, offset: int, change: int

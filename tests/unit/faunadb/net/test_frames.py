@@ -1,7 +1,5 @@
 """Tests of the peer protocol's frame encoding and hello validation, without sockets."""
 
-import os
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -12,8 +10,9 @@ from faunadb.net import frames
 from faunadb.net.frames import Frame, FrameReader, FrameType, RejectReason
 from faunadb.ports import Identity
 from faunadb.raft.entries import Configuration, MemberId, Peer
+from support.effort import fuzz_inputs
 
-FUZZ = int(os.environ.get("FAUNA_FUZZ", "300"))
+FUZZ = fuzz_inputs(300)
 OWN = Identity(b"c" * 16, MemberId(1), b"1" * 16, 1, b"s" * 16, b"k" * 32)
 OTHER = Identity(b"c" * 16, MemberId(2), b"2" * 16, 1, b"s" * 16, b"k" * 32)
 TWO_VOTERS = Configuration(

@@ -1,26 +1,23 @@
 """Seeded random fault injection tests for Raft. `Cluster` checks the invariants at every step.
 
-Set RAFT_SEEDS=N to run N seeds, or RAFT_SEED=S to run only one. The test ID shows the seed.
+The test ID shows the seed. `FAUNA_TEST_SEED` sets the first one.
 """
-
-import os
 
 import pytest
 
+from support.effort import seeds
 from support.raft.chaos import Chaos
 
-FIRST = int(os.environ.get("RAFT_SEED", "0"))
-COUNT = 1 if "RAFT_SEED" in os.environ else int(os.environ.get("RAFT_SEEDS", "24"))
 STEPS = 3000
 
 
-@pytest.mark.parametrize("seed", range(FIRST, FIRST + COUNT))
+@pytest.mark.parametrize("seed", seeds(3, 24, 100))
 def test_random_faults(seed: int) -> None:
     """No committed entry is lost, and the cluster recovers when the faults stop."""
     Chaos(seed).run(STEPS)
 
 
-@pytest.mark.parametrize("seed", range(FIRST, FIRST + max(1, COUNT // 2)))
+@pytest.mark.parametrize("seed", seeds(2, 12, 50))
 def test_random_faults_with_lost_states(seed: int) -> None:
     """Every state is repaired, or a member reports that it blocks the election."""
     Chaos(seed, repairs=True).run(STEPS)

@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 
 from faunadb.raft.entries import NO_ENTRY, Entry, EntryId, EntryKind, Index, Term
 from faunadb.raft.log import READY_ENTRIES_MAX, LogSlice, RaftLog
+from support.effort import examples
 
 
 def entry(term: int, index: int, payload: bytes = b"x") -> Entry:
@@ -152,7 +153,7 @@ def test_log_slice_requires_consecutive_entries(entries: list[tuple[int, int]]) 
         LogSlice(id_(1, 1), tuple(entry(*e) for e in entries))
 
 
-@settings(max_examples=200)
+@settings(max_examples=examples(200))
 @given(st.lists(st.sampled_from(["append", "sync", "truncate"]), max_size=30), st.randoms())
 def test_synced_index_never_exceeds_disk_contents(actions: list[str], rng: object) -> None:
     """The model is a disk that completes whole writes in order."""

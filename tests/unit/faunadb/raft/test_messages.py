@@ -1,7 +1,6 @@
 """Tests for Raft message encoding: valid messages round-trip, and others raise `Malformed`."""
 
 import contextlib
-import os
 import random
 
 import msgspec
@@ -41,8 +40,9 @@ from faunadb.raft.messages import (
     decode_message,
     encode_message,
 )
+from support.effort import fuzz_inputs
 
-FUZZ = int(os.environ.get("FAUNA_FUZZ", "20000"))
+FUZZ = fuzz_inputs(20000)
 ONE, FIVE = MemberId(1), Term(5)
 
 

@@ -8,6 +8,7 @@ from hypothesis import strategies as st
 
 from faunadb.raft.entries import MemberId
 from faunadb.raft.quorum import Tally, joint_tally, joint_value, majority_tally, majority_value
+from support.effort import examples
 
 MEMBERS = st.integers(1, 9).map(MemberId)
 VOTERS = st.frozensets(MEMBERS, min_size=1, max_size=7)
@@ -30,7 +31,7 @@ def reached_by_quorum(
     )
 
 
-@settings(max_examples=300)
+@settings(max_examples=examples(300))
 @given(VOTERS, OUTGOING, REACHED)
 def test_joint_value_is_highest_value_both_majorities_reached(
     voters: frozenset[MemberId], outgoing: frozenset[MemberId], reached: dict[MemberId, int]
@@ -41,7 +42,7 @@ def test_joint_value_is_highest_value_both_majorities_reached(
     assert expected == joint_value(voters, outgoing, reached)
 
 
-@settings(max_examples=300)
+@settings(max_examples=examples(300))
 @given(VOTERS, OUTGOING, VOTES)
 def test_joint_tally_matches_all_completions_of_vote(
     voters: frozenset[MemberId], outgoing: frozenset[MemberId], votes: dict[MemberId, bool]

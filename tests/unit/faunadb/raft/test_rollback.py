@@ -31,6 +31,7 @@ from faunadb.raft.messages import (
     decode_message,
     encode_message,
 )
+from support.effort import examples
 from support.raft.cluster import Cluster, Disk, cluster_with_leader, core, nonce_of, peer
 
 ONE, TWO = MemberId(1), MemberId(2)
@@ -170,7 +171,7 @@ def arbitrary_message(rng: random.Random, term: Term) -> Message:
 
 def test_no_message_from_a_peer_fails_an_assertion() -> None:
     rng = random.Random(1)
-    for _ in range(300):
+    for _ in range(examples(300)):
         target = core(cluster_with_leader(), rng.randint(1, 2))
         with contextlib.suppress(Corrupt):
             for _ in range(20):

@@ -22,6 +22,7 @@ from faunadb.store.keyspace.ids import IdSource
 from faunadb.store.keyspace.keys import after, document_prefix
 from faunadb.store.transaction import QueryView
 from faunadb.store.writes.effects import conflicts, seal
+from support.effort import examples
 from support.store import LEADER_TERM, StoreHarness, collection, delete_document, put_document
 from support.store.values import compare
 
@@ -140,7 +141,7 @@ def check_pages(
         assert [expected[position]] == [(entry.values, entry.id) for entry in only]
 
 
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=examples(60), deadline=None)
 @given(histories, st.integers(0, 5), operations)
 def test_view_matches_dictionary_model(
     history: list[list[tuple[int, Fields | None]]],

@@ -8,7 +8,6 @@ disappears.
 """
 
 import asyncio
-import os
 from contextlib import suppress
 
 import msgspec
@@ -31,6 +30,7 @@ from faunadb.backup.manifest import Retention
 from faunadb.backup.retention import expire, set_kept
 from faunadb.backup.verify import discard
 from support.backup.history import History, minute
+from support.effort import examples
 from support.k8s.api_faults import Crash
 from support.k8s.copies import deep_copy
 from support.k8s.fake_archiver import no_report
@@ -46,7 +46,7 @@ from support.k8s.fake_jobs import (
 )
 from support.recoverability.fakes import MemoryObjectStore
 
-EXAMPLES = int(os.environ.get("FAUNA_OPERATOR_EXAMPLES", "15"))
+EXAMPLES = examples(15)
 BACKUP, SCHEDULE = "FaunaBackup", "FaunaScheduledBackup"
 KINDS = (BACKUP, SCHEDULE, names.KIND, "Job", "Pod", "Secret")
 KEEP_LAST, DAY_S = 2, 86_400

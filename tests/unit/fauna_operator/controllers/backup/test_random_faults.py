@@ -8,7 +8,6 @@ Completed backup must have all of its data.
 """
 
 import asyncio
-import os
 
 from hypothesis import settings
 from hypothesis import strategies as st
@@ -16,10 +15,11 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition,
 
 from fauna_operator.controllers.backup.reconciler import BackupReconciler, ClusterLocks
 from fauna_operator.errors import OperatorError
+from support.effort import examples
 from support.k8s.api_faults import Crash
 from support.k8s.fake_jobs import CLUSTER, NAMESPACE, PARTS, backup, new_environment
 
-EXAMPLES = int(os.environ.get("FAUNA_OPERATOR_EXAMPLES", "40"))
+EXAMPLES = examples(40)
 NAMES = ("one", "two")
 BACKUP_NAME = st.sampled_from(NAMES)
 

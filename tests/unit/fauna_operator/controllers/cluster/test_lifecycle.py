@@ -12,6 +12,7 @@ import pytest
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.model import names
 from fauna_operator.model.objects import Object
+from support.effort import sample
 from support.k8s import fake_restore
 from support.k8s.api_faults import Crash
 from support.k8s.fake_cluster import (
@@ -253,7 +254,7 @@ def test_listed_lost_member_is_replaced_although_self_healing_is_off() -> None:
 def test_replacement_happens_once_despite_a_crash_and_recreation_at_any_write() -> None:
     complete = ready_cluster(1, replaceMembers=[1])
     run(complete)
-    for writes in range(len(complete.log)):
+    for writes in sample(range(len(complete.log)), 2):
         env = ready_cluster(1, replaceMembers=[1])
         env.faults.crash_after = writes
         with contextlib.suppress(Crash):

@@ -7,7 +7,6 @@ member is modified. After the faults stop, the cluster must converge to its spec
 """
 
 import asyncio
-import os
 
 from hypothesis import settings
 from hypothesis import strategies as st
@@ -16,6 +15,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition,
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.errors import OperatorError
 from fauna_operator.model import names
+from support.effort import examples
 from support.k8s.api_faults import Crash
 from support.k8s.fake_cluster import (
     MISSING_CLASS,
@@ -27,7 +27,7 @@ from support.k8s.fake_cluster import (
     new_environment,
 )
 
-EXAMPLES = int(os.environ.get("FAUNA_OPERATOR_EXAMPLES", "40"))
+EXAMPLES = examples(40)
 LOST_MAX = 3  # volumes that one run may lose, each of which needs a replacement
 
 

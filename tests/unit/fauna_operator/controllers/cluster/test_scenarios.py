@@ -24,6 +24,7 @@ from fauna_operator.model import (
 )
 from fauna_operator.policy import DEFAULT_POLICY
 from fauna_operator.runtime.writer import ResourceWriter
+from support.effort import by_effort, sample
 from support.k8s.api_faults import Crash
 from support.k8s.fake_cluster import (
     NAME,
@@ -83,7 +84,7 @@ def test_cluster_bootstraps_once_despite_operator_crash_at_any_write() -> None:
     run(env)
     writes = len(env.log)
 
-    for n in range(writes):
+    for n in sample(range(writes), 3):
         env = new_environment()
         env.faults.crash_after = n
         with pytest.raises(Crash):
@@ -137,7 +138,7 @@ def test_cluster_bootstraps_once_despite_lost_response_at_any_write() -> None:
         await converge(env, reconciler)
         return env
 
-    for n in range(writes):
+    for n in sample(range(writes), 3):
         env = asyncio.run(run_with_lost_response(n))
         assert (n, 1, [1, 2, 3]) == (n, env.bootstrap_count, sorted(env.voters))
 
@@ -390,7 +391,7 @@ def test_scaling_can_be_reverted_at_any_write(before: int, after: int) -> None:
 
     converged = new_environment(replicas=before)
     run(converged)
-    for writes in range(1, 200):
+    for writes in range(1, 200, by_effort(8, 1)):
         env = converged.copy()
         in_progress = asyncio.run(scale(env, writes))
         edit_spec(env, replicas=before)
@@ -459,7 +460,7 @@ def test_operation_has_same_outcome_after_operator_crash_at_any_write(
         return env
 
     expected = run_with_crash(-1)
-    for n in range(len(expected.log) - len(converged.log)):
+    for n in sample(range(len(expected.log) - len(converged.log)), 2):
         env = run_with_crash(n)
         assert (n, shape(expected)) == (n, shape(env))
         assert (n, conditions(expected)) == (n, conditions(env))

@@ -10,6 +10,7 @@ import pytest
 from fauna_operator.model import names
 from fauna_operator.model.api.cluster.status import merged
 from fauna_operator.model.objects import Object
+from support.effort import sample
 from support.k8s.api_faults import Crash
 from support.k8s.fake_cluster import NAME, NAMESPACE, conditions, resource
 from support.k8s.fake_restore import (
@@ -247,7 +248,7 @@ def test_restored_status_without_volumes_never_continues_the_original() -> None:
 
 def test_adoption_of_copies_survives_a_crash_at_any_write() -> None:
     template = copies("PVCs")
-    for writes in range(18):
+    for writes in sample(range(18), 2):
         env = template.copy()
         env.faults.crash_after = writes
         with contextlib.suppress(Crash):

@@ -8,7 +8,6 @@ overwrites data. After the faults stop, every restore must finish and the cluste
 
 import asyncio
 import contextlib
-import os
 from typing import Any
 
 from hypothesis import settings
@@ -18,6 +17,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition,
 from fauna_operator.errors import OperatorError
 from fauna_operator.model import names
 from fauna_operator.model.restores import TERMINAL_PHASES
+from support.effort import examples
 from support.k8s.api_faults import Crash
 from support.k8s.fake_cluster import NAME, conditions
 from support.k8s.fake_restore import (
@@ -30,7 +30,7 @@ from support.k8s.fake_restore import (
     voters,
 )
 
-EXAMPLES = int(os.environ.get("FAUNA_OPERATOR_EXAMPLES", "25"))
+EXAMPLES = examples(25)
 RESTORES_MAX = 3  # restores that one run may request, each of which adds an incarnation
 LOST_MAX = 5
 

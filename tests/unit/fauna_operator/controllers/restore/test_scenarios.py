@@ -1,7 +1,6 @@
 """Scenario tests of restores, running the restore and cluster controllers together."""
 
 import asyncio
-import os
 from collections.abc import Callable
 from typing import Any
 
@@ -12,6 +11,7 @@ from fauna_operator.errors import Refused, Stale
 from fauna_operator.model import names
 from fauna_operator.model.objects import Object
 from fauna_operator.runtime.workqueue import ReconcileLoop
+from support.effort import by_effort, sample
 from support.k8s.api_faults import Crash
 from support.k8s.fake_cluster import NAME, NAMESPACE, conditions, resource
 from support.k8s.fake_restore import (
@@ -424,7 +424,7 @@ def test_each_successive_restore_increments_incarnation_once() -> None:
     assert 3 == len(voters(env))
 
 
-STRIDE = int(os.environ.get("FAUNA_OPERATOR_STRIDE", "4"))  # 1 tests every write
+STRIDE = by_effort(4, 4, 1)  # 1 tests every write
 RESTARTS_MAX = 300
 SCENARIOS: dict[str, Callable[[], RestoreEnvironment]] = {
     "recovery": cluster_without_quorum,
@@ -446,7 +446,7 @@ def test_restore_has_same_outcome_after_operator_crash_at_any_write(scenario: st
     run(env)
     writes, outcome = len(env.log), (env.restores(), voters(env), env.current_incarnation())
 
-    for n in range(0, writes, STRIDE):
+    for n in sample(range(0, writes, STRIDE), 2):
         env = template.copy()
         env.faults.crash_after = n
         with pytest.raises(Crash):
@@ -491,7 +491,7 @@ def test_restore_has_same_outcome_after_lost_response_at_any_write(scenario: str
         await converge(env, operator)
         return env
 
-    for n in range(0, writes, STRIDE):
+    for n in sample(range(0, writes, STRIDE), 2):
         env = asyncio.run(run_with_lost_response(n))
         assert (n, outcome) == (n, (env.restores(), voters(env), env.current_incarnation()))
 

@@ -16,6 +16,7 @@ from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.enums import ConditionType
 from fauna_operator.model.objects import Manifest
 from fauna_operator.model.role_changes import KIND
+from support.effort import by_effort, sample
 from support.k8s.api_faults import Crash
 from support.k8s.copies import deep_copy
 from support.k8s.fake_cluster import NAME, NAMESPACE, conditions
@@ -202,7 +203,10 @@ def test_reseed_that_has_expired_does_not_run_when_the_store_returns(starts: Sta
 @pytest.mark.parametrize(
     ("operation", "stride"),
     [
-        *((operation, 7 if operation == "Reseed" else 1) for operation in FIELDS),
+        *(
+            (operation, 7 if operation == "Reseed" else by_effort(3, 1))
+            for operation in sample(FIELDS, 1)
+        ),
         pytest.param("Reseed", 1, marks=pytest.mark.extended),
     ],
 )

@@ -23,7 +23,6 @@ Nor are the CRDs' validation rules, a delayed standby, or gaps in an archive.
 import functools
 import itertools
 import math
-import os
 import random
 from collections.abc import Callable
 from typing import Any
@@ -44,12 +43,13 @@ from fauna_operator.model.backups import Backup
 from fauna_operator.model.role_changes import KIND, RoleChange
 from faunadb.node.admin import standby
 from faunadb.node.fencing.watcher import RecordWatcher
+from support.effort import sample, seeds
 from support.k8s.fake_restore import POD, RESTORE
 from support.k8s.fake_site import BACKUP, DATABASE, SCHEDULE
 from support.k8s.site_members import Members
 from support.k8s.site_world import DAY_S, EAST, WEST, Start, new_start, new_world
 
-SEQUENCES = int(os.environ.get("FAUNA_OPERATOR_EXAMPLES", "60"))
+SEQUENCES = 60  # of each kind, in the search for a planted fault
 STEPS_PER_SEQUENCE = 7
 WITH_STORES = 1_000_000  # the first seed of the sequences that also change stores
 
@@ -281,7 +281,7 @@ SCENARIOS: dict[str, tuple[bool, list[Step], set[str]]] = {
 }
 
 
-@pytest.mark.parametrize("scenario", SCENARIOS)
+@pytest.mark.parametrize("scenario", sample(SCENARIOS, 1))
 def test_invariants_hold_in_a_scenario(scenario: str) -> None:
     is_fenced, steps, events = SCENARIOS[scenario]
 
@@ -290,11 +290,7 @@ def test_invariants_hold_in_a_scenario(scenario: str) -> None:
 
 @pytest.mark.parametrize(
     "seed",
-    [
-        pytest.param(first + n, marks=pytest.mark.extended if first + n >= 2 else ())
-        for first in (0, WITH_STORES)
-        for n in range(SEQUENCES)
-    ],
+    sample((first + n % WITH_STORES for first in (0, WITH_STORES) for n in seeds(1, 2, 15)), 1),
 )
 def test_invariants_hold_in_a_generated_sequence(seed: int) -> None:
     play(*generated(seed))

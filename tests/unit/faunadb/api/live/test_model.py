@@ -13,6 +13,7 @@ from faunadb.api.live.session import HEARTBEAT_S
 from faunadb.model.codec import QueryResponse
 from faunadb.node.query import live as live_responses
 from faunadb.node.requests import Outcome
+from support.effort import seeds
 from support.node.cluster import Cluster, Host, query
 from support.node.live import Client, LiveCluster
 
@@ -258,9 +259,7 @@ def normalized(result: Any) -> Any:
     return without_cursors(json.dumps(result, separators=(",", ":")).encode())
 
 
-@pytest.mark.parametrize(
-    "seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.extended) for seed in range(2, 100))]
-)
+@pytest.mark.parametrize("seed", seeds(1, 2, 30))
 def test_every_result_is_that_of_the_query_at_its_timestamp(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -1,7 +1,6 @@
 """Tests of HTTP/2 connections without sockets, against the independent `h2` client."""
 
 import asyncio
-import os
 import random
 
 import h2.connection
@@ -15,10 +14,11 @@ from faunadb.api.transport.frame_scanner import PREFACE, FrameScanner
 from faunadb.api.transport.http_request import THROTTLE_S
 from faunadb.api.transport.server import HttpServer
 from faunadb.node.tenants.budget import MemoryBudget
+from support.effort import fuzz_inputs
 from support.http_server import FakeDatabase, query_body
 from support.memory_connection import MemoryConnection, memory_server
 
-FUZZ = int(os.environ.get("FAUNA_FUZZ", "150"))
+FUZZ = fuzz_inputs(150)
 
 
 def post(path: str = "/query/1", secret: str = "secret") -> list[tuple[str, str]]:

@@ -27,6 +27,7 @@ from faunadb.net.channel import Channel
 from faunadb.net.frames import HELLO_BYTES_MAX, FrameType, encode_body, encode_frame, make_hello
 from faunadb.net.join_listener import JoinListener
 from faunadb.net.tls_transport import TlsPort
+from support.effort import seeds
 from support.http_server import FakeDatabase
 from support.memory_connection import memory_server
 from support.tls_peer import TlsPeer, new_credentials
@@ -141,7 +142,7 @@ def test_unchanged_token_is_parsed_completely() -> None:
     assert parse_token(token(list(JWT)).decode()) is not None
 
 
-@pytest.mark.parametrize("seeds", [60, pytest.param(1000, marks=pytest.mark.extended)])
+@pytest.mark.generated
 @pytest.mark.parametrize(
     ("name", "generate"),
     [
@@ -156,7 +157,6 @@ def test_unchanged_token_is_parsed_completely() -> None:
 def test_no_input_makes_an_iteration_long(
     name: str,
     generate: Generate | None,
-    seeds: int,
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -176,7 +176,7 @@ def test_no_input_makes_an_iteration_long(
                 "admin": partial(admin._listener._accept, Mock()),
                 "peer": partial(Channel, JoinListener(b"\xab" * 16, 1, 2, keys, 1)),
             }[name]
-            for seed in range(seeds):
+            for seed in seeds(5, 60, 300):
                 for _ in range(3):  # A long iteration may be a garbage collection.
                     peer = TlsPeer(port, keys.client, protocol=protocol)
                     units = await longest_iteration_s(peer, generate, seed) / unit_s

@@ -1,7 +1,6 @@
 """Tests that the cache of HTTP/1.1 heads gives the same requests as the full parser."""
 
 import asyncio
-import os
 import random
 import re
 
@@ -12,11 +11,12 @@ from faunadb.api.responses import Response
 from faunadb.api.transport import http1, known_heads
 from faunadb.api.transport.http1 import Http1
 from faunadb.api.transport.server import HttpServer
+from support.effort import fuzz_inputs
 from support.http_client import http1_query
 from support.http_server import FakeDatabase
 from support.memory_connection import MemoryConnection, memory_server
 
-FUZZ = int(os.environ.get("FAUNA_FUZZ", "150"))
+FUZZ = fuzz_inputs(150)
 STARTS = [
     *8 * [b"POST /query/1 HTTP/1.1"],
     b"GET /ping?scope=node HTTP/1.1",

@@ -2,7 +2,6 @@
 
 import contextlib
 import json
-import os
 import random
 import re
 import socket
@@ -23,6 +22,7 @@ from faunadb.api.limits import Limits
 from faunadb.errors import Overloaded
 from faunadb.model.codec import QueryResponse
 from faunadb.node.tenants.budget import MemoryBudget
+from support.effort import fuzz_inputs
 from support.http_client import (
     HANG_S,
     H2Client,
@@ -35,7 +35,7 @@ from support.http_client import (
 )
 from support.http_server import ServerThread, query_body, running_server
 
-FUZZ = int(os.environ.get("FAUNA_FUZZ", "150"))
+FUZZ = fuzz_inputs(150)
 UPGRADE = b"connection: upgrade\r\nupgrade: h2c\r\n"
 AUTH = {"authorization": "Bearer secret"}
 

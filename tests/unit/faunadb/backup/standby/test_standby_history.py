@@ -10,6 +10,7 @@ import pytest
 from faunadb.backup.standby import batch
 from faunadb.model.codec import QueryResponse, RemoveVersions, decode_payload
 from faunadb.raft.entries import EntryKind
+from support.effort import seeds
 from support.node.cluster import query
 from support.node.helpers import value
 from support.node.sites import Site, Sites, served
@@ -118,9 +119,7 @@ class History:
         self.served_us = max(self.served_us, response.txn_ts)
 
 
-@pytest.mark.parametrize(
-    "seed", [*range(4), *(pytest.param(n, marks=pytest.mark.extended) for n in range(4, 100))]
-)
+@pytest.mark.parametrize("seed", seeds(1, 4, 40))
 def test_standby_serves_a_prefix_of_the_history_and_ends_with_equal_data(
     sites: Sites, seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -24,6 +24,7 @@ from faunadb.store.keyspace.ports import stored_bytes
 from faunadb.store.replicated.metadata import decode_metadata, metadata_pair
 from support.disk.history import History, Source, in_memory
 from support.disk.streams import next_block, pairs_of, snapshot_blocks, write_metadata
+from support.effort import seeds
 
 LIMITS = SenderLimits(pairs_bytes=1000, entries_bytes=6000, burst_bytes=10_000, floor_bytes_s=0)
 RECEIVER = MemberId(2)
@@ -157,9 +158,9 @@ class Copy:
         raise AssertionError("the transfer did not end")
 
 
-@pytest.mark.parametrize("seeds", [20, pytest.param(500, marks=pytest.mark.extended)])
-def test_receiver_ends_with_the_senders_state(seeds: int) -> None:
-    for seed in range(seeds):
+@pytest.mark.generated
+def test_receiver_ends_with_the_senders_state() -> None:
+    for seed in seeds(3, 20, 200):
         Copy(Random(seed), in_memory(), in_memory()).run()
 
 

@@ -2,7 +2,6 @@
 produce.
 """
 
-import os
 from collections.abc import Callable
 from random import Random
 
@@ -37,8 +36,9 @@ from faunadb.disk.wal.format import (
 from faunadb.errors import Malformed
 from faunadb.raft.entries import EntryId, HardState, Index, MemberId, Term
 from support.disk.member import CLUSTER, SALT, entry
+from support.effort import examples, fuzz_inputs
 
-FUZZ = int(os.environ.get("FAUNA_FUZZ", "2000"))  # number of inputs per decoder
+FUZZ = fuzz_inputs(2000)  # number of inputs per decoder
 HEADER = SegmentHeader(
     cluster_id=CLUSTER,
     member_id=MemberId(7),
@@ -90,7 +90,7 @@ def test_mirror_round_trip() -> None:
     assert (STATE.term, STATE.vote) == decode_mirror(encode_mirror(STATE))
 
 
-@settings(max_examples=50, deadline=None)
+@settings(max_examples=examples(50), deadline=None)
 @given(st.binary(max_size=3000), st.integers(0, 1000))
 def test_frame_round_trip(payload: bytes, number: int) -> None:
     """A frame holds any payload and is padded to a multiple of the sector size."""

@@ -14,6 +14,7 @@ from faunadb.raft.entries import Index, MemberId
 from faunadb.raft.events import ReadLog, Write
 from faunadb_sim.disk import SimDisk
 from support.disk.member import Storage, entry
+from support.effort import seeds
 
 Sector = tuple[int, int]  # a segment and an offset in it
 
@@ -79,7 +80,7 @@ def replayed_indexes(storage: Storage) -> list[int]:
     return found[1:]
 
 
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", seeds(3, 12))
 def test_damage_is_fatal_only_from_log_start_on(seed: int) -> None:
     """`Storage.open` compares the term, the vote and the entries with those that were synced."""
     *sectors, _confirming_frame = used_sectors(killed_member(seed))

@@ -16,6 +16,7 @@ from faunadb.raft.events import LogRead, ReadLog, Write
 from faunadb.raft.messages import APPEND_BYTES_MAX
 from faunadb_sim.disk import SimDisk
 from support.disk.member import Storage, StoredMember, entry
+from support.effort import seeds
 
 BATCH_BYTES = 1000
 
@@ -57,7 +58,7 @@ def random_operation(storage: Storage, rng: Random) -> None:
             storage.open()
 
 
-@pytest.mark.parametrize("seed", range(40))
+@pytest.mark.parametrize("seed", seeds(4, 40))
 def test_reader_returns_exactly_the_committed_entries(seed: int) -> None:
     """After each random operation, reads from several start indexes are compared with a model."""
     rng, storage = Random(seed), open_storage(seed)

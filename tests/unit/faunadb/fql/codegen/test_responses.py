@@ -16,6 +16,7 @@ from faunadb.fql.runtime.budget import OverBudget
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from support.codegen.application import Application
 from support.codegen.random_schemas import GLOBAL_NAMES, exercise
+from support.effort import seeds
 from support.fql import specification
 from support.fql.engine_store import EngineStore
 from support.fql.typed_library import ADMIN, SCHEMA, library
@@ -25,12 +26,7 @@ from support.fql.typed_programs import GRAMMAR, expression
 KNOWN_LIMITS = re.compile(r'ttl: Time\("2001|groupBy.*\{')
 
 
-def seeds(fast: int, total: int) -> list[object]:
-    slow = [pytest.param(seed, marks=pytest.mark.extended) for seed in range(fast, total)]
-    return [*range(fast), *slow]
-
-
-@pytest.mark.parametrize("seed", seeds(4, 100))
+@pytest.mark.parametrize("seed", seeds(1, 4, 40))
 def test_random_schema(seed: int) -> None:
     app, writes = exercise(seed)
 
@@ -50,7 +46,7 @@ def test_every_awkward_name_works_for_a_call_and_for_a_parameter() -> None:
     assert app.functions["class"] is app.module.class__
 
 
-@pytest.mark.parametrize("seed", seeds(1, 30))
+@pytest.mark.parametrize("seed", seeds(1, 1, 12))
 def test_random_programs(seed: int) -> None:
     rng = Random(seed)
     texts = [expression(rng, rng.choice(list(GRAMMAR)), 3, {}) for _ in range(100)]

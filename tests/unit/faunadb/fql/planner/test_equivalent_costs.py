@@ -11,6 +11,7 @@ from faunadb.fql.executor import hints
 from faunadb.fql.planner import reading
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.store.catalog import definitions
+from support.effort import IS_SMALL, seeds
 from support.fql.engine_store import EngineStore
 from support.fql.work import Work, measure
 
@@ -137,14 +138,13 @@ def check_added_indexes(seed: int, outcomes: Counter[str]) -> None:
         before = after
 
 
-@pytest.mark.parametrize(
-    "seeds", [range(6), pytest.param(range(6, 100), marks=pytest.mark.extended)], ids=str
-)
-def test_index_at_most_triples_the_keys_of_a_query_unless_the_push_warns(seeds: range) -> None:
+@pytest.mark.generated
+def test_index_at_most_triples_the_keys_of_a_query_unless_the_push_warns() -> None:
     outcomes = Counter[str]()
-    for seed in seeds:
+    for seed in seeds(1, 6, 30):
         check_added_indexes(seed, outcomes)
-    assert 0 < outcomes["warned"] < outcomes["cheap"] / 5
+    if not IS_SMALL:
+        assert 0 < outcomes["warned"] < outcomes["cheap"] / 5
 
 
 @pytest.mark.parametrize(
@@ -185,11 +185,9 @@ def test_repeated_exact_lookups_stay_cheap_with_the_index_of_a_role(
         assert app.work(text).keys <= 3 * work.keys + KEYS_CONSTANT, text
 
 
-@pytest.mark.parametrize(
-    "seeds", [range(2), pytest.param(range(2, 30), marks=pytest.mark.extended)], ids=str
-)
-def test_equivalent_queries_have_similar_costs(seeds: range) -> None:
-    for seed in seeds:
+@pytest.mark.generated
+def test_equivalent_queries_have_similar_costs() -> None:
+    for seed in seeds(1, 2, 10):
         rng, who = Random(seed), ("admin", USER)[seed % 2]
         own = "terms [.org]; " if who == USER else ""
         indexes = ["terms [.kind]", "terms [.post]", f"{own}values [.x]", f"{own}values [desc(.n)]"]

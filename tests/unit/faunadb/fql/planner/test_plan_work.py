@@ -15,6 +15,7 @@ from faunadb.fql.planner.prepared.binding import Statements
 from faunadb.fql.runtime.budget import Budget, OverBudget
 from faunadb.fql.runtime.state import Planner
 from faunadb.fql.schema_api.endpoints import SchemaRequest
+from support.effort import seeds
 from support.fql import engine_store, tenants
 from support.fql.engine_store import EngineStore
 from support.fql.work import measure
@@ -406,14 +407,12 @@ class Skewed:
                 yield measure(self.store, text, who, hints=False)
 
 
-@pytest.mark.parametrize(
-    "seeds", [range(2), pytest.param(range(2, 30), marks=pytest.mark.extended)], ids=str
-)
+@pytest.mark.generated
 def test_query_reads_at_most_three_times_its_best_single_plan(
-    seeds: range, monkeypatch: pytest.MonkeyPatch
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(reading, "FIRST_ENTRIES", 4)
-    for seed in seeds:
+    for seed in seeds(1, 2, 10):
         data = Skewed(seed)
         for _ in range(10):
             text = data.query()

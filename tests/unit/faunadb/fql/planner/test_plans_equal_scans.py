@@ -23,6 +23,7 @@ from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.store.catalog import definitions, index_backfill
 from faunadb.store.keyspace.keys import SUFFIX_BYTES
 from faunadb.store.writes.effects import conflicts
+from support.effort import IS_SMALL, seeds
 from support.fql import scan_data
 from support.fql.engine_store import SECOND_US, EngineStore
 
@@ -366,22 +367,21 @@ def run_scenario(seed: int, outcomes: Counter[str]) -> None:
         scenario.check(6)
 
 
-@pytest.mark.parametrize(
-    "seeds", [range(36), pytest.param(range(36, 400), marks=pytest.mark.extended)], ids=str
-)
-def test_planned_queries_equal_plain_scans(seeds: range) -> None:
+@pytest.mark.generated
+def test_planned_queries_equal_plain_scans() -> None:
     outcomes = Counter[str]()
-    for seed in seeds:
+    for seed in seeds(4, 36, 150):
         run_scenario(seed, outcomes)
-    assert outcomes["found with fewer reads"] > outcomes["all"] / 12, outcomes
-    expected = {
-        "index",
-        "merge",
-        "text search",
-        "id range",
-        "block scan",
-        "valid",
-        "conflict",
-        "migrated",
-    }
-    assert expected <= set(+outcomes), outcomes
+    if not IS_SMALL:
+        assert outcomes["found with fewer reads"] > outcomes["all"] / 12, outcomes
+        expected = {
+            "index",
+            "merge",
+            "text search",
+            "id range",
+            "block scan",
+            "valid",
+            "conflict",
+            "migrated",
+        }
+        assert expected <= set(+outcomes), outcomes

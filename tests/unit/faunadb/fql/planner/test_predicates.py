@@ -15,6 +15,7 @@ from faunadb.fql.planner import predicates
 from faunadb.fql.runtime.state import Planner
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.node.requests import Fql, LiveQuery, LiveResult, Query
+from support.effort import seeds
 from support.fql.engine_store import SECOND_US, EngineStore, caller_of
 from support.fql.work import measure
 
@@ -327,7 +328,7 @@ def outcome(store: EngineStore, text: str) -> Any:
     return response["status"], response["data"], response["summary"]
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", seeds(1, 8))
 def test_shared_predicates_equal_plain_evaluation(seed: int) -> None:
     rng = Random(seed)
     store, then = random_store(rng)
@@ -353,7 +354,7 @@ def live_result(store: EngineStore, text: str) -> LiveResult | None:
     return msgspec.msgpack.decode(response.data, type=LiveResult) if is_ok else None
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", seeds(1, 3))
 def test_live_result_changes_only_with_its_read_set_or_clock(seed: int) -> None:
     rng, changes = Random(seed), 0
     store, then = random_store(rng)

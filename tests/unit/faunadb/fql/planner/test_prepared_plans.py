@@ -28,6 +28,7 @@ from faunadb.model.schema import CollectionDefinition, Schema
 from faunadb.model.values import Ref
 from faunadb.store.keyspace.keys import SUFFIX_BYTES
 from faunadb.store.writes.effects import ReadSet, conflicts
+from support.effort import IS_SMALL, sample, seeds
 from support.fql import scan_data
 from support.fql.engine_store import SECOND_US, EngineStore
 from support.fql.work import measure
@@ -199,9 +200,7 @@ def _grants() -> Iterator[Counter[tuple[bool, bool]]]:
         yield counts
 
 
-@pytest.mark.parametrize(
-    "seed", [0, *(pytest.param(n, marks=pytest.mark.extended) for n in range(1, 10))]
-)
+@pytest.mark.parametrize("seed", seeds(1, 1, 4))
 def test_warm_plan_serves_other_callers_values_and_times(
     seed: int, grants: Counter[tuple[bool, bool]]
 ) -> None:
@@ -211,7 +210,7 @@ def test_warm_plan_serves_other_callers_values_and_times(
     push(store, schema())
     times.append(store.now_us)
     store.data("C.all().where(.other == 2).forEach(d => d.update({ a: d.b, b: d.a }))")
-    for source, read in product(SETS, READS):
+    for source, read in sample(product(SETS, READS), 37):
         outcome(store, with_values(source + read), "admin")
         for _ in range(4):
             past = f"at (Time.epoch({rng.choice(times)}, 'microseconds'))"
@@ -225,7 +224,8 @@ def test_warm_plan_serves_other_callers_values_and_times(
             assert_same_responses(
                 store, text, rng.choice(FREE * 2 + RESTRICTED), is_worker=rng.random() < 0.3
             )
-    assert min(grants[key] for key in product((False, True), repeat=2)) > 10, grants
+    if not IS_SMALL:
+        assert min(grants[key] for key in product((False, True), repeat=2)) > 10, grants
 
 
 @pytest.mark.parametrize("write", range(len(OWN_WRITES)))

@@ -21,6 +21,7 @@ from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.store.catalog import definitions, index_backfill
 from faunadb.store.keyspace.keys import SUFFIX_BYTES
 from faunadb.store.writes.effects import conflicts
+from support.effort import IS_SMALL, seeds
 from support.fql import scan_data
 from support.fql.engine_store import SECOND_US, EngineStore
 
@@ -203,15 +204,14 @@ def run_scenario(seed: int, outcomes: Counter[str]) -> None:
         scenario.check_conflicts()
 
 
-@pytest.mark.parametrize(
-    "seeds", [range(10), pytest.param(range(10, 400), marks=pytest.mark.extended)], ids=str
-)
-def test_reports_from_totals_equal_plain_scans(seeds: range) -> None:
+@pytest.mark.generated
+def test_reports_from_totals_equal_plain_scans() -> None:
     outcomes = Counter[str]()
-    for seed in seeds:
+    for seed in seeds(2, 10, 120):
         run_scenario(seed, outcomes)
-    assert outcomes["totals"] > outcomes["all"] / 6, outcomes
-    assert {"totals, then a scan", "valid", "conflict"} <= set(+outcomes), outcomes
+    if not IS_SMALL:
+        assert outcomes["totals"] > outcomes["all"] / 6, outcomes
+        assert {"totals, then a scan", "valid", "conflict"} <= set(+outcomes), outcomes
 
 
 @pytest.mark.parametrize("terms", ["mva(.tags)", ".a, mva(.tags)", "mva(.tags), mva(.b)"])

@@ -13,6 +13,7 @@ from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.store.catalog import definitions, duplicates
 from faunadb.store.catalog.index_backfill import StepLimits
 from faunadb.store.catalog.index_builds import BuildStep
+from support.effort import examples
 from support.fql.engine_store import EngineStore
 from support.fql.pushes import push, warnings_of
 from support.store import LEADER_TERM
@@ -65,7 +66,7 @@ def start_search(store: EngineStore) -> None:
 VALUE = st.sampled_from([None, 1, "1", "b", [], [1, "b"], [1, 1]])
 
 
-@settings(max_examples=25)
+@settings(max_examples=examples(25))
 @given(
     rows=st.lists(st.tuples(VALUE, VALUE, st.sampled_from(["live", "live", "deleted", "expired"]))),
     terms=st.sampled_from([".a", "mva(.a)", ".a, .b"]),

@@ -15,6 +15,7 @@ from faunadb.fql.syntax.nodes import DEPTH_MAX, Node
 from faunadb.fql.syntax.parser import parse_query, parse_schema_type
 from faunadb.fql.syntax.parser_base import NESTING_MAX, too_deep
 from faunadb.fql.syntax.unparse import unparse
+from support.effort import examples
 from support.yaml_text import load_yaml
 
 TEXTS = [
@@ -58,7 +59,7 @@ def parse(text: str) -> Node | InvalidQuery:
         return error
 
 
-@settings(max_examples=300, deadline=None)
+@settings(max_examples=examples(300), deadline=None)
 @given(st.lists(st.sampled_from(TOKENS), max_size=40).map("".join))
 def test_random_tokens_round_trip_or_are_rejected(text: str) -> None:
     result = parse(text)
@@ -68,13 +69,13 @@ def test_random_tokens_round_trip_or_are_rejected(text: str) -> None:
         assert unparse(result) == unparse(reparsed).removeprefix("{ ").removesuffix(" }")
 
 
-@settings(max_examples=200, deadline=None)
+@settings(max_examples=examples(200), deadline=None)
 @given(st.text(max_size=60))
 def test_arbitrary_text_raises_only_invalid_query(text: str) -> None:
     parse(text)
 
 
-@settings(max_examples=300, deadline=None)
+@settings(max_examples=examples(300), deadline=None)
 @given(st.sampled_from(TEXTS), st.data())
 def test_truncated_or_spliced_query_raises_only_invalid_query(
     text: str, data: st.DataObject

@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 
 from faunadb.fql.fsl.parser import parse_schema
 from faunadb.fql.syntax.diagnostics import InvalidQuery
+from support.effort import examples
 from support.yaml_text import load_yaml
 
 GROUPS = load_yaml((Path(__file__).parent / "cases" / "schema.yaml").read_text())
@@ -56,7 +57,7 @@ def test_item_span_includes_the_comment_directly_above(above: str, attached: str
     assert f"{attached}@alias(E) collection C {{ }}" == text[start:end]
 
 
-@settings(max_examples=200, deadline=None)
+@settings(max_examples=examples(200), deadline=None)
 @given(st.sampled_from(TEXTS), st.data())
 def test_truncated_or_spliced_file_raises_only_invalid_query(
     text: str, data: st.DataObject

@@ -12,6 +12,7 @@ from faunadb.fql.runtime.budget import OverBudget
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.node.query import program_cache
 from faunadb.node.requests import Fql, Query
+from support.effort import seeds
 from support.fql.engine_store import EngineStore, caller_of
 from support.fql.typed_library import ADMIN, library
 from support.fql.typed_programs import GRAMMAR, expression
@@ -19,7 +20,7 @@ from support.fql.typed_programs import GRAMMAR, expression
 ROOT = Path(__file__).parents[5]
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", seeds(1, 3))
 def test_generated_programs_pass_as_queries_and_as_functions(seed: int) -> None:
     rng, store, succeeded = Random(seed), library(), 0
     for _ in range(60):

@@ -1,7 +1,6 @@
 """Decoding of the request body of `/query/1`."""
 
 import json
-import os
 from typing import Any
 
 import pytest
@@ -19,8 +18,9 @@ from faunadb.fql.wire.request_body import (
 )
 from faunadb.fql.wire.tagged import TOO_DEEP, Format
 from faunadb.model.values import Long
+from support.effort import fuzz_inputs
 
-FUZZ = int(os.environ.get("FAUNA_FUZZ", "300"))
+FUZZ = fuzz_inputs(300)
 
 
 def decode(query: Any, arguments: Any = None, form: Format = Format.TAGGED) -> DecodedQuery:

@@ -2,7 +2,6 @@
 
 import json
 import math
-import os
 from typing import Any
 
 import msgspec
@@ -36,8 +35,9 @@ from faunadb.fql.wire.tagged import (
 )
 from faunadb.model.times import TIME_MAX, TIME_MIN
 from faunadb.model.values import TRANSACTION_TIME, Date, Long, Time, Uuid
+from support.effort import fuzz_inputs
 
-FUZZ = int(os.environ.get("FAUNA_FUZZ", "300"))
+FUZZ = fuzz_inputs(300)
 NOON = Time(1_676_030_400_123_000_000)
 PERSON = DocumentResult("Person", 7, None, 1_676_030_400_000_000, NOON, {"name": "Ada", "data": {}})
 UUID = Uuid(bytes(range(16)))

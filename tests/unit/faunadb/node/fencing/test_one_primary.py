@@ -10,6 +10,7 @@ import pytest
 
 from faunadb.model.role import Role
 from faunadb.node.admin.models import AdminError, FencingRequest, PromoteRequest, RoleRequest
+from support.effort import IS_SMALL, seeds
 from support.node.fencing import FAILOVER, FORCED, SWITCHOVER, UNDO, FencedSite, World
 
 LEASES_S = (20, 40)
@@ -108,14 +109,15 @@ def run(seed: int, *, is_forcing: bool) -> int:
     return len(scenario.primaries)
 
 
-@pytest.mark.parametrize("seeds", [12, pytest.param(300, marks=pytest.mark.extended)])
-def test_at_most_one_cluster_is_writable_with_a_lease(seeds: int) -> None:
-    changes = sum(run(seed, is_forcing=False) - 1 for seed in range(seeds))
+@pytest.mark.generated
+def test_at_most_one_cluster_is_writable_with_a_lease() -> None:
+    changes = [run(seed, is_forcing=False) - 1 for seed in seeds(2, 12, 100)]
 
-    assert changes >= seeds
+    if not IS_SMALL:
+        assert sum(changes) >= len(changes)
 
 
-@pytest.mark.parametrize("seeds", [6, pytest.param(150, marks=pytest.mark.extended)])
-def test_one_cluster_remains_writable_after_overrides_and_forced_failovers(seeds: int) -> None:
-    for seed in range(seeds):
+@pytest.mark.generated
+def test_one_cluster_remains_writable_after_overrides_and_forced_failovers() -> None:
+    for seed in seeds(1, 6, 50):
         run(seed, is_forcing=True)

@@ -18,6 +18,7 @@ from faunadb.store.writes.saved_view import SavedView
 from fuzz.fql_programs.database import Database
 from fuzz.fql_programs.expressions import ProgramGenerator
 from fuzz.fql_programs.literals import SETUP
+from support.effort import seeds
 from support.fql.deep_stack import on_deep_stack
 from support.fql.engine_store import SECOND_US, EngineStore
 from support.node import Cluster, Host
@@ -397,7 +398,7 @@ def transcript(seed: int, *, is_cached: bool) -> tuple[list[Any], int]:
     return log, sum(hits)
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", seeds(1, 4))
 def test_caches_change_no_response_and_no_read_set(seed: int) -> None:
     def compare(seed: int) -> None:
         expected, no_hits = transcript(seed, is_cached=False)

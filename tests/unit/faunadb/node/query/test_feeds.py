@@ -18,6 +18,7 @@ from faunadb.store import horizon
 from faunadb.store.catalog import definitions
 from faunadb.store.history.changes import PACKED_CHANGE, Change, KeyRange
 from faunadb.store.indexes import history
+from support.effort import seeds
 from support.node.cluster import Cluster, Host
 from support.node.helpers import SECONDS
 
@@ -451,7 +452,7 @@ def test_streams_and_feeds_cause_no_store_transaction(host: Host) -> None:
     assert stored == host.state.stored
 
 
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", seeds(1, 5))
 def test_each_change_is_notified_once_wherever_the_flushes_fall(host: Host, seed: int) -> None:
     rng, subscriber = Random(seed), RecordingSubscriber()
     host.state.subscriptions.add(open_stream(host, "C.all().eventSource()"), subscriber)

@@ -26,6 +26,7 @@ from faunadb.store.writes.effects import Effects
 from fuzz.fql_programs.database import Database
 from fuzz.fql_programs.expressions import ProgramGenerator
 from fuzz.fql_programs.literals import SETUP
+from support.effort import seeds
 from support.fql.deep_stack import on_deep_stack
 from support.node.cluster import reraise
 from support.store import LEADER_TERM
@@ -193,7 +194,7 @@ def transcript(seed: int, *, is_prepared: bool) -> tuple[list[Any], ProgramCache
     return log, engine.programs
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", seeds(1, 4))
 def test_preparation_changes_no_response_cost_read_or_write(seed: int) -> None:
     def compare(seed: int) -> None:
         expected, cold = transcript(seed, is_prepared=False)

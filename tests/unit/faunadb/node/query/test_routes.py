@@ -23,6 +23,7 @@ from faunadb.node.query.source_plans import SourcePlanner
 from faunadb.node.requests import Caller, FeedRequest, OpenedStream, Outcome, Query
 from faunadb.node.state import subscriptions
 from faunadb.store.history.changes import Change, KeyRange
+from support.effort import seeds
 from support.fql.engine_store import EngineStore
 from support.http_server import FakeRequest
 from support.node.cluster import Cluster, Host
@@ -182,12 +183,7 @@ def leader(predicate: str, users_count: int = 3) -> Host:
     return host
 
 
-def seeds(count: int) -> list[Any]:
-    extended = [pytest.param(seed, marks=pytest.mark.extended) for seed in range(count, 44)]
-    return [*range(count), *extended]
-
-
-@pytest.mark.parametrize("seed", seeds(3))
+@pytest.mark.parametrize("seed", seeds(1, 3, 20))
 def test_change_that_a_route_omits_has_no_event(seed: int) -> None:
     rng = Random(seed)
     host = leader(PREDICATES[seed % len(PREDICATES)])
@@ -226,7 +222,7 @@ def all_events(store: EngineStore, token: str, who: str, size: int) -> list[Any]
     return found
 
 
-@pytest.mark.parametrize("seed", seeds(2))
+@pytest.mark.parametrize("seed", seeds(1, 2, 20))
 def test_planned_feed_has_the_events_of_a_scan(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     rng, store = Random(seed), EngineStore(typechecked=False)
     setup(store.data, PREDICATES[seed % len(PREDICATES)])

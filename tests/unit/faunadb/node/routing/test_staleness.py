@@ -10,6 +10,7 @@ from faunadb.node.call import Call
 from faunadb.node.member import TICK_S
 from faunadb.node.requests import Outcome
 from faunadb.node.routing.staleness import RENEW_FOR_S
+from support.effort import seeds
 from support.node.cluster import Cluster, Host, query
 from support.node.helpers import SECONDS, statuses, value
 
@@ -127,7 +128,7 @@ def test_write_with_a_bound_reads_current_data() -> None:
     assert 2 == follower.data(increment, max_staleness_ms=60_000)
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", seeds(1, 4))
 def test_no_read_misses_a_write_older_than_its_bound_despite_partitions(seed: int) -> None:
     cluster, _, _ = start()
     rng = random.Random(seed)

@@ -9,6 +9,7 @@ import pytest
 from faunadb.node.member import FLUSH_AFTER_TICKS
 from faunadb.node.state.flush_queue import DEFERRED_BYTES_MAX
 from faunadb.store.replicated.metadata import read_metadata
+from support.effort import seeds
 from support.node.cluster import Cluster, Host, query
 from support.node.helpers import run_workers, value
 
@@ -168,7 +169,7 @@ def random_write(rng: Random) -> str:
     )
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", seeds(1, 4))
 def test_reads_agree_with_and_without_a_flush(three: Cluster, seed: int) -> None:
     rng, (leader,) = Random(seed), three.leaders()
     flushing, deferring = three.others(leader)

@@ -14,6 +14,7 @@ from faunadb.node.tenants.budget import MIB, SMALL_BYTES, MemoryBudget, Refusal
 from faunadb.raft.entries import Index
 from faunadb.store.replicated.overlay import Overlay
 from faunadb.store.writes.effects import Effects
+from support.effort import seeds
 from support.node import Cluster, Host
 from support.node.cluster import query
 from support.node.helpers import stall_log, statuses
@@ -126,7 +127,7 @@ def test_follower_refuses_large_appends_while_its_store_is_behind(
     assert leader.state.applied == slow.state.applied
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", seeds(1, 6))
 def test_refused_work_has_no_effect_and_all_memory_is_returned(seed: int) -> None:
     """Bursts of every kind of request meet stalled disks and changes of the leader."""
     rng, (cluster, leader) = random.Random(seed), small_cluster()

@@ -24,6 +24,7 @@ from faunadb.store.keyspace.blocks import Block, newest_blocks
 from faunadb.store.keyspace.ports import stored_bytes
 from faunadb.store.transaction import QueryView
 from faunadb.store.writes.effects import Effects
+from support.effort import examples
 from support.store import LEADER_TERM, StoreHarness, next_build_step
 from support.store.values import values
 
@@ -103,7 +104,7 @@ def parts_of(step: Effects) -> list[Effects]:
 
 
 @pytest.mark.parametrize("name", DEFINITIONS)
-@settings(max_examples=10)
+@settings(max_examples=examples(10))
 @given(
     pool=st.lists(values | st.sampled_from(SIMILAR), min_size=1, max_size=6),
     kinds=st.lists(st.sampled_from(Kind), min_size=1, max_size=7),

@@ -21,6 +21,7 @@ from faunadb.store.history.mvcc_gc import (
 from faunadb.store.horizon import DAY_US, HISTORY_MIN_US
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.schema import SchemaCache
+from support.effort import examples
 from support.store import (
     StoreHarness,
     compute_state_hash,
@@ -80,7 +81,7 @@ def sweep(planned_on: StoreHarness, horizon_us: int, keys_max: int) -> list[Remo
     return commands
 
 
-@settings(max_examples=100, deadline=None)
+@settings(max_examples=examples(100), deadline=None)
 @given(operations, st.integers(0, 30), st.integers(1, 40))
 @example([(1, 0, None), (1, None, None), (2, 0, None)], 9, 1)
 def test_removal_preserves_snapshots_from_horizon_on(
@@ -99,7 +100,7 @@ def test_removal_preserves_snapshots_from_horizon_on(
         assert compute_state_hash(reader) == describe(reader).state_hash
 
 
-@settings(max_examples=100, deadline=None)
+@settings(max_examples=examples(100), deadline=None)
 @given(operations, st.integers(0, 30), st.integers(1, 40), st.sets(st.integers(0, 30)))
 @example([(1, 0, None), (1, None, None)], 30, 40, {1})
 def test_stale_planner_changes_no_read_of_a_healthy_state(

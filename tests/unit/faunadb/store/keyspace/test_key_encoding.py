@@ -15,6 +15,7 @@ from faunadb.store.keyspace.key_encoding import (
     order_keys,
 )
 from faunadb.store.keyspace.keys import VALUES_PREFIX_BYTES, successor, terms_prefix, values_key
+from support.effort import examples
 from support.store.values import compare, texts, values
 
 TYPES_IN_ORDER: list[Value] = [
@@ -85,7 +86,7 @@ def test_numbers_sort_by_value_and_strings_by_collation() -> None:
     )
 
 
-@settings(max_examples=300, deadline=None)
+@settings(max_examples=examples(300), deadline=None)
 @given(values, values)
 @example("\uff41", "A")
 @example("a", "a\x00")
@@ -102,7 +103,7 @@ def test_keys_compare_like_values(one: Value, other: Value) -> None:
     )
 
 
-@settings(max_examples=200, deadline=None)
+@settings(max_examples=examples(200), deadline=None)
 @given(values, values, st.booleans())
 def test_keys_are_prefix_free(one: Value, other: Value, descending: bool) -> None:
     """This allows keys to be concatenated."""
@@ -110,7 +111,7 @@ def test_keys_are_prefix_free(one: Value, other: Value, descending: bool) -> Non
     assert keys[0] == keys[1] or not keys[1].startswith(keys[0])
 
 
-@settings(max_examples=200, deadline=None)
+@settings(max_examples=examples(200), deadline=None)
 @given(st.lists(values, max_size=3), values)
 def test_array_prefix_is_shared_by_longer_arrays(items: list[Value], more: Value) -> None:
     for descending in (False, True):
@@ -119,7 +120,7 @@ def test_array_prefix_is_shared_by_longer_arrays(items: list[Value], more: Value
             assert order_key(array, descending=descending).startswith(prefix)
 
 
-@settings(max_examples=200, deadline=None)
+@settings(max_examples=examples(200), deadline=None)
 @given(texts, texts)
 def test_string_keys_are_equal_only_for_equal_strings(one: str, other: str) -> None:
     assert (one == other) == (string_key(one) == string_key(other))

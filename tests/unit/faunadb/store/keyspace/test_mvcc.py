@@ -7,6 +7,7 @@ from hypothesis import strategies as st
 from faunadb.errors import Malformed
 from faunadb.model.values import TRANSACTION_TIME, Time, Value
 from faunadb.store.keyspace import keys, mvcc
+from support.effort import examples
 from support.store import MemoryKeyValue
 
 Write = tuple[int, int, int | None, int | None]  # doc id, ts, content, ttl in microseconds
@@ -42,7 +43,7 @@ def model(history: list[Write], doc_id: int, at: int) -> int | None:
     return content if ttl is None or ttl > at else None
 
 
-@settings(max_examples=200, deadline=None)
+@settings(max_examples=examples(200), deadline=None)
 @given(writes, st.integers(0, 40))
 def test_snapshot_reads_match_model(history: list[Write], at: int) -> None:
     """Point reads and scans in both directions agree with a search through a list of versions."""

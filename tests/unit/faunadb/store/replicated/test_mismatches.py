@@ -18,6 +18,7 @@ from faunadb.store.horizon import HISTORY_MIN_US
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.keyspace.ports import KeyValue
 from faunadb.store.replicated.mismatches import DOCUMENTS_REPORTED_MAX, DocumentMismatch, Mismatch
+from support.effort import examples
 from support.store import LogEntry, MemoryKeyValue, StoreHarness, delete_document, put_document
 
 DEFINITION: Fields = {"name": "Thing", "indexes": {"by_n": {"terms": ["n"]}}}
@@ -61,7 +62,7 @@ def mismatches(kv: KeyValue, log: list[LogEntry], batch_size: int = 100) -> list
     ]
 
 
-@settings(max_examples=100, deadline=None)
+@settings(max_examples=examples(100), deadline=None)
 @given(steps, st.integers(1, 9), st.integers(1, 9))
 @example([("put", 1), ("delete", 1), ("wait", 1), ("sweep", 1), ("put", 1)], 1, 1)
 @example([("put", 1), ("put", 1), ("put", 1)], 9, 1)
@@ -83,7 +84,7 @@ def live_ts(kv: MemoryKeyValue, ts: int) -> int:
     return found.ts or 0 if found is not None and found.live_at(ts) else 0
 
 
-@settings(max_examples=100, deadline=None)
+@settings(max_examples=examples(100), deadline=None)
 @given(steps, st.integers(1, 3), st.booleans())
 def test_write_is_reported_exactly_if_the_live_versions_differ(
     history: list[Step], lost_count: int, is_leader_stale: bool

@@ -20,6 +20,7 @@ from faunadb.model.codec import (
 from faunadb.store.replicated.idempotency import RequestTable
 from faunadb.store.replicated.overlay import RECENT_KEYS_MAX, ConflictWindow, Overlay
 from faunadb.store.writes.effects import Effects, ReadSet, conflicts
+from support.effort import examples
 from support.store import StoreHarness, collection, delete_document, put_document
 
 COLL = collection(("by_n", [], ["n"]))
@@ -27,7 +28,7 @@ REQUEST = RequestId(2_000_000_000_000_000, b"n" * 16)
 small_keys = st.sampled_from([bytes((97 + number,)) + b"12345678" for number in range(6)])
 
 
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=examples(60), deadline=None)
 @given(
     st.lists(st.tuples(st.integers(1, 4), st.one_of(st.none(), st.integers(0, 3))), max_size=8),
     st.lists(st.integers(1, 3), max_size=4),
@@ -142,7 +143,7 @@ def test_duplicate_request_from_a_stale_leader_does_not_stop_the_next_leader() -
     assert 0 == len(overlay)
 
 
-@settings(max_examples=200, deadline=None)
+@settings(max_examples=examples(200), deadline=None)
 @given(
     st.lists(st.lists(small_keys, max_size=3), max_size=8),
     st.integers(0, 8),

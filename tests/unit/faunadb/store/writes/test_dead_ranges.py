@@ -5,6 +5,7 @@ from hypothesis import strategies as st
 
 from faunadb.store.keyspace import keys
 from faunadb.store.writes.dead_ranges import RANGES_MAX, DeadRanges, StoredDeadRanges
+from support.effort import examples
 
 IDS = st.integers(0, 20)
 
@@ -20,7 +21,7 @@ def scanned(ranges: DeadRanges, first: int, last: int) -> list[int]:
     return [n for low, high in gaps for n in ids if low <= prefix(n) + keys.suffix(1) < high]
 
 
-@settings(max_examples=200, deadline=None)
+@settings(max_examples=examples(200), deadline=None)
 @given(st.lists(st.one_of(IDS, st.tuples(IDS, IDS))), st.tuples(IDS, IDS))
 def test_gaps_match_set_of_dead_ids(
     steps: list[int | tuple[int, int]], scan: tuple[int, int]

@@ -8,6 +8,7 @@ from faunadb.errors import QueryError
 from faunadb.model.values import Fields, Time, Value
 from faunadb.store.transaction import QueryView
 from faunadb.store.writes.effects import conflicts
+from support.effort import examples
 from support.store import LEADER_TERM, StoreHarness, collection
 
 EMAIL = collection(unique=["email", "*tags"])
@@ -35,7 +36,7 @@ def tuples(data: Fields) -> set[tuple[Value, Value]]:
     return {(data.get("email"), tag) for tag in tags or [None]} - {(None, None)}
 
 
-@settings(max_examples=150, deadline=None)
+@settings(max_examples=examples(150), deadline=None)
 @given(rows, st.sets(st.integers(0, 12)))
 def test_write_is_rejected_exactly_when_tuple_is_taken(
     operations: list[tuple[int, Fields | None]], applied: set[int]
