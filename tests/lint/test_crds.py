@@ -1,6 +1,8 @@
 """Checks that the CRDs match the API types, and of the generator's rules."""
 
-from typing import Annotated
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Annotated, Any
 
 import msgspec
 import pytest
@@ -71,3 +73,24 @@ def test_markers_do_not_restrict_decoding() -> None:
     stored = {"plainName": "a", "count": 0, "tags": ["b", "c"]}
 
     assert Sample("a", 0, ("b", "c")) == msgspec.convert(stored, Sample)
+
+
+def undescribed_fields(schema: dict[str, Any], path: str = "") -> Iterator[str]:
+    """Yield the path of each field of a CRD schema that has no description."""
+    for name, field in schema.get("items", schema).get("properties", {}).items():
+        # The API server does not allow a description of `metadata`.
+        if not field.get("description") and f"{path}.{name}" != ".metadata":
+            yield f"{path}.{name}"
+        yield from undescribed_fields(field, f"{path}.{name}")
+
+
+@pytest.mark.parametrize("path", sorted(CRDS.glob("*.yaml")), ids=lambda path: path.stem)
+def test_every_crd_field_has_a_description(path: Path) -> None:
+    for version in load_yaml(path.read_text())["spec"]["versions"]:
+        assert [] == list(undescribed_fields(version["schema"]["openAPIV3Schema"]))
+
+
+def test_nested_field_without_description_is_detected() -> None:
+    members = {"description": "The members.", "items": {"properties": {"name": {}}}}
+
+    assert [".members.name"] == list(undescribed_fields({"properties": {"members": members}}))

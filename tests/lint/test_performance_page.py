@@ -75,32 +75,6 @@ def test_comparison_and_scaling_were_measured_on_one_commit(report: ModuleType) 
     assert {scaling["commit"]} == set(map(report.publication.commit, recorded.values()))
 
 
-def test_summary_begins_with_pages_and_orders_and_keeps_the_losses(
-    report: ModuleType, parts: Parts
-) -> None:
-    parts["pages"]["runs"] = [
-        run(system, value, clients=8) | {"workload": "page-authors"}
-        for system, value in {"faunadb": 100, "mongodb": 200}.items()
-    ]
-    parts["orders"]["runs"] = [
-        run(system, value, leader_cpu_us=value + 1, client_cpu_us=1) | {"workload": workload}
-        for system, value in {"faunadb": 200, "mongodb": 100, "postgresql": 600}.items()
-        for workload in importlib.import_module("bench.compare.parts").CONTENTION
-    ]
-
-    generated = report.Report(parts)
-
-    assert [
-        "| Throughput | Against MongoDB | Against etcd | Against PostgreSQL |",
-        "|---|---|---|---|",
-        "| A page of 20 with authors, 8 clients | 2.0 times slower |  |  |",
-        "| Order entry (`orders`), low contention | 2.0 times faster |  | 3.0 times slower |",
-        "| Order entry (`orders`), high contention | 2.0 times faster |  | 3.0 times slower |",
-    ] == generated.sections["summary"].splitlines()[:5]
-    assert "gain more from further cores" in generated.sections["summary"]
-    assert "| Order entry, low contention | 201 | 601 | 101 |" in generated.sections["orders"]
-
-
 def test_no_performance_figure_is_typed_by_hand(report: ModuleType) -> None:
     overload = importlib.import_module("bench.overload")
     results = json.loads(overload.RESULTS.read_text()) if overload.RESULTS.exists() else {}

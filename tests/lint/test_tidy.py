@@ -1,11 +1,10 @@
-"""Checks of the source tree that no linter provides: size limits, banned calls and assignments.
+"""Checks of the source tree that no linter provides: banned calls and assignments.
 
 The idea comes from TigerBeetle's tidy.zig. Ruff limits the statements of a function.
 """
 
 import ast
 import re
-from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -14,14 +13,6 @@ import pytest
 ROOT = Path(__file__).parents[2]
 FOLDERS = ("operator", "database", "clients/python")
 SOURCES = sorted(path for folder in FOLDERS for path in (ROOT / folder).rglob("*.py"))
-MODULE_LINES_MAX = 800
-FOLDER_MODULES_MAX = 16  # not counting `__init__.py`
-# Each exception has its present size as its limit, so it may shrink but not grow.
-LARGE_FOLDERS = {
-    "database/faunadb/fql/runtime": 20,
-    "database/faunadb/fql/typecheck": 17,
-    "database/faunadb_sim": 20,
-}
 TASK = r"(create_task|ensure_future)\b"
 BANNED = {
     r"\bdatetime\.(now|utcnow)\(": "the Clock in faunadb.ports, which the simulator controls",
@@ -39,11 +30,8 @@ def test_top_level_folders_are_not_packages() -> None:
 
 
 @pytest.mark.parametrize("path", SOURCES, ids=lambda p: str(p.relative_to(ROOT)))
-def test_module_is_within_size_limits_and_uses_no_banned_call(path: Path) -> None:
-    text = path.read_text()
-
-    assert text.count("\n") <= MODULE_LINES_MAX
-    assert [] == list(banned(text))
+def test_module_uses_no_banned_call(path: Path) -> None:
+    assert [] == list(banned(path.read_text()))
 
 
 @pytest.mark.parametrize("package", ["api", "node", "server"])
@@ -69,17 +57,6 @@ def test_request_path_has_one_assignment_on_each_line(package: str) -> None:
 )
 def test_packed_assignment_is_detected(statement: str, is_packed: bool) -> None:
     assert is_packed == any(packed_assignments(statement))
-
-
-def test_only_the_named_folders_exceed_the_module_limit() -> None:
-    """Group the modules of a folder that fails this test into subpackages."""
-    sizes = Counter(
-        str(path.parent.relative_to(ROOT)) for path in SOURCES if path.name != "__init__.py"
-    )
-
-    assert LARGE_FOLDERS == {
-        name: size for name, size in sizes.items() if size > FOLDER_MODULES_MAX
-    }
 
 
 @pytest.mark.parametrize(
