@@ -19,11 +19,12 @@ from devcluster.progress import say
 from kind_test_helpers.fixture import shared_cluster
 from soak.mix import Mix, faunadb
 from soak.outages import Outages
-from soak.samples import Samples, measure
+from soak.samples import Samples, Series, grown_objects, measure
 from soak.steps import MEGABYTES, MEMBERS, Steps, access
 from support.e2e import sites as guide
 from support.e2e.documents import assert_documents_intact, fill
 from support.e2e.sites import Sites, await_status, two_sites
+from support.e2e.topology import Topology
 from support.e2e.workload import Workload
 
 WRITES_PER_STEP = 100
@@ -71,21 +72,53 @@ def run_round(steps: Steps, samples: Samples, seed: int, only: Sequence[str]) ->
     faunadb(steps.primary, "workload", "delete")  # The orders would keep the volumes growing.
 
 
-def soak(sites: Sites, minutes: float, rng: random.Random, only: Sequence[str]) -> Samples:
-    """Start the standby, and begin new rounds until `minutes` have passed, or one for `only`."""
+def soak(sites: Sites, options: argparse.Namespace) -> int:
+    """Start the standby, run the rounds that the options select, and return the exit status."""
     await_status(sites.east, "a backup", lambda s: "lastSuccessfulName" in s.get("backup", {}))
     sites.run(guide.CREATE)
     fill(sites.east, MEGABYTES)
+    rng = random.Random(options.seed)
     samples = Samples(run_folder() / "logs" / "kubernetes-soak.csv")
     steps = Steps(sites, rng, Mix(run_folder() / "logs" / "soak-workload", f"--rate={MIX_PER_S}"))
     steps.await_healthy()
-    spared, end_s = steps.spared_containers(), time.monotonic() + 60 * minutes
-    while time.monotonic() < end_s:
-        run_round(steps, samples, rng.randrange(10**6), only)
+    spared = steps.spared_containers()
+
+    def next_round() -> None:
+        run_round(steps, samples, rng.randrange(10**6), options.steps)
         assert spared == (now := steps.spared_containers()), f"restarts: {spared} became {now}"
-        if only:
-            break
-    return samples
+
+    if options.short:
+        next_round()
+        earlier = measure_at_rest(sites)
+        next_round()
+        return report_objects(earlier, measure_at_rest(sites))
+    if options.steps:
+        next_round()
+        return 0  # One round shows no trend.
+    end_s = time.monotonic() + 60 * options.minutes
+    while time.monotonic() < end_s:
+        next_round()
+    return report(samples)
+
+
+def measure_at_rest(sites: Sites) -> dict[Series, float]:
+    """Measure both sites once the quarantined volumes of the last steps have expired."""
+    both = sites.east, sites.west
+    Topology(sites.east, poll_interval_s=1).await_true(
+        "the quarantined volumes to expire",
+        lambda: not any(Topology(site).claims(quarantined=True) for site in both),
+    )
+    return measure(both)
+
+
+def report_objects(earlier: dict[Series, float], later: dict[Series, float]) -> int:
+    """Print the number of objects of each kind after both rounds, and return the exit status."""
+    grown = grown_objects(earlier, later)
+    for key, count in sorted(later.items()):
+        if key.resource == "objects":
+            verdict = "GROWS" if key.subject in grown else "level"
+            print(f"{key.subject:24} {earlier.get(key, 0):4.0f} {count:4.0f}  {verdict}")
+    return 1 if grown else 0
 
 
 def report(samples: Samples) -> int:
@@ -107,13 +140,13 @@ def main() -> int:
     parser.add_argument("--minutes", type=float, default=120, help="the last round ends later")
     parser.add_argument("--seed", type=int, default=secrets.randbelow(10**6))
     parser.add_argument("--steps", nargs="+", default=(), help="run one round of only these steps")
+    parser.add_argument("--short", action="store_true", help="compare the objects of two rounds")
     options = parser.parse_args()
     if unknown := [n for n in options.steps if not hasattr(Steps, n) and not hasattr(Outages, n)]:
         parser.error(f"no step is named {unknown[0]}; see steps.py and outages.py in tests/soak")
     if options.minutes <= 0:
         parser.error(f"--minutes must be more than 0, not {options.minutes:g}")
-    extent = "one round" if options.steps else f"{options.minutes:g} minutes"
-    say(f"soak: {extent} with the seed {options.seed}")
+    say(f"soak: the seed is {options.seed}")
     with shared_cluster() as cluster, tempfile.TemporaryDirectory() as folder:
         east = Database(cluster, f"soak-{secrets.token_hex(3)}")
         cluster.make_namespace(east.namespace)
@@ -122,9 +155,7 @@ def main() -> int:
                 east, Path(folder), replicas=MEMBERS, standby_replicas=MEMBERS, install=None, **SPEC
             ) as sites:
                 try:
-                    rng = random.Random(options.seed)
-                    samples = soak(sites, options.minutes, rng, options.steps)
-                    return 0 if options.steps else report(samples)  # one round shows no trend
+                    return soak(sites, options)
                 except Exception:
                     cluster.collect(failure := run_folder() / "failures" / "soak")
                     say(f"objects, events and logs of the failure: {failure}")
