@@ -20,11 +20,16 @@ NAME ?= compare
 export PYTHONDONTWRITEBYTECODE = 1
 export PYTHONPATH = $(CURDIR)/database:$(CURDIR)/clients/python:$(CURDIR)/operator:$(CURDIR)/tools:$(CURDIR)/tests
 
-.PHONY: help demo run images down venv venv-support dev lock requirements tools test-fast test test-full slow-tests test-extended \
-	test-extended-status check unit process e2e soak endurance release typescript-client docs references sim mutation costs corpus fuzz fuzz-guided bench
+.PHONY: help images venv venv-support requirements \
+	demo run down test-fast test \
+	dev check test-full stages docs references costs lock tools \
+	sim mutation coverage fuzz fuzz-guided soak endurance bench \
+	corpus qualify release typescript-client
 
-help: ## list the commands
-	@grep -E '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 22
+help:
+	@sed -nE 's/^##@ //p; s/^([a-z0-9-]+):.*## /  \1\t/p' $(MAKEFILE_LIST) | expand -t 22
+
+##@ Start here
 
 demo: dev ## start three members with a sample bookshop; needs neither Docker nor root
 	@$(BIN)/faunadb dev --demo --members 3
@@ -33,13 +38,93 @@ run: requirements venv ## start a local Kubernetes cluster with the operator, a 
 	@$(MAKE) --no-print-directory --jobs=2 dev images
 	@$(BIN)/python -m devcluster up
 
-images: venv
-	@$(BIN)/python -m devcluster build
-
 down: ## remove the local Kubernetes cluster
 	@$(PYTHON) -m devcluster down
 
+test-fast: venv-support ## lint, types and the quick unit tests; needs only Python and Git
+	@$(PYTHON) tools/run_tests.py test-fast
+
+test: venv-support ## what CI runs: test-fast, real members, and the main scenarios on Kubernetes
+	@$(PYTHON) tools/run_tests.py test
+
+##@ Develop
+
 dev: $(VENV)/.installed $(CONSOLE) ## create the virtual environment and build the web console
+
+check: dev ## formatting, lint, types and import contracts
+	@$(PYTHON) tools/run_tests.py check
+
+test-full: venv-support ## every test that is not extended; AREAS="operator query" selects
+	@$(PYTHON) tools/run_tests.py test-full $(AREAS)
+
+stages: dev ## run single stages of the tests, such as NAMES="unit process"
+	@$(PYTHON) tools/run_tests.py $(NAMES)
+
+docs: dev ## build the manual into site/ and check its links
+	@$(PYTHON) tools/run_tests.py docs
+
+references: dev ## regenerate the CRDs, the reference pages and the copies of the version
+	@$(BIN)/python tools/copy_version.py
+	@$(BIN)/python tools/generate_crds.py
+	@$(BIN)/python tools/generate_references.py
+
+costs: dev ## record the costs of the operations that have changed, with REASON='why'
+	@REWRITE=1 $(BIN)/python -m pytest -q -p no:cacheprovider tests/integration/cost -k recorded
+
+lock: $(BIN)/uv ## regenerate requirements/*.txt after a change to pyproject.toml or constraints.txt
+	@$(BIN)/python tools/lock_requirements.py
+
+tools: requirements venv ## fill the tool cache (Kubernetes, Helm, Go, Node.js, base images)
+	@$(PYTHON) -m devcluster.tools
+
+##@ Investigate
+
+sim: dev ## run the simulator with SEEDS=n or EVENTS=n; SEED=x TRACE=1 prints one run
+	@$(BIN)/python -m faunadb_sim $(if $(SEED),--seed $(SEED),$(if $(EVENTS),--events $(EVENTS),--seeds $(SEEDS))) \
+		$(if $(JOBS),--jobs $(JOBS)) $(if $(TRACE),--trace $(TRACE))
+
+mutation: dev ## apply each mutation in tests/mutation to a copy; its test must fail
+	@$(PYTHON) tools/run_tests.py mutation
+
+coverage: dev ## measure the branch coverage of the unit tests
+	@$(PYTHON) tools/run_tests.py coverage
+
+fuzz: dev ## feed INPUTS=100000 random inputs to each decoder
+	@FAUNA_FUZZ=$(INPUTS) $(BIN)/python -m pytest -q -s -p no:cacheprovider tests/unit/faunadb/test_decoders.py \
+		tests/unit/faunadb/api/transport/test_server.py::test_random_bytes_do_not_affect_the_server \
+		tests/unit/faunadb/api/transport/test_known_heads.py tests/unit/faunadb/api/transport/test_http2.py
+
+fuzz-guided: dev ## coverage-guided fuzzing, SECONDS_EACH=60; ONLY=name selects, KEEP=1 saves inputs
+	@$(BIN)/python -c 'import atheris' 2>/dev/null || $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-build-isolation -c constraints.txt -e '.[fuzz]'
+	@$(BIN)/python -m fuzz.decoders --seconds $(SECONDS_EACH) $(if $(KEEP),--keep) $(ONLY)
+
+soak: tools dev ## run random faults and operations on Kubernetes for MINUTES=120; SEED=n repeats a run
+	@$(BIN)/python -m soak $(if $(MINUTES),--minutes $(MINUTES)) $(if $(SEED),--seed $(SEED)) $(if $(STEPS),--steps $(STEPS))
+
+endurance: tools dev ## run the workloads on Kubernetes for MINUTES=45, at half of their capacity or RATE=n
+	@$(BIN)/python -m soak.endurance $(if $(MINUTES),--minutes $(MINUTES)) $(if $(RATE),--rate $(RATE))
+
+bench: dev tools ## run the benchmark NAME=compare of bench/, with the options in ARGS
+	@$(BIN)/python -m bench.$(NAME) $(ARGS)
+
+##@ Release
+
+corpus: dev ## write this version's compatibility corpus; PARTS="encodings kubernetes" selects
+	@$(BIN)/python -m corpus $(PARTS)
+
+qualify: venv-support ## the whole test of a release, which resumes; STEPS=soak selects, AGAIN=1 repeats
+	@$(PYTHON) tools/run_tests.py qualify $(STEPS)
+
+release: ## build every file of a release into dist/release; REGISTRY and ARCHITECTURES are optional
+	@$(PYTHON) -m devcluster.release --registry='$(REGISTRY)' --architectures='$(ARCHITECTURES)'
+
+typescript-client: dev ## package only the TypeScript client into dist/; needs neither root nor Docker
+	@$(BIN)/python console/hatch_build.py pack dist
+
+# The prerequisites of the commands above
+
+images: venv
+	@$(BIN)/python -m devcluster build
 
 # Folders are prerequisites too, so that removing a file causes a rebuild.
 $(CONSOLE): $(shell find console/src clients/typescript/src) console/bundle.js console/package-lock.json | $(VENV)/.installed
@@ -69,86 +154,5 @@ $(VENV)/.installed: pyproject.toml requirements/dev.txt $(BIN)/uv
 	@$(UV_INSTALL) --no-build-isolation --no-deps -e .
 	@touch $@
 
-lock: $(BIN)/uv ## regenerate requirements/*.txt after a change to pyproject.toml or constraints.txt
-	@$(BIN)/python tools/lock_requirements.py
-
 requirements:
 	@$(PYTHON) -m devcluster check
-
-tools: requirements venv ## fill the tool cache (Kubernetes, Helm, Go, Node.js, base images)
-	@$(PYTHON) -m devcluster.tools
-
-release: ## build every file of a release into dist/release; REGISTRY and ARCHITECTURES are optional
-	@$(PYTHON) -m devcluster.release --registry='$(REGISTRY)' --architectures='$(ARCHITECTURES)'
-
-typescript-client: dev ## package only the TypeScript client into dist/; needs neither root nor Docker
-	@$(BIN)/python console/hatch_build.py pack dist
-
-test-fast: venv-support ## lint, types and the quick unit tests; needs only Python and Git
-	@$(PYTHON) tools/run_tests.py test-fast
-
-test: venv-support ## what CI runs: test-fast, real members, and the main scenarios on Kubernetes
-	@$(PYTHON) tools/run_tests.py test
-
-test-full: venv-support ## every test that is not extended; AREAS="operator query" selects
-	@$(PYTHON) tools/run_tests.py test-full $(AREAS)
-
-slow-tests: unit ## measure the unit tests, and list those that are too slow for make test
-	@$(BIN)/python tools/slow_tests.py .run/logs/unit.xml
-
-test-extended: ## exhaustive variants not yet passed for this version; PARTS="unit e2e-*", JOBS=n, AGAIN=1
-	@set -f; $(PYTHON) tools/run_tests.py extended $(PARTS)
-
-test-extended-status: ## show the commit on which each part passed, and what has changed since
-	@$(PYTHON) tools/run_tests.py extended-status
-
-docs: dev ## build the manual into site/ and check its links
-	@$(PYTHON) tools/run_tests.py docs
-
-references: dev ## regenerate the CRDs, the reference pages and the copies of the version
-	@$(BIN)/python tools/copy_version.py
-	@$(BIN)/python tools/generate_crds.py
-	@$(BIN)/python tools/generate_references.py
-
-check: dev ## one stage: formatting, lint, types and import contracts
-	@$(PYTHON) tools/run_tests.py check
-
-unit: dev ## one stage: unit tests
-	@$(PYTHON) tools/run_tests.py unit
-
-process: dev ## two stages: members as real processes
-	@$(PYTHON) tools/run_tests.py process alone
-
-e2e: tools dev ## two stages: end-to-end tests on a real Kubernetes cluster
-	@$(PYTHON) tools/run_tests.py e2e e2e-alone
-
-soak: tools dev ## run random faults and operations on Kubernetes for MINUTES=120; SEED=n repeats a run
-	@$(BIN)/python -m soak $(if $(MINUTES),--minutes $(MINUTES)) $(if $(SEED),--seed $(SEED)) $(if $(STEPS),--steps $(STEPS))
-
-endurance: tools dev ## run the workloads on Kubernetes for MINUTES=45, at half of their capacity or RATE=n
-	@$(BIN)/python -m soak.endurance $(if $(MINUTES),--minutes $(MINUTES)) $(if $(RATE),--rate $(RATE))
-
-sim: dev ## run the simulator with SEEDS=n or EVENTS=n; SEED=x TRACE=1 prints one run
-	@$(BIN)/python -m faunadb_sim $(if $(SEED),--seed $(SEED),$(if $(EVENTS),--events $(EVENTS),--seeds $(SEEDS))) \
-		$(if $(JOBS),--jobs $(JOBS)) $(if $(TRACE),--trace $(TRACE))
-
-mutation: dev ## apply each mutation in tests/mutation to a copy; its test must fail
-	@$(PYTHON) tools/run_tests.py mutation
-
-costs: dev ## record the costs of the operations that have changed, with REASON='why'
-	@REWRITE=1 $(BIN)/python -m pytest -q -p no:cacheprovider tests/integration/cost -k recorded
-
-corpus: dev ## write this version's compatibility corpus; PARTS="encodings kubernetes" selects
-	@$(BIN)/python -m corpus $(PARTS)
-
-fuzz: dev ## feed INPUTS=100000 random inputs to each decoder
-	@FAUNA_FUZZ=$(INPUTS) $(BIN)/python -m pytest -q -s -p no:cacheprovider tests/unit/faunadb/test_decoders.py \
-		tests/unit/faunadb/api/transport/test_server.py::test_random_bytes_do_not_affect_the_server \
-		tests/unit/faunadb/api/transport/test_known_heads.py tests/unit/faunadb/api/transport/test_http2.py
-
-fuzz-guided: dev ## coverage-guided fuzzing, SECONDS_EACH=60; ONLY=name selects, KEEP=1 saves inputs
-	@$(BIN)/python -c 'import atheris' 2>/dev/null || $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-build-isolation -c constraints.txt -e '.[fuzz]'
-	@$(BIN)/python -m fuzz.decoders --seconds $(SECONDS_EACH) $(if $(KEEP),--keep) $(ONLY)
-
-bench: dev tools ## run the benchmark NAME=compare of bench/, with the options in ARGS
-	@$(BIN)/python -m bench.$(NAME) $(ARGS)

@@ -1,9 +1,10 @@
 """A pytest plugin that lets an interrupted run continue with the tests that have not passed yet.
 
 `pytest -p resume_tests --passed-tests=FILE` deselects the tests that are listed in FILE, and adds
-each test that passes on committed shipped code, with that commit. A test counts only if its setup
-and its teardown have succeeded too, and only until its module changes. With `--allow-empty`, a run
-in which no test is selected passes.
+each test that passes. A test counts only if its setup and its teardown have succeeded too, and only
+until its module changes. With `--allow-empty`, a run in which no test is selected passes.
+
+Note: under pytest-xdist, the workers read and extend the file. All have read it before a test runs.
 """
 
 import hashlib
@@ -12,14 +13,12 @@ from pathlib import Path
 
 import pytest
 
-from extended_suite import Pass, read_passes, shipped_commit
-
 
 class PassedTests:
     """The hooks that read and extend the list in `path`, which has one line for each test."""
 
-    def __init__(self, path: Path, root: Path) -> None:
-        self._path, self._root, self._commit = path, root, shipped_commit(root)
+    def __init__(self, path: Path) -> None:
+        self._path = path
         self._reports: dict[str, list[pytest.TestReport]] = defaultdict(list)
         self._names: dict[str, str] = {}  # by test ID: the digest of its module, and the ID
 
@@ -30,23 +29,19 @@ class PassedTests:
         modules = {item.path for item in items}
         digests = {path: hashlib.sha256(path.read_bytes()).hexdigest()[:8] for path in modules}
         self._names = {item.nodeid: f"{digests[item.path]} {item.nodeid}" for item in items}
-        current = set(self._names.values())
-        passed = {name: each for name, each in read_passes(self._path).items() if name in current}
-        self._path.parent.mkdir(parents=True, exist_ok=True)
-        self._path.write_text("".join(each.line(name) for name, each in passed.items()))
-        if done := [item for item in items if self._names[item.nodeid] in passed]:
-            config.hook.pytest_deselected(items=done)
-            items[:] = [item for item in items if item not in done]
-            config.option.allow_empty = True
+        passed = set(self._path.read_text().splitlines() if self._path.exists() else ())
+        config.hook.pytest_deselected(
+            items=[item for item in items if self._names[item.nodeid] in passed]
+        )
+        items[:] = [item for item in items if self._names[item.nodeid] not in passed]
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         reports = self._reports[report.nodeid]
         reports.append(report)
         has_passed = report.when == "teardown" and all(each.passed for each in reports)
-        if has_passed and self._commit and self._commit == shipped_commit(self._root):
-            result = Pass(self._commit, sum(each.duration for each in reports))
+        if has_passed and report.nodeid in self._names:  # The controller collects no test.
             with self._path.open("a") as file:
-                file.write(result.line(self._names[report.nodeid]))
+                file.write(f"{self._names[report.nodeid]}\n")
 
 
 def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:
@@ -61,4 +56,5 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     if path := config.getoption("passed_tests"):
-        config.pluginmanager.register(PassedTests(path, config.rootpath))
+        config.pluginmanager.register(PassedTests(path))
+        config.option.allow_empty |= path.exists()

@@ -4,10 +4,9 @@ The Makefile calls this program and sets PYTHONPATH for it:
 
     run_tests.py NAME...                the named tiers and stages
     run_tests.py test-full [AREA...]    that tier, with only the tests of the named areas
-    run_tests.py extended [PATTERN...]  the matching parts that have not passed for this version
-    run_tests.py extended-status        the commit on which each part has passed
+    run_tests.py qualify [STEP...]      the steps of a release's test that are due, or some of them
 
-`extended` also reads the variables `AGAIN` and `JOBS`, which `docs/internals/testing.md` describes.
+With `AGAIN=1`, `qualify` first discards the results of the named steps.
 
 The exit status is 1 if any stage failed. With `CI=true`, a stage that cannot run or that skips a
 test has failed. The output of a stage is saved in `.run/logs/STAGE.log`.
@@ -15,9 +14,7 @@ test has failed. The output of a stage is saved in `.run/logs/STAGE.log`.
 This module uses only the standard library, because it runs before the virtual environment exists.
 """
 
-import fnmatch
 import itertools
-import math
 import os
 import random
 import sys
@@ -27,19 +24,27 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-import extended_suite
 from devcluster.paths import cache
 from devcluster.select_provider import CHOSEN, NAMED
 from devcluster.sizes import FULL, GATE, Size
-from extended_suite import PART_S_MAX, Record
 from prerequisites import missing_cluster, missing_git, missing_linux, missing_programs
+from qualification import STEPS, Qualification, shipped_commit
 from stage_runner import REPORT, ROOT, Command, Stage, run_stages
 
 MAKE = ("make", "--no-print-directory")
 PYTHON = ".venv/bin/python"
 # The stages that only compute use the CPU time that the stages with timers and servers leave over.
 NICE_PYTHON = ("nice", "-n", "10", PYTHON)
-PYTEST = ("-m", "pytest", "-q", "-p", "no:cacheprovider", f"--junitxml={REPORT}")
+PYTEST = (
+    "-m",
+    "pytest",
+    "-q",
+    "-p",
+    "no:cacheprovider",
+    "-p",
+    "resume_tests",
+    f"--junitxml={REPORT}",
+)
 # A unit test that hangs prints every thread's stack and fails, instead of blocking later stages.
 UNIT_OPTIONS = (
     *("-n", "auto", "--dist", "worksteal"),
@@ -63,17 +68,22 @@ class UsageError(Exception):
 
 @dataclass(frozen=True)
 class Selection:
-    """The tests under `paths` that have all the `markers` and none of the `excluded` markers."""
+    """The tests under `paths` that have all the `markers` and none of the `excluded` markers.
+
+    The modules in `ignored` are left out.
+    """
 
     paths: tuple[str, ...]
     markers: tuple[str, ...] = ()
     excluded: tuple[str, ...] = ()
+    ignored: tuple[str, ...] = ()
 
     @property
     def arguments(self) -> tuple[str, ...]:
         """The pytest arguments that select these tests."""
         terms = [*self.markers, *(f"not {marker}" for marker in self.excluded)]
-        return ("-m", " and ".join(terms), *self.paths)
+        ignored = (f"--ignore={path}" for path in self.ignored)
+        return ("-m", " and ".join(terms), *ignored, *self.paths)
 
     def within(self, paths: Sequence[str]) -> "Selection":
         """Return the part of this selection that is under one of `paths`, which may be empty."""
@@ -87,6 +97,9 @@ class Selection:
 
 
 UNIT, PROCESS, E2E = ("tests/unit", "tests/lint"), ("tests/integration",), ("tests/e2e",)
+RELEASE_FILES = ("tests/e2e/test_release.py",)
+UPGRADES = ("tests/integration/cluster/test_upgrade.py", "tests/e2e/test_upgrade.py")
+RELEASE = (*RELEASE_FILES, *UPGRADES)
 # The tests of each stage. Those of `make test-full` include every test that is not extended.
 SELECTIONS = {
     "unit-quick": Selection(UNIT, excluded=("extended", "alone", "sim", "tools", "slow")),
@@ -99,13 +112,17 @@ SELECTIONS = {
     "e2e-alone": Selection(E2E, ("alone",), ("extended",)),
     "process": Selection(PROCESS, excluded=("extended", "alone")),
     "alone": Selection((*UNIT, *PROCESS), ("alone",), ("extended",)),
+    "release-files": Selection(RELEASE_FILES, ("extended",), ("on_demand",)),
+    "upgrades": Selection(UPGRADES, ("extended",), ("on_demand",)),
+    "members": Selection(PROCESS, ("extended",), ("on_demand", "alone"), RELEASE),
+    "members-alone": Selection(PROCESS, ("extended", "alone"), ("on_demand",), RELEASE),
+    "generated": Selection(UNIT, ("generated",), ("extended", "alone", "sim")),
+    "unit-extended": Selection(UNIT, ("extended",), ("on_demand",)),
+    "scenarios": Selection(E2E, ("extended",), ("on_demand", "alone"), RELEASE),
+    "scenarios-alone": Selection(E2E, ("extended", "alone"), ("on_demand",), RELEASE),
 }
-PARTS = {
-    name: Selection((path,), ("extended",)) for name, path in extended_suite.find_parts().items()
-}
-# No part runs beside these. The first uses every core, and the others need clusters of their own.
-SERIAL_PARTS = ("coverage", "e2e-devcluster-leftovers", "e2e-make-run", "e2e-release", "e2e-run")
 TIERS = {
+    "setup": "venv dev tools",
     "test-fast": "dev check unit-quick",
     "test": "venv dev tools images check unit-quick chart seeds process-gate e2e-gate",
     "test-full": (
@@ -180,7 +197,7 @@ def all_stages(areas: Sequence[str] = ()) -> dict[str, Stage]:
         if not areas:
             return _pytest(SELECTIONS[name], *options, python=python)
         selection = SELECTIONS[name].within(paths_of(areas))
-        return _pytest(selection, "-p", "resume_tests", "--allow-empty", *options, python=python)
+        return _pytest(selection, "--allow-empty", *options, python=python)
 
     packages = [each if "." in each else f"{each}/" for each in packages_of(areas)]
     mutation = [(*NICE_PYTHON, "-m", "mutation", *packages)] if packages or not areas else []
@@ -193,7 +210,7 @@ def all_stages(areas: Sequence[str] = ()) -> dict[str, Stage]:
         (".venv/bin/lint-imports", "--no-cache"),
     ]
     build = [(PYTHON, "-m", "devcluster", "build")]
-    quick = tests("unit-quick", "-p", "slow_tests", *UNIT_OPTIONS, python=GATE_PYTHON)
+    quick = tests("unit-quick", *UNIT_OPTIONS, python=GATE_PYTHON)
     process_gate = tests("process-gate", *BY_MODULE, "2", python=GATE_PYTHON)
     return {
         "venv": Stage([(*MAKE, "venv")], budget_s=10),
@@ -203,13 +220,13 @@ def all_stages(areas: Sequence[str] = ()) -> dict[str, Stage]:
         "images": Stage(build, missing_cluster, after=["venv"], budget_s=60),
         "check": Stage(checks, after=["dev"], budget_s=120),
         "unit-quick": Stage(
-            quick, missing_git, is_required=True, after=["dev", "tools", "images"], budget_s=200
+            quick, missing_git, is_required=True, after=["dev", "tools", "images"], budget_s=250
         ),
-        "chart": Stage(tests("chart"), budget_s=30),
+        "chart": Stage(tests("chart", python=GATE_PYTHON), budget_s=30),
         "seeds": Stage([(*SIMULATOR, "--seeds", "8")], after=["dev", "unit-quick"], budget_s=30),
-        "process-gate": Stage(process_gate, missing_linux, budget_s=180),
+        "process-gate": Stage(process_gate, missing_linux, budget_s=70),
         "e2e-gate": _e2e(
-            tests("e2e-gate", *BY_MODULE, "2", python=GATE_PYTHON), GATE, budget_s=420
+            tests("e2e-gate", *BY_MODULE, "2", python=GATE_PYTHON), GATE, budget_s=250
         ),
         # `unit` does not run beside servers, because some of its tests have sockets and timeouts.
         "unit": Stage(
@@ -217,23 +234,52 @@ def all_stages(areas: Sequence[str] = ()) -> dict[str, Stage]:
         ),
         "docs": Stage([(*NICE_PYTHON, "-m", "mkdocs", "build", "--strict")]),
         "sim": Stage(tests("sim", "-n", "2", python=NICE_PYTHON)),
-        "new-seeds": Stage(new_seeds if "core" in areas or not areas else []),
-        "mutation": Stage(mutation),
+        "new-seeds": Stage(new_seeds if "core" in areas or not areas else [], runs_once=True),
+        "mutation": Stage(mutation, runs_once=True),
         "e2e": _e2e(tests("e2e", *BY_MODULE, "3"), after=["dev", "tools", "images", "unit"]),
         "e2e-alone": _e2e(tests("e2e-alone"), after=["dev", "e2e"]),
         "process": Stage(
             tests("process", *BY_MODULE, "2"), missing_programs, ["browser", "unit", "e2e-alone"]
         ),
         "alone": Stage(tests("alone"), missing_programs),
+        **_long_stages(),
     }
 
 
-COVERAGE = Stage(
-    [
-        *_pytest(SELECTIONS["unit"], *UNIT_OPTIONS, python=WITH_COVERAGE),
+def _long_stages() -> dict[str, Stage]:
+    """Return the stages that `make qualify` adds, and that of `make coverage`."""
+
+    def tests(name: str, *options: str, python: Command = (PYTHON,)) -> list[Command]:
+        return _pytest(SELECTIONS[name], *options, python=python)
+
+    # Each candidate has new seeds, and a resumed run has the same ones.
+    seed = int(shipped_commit(ROOT)[:7] or "0", 16)
+    large = ("env", "FAUNA_TEST_EFFORT=large", f"FAUNA_TEST_SEED={seed}", PYTHON)
+    benchmarks = [
+        (PYTHON, "-m", "bench.compare"),
+        (PYTHON, "-m", "bench.scaling", "--output", "bench/results/scaling.json"),
+        (PYTHON, "-m", "bench.compare.report"),
+        (PYTHON, "-m", "bench.sizing_report"),
+    ]
+    coverage = [
+        *tests("unit", *UNIT_OPTIONS, python=WITH_COVERAGE),
         (PYTHON, "tools/coverage_by_package.py", COVERAGE_FILE),
     ]
-)
+    return {
+        "endurance": _e2e([(PYTHON, "-m", "soak.endurance")]),
+        "release-files": _e2e(tests("release-files")),
+        "upgrades": _e2e(tests("upgrades")),
+        "members": Stage(tests("members", *BY_MODULE, "2"), missing_programs),
+        "members-alone": Stage(tests("members-alone"), missing_programs),
+        "generated": Stage(tests("generated", *UNIT_OPTIONS, python=large), missing_programs),
+        "unit-extended": Stage(tests("unit-extended", *UNIT_OPTIONS), missing_programs),
+        "more-seeds": Stage([(*SIMULATOR, "--first", str(seed), "--seeds", "96")], runs_once=True),
+        "scenarios": _e2e(tests("scenarios", *BY_MODULE, "3")),
+        "scenarios-alone": _e2e(tests("scenarios-alone")),
+        "short-soak": _e2e([(PYTHON, "-m", "soak", "--short")]),
+        "benchmarks": Stage(benchmarks, missing_programs),
+        "coverage": Stage(coverage),
+    }
 
 
 def named_stages(names: Sequence[str], areas: Sequence[str] = ()) -> dict[str, Stage]:
@@ -247,92 +293,37 @@ def named_stages(names: Sequence[str], areas: Sequence[str] = ()) -> dict[str, S
     return {name: stage for name, stage in stages.items() if name in wanted and stage.commands}
 
 
-def extended_parts(record: Record, jobs: int = 0) -> dict[str, Stage]:
-    """Return every part of the extended suite as a stage that adds its progress to `record`.
-
-    `jobs` parts run at a time and keep their cluster for the next. With 0, each starts its own.
-    """
-    stages = {"coverage": COVERAGE}
-    for name, selection in PARTS.items():
-        resume = ("-p", "resume_tests", f"--passed-tests={record.passed_tests(name)}")
-        options = ("--hypothesis-profile=random", *resume)
-        if name.startswith("e2e-"):
-            keep = ("env", "FAUNA_KEEP_CLUSTER=1") if jobs and name not in SERIAL_PARTS else ()
-            stages[name] = _e2e(_pytest(selection, *options, python=(*keep, PYTHON)))
-        else:
-            stages[name] = Stage(_pytest(selection, *options), missing_programs)
-    return {
-        name: replace(
-            stage,
-            command_s_max=PART_S_MAX * max(1, jobs),  # It may wait for the others' tests.
-            on_start=partial(record.begin, name),
-            on_end=partial(record.finish, name),
-        )
-        for name, stage in stages.items()
-    }
-
-
-def extended_stages(
-    patterns: Sequence[str], record: Record, *, jobs: int = 0, again: bool = False
-) -> dict[str, Stage]:
-    """Return the setup, and the parts that match a pattern and have not passed for this version.
-
-    With `again`, the results of the matching parts are discarded first.
-    """
-    parts = extended_parts(record, jobs)
-    for pattern in patterns:
-        if not fnmatch.filter(parts, pattern):
-            raise UsageError(f"No part matches {pattern}. The parts are: {', '.join(parts)}.")
-    if again and not patterns:
-        raise UsageError("AGAIN=1 discards results, so it needs PARTS. PARTS='*' selects all.")
-    chosen = [name for pattern in patterns or ["*"] for name in fnmatch.filter(parts, pattern)]
-    if again:
-        record.forget(chosen)
-    passed = record.passed_parts()
-    if not (pending := [name for name in chosen if name not in passed]):
-        return {}
-    first, last = named_stages(["venv", "dev", "tools", "browser"]), {}
-    if jobs and fnmatch.filter(pending, "e2e-*"):
-        remove = Stage([(PYTHON, "-m", "kind_test_helpers.fixture")])
-        first["remove-old-cluster"] = last["remove-cluster"] = remove
-    first |= {f"extended-{name}": parts[name] for name in pending if name in SERIAL_PARTS}
-    parallel = {
-        f"extended-{name}": replace(parts[name], after=list(first))
-        for name in pending
-        if name not in SERIAL_PARTS
-    }
-    return first | parallel | last
-
-
-def run(stages: dict[str, Stage], jobs_max: float = math.inf) -> int:
+def run(stages: dict[str, Stage]) -> int:
     """Run stages and return the exit status."""
     logs, strict = ROOT / ".run/logs", os.environ.get("CI") == "true"
-    return 0 if not stages or run_stages(stages, logs, strict=strict, jobs_max=jobs_max) else 1
+    return 0 if not stages or run_stages(stages, logs, strict=strict) else 1
 
 
-def run_extended(patterns: Sequence[str] | None) -> int:
-    """Run the matching parts, or none for None. Print the record and return the exit status."""
-    record, status, jobs = Record(ROOT), 0, os.environ.get("JOBS") or "0"
-    if not jobs.isdecimal():
-        raise UsageError(f"Set JOBS to a number of parts, not {jobs!r}.")
-    if not extended_suite.shipped_commit(ROOT):
-        print("Shipped code is not committed, so no result can be recorded.", flush=True)
-    if patterns is not None:
-        again = os.environ.get("AGAIN") == "1"
-        stages = extended_stages(patterns, record, jobs=int(jobs), again=again)
-        status = run(stages, jobs_max=max(1, int(jobs)))
-    print(f"\n{record.report(extended_parts(record))}")
-    return status
+def qualify(names: Sequence[str]) -> int:
+    """Run the due steps among `names`, or all, until one fails. Return the exit status."""
+    if not STEPS.keys() >= set(names):
+        raise UsageError(f"Set STEPS to one or more of these: {', '.join(STEPS)}.")
+    if not (commit := shipped_commit(ROOT)):
+        raise UsageError("Shipped code is not committed, so no step can be recorded. Commit it.")
+    qualification = Qualification(ROOT, commit, named_stages)
+    if os.environ.get("AGAIN") == "1":
+        if not names:
+            raise UsageError("AGAIN=1 discards results, so it needs STEPS.")
+        for name in names:
+            qualification.forget(name)
+    due = [name for name in qualification.due_steps() if name in (names or STEPS)]
+    try:
+        return 0 if all(map(qualification.run, due)) else 1
+    finally:
+        print(f"\n{qualification.report()}")
 
 
 def main(arguments: list[str]) -> int:
     """Run the command in `arguments` and return the exit status."""
     try:
         match arguments:
-            case ["extended", *patterns]:
-                return run_extended(patterns)
-            case ["extended-status"]:
-                return run_extended(None)
+            case ["qualify", *steps]:
+                return qualify(steps)
             case ["test-full", *areas]:
                 return run(named_stages(["test-full"], areas))
             case _:

@@ -51,11 +51,10 @@ class Stage:
     budget_s: float | None = None
     # A command that runs for longer is interrupted, as if by Ctrl-C, and fails.
     command_s_max: float = math.inf
-    # Called before the first command.
-    on_start: Callable[[], None] = lambda: None
-    # Called when the commands have ended, also after Ctrl-C. The arguments are whether the stage
-    # has passed without skipping a test, and its duration in seconds.
-    on_end: Callable[[bool, float], None] = lambda _is_success, _seconds: None
+    # Whether a resumed step of `make qualify` leaves the stage out if it has passed.
+    runs_once: bool = False
+    # Called if the stage has passed without skipping a test.
+    on_success: Callable[[], None] = lambda: None
 
 
 @dataclass(frozen=True)
@@ -68,10 +67,8 @@ class Outcome:
     skipped: Mapping[str, int] = field(default_factory=dict)  # the number of tests by reason
 
 
-def run_stages(
-    stages: Mapping[str, Stage], logs: Path, *, strict: bool = False, jobs_max: float = math.inf
-) -> bool:
-    """Run the stages, `jobs_max` at a time, and print a summary. Return True if none has failed.
+def run_stages(stages: Mapping[str, Stage], logs: Path, *, strict: bool = False) -> bool:
+    """Run the stages and print a summary. Return True if none has failed.
 
     One thread advances all stages in turn, so no command can start after Ctrl-C.
     """
@@ -79,7 +76,6 @@ def run_stages(
     logs.mkdir(parents=True, exist_ok=True)
     began, names = time.monotonic(), list(stages)
     outcomes: dict[str, Outcome] = {}
-    running: set[str] = set()
     with contextlib.ExitStack() as stack:
         steps, unshown = {}, {}
         for name, stage in stages.items():
@@ -91,10 +87,7 @@ def run_stages(
             for position, (name, stage) in enumerate(stages.items()):
                 awaited = (n for n in names[:position] if stage.after is None or n in stage.after)
                 is_due = name not in outcomes and all(each in outcomes for each in awaited)
-                if is_due and len(running) < jobs_max:
-                    running.add(name)
-                if name in running and (outcome := next(steps[name])):
-                    running.remove(name)
+                if is_due and (outcome := next(steps[name])):
                     outcomes[name] = outcome
             _show_output(unshown, ended=outcomes)
             time.sleep(POLL_S)
@@ -132,19 +125,15 @@ def _run_stage(stage: Stage, log: Path, strict: bool) -> Generator[Outcome | Non
         log.write_text(f"== {log.stem}: not run, because it needs {missing}\n")
         yield Outcome(passed=not (strict or stage.is_required), missing=missing)
         return
-    stage.on_start()
-    is_success = False
-    try:
-        # The output goes to a file, not a pipe: a daemon that a test leaves would hold a pipe open.
-        with log.open("ab", buffering=0) as output:
-            for command in stage.commands:
-                output.write(f"== {log.stem}: {shlex.join(command)[:100]}\n".encode())
-                words = [word.replace(REPORT, str(report)) for word in command]
-                results.append((yield from _run_command(words, output, stage.command_s_max)))
-        skipped = _skipped_tests(report)
-        is_success = all(results) and not skipped
-    finally:
-        stage.on_end(is_success, time.monotonic() - began)
+    # The output goes to a file, not a pipe: a daemon that a test leaves would hold a pipe open.
+    with log.open("ab", buffering=0) as output:
+        for command in stage.commands:
+            output.write(f"== {log.stem}: {shlex.join(command)[:100]}\n".encode())
+            words = [word.replace(REPORT, str(report)) for word in command]
+            results.append((yield from _run_command(words, output, stage.command_s_max)))
+    skipped = _skipped_tests(report)
+    if all(results) and not skipped:
+        stage.on_success()
     is_complete = not skipped or not strict or stage.may_skip
     yield Outcome(all(results) and is_complete, time.monotonic() - began, skipped=skipped)
 

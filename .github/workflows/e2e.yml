@@ -44,7 +44,7 @@ jobs:
             ca-certificates curl gcc libc6-dev openssl procps python3-dev python3-pip python3-venv
       - name: Raise the inotify limits for seven kind nodes
         run: sudo sysctl fs.inotify.max_user_instances=1024 fs.inotify.max_user_watches=1048576
-      - run: make e2e
+      - run: make tools stages NAMES="e2e e2e-alone"
         timeout-minutes: 80 # less than the job's limit, so that logs are uploaded after a hang
       - name: Upload logs and failure reports
         if: failure()

@@ -70,7 +70,7 @@ jobs:
     uses: ./.github/workflows/debian.yml
     with:
       name: install
-      command: FAUNA_RELEASE_FILES=dist/release make test-extended AGAIN=1 PARTS=e2e-release
+      command: FAUNA_RELEASE_FILES=dist/release make tools stages NAMES=release-files
       with-release-files: true
 
   # This job has the credentials, so it neither checks out nor runs any code of the repository.

@@ -10,8 +10,8 @@ from typing import Any
 ROOT = Path(__file__).parents[2]
 RESULTS = ROOT / "bench" / "results" / "comparison.json"
 MODIFIED = " (modified)"
-# The files that a run, its report and the extended suite write
-NOT_SOURCES = ("bench/results", "docs", "*.md", "tests/extended_record.txt")
+# The files that a run, its report and `make qualify` write
+NOT_SOURCES = ("bench/results", "docs", "*.md", "tests/qualification.txt")
 Part = dict[str, Any]
 Results = dict[str, Part]  # by the name of the part
 

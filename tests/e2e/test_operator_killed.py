@@ -97,6 +97,7 @@ def crashing(
     kubernetes.kubectl("delete", "namespace", NAMESPACE, "--wait=false")
 
 
+@pytest.mark.on_demand
 def test_scaling_survives_operator_kills(crashing: CrashingOperator) -> None:
     """Exactly two members are created and two are removed, and no write is lost."""
     with under_load(crashing.database, "killed-scale", is_paced=True):
@@ -128,6 +129,7 @@ def test_replacement_survives_operator_kills(crashing: CrashingOperator) -> None
     assert {victim} == before.keys() - topology.voters().keys()
 
 
+@pytest.mark.on_demand
 def test_rollout_survives_operator_kills(crashing: CrashingOperator) -> None:
     """Each pod is recreated once on its existing volume, and no request fails."""
     topology = crashing.topology
@@ -144,6 +146,7 @@ def test_rollout_survives_operator_kills(crashing: CrashingOperator) -> None:
     assert volumes == topology.voters()
 
 
+@pytest.mark.on_demand
 def test_backup_and_restore_survive_operator_kills(crashing: CrashingOperator) -> None:
     """One Job takes and verifies the backup, and an in-place restore reproduces its state."""
     env, restores = crashing.env, Restores(crashing.database)
@@ -175,6 +178,7 @@ def test_backup_and_restore_survive_operator_kills(crashing: CrashingOperator) -
     assert_documents_intact(crashing.database)
 
 
+@pytest.mark.on_demand
 def test_recovery_survives_operator_kills(crashing: CrashingOperator) -> None:
     """After two of three volumes are lost, the cluster is rebuilt from the survivor."""
     database, restores, restore_name = (

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from extended_suite import RECORD
+from qualification import RECORD
 from support.yaml_text import load_yaml
 
 ROOT = Path(__file__).parents[2]

@@ -5,7 +5,6 @@ from typing import Any
 
 import run_tests
 from devcluster.images import TARGETS
-from extended_suite import find_parts
 from stage_runner import ROOT
 from support.yaml_text import load_yaml
 
@@ -60,7 +59,8 @@ def test_published_files_are_those_that_were_built_and_installed() -> None:
     assert JOBS["install"] in ON_DEBIAN
     assert install["with-release-files"]
     assert install["command"].startswith(f"FAUNA_RELEASE_FILES={uploaded['path']} make ")
-    assert "tests/e2e/test_release.py" == find_parts()[install["command"].partition("PARTS=")[2]]
+    stage = install["command"].partition("NAMES=")[2]
+    assert ("tests/e2e/test_release.py",) == run_tests.SELECTIONS[stage].paths
     assert uploaded["name"] == downloaded["name"]
     assert f'gh release create "$GITHUB_REF_NAME" {downloaded["path"]}/* ' in script(PUBLISH)
     assert [] == inputs(PUBLISH, "actions/checkout")

@@ -202,7 +202,7 @@ def test_no_stable_name_is_removed() -> None:
 
 @pytest.mark.extended
 def test_every_name_is_recorded() -> None:
-    """A name becomes stable with its first release, which must pass the extended suite."""
+    """A name becomes stable with its first release, which must pass `make qualify`."""
     assert [] == sorted(current_names() - recorded_names())
 
 

@@ -46,7 +46,14 @@ def test_down_restores_the_state_of_the_machine(folder: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    "seconds", [3.0, *(pytest.param(each, marks=pytest.mark.extended) for each in (0.3, 1.5, 5.0))]
+    "seconds",
+    [
+        3.0,
+        *(
+            pytest.param(each, marks=[pytest.mark.extended, pytest.mark.on_demand])
+            for each in (0.3, 1.5, 5.0)
+        ),
+    ],
 )
 def test_down_cleans_up_after_up_is_killed(folder: Path, seconds: float) -> None:
     before = traces()
@@ -64,6 +71,7 @@ def test_down_cleans_up_after_up_is_killed(folder: Path, seconds: float) -> None
     assert_same(before)
 
 
+@pytest.mark.on_demand
 @pytest.mark.extended
 def test_down_kills_a_command_orphaned_by_a_killed_up(folder: Path) -> None:
     """An orphaned command would write into the folder that is being removed, or hang."""
@@ -88,6 +96,7 @@ def test_down_kills_a_command_orphaned_by_a_killed_up(folder: Path) -> None:
     assert_same(before)
 
 
+@pytest.mark.on_demand
 @pytest.mark.extended
 def test_down_removes_a_frozen_node(folder: Path) -> None:
     before = traces()
@@ -99,6 +108,7 @@ def test_down_removes_a_frozen_node(folder: Path) -> None:
     assert_same(before)
 
 
+@pytest.mark.on_demand
 @pytest.mark.extended
 def test_down_is_idempotent(folder: Path) -> None:
     before = traces()
@@ -110,6 +120,7 @@ def test_down_is_idempotent(folder: Path) -> None:
     assert_same(before)
 
 
+@pytest.mark.on_demand
 @pytest.mark.extended
 def test_up_reuses_a_running_cluster_and_replaces_a_broken_one(folder: Path) -> None:
     first = local.up(folder, 1)

@@ -25,7 +25,7 @@ from support.process.cluster import ROOT, SECRET, Cluster, MemberProcess, cluste
 from support.process.markers import needs_root
 from support.process.memory_limit import memory_limit
 
-pytestmark = [pytest.mark.process, pytest.mark.extended]
+pytestmark = [pytest.mark.process, pytest.mark.extended, pytest.mark.alone]
 MIB = 1024 * 1024
 LOOP_CPU_S_MAX = 0.25  # half of the shortest election timeout
 QUERY_TIMEOUT_S = 60
@@ -117,8 +117,9 @@ def test_polling_consumers_over_dead_documents() -> None:
         assert list(range(300)) == sorted(n for jobs in taken for n in jobs)
 
 
-def test_bulk_load_of_two_million_documents() -> None:
-    count, batch = 2_000_000, 5000
+@pytest.mark.parametrize("count", [300_000, pytest.param(2_000_000, marks=pytest.mark.on_demand)])
+def test_bulk_load(count: int) -> None:
+    batch = 5000
     with cluster(3) as members, stable_leader(members) as leader:
         run(leader, 'Collection.create({name: "Row", indexes: {byK: {terms: [{field: "k"}]}}})')
 

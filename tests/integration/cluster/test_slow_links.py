@@ -117,7 +117,8 @@ def test_large_write_through_a_follower_causes_no_election() -> None:
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("count", [3, 5])
+@pytest.mark.alone
+@pytest.mark.parametrize("count", [3, pytest.param(5, marks=pytest.mark.on_demand)])
 @pytest.mark.parametrize("link", LINKS)
 def test_largest_write_through_any_member_causes_no_election(link: str, count: int) -> None:
     with members_on_network(count) as (members, net):
@@ -137,6 +138,7 @@ def events(member: MemberProcess, name: str) -> list[dict[str, str]]:
 
 
 @pytest.mark.extended
+@pytest.mark.alone
 @pytest.mark.parametrize("link", LINKS)
 def test_snapshot_transfer_causes_no_election_and_is_logged(link: str) -> None:
     """The leader needs the heartbeats of its only follower, which share the link."""

@@ -22,7 +22,7 @@ from kind_test_helpers.bad_disk import BadDisk, compile_shim, slow
 from support.process.cluster import SECRET, Cluster, MemberProcess, cluster, wait_until
 from support.texts import incompressible_text
 
-pytestmark = [pytest.mark.process, pytest.mark.extended]
+pytestmark = [pytest.mark.process, pytest.mark.extended, pytest.mark.alone]
 
 CLIENTS, WRITES, ROUNDS = 8, 300, 5  # each round runs WRITES twice
 SLOW_S = 0.2  # per fsync

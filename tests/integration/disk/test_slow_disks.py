@@ -81,7 +81,8 @@ def test_cluster_serves_queries_when_every_sync_exceeds_the_election_timeout(
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("sync_s", [0.6, 2.0])
+@pytest.mark.alone
+@pytest.mark.parametrize("sync_s", [0.6, pytest.param(2.0, marks=pytest.mark.on_demand)])
 @pytest.mark.parametrize("is_slow", ["100", "010", "110", "011", "111"])
 def test_cluster_is_stable_and_survives_its_leader_with_slow_disks(
     disks: dict[int, BadDisk], is_slow: str, sync_s: float
@@ -96,6 +97,7 @@ def test_cluster_is_stable_and_survives_its_leader_with_slow_disks(
 
 
 @pytest.mark.extended
+@pytest.mark.alone
 def test_leader_on_slow_disks_reports_its_configuration_under_load(
     disks: dict[int, BadDisk],
 ) -> None:
@@ -131,6 +133,7 @@ def delayed_addresses(delay_s: float) -> Iterator[list[MemberAddress]]:
 
 
 @pytest.mark.extended
+@pytest.mark.alone
 @pytest.mark.parametrize("is_slow", ["000", "111"])
 def test_cluster_is_stable_with_long_delays(disks: dict[int, BadDisk], is_slow: str) -> None:
     environments = {number: disk.environment for number, disk in disks.items()}
@@ -143,6 +146,7 @@ def test_cluster_is_stable_with_long_delays(disks: dict[int, BadDisk], is_slow: 
 
 
 @pytest.mark.extended
+@pytest.mark.alone
 def test_raised_election_timeout_tolerates_a_pause_of_the_leader() -> None:
     with cluster(3, arguments=["--election-timeout-ms=10000"]) as members:
         leader = members.leader()

@@ -114,6 +114,7 @@ def member(tmp_path: Path) -> Iterator[Member]:
     print(f"repeated {started.repeated_count} queries")
 
 
+@pytest.mark.on_demand
 @pytest.mark.parametrize("name", [name for name in FQL_PAGES if name != SAMPLE_DATA])
 def test_fql_examples_can_be_repeated(member: Member, name: str) -> None:
     if "sample-data.md" in PAGES[name]:
@@ -122,6 +123,7 @@ def test_fql_examples_can_be_repeated(member: Member, name: str) -> None:
     member.run_page(PAGES[name])
 
 
+@pytest.mark.on_demand
 def test_examples_of_built_ins_can_be_repeated(member: Member) -> None:
     sample = SampleDatabase()
     member.push(sample.schema)
@@ -135,6 +137,7 @@ def test_examples_of_built_ins_can_be_repeated(member: Member) -> None:
             member.query(text, secret, fails=shown.startswith("// error"))
 
 
+@pytest.mark.on_demand
 def test_user_can_list_their_todos_repeatedly(member: Member) -> None:
     member.push((ROOT / "examples/todo/schema/main.fsl").read_text())
     for name in ("ada", "grace"):
@@ -173,6 +176,7 @@ def run_with_repetition(page: str, folder: Path) -> int:
     return count
 
 
+@pytest.mark.on_demand
 @needs_root
 @pytest.mark.parametrize("name", [name for name in SHELL_PAGES if name not in CONTINUES.values()])
 def test_queries_of_shell_commands_can_be_repeated(name: str, tmp_path: Path) -> None:
@@ -192,6 +196,7 @@ def test_queries_of_the_first_application_can_be_repeated(tmp_path: Path) -> Non
     assert 0 < run_with_repetition("".join(map(step, read_tutorial(tmp_path).commands)), tmp_path)
 
 
+@pytest.mark.on_demand
 @needs_root
 @pytest.mark.parametrize("name", PYTHON_PAGES)
 def test_queries_of_python_examples_can_be_repeated(name: str, tmp_path: Path) -> None:

@@ -12,7 +12,7 @@ from hyperframe.frame import HeadersFrame, PingFrame, RstStreamFrame, SettingsFr
 from integration.security.test_descriptors import anonymous_context
 from support.process.cluster import SECRET, cluster
 
-pytestmark = [pytest.mark.process, pytest.mark.extended]
+pytestmark = [pytest.mark.process, pytest.mark.extended, pytest.mark.alone]
 MIB = 1024 * 1024
 MADE_UP = "fn" + "A" * 38
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + SettingsFrame().serialize()

@@ -28,7 +28,7 @@ from support.process.markers import needs_root
 from support.process.memory_limit import Limit, memory_limit
 from support.texts import incompressible_text
 
-pytestmark = [pytest.mark.process, pytest.mark.extended, needs_root]
+pytestmark = [pytest.mark.process, pytest.mark.extended, pytest.mark.alone, needs_root]
 MIB = 1024 * 1024
 LIMIT_BYTES = 512 * MIB
 ENDLESS = '"' + "a" * 60 + '!".matches("^(a+)+$")'

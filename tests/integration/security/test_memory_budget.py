@@ -38,7 +38,7 @@ from support.process.markers import needs_root
 from support.process.memory_limit import Limit, memory_limit, own_cpu_weight
 from support.texts import incompressible_text
 
-pytestmark = [pytest.mark.process, pytest.mark.extended, needs_root]
+pytestmark = [pytest.mark.process, pytest.mark.extended, pytest.mark.alone, needs_root]
 MIB = 1024 * 1024
 TIMEOUT_S = 120
 UNREAD_S = 5.0

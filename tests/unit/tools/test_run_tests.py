@@ -1,32 +1,35 @@
 """Tests of the tiers and areas, and that every test belongs to them."""
 
 import itertools
+import re
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 
 import run_tests
-import slow_tests
-from run_tests import AREAS, PARTS, SELECTIONS, Selection, named_stages, paths_of
+from qualification import STEPS
+from run_tests import AREAS, SELECTIONS, Selection, named_stages, paths_of
 from stage_runner import ROOT, Stage
 
 MODULES = [str(path.relative_to(ROOT)) for path in ROOT.glob("tests/**/test_*.py")]
-MARKERS = ("alone", "sim", "gate", "tools")
-MARKER_SETS = [set(each) for size in range(5) for each in itertools.combinations(MARKERS, size)]
+MARKERS = ("alone", "sim", "gate", "tools", "slow")
+MARKER_SETS = [set(each) for size in range(6) for each in itertools.combinations(MARKERS, size)]
 
 
 def count_runs(module: str, markers: set[str], selections: list[Selection]) -> int:
     return sum(
         module.startswith(each.paths)
+        and module not in each.ignored
         and markers.issuperset(each.markers)
         and markers.isdisjoint(each.excluded)
         for each in selections
     )
 
 
-def selections_of(tier: str) -> list[Selection]:
-    commands = [command for stage in named_stages([tier]).values() for command in stage.commands]
+def selections_of(names: str) -> list[Selection]:
+    commands = [
+        command for stage in named_stages(names.split()).values() for command in stage.commands
+    ]
     return [
         each
         for each in SELECTIONS.values()
@@ -41,11 +44,19 @@ def test_full_tier_runs_every_test_once_whatever_its_markers() -> None:
         assert 1 == count_runs(module, markers, full), (module, markers)
 
 
-def test_every_extended_test_is_in_a_part() -> None:
-    """Parts are found by the marker's text, so a helper module must not apply it."""
-    for path in ROOT.glob("tests/**/*.py"):
-        if "mark.extended" in path.read_text():
-            assert count_runs(str(path.relative_to(ROOT)), {"extended"}, [*PARTS.values()]), path
+def test_qualification_runs_every_extended_test_once_unless_it_is_on_demand() -> None:
+    selections = [each for step in STEPS.values() for each in selections_of(step.stages)]
+
+    for module, markers in itertools.product(MODULES, [(), ("alone",), ("generated", "sim")]):
+        assert 1 == count_runs(module, {"extended", *markers}, selections), (module, markers)
+        assert 0 == count_runs(module, {"extended", "on_demand", *markers}, selections)
+
+
+def test_manual_lists_every_module_with_tests_on_demand() -> None:
+    page = (ROOT / "docs/internals/testing.md").read_text()
+    marked = [each for each in MODULES if re.search(r"mark\.on_demand", (ROOT / each).read_text())]
+
+    assert sorted(marked) == sorted(re.findall(r"^\| `(tests/\S+\.py)` \|", page, re.MULTILINE))
 
 
 def test_gate_runs_a_test_with_servers_only_if_it_is_marked() -> None:
@@ -78,27 +89,6 @@ def test_each_full_run_has_new_simulator_seeds() -> None:
     assert first != second
 
 
-@pytest.mark.parametrize("speed", [1, 10])
-def test_slow_functions_keep_the_cases_that_fit_on_any_machine(speed: int) -> None:
-    seconds = {"slow": [980.0], "seeds": [0.125] * 80, "table": [0.01] * 1000, "quick": [0.1]}
-
-    scaled = {name: [each / speed for each in cases] for name, cases in seconds.items()}
-
-    assert {"slow": 0, "seeds": 2} == slow_tests.cases_to_run(scaled)
-
-
-def test_only_listed_functions_lose_cases(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    monkeypatch.setattr(slow_tests, "LIST", tmp_path / "list")
-    slow_tests.LIST.write_text("# header\n0 slow\n2 seeds\n1 removed\n")
-    names = ["slow", "new", *(f"seeds[{number}]" for number in range(6))]
-    items = [type("Item", (), {"nodeid": name}) for name in names]
-    config = SimpleNamespace(hook=SimpleNamespace(pytest_deselected=lambda **_: None))
-
-    slow_tests.pytest_collection_modifyitems(config, items)
-
-    assert ["new", "seeds[0]", "seeds[3]"] == [item.nodeid for item in items]
-
-
 @pytest.mark.parametrize(("ci", "status"), [("", 0), ("false", 0), ("true", 1)])
 def test_stage_that_cannot_run_fails_only_in_ci(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, ci: str, status: int
@@ -124,7 +114,7 @@ def test_stages_that_are_named_together_keep_the_order_of_the_suite() -> None:
 
 
 @pytest.mark.parametrize(
-    "arguments", [[], ["unti"], ["extended", "e2e-nothing"], ["test-full", "nothing"]]
+    "arguments", [[], ["unti"], ["qualify", "nothing"], ["test-full", "nothing"]]
 )
 def test_unknown_name_is_a_usage_error(arguments: list[str]) -> None:
     assert 64 == run_tests.main(arguments)

@@ -155,7 +155,7 @@ def test_command_is_interrupted_at_its_limit_and_can_clean_up(tmp_path: Path) ->
 def test_success_is_reported_only_for_a_stage_that_ran_and_passed_completely(
     skipping: Stage, tmp_path: Path
 ) -> None:
-    ended: dict[str, bool] = {}
+    reported: list[str] = []
     plan = {
         "passing": Stage([("true",)]),
         "failing": Stage([("false",), ("true",)]),
@@ -163,12 +163,11 @@ def test_success_is_reported_only_for_a_stage_that_ran_and_passed_completely(
         "skipping": skipping,
     }
 
-    def on_end(name: str, is_success: bool, _seconds: float) -> None:
-        ended[name] = is_success
+    run_stages(
+        {n: replace(s, on_success=partial(reported.append, n)) for n, s in plan.items()}, tmp_path
+    )
 
-    run_stages({n: replace(s, on_end=partial(on_end, n)) for n, s in plan.items()}, tmp_path)
-
-    assert {"passing": True, "failing": False, "skipping": False} == ended
+    assert ["passing"] == reported
 
 
 def test_no_command_starts_after_an_interrupt(tmp_path: Path) -> None:
