@@ -19,7 +19,9 @@ from support.process.cluster import SECRET, Cluster, cluster, make_certificates,
 from support.process.standby import administer
 from support.upgrade import committed_version
 
-pytestmark = [pytest.mark.process, pytest.mark.gate]
+pytestmark = pytest.mark.process
+# `make test` opens the newest directory after a crash, and restores the oldest archive.
+GATE = [(ALL[-1], "crashed"), (ALL[0], "point in time")]
 # The previous release, if a cluster can return to it because it has the same feature level.
 ROLLBACKS = [
     release
@@ -31,7 +33,16 @@ ROLLBACKS = [
 def cases(section: str) -> list[Any]:
     """Return each corpus for the working tree, and the current one for the commit of a rollback."""
     found = [(corpus, name) for corpus in ALL for name in corpus.read("answers")[section]]
-    return [pytest.param(corpus, name, "", id=f"{corpus}-{name}") for corpus, name in found] + [
+    return [
+        pytest.param(
+            corpus,
+            name,
+            "",
+            id=f"{corpus}-{name}",
+            marks=pytest.mark.gate if (corpus, name) in GATE else (),
+        )
+        for corpus, name in found
+    ] + [
         pytest.param(
             corpus, name, release.commit, id=f"rollback-{name}", marks=pytest.mark.extended
         )

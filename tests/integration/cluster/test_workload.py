@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from support.effort import by_effort
 from support.process import lost_update
 from support.process.cluster import Cluster, cluster
 from support.process.workload import workload
@@ -23,8 +24,9 @@ def assert_flawless(members: Cluster, report: Any) -> None:
 
 
 @pytest.mark.gate
-def test_minute_of_the_mix_stops_no_member_and_breaks_no_invariant() -> None:
-    with cluster(3) as members, workload(members, "--duration=1m", "--clients=4") as running:
+def test_mix_stops_no_member_and_breaks_no_invariant() -> None:
+    duration = f"--duration={by_effort(20, 60)}s"
+    with cluster(3) as members, workload(members, duration, "--clients=4") as running:
         assert_flawless(members, running.report())
 
 

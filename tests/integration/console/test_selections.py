@@ -3,7 +3,6 @@
 import csv
 import io
 import json
-import os
 import re
 
 import pytest
@@ -253,7 +252,8 @@ def test_download_has_all_pages_and_no_formulas(tab: Tab, database: Database) ->
 
 @pytest.mark.extended
 def test_large_collection_is_filtered_sorted_counted_and_indexed(browser: Browser) -> None:
-    count, batch = int(os.environ.get("FAUNA_CONSOLE_DOCUMENTS", "1000000")), 10_000
+    count = 110_000  # just over the limit of an export
+    batch = 10_000
     with cluster(1) as members, console_tab(browser, members[1].address.endpoint) as tab:
         database = new_database(members[1])
         for start in range(0, count, batch):

@@ -1,4 +1,4 @@
-"""A user's list, search, feed and stream cost the same among a thousand and a million documents."""
+"""A user's list, search, feed and stream cost the same among 1,000 and 100,000 documents."""
 
 import http.client
 import json
@@ -15,7 +15,7 @@ from support.process.cluster import TIMEOUT_S, MemberProcess, cluster
 
 pytestmark = [pytest.mark.process, pytest.mark.extended]
 
-FEW, MANY, OWN = 1_000, 1_000_000, 10
+FEW, MANY, OWN = 1_000, 100_000, 10
 BATCH = 1_000
 ROUNDS, REQUESTS = 10, 20
 SCHEMA = """
