@@ -22,6 +22,7 @@ from support.process.cluster import (
     run_program,
     wait_until,
 )
+from support.process.workers import using_workers
 from support.s3 import s3_server
 
 pytestmark = pytest.mark.process
@@ -115,9 +116,10 @@ def test_indexes_on_text_survive_an_import_an_export_and_another_import(
 
     for name in ("first", "second"):
         assert member.query(f"Database.create({{name: '{name}'}})").data
-        assert f"Imported {POSTS} documents" in run_import(
-            member, tmp_path, name, "--database", name
-        )
+        with using_workers(shared_cluster.leader()):
+            assert f"Imported {POSTS} documents" in run_import(
+                member, tmp_path, name, "--database", name
+            )
         assert [1, POSTS, 1] == query(member, name, counts)
         if name == "first":
             run_program("export", str(tmp_path / "second"), "--database", name, *connection)

@@ -8,7 +8,9 @@ import httpx
 import pytest
 
 from fauna_client import Client
+from support.fql.workers import ZERO_IN_WORKER
 from support.process.cluster import SECRET, TIMEOUT_S, cluster, run_program, wait_until
+from support.process.workers import using_workers
 
 pytestmark = pytest.mark.process
 SHOP = f"{SECRET}:shop:admin"
@@ -49,11 +51,16 @@ def top(member, secret=SHOP, **options):
 def test_totals_cover_all_members_and_their_workers_without_values(members):
     for member in members.members * 2:
         run(member, 'T.where(.n == "PRIVATE").count()')
+        with using_workers(member):
+            run(member, f"T.all().count() + {ZERO_IN_WORKER}")
     for text in ('T.where(.["PRIVATE"] == 1)', 'let f = "PRIVATE"; T.where(t => t[f] == 1)') * 2:
         run(members[1], text)
     shapes = top(members[2])
     shape = shapes["T.where(.n == ?).count()"]
+    [in_worker] = [each for text, each in shapes.items() if "indexOfRegex" in text]
 
+    assert 6 == in_worker["calls"]
+    assert in_worker["keys"] >= 6 * 3000
     assert (6, "/") == (shape["calls"], shape["database"])
     assert shape["keys"] >= 6 * 3000
     assert 0 < shape["cpu_s"] < shape["total_s"]
@@ -84,6 +91,10 @@ def test_queries_that_fill_the_workers_are_cancelled_through_another_member(memb
     ):
         calls = [pool.submit(client.query, text) for _ in range(6)]
         wait_until(lambda: ask(other, action="list")["count"] == 6, "all are listed")
+        wait_until(
+            lambda: any(each.metric("faunadb_workers_busy") for each in members.members),
+            "a worker runs one",
+        )
         shape = ask(other, action="list")["queries"][0]["shape"]
 
         assert 0 == ask(other, f"{SECRET}:other:admin", action="list")["count"]

@@ -17,6 +17,7 @@ from support.process.cluster import (
     MemberProcess,
     wait_until,
 )
+from support.process.workers import using_workers
 
 pytestmark = pytest.mark.process
 CLIENTS = 12
@@ -60,11 +61,15 @@ def output_of(process: subprocess.Popen) -> str:
     return process.communicate(timeout=5 * TIMEOUT_S)[0]
 
 
-@pytest.mark.parametrize("slug", ["toLowerCase()", "replaceRegex('K', 'k')"], ids=["short", "long"])
+@pytest.mark.parametrize(
+    ("slug", "jobs_min"),
+    [("toLowerCase()", 0), ("replaceRegex('(K+)+', 'k')", CLIENTS)],
+    ids=["short", "long"],
+)
 def test_concurrent_upserts_create_one_document_and_lose_no_increment(
-    shared_cluster: Cluster, slug: str
+    shared_cluster: Cluster, slug: str, jobs_min: int
 ) -> None:
-    """A regular expression makes each upsert a long write, which can conflict."""
+    """A pattern with a slow worst case makes each upsert a long write, which can conflict."""
     fields = f"""computed_fields: {{ slug: {{ body: "a => a.name.{slug}" }} }},
       constraints: [{{ unique: [".slug"] }}]"""
     child, keys = Child(shared_cluster, slug[:7], fields), range(5)
@@ -74,7 +79,10 @@ def test_concurrent_upserts_create_one_document_and_lose_no_increment(
         member = shared_cluster[1 + client % 3]
         return [(key, child.query(text % (key, key), member)) for key in keys]
 
-    with ThreadPoolExecutor(CLIENTS) as pool:
+    with (
+        using_workers(shared_cluster.leader(), jobs_min=jobs_min),
+        ThreadPoolExecutor(CLIENTS) as pool,
+    ):
         results = sorted(pair for each in pool.map(upsert_all, range(CLIENTS)) for pair in each)
 
     assert [(key, n + 1) for key in keys for n in range(CLIENTS)] == results

@@ -8,10 +8,11 @@ import pytest
 
 from support.fql.workers import ZERO_IN_WORKER
 from support.process.cluster import Cluster, MemberProcess, wait_until
+from support.process.workers import using_workers
 
 pytestmark = pytest.mark.process
 DOCUMENTS = 1500
-PAUSE_S = 0.05  # between two short writes of one client
+PAUSE_S = 0.01  # between two short writes of one client, so that a long write always meets one
 TIMEOUT_S = 120.0
 SHORT_WRITES = {
     "update": "Job.byId('7')!.update({ n: Job.byId('7')!.n + 1 })",
@@ -54,7 +55,8 @@ def test_update_of_a_whole_collection_commits_while_short_writes_change_it(
     ):
         assert 200 == leader.query(text, TIMEOUT_S).status
     stop, short_s, long_s, statuses = threading.Event(), list[float](), [], []
-    with ThreadPoolExecutor() as pool:
+    reservations_before = leader.metric("faunadb_reservations_total")
+    with using_workers(leader, jobs_min=rounds), ThreadPoolExecutor() as pool:
         clients = [
             pool.submit(keep_writing, member, SHORT_WRITES[kind], stop, short_s)
             for member, kind in zip((leader, follower), kinds, strict=True)
@@ -77,4 +79,5 @@ def test_update_of_a_whole_collection_commits_while_short_writes_change_it(
     print("short writes:", summary(short_s[control_count:]), "\nlong writes:", summary(long_s))
 
     assert [200] * rounds == statuses
+    assert leader.metric("faunadb_reservations_total") > reservations_before
     assert len(short_s) == leader.query("Job.all().fold(0, (sum, j) => sum + j.n)", TIMEOUT_S).data

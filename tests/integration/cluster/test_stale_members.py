@@ -17,6 +17,7 @@ from fuzz.bit_flips.layout import Target, live_spans
 from support.disk.edit import edited_state
 from support.fql.workers import COUNT_IN_WORKER
 from support.process.cluster import CONNECTION_ERRORS, MemberProcess, cluster, wait_until
+from support.process.workers import using_workers
 
 pytestmark = pytest.mark.process
 CORRUPTION = 78
@@ -34,7 +35,8 @@ def balance(member: MemberProcess) -> object:
 
 def account_leaf(member: MemberProcess) -> tuple[Path, int, bytes]:
     """Return the state file, and the offset and contents of the page with the account's version."""
-    assert member.query(READ_IN_WORKER).data
+    with using_workers(member):
+        assert member.query(READ_IN_WORKER).data
     (path,) = member.data_dir.glob("state-*/data.mdb")
     data = path.read_bytes()
     spans = (span for span in live_spans(data) if span.target is Target.KEYS)

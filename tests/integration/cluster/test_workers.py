@@ -49,12 +49,13 @@ from faunadb.node.workers.protocol import (
 from faunadb.server.process.system import SystemClock
 from faunadb.store.indexes.entries import DeferredKey
 from faunadb.store.writes.effects import Effects, ReadSet
-from support.fql.workers import COUNT_IN_WORKER, SUM_IN_WORKER
+from support.fql.workers import COUNT_IN_WORKER, SUM_IN_WORKER, ZERO_IN_WORKER
 from support.node import Cluster
 from support.node.cluster import query
 from support.process.cluster import DIE_WITH_PARENT, PROGRAM, cluster, wait_until
 from support.process.markers import needs_root
 from support.process.memory_limit import cpu_limit
+from support.process.workers import using_workers
 
 pytestmark = pytest.mark.process
 STATE = "state-1"
@@ -476,6 +477,16 @@ def test_number_of_workers_follows_the_cgroup_cpu_limit(cpus_count: int) -> None
         assert [199_990_000] * 12 == results
         expected = max(2, min(cpus_count, len(os.sched_getaffinity(0))))  # one CPU also gets two
         assert expected == len(worker_pids(members[1].data_dir))
+
+
+def test_shared_expressions_need_a_worker_however_often_they_run() -> None:
+    """Other tests rely on these expressions to reach a worker."""
+    with cluster(1) as members:
+        for text in (ZERO_IN_WORKER, COUNT_IN_WORKER, SUM_IN_WORKER) * 3:
+            with using_workers(members[1]):
+                assert 200 == members[1].query(text, TIMEOUT_S).status
+        with pytest.raises(AssertionError, match="started 0 jobs"), using_workers(members[1]):
+            members[1].query("1")
 
 
 def worker_pids(root: Path) -> list[int]:

@@ -15,6 +15,7 @@ from faunadb.store.keyspace import keys
 from fuzz.bit_flips.layout import Target, live_spans
 from support.fql.workers import COUNT_IN_WORKER
 from support.process.cluster import CONNECTION_ERRORS, Cluster, MemberProcess, cluster, wait_until
+from support.process.workers import using_workers
 
 pytestmark = pytest.mark.process
 CORRUPTION = 78
@@ -34,7 +35,8 @@ def open_accounts(members: Cluster) -> None:
         assert leader.query(text, headers={"x-query-timeout-ms": "60000"}).status == 200
     for member in members.members:
         assert member.query(BALANCE).data == 0
-        assert member.query(IN_WORKER).data, "a worker waits until the writes are stored"
+        with using_workers(member):
+            assert member.query(IN_WORKER).data, "a worker waits until the writes are stored"
 
 
 def hide_newest_version(member: MemberProcess) -> None:

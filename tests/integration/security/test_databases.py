@@ -13,6 +13,7 @@ from integration.clients.test_schema_files import SchemaClient
 from integration.security.test_secrets import Session, Sessions
 from support.fql.workers import SUM_IN_WORKER
 from support.process.cluster import SECRET, Cluster, cluster, run_program, wait_until
+from support.process.workers import using_workers
 
 pytestmark = pytest.mark.process
 TENANTS = {"north": 3, "south": 5}
@@ -72,13 +73,19 @@ def test_tenant_sees_only_its_own_data_on_every_member(tenants: Tenants) -> None
     assert "invalid_query" == tenants.root.error_code("Order.all()")
 
 
-def test_worker_process_evaluates_in_tenant_database(tenants: Tenants) -> None:
+def test_worker_process_evaluates_in_tenant_database(
+    tenants: Tenants, shared_cluster: Cluster
+) -> None:
     """Long reads run on the receiving member, and long writes on the leader."""
     for name, session in tenants.by_name.items():
-        assert [199990000, TENANTS[name]] == session.query(f"[{LONG_QUERY}, Order.all().count()]")
-        assert name == session.query(
-            f"{LONG_QUERY}\nOrder.firstWhere(.n == 0)!.update({{ long: true }}).of"
-        )
+        with using_workers(*shared_cluster.members):
+            assert [199990000, TENANTS[name]] == session.query(
+                f"[{LONG_QUERY}, Order.all().count()]"
+            )
+        with using_workers(shared_cluster.leader()):
+            assert name == session.query(
+                f"{LONG_QUERY}\nOrder.firstWhere(.n == 0)!.update({{ long: true }}).of"
+            )
 
 
 def test_schema_push_affects_only_one_database(tenants: Tenants, shared_cluster: Cluster) -> None:

@@ -699,6 +699,7 @@ def test_long_summary_is_cut_off_in_the_worker() -> None:
     text = 'let s = Array.sequence(0, 20).fold("x", (s, _) => s + s)\n' + "log(s)\n" * 5
 
     outcomes, _ = submit_counted(leader, text)
+    assert leader.workers.jobs
     finish(leader, outcomes)
 
     assert isinstance(outcomes[0], QueryResponse)
