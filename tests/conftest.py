@@ -10,12 +10,13 @@ import platform
 import ssl
 import sys
 import tracemalloc
+from collections import defaultdict
 from typing import Any
 
 import pytest
 from hypothesis import is_hypothesis_test, settings
 
-from support.effort import EFFORT, examples
+from support.effort import EFFORT, examples, sample
 from support.failures import contained_failures  # noqa: F401 - applies to every test
 
 settings.register_profile(
@@ -31,6 +32,20 @@ def pytest_itemcollected(item: pytest.Item) -> None:
         "seed" in item.fixturenames or is_hypothesis_test(item.obj)
     ):
         item.add_marker(pytest.mark.generated)
+
+
+@pytest.hookimpl(trylast=True)  # after the selection by marker
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """At the small effort, keep only some cases of each function with the marker `sampled`."""
+    tables = defaultdict(list)
+    for item in items:
+        if marker := item.get_closest_marker("sampled"):
+            tables[item.nodeid.partition("[")[0], marker.args[0]].append(item)
+    left_out = set()
+    for (_, count), cases in tables.items():
+        left_out |= set(cases) - set(sample(cases, count))
+    config.hook.pytest_deselected(items=list(left_out))
+    items[:] = [item for item in items if item not in left_out]
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:

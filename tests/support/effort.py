@@ -8,6 +8,7 @@ A generated test runs at every effort, and takes its number of cases from this m
 
     @pytest.mark.parametrize("seed", seeds(2, 20))
     @settings(max_examples=examples(200))
+    @pytest.mark.sampled(2)  # of the cases of all `parametrize` markers together
     for write in sample(range(writes), 3):
 
 An assertion about the distribution of the cases belongs under `if not IS_SMALL`. A slow unit test

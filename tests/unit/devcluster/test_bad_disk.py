@@ -62,6 +62,7 @@ def codes(disk: BadDisk, folder: Path) -> dict[tuple[str, str], int]:
     return {which: code for which, (code, _) in measured(disk, folder).items()}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("call", ["write", "sync", "read"])
 def test_only_matching_calls_fail_and_only_while_the_rule_applies(
     disk: BadDisk, tmp_path: Path, call: Call
@@ -78,6 +79,7 @@ def test_rule_can_specify_any_errno(disk: BadDisk, tmp_path: Path) -> None:
         assert {**WELL, ("state", "write"): errno.ENOSPC} == codes(disk, tmp_path)
 
 
+@pytest.mark.slow
 def test_slow_rule_delays_a_sync_that_still_succeeds(disk: BadDisk, tmp_path: Path) -> None:
     with disk.obeys(slow(SLOW_S, "/wal/")):
         found = measured(disk, tmp_path)

@@ -175,6 +175,7 @@ def test_log_gets_one_line_every_30_seconds_for_all_steps() -> None:
     ] == log.getvalue().split("\n")
 
 
+@pytest.mark.slow
 def test_running_step_is_refreshed_in_the_background(terminal: Terminal) -> None:
     """The caller may block without calling `refresh`."""
     with terminal.reporter.stage("build"):

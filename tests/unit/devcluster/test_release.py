@@ -28,6 +28,7 @@ def images(objects: list[dict[str, Any]]) -> tuple[str, str]:
     return container["image"], flag.partition("=")[2]
 
 
+@pytest.mark.slow
 def test_manifest_is_complete_and_uses_the_registry() -> None:
     objects = load_yaml_documents(release.manifest(REGISTRY, "1"))
 
@@ -38,6 +39,7 @@ def test_manifest_is_complete_and_uses_the_registry() -> None:
     assert max(len(str(crd)) for crd in crds) < ANNOTATION_BYTES_MAX
 
 
+@pytest.mark.slow
 def test_packaged_chart_needs_no_values(tmp_path: Path) -> None:
     archive = release.package_chart(REGISTRY, tmp_path)
     rendered = helm("template", str(archive), "--kube-version=1.30.0", "--set=crds.install=false")
@@ -48,6 +50,7 @@ def test_packaged_chart_needs_no_values(tmp_path: Path) -> None:
     assert (f"{REGISTRY}/fauna-operator:{version}", f"{REGISTRY}/faunadb:{version}") == found
 
 
+@pytest.mark.slow
 def test_member_image_can_be_set_in_the_chart() -> None:
     settings = ("crds.install=false", "memberImage.repository=r/db", "memberImage.tag=v2")
     assert "r/db:v2" == images(render(*settings))[1]

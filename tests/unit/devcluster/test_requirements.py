@@ -236,6 +236,7 @@ def test_memory_limit_of_a_parent_cgroup_applies(
     assert Memory(1048576, "the cgroup limit is") == requirements.memory(tmp_path)
 
 
+@pytest.mark.slow
 def test_check_runs_without_installed_packages_and_writes_nothing(tmp_path: Path) -> None:
     """`make` calls it before the virtual environment exists."""
     places = {"FAUNA_TOOLS": str(tmp_path / "tools"), "FAUNA_RUN": str(tmp_path / "run")}

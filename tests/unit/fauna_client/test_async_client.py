@@ -58,6 +58,7 @@ def test_failover_keeps_the_request_id() -> None:
         assert (2, 1) == (len(second), len(set(second)))
 
 
+@pytest.mark.slow
 def test_close_lets_running_query_finish() -> None:
     """If the query failed with "client is closed", the caller might send the write again."""
     waiting, proceed = threading.Event(), threading.Event()
@@ -84,6 +85,7 @@ def test_close_lets_running_query_finish() -> None:
         assert 5 == asyncio.run(main(member.url))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("scheme", ["http", "https"])
 def test_cancellation_at_any_point_of_a_request_closes_its_socket(scheme: str) -> None:
     """The server never answers, so the last cancellations interrupt the handshake or the read."""

@@ -198,6 +198,7 @@ def test_each_query_has_unique_request_id_with_cluster_time(
     assert all(32 == len(request.partition("-")[2]) for request in request_ids)
 
 
+@pytest.mark.slow
 def test_query_fails_over_from_unresponsive_member(servers: list[FakeMember]) -> None:
     """A frozen member delays the query by a few seconds, not by the full timeout."""
     urls = [member.url for member in servers]
@@ -219,6 +220,7 @@ def test_query_fails_over_from_unresponsive_member(servers: list[FakeMember]) ->
     assert not result.certain  # the frozen member may still run the query
 
 
+@pytest.mark.slow
 def test_slow_query_is_not_resent_to_alias_of_only_member(server: FakeMember) -> None:
     """The member is configured as `localhost` and discovered as 127.0.0.1."""
 
@@ -235,6 +237,7 @@ def test_slow_query_is_not_resent_to_alias_of_only_member(server: FakeMember) ->
     assert (3, 1, True) == (result.value, result.attempts, result.certain)
 
 
+@pytest.mark.slow
 def test_write_applied_on_retry_has_certain_outcome(
     servers: list[FakeMember],
 ) -> None:
@@ -346,6 +349,7 @@ def test_rejected_secret_after_lost_response_has_uncertain_outcome(
     assert raised.value.certain == (not lost_count)
 
 
+@pytest.mark.slow
 def test_query_that_was_never_sent_raises_unavailable(server: FakeMember) -> None:
     with Client(server.url, query_timeout=0.3) as client:
         server.down()
@@ -362,6 +366,7 @@ def test_query_sent_without_response_raises_outcome_unknown(server: FakeMember) 
         client.query("1")
 
 
+@pytest.mark.slow
 def test_client_reconnects_after_member_restart(server: FakeMember) -> None:
     with Client(server.url, query_timeout=0.3) as client:
         server.down()
@@ -424,6 +429,7 @@ def test_nearest_member_is_demoted_if_only_it_has_lost_the_leader(others_have_le
     assert ("http://far" if others_have_leader else "http://near") == directory.order()[0]
 
 
+@pytest.mark.slow
 def test_threads_share_one_client(server: FakeMember) -> None:
     """With 16 threads on four connections, every query is sent exactly once."""
 
@@ -465,6 +471,7 @@ def test_close_is_idempotent_and_later_queries_raise(server: FakeMember) -> None
         client.query("1")
 
 
+@pytest.mark.slow
 def test_close_lets_running_query_finish(server: FakeMember) -> None:
     waiting, proceed = threading.Event(), threading.Event()
 

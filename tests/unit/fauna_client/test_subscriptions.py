@@ -164,6 +164,7 @@ def test_query_must_return_an_event_source(read: Read, method: str) -> None:
     assert [TypeError] == read(lambda client: getattr(client, method)("null"))
 
 
+@pytest.mark.slow
 def test_stream_resumes_from_the_last_cursor_after_each_kind_of_failure(
     server: FakeMember, read: Read
 ) -> None:
@@ -207,6 +208,7 @@ def test_subscription_gives_up_after_its_reconnect_timeout(server: FakeMember, r
     assert [Unavailable] == read(lambda client: client.live("1", reconnect_timeout=0.05))
 
 
+@pytest.mark.slow
 def test_live_query_does_not_repeat_a_result_or_go_back(server: FakeMember, read: Read) -> None:
     one, one_as_double = {"@int": "1"}, {"@double": "1.0"}
     server.script = [

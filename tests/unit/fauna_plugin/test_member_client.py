@@ -110,6 +110,7 @@ def test_clock_confirmation_is_sent_to_the_leader(ca: pki.KeyPair, tmp_path: Pat
     assert [("secret", "orders-member-tls-1"), ("pod/orders-1", "8444")] == kubectl.calls
 
 
+@pytest.mark.slow
 def test_rejected_transfer_reports_code_and_message(ca: pki.KeyPair, tmp_path: Path) -> None:
     with (
         running_leader(ca, "orders-1", tmp_path) as kubectl,

@@ -107,6 +107,7 @@ def test_failed_request_ends_the_command(kubectl: FakeKubectl, obstacle: str, me
         kubectl.run(standby.promote, "--token=t")
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("obstacle", ["", "promotion_pending"])
 def test_interrupt_at_any_moment_withdraws_the_request_or_reports_that_it_is_too_late(
     kubectl: FakeKubectl, obstacle: str
@@ -127,6 +128,7 @@ def test_interrupt_at_any_moment_withdraws_the_request_or_reports_that_it_is_too
     assert ({True} if obstacle else {True, False}) == outcomes
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP])
 @pytest.mark.parametrize("is_ignored", [False, True])
 def test_signal_withdraws_the_request_unless_it_is_ignored(
@@ -170,6 +172,7 @@ def test_demote_does_not_wait_for_a_token_that_the_cluster_lacks(kubectl: FakeKu
         kubectl.run(standby.demote)
 
 
+@pytest.mark.slow
 def test_demotion_is_undone_or_reseeded_only_with_consent(kubectl: FakeKubectl) -> None:
     with pytest.raises(Refused, match="follows another cluster"):
         kubectl.run(standby.demote)

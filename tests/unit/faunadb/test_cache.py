@@ -91,6 +91,7 @@ def test_cache_without_entries_keeps_nothing() -> None:
     assert (0, 0) == (len(cache), cache.size_bytes)
 
 
+@pytest.mark.sampled(3)
 @pytest.mark.parametrize(
     "item",
     ["1", "a", "1+1", "[]", "a.b", "a()", "x=>x", ".a", "a{b}", '"#{a}"', "a?.b!", "{a:1}", "-a",

@@ -39,6 +39,7 @@ def test_mutated_input_is_decoded_or_rejected(decoder: Decoder) -> None:
     print(f"{decoder.name}: {INPUTS} inputs, {refused} refused, {time.monotonic() - began_s:.1f} s")
 
 
+@pytest.mark.sampled(3)
 @pytest.mark.parametrize("decoder", DECODERS, ids=lambda decoder: decoder.name)
 def test_deeply_nested_input_is_decoded_or_rejected(decoder: Decoder) -> None:
     """The nesting may also be inside an unknown field."""

@@ -186,6 +186,7 @@ def test_damaged_version_number_is_corruption(directory: Path, pattern: str, rea
     assert reason == caught.value.reason
 
 
+@pytest.mark.sampled(4)
 @pytest.mark.parametrize(
     "erased",
     [

@@ -212,6 +212,7 @@ CASES: dict[str, tuple[Trigger, str, str, str]] = {
 }  # fmt: skip
 
 
+@pytest.mark.sampled(3)
 @pytest.mark.parametrize(("trigger", "kind", "value", "remedy"), CASES.values(), ids=list(CASES))
 def test_error_states_the_limit_and_a_remedy(
     trigger: Trigger, kind: str, value: str, remedy: str

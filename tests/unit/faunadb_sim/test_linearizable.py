@@ -320,6 +320,7 @@ def generate_history(
     return done
 
 
+@pytest.mark.slow
 def test_hundred_thousand_operations_are_checked() -> None:
     """32 clients use 50 keys, and one operation in 200 has an unknown outcome."""
     history = generate_history(1, 100_000, clients=32, keys=50, lost=0.005)
@@ -327,6 +328,7 @@ def test_hundred_thousand_operations_are_checked() -> None:
     assert check(history) is None
 
 
+@pytest.mark.slow
 def test_hot_key_is_checked() -> None:
     """16 clients run 8,000 operations on one register."""
     assert check(generate_history(2, 8000, clients=16, keys=1, lost=0.001)) is None

@@ -53,6 +53,7 @@ def test_same_write_causes_elections_if_heartbeats_wait(monkeypatch: pytest.Monk
     assert write_over_narrow_links(Role.LEADER)[1] > 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("voters", "restores_redundancy"), [(1, True), (3, False)])
 def test_writes_wait_for_a_learner_on_a_narrow_link_only_if_it_restores_redundancy(
     voters: int, *, restores_redundancy: bool

@@ -172,6 +172,7 @@ def goodput(calls: list[Sent], start_s: float, end_s: float) -> float:
     return count / (end_s - start_s) / CAPACITY
 
 
+@pytest.mark.sampled(1)
 @each_kind
 @pytest.mark.parametrize("share", [2, 10])
 def test_overloaded_cluster_keeps_its_throughput(world: World, text: str, share: int) -> None:
@@ -189,6 +190,7 @@ def test_overloaded_cluster_keeps_its_throughput(world: World, text: str, share:
     assert acknowledged == int(world.simulation._query_until_success(count).data)
 
 
+@pytest.mark.slow
 def test_throughput_collapses_without_admission(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -199,6 +201,7 @@ def test_throughput_collapses_without_admission(
     assert goodput(calls, 7, 12) < 0.2
 
 
+@pytest.mark.sampled(1)
 @each_kind
 def test_latency_is_normal_soon_after_a_burst_with_retries(world: World, text: str) -> None:
     world.offer(text, 10, 0, 5, tries=3)
@@ -209,6 +212,7 @@ def test_latency_is_normal_soon_after_a_burst_with_retries(world: World, text: s
     assert max(call.ended_s - call.sent_s for call in later) < 0.5
 
 
+@pytest.mark.sampled(1)
 @each_kind
 @pytest.mark.parametrize("event", ["burst", "election", "disk stall", "pause"])
 def test_passing_disturbance_causes_no_refusal(world: World, text: str, event: str) -> None:
@@ -228,6 +232,7 @@ def test_passing_disturbance_causes_no_refusal(world: World, text: str, event: s
     assert {200} == {call.status for call in calls}
 
 
+@pytest.mark.slow
 @each_kind
 def test_clients_that_wait_for_their_responses_are_not_refused(world: World, text: str) -> None:
     calls: list[Sent] = []
@@ -253,6 +258,7 @@ def spread(calls: list[Sent], users: int, shapes: int, timeout_ms: int = 5000) -
     return calls
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("users", "shapes"), [(6, 7), (500, 1), (1, 500)])
 @pytest.mark.parametrize("timeout_ms", [1000, 60_000])
 def test_overload_ends_soon_however_it_is_spread(
@@ -265,6 +271,7 @@ def test_overload_ends_soon_however_it_is_spread(
     assert 0 == sum(not call.status for call in calls)
 
 
+@pytest.mark.slow
 def test_accounts_that_disguise_costly_queries_do_not_lock_out_a_user(world: World) -> None:
     spread(world.offer(KINDS["read"], 8, 0, 14), users=12, shapes=10_000)
     calls = world.offer("n", 0.06, 8, 14)

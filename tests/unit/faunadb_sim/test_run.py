@@ -17,6 +17,7 @@ def test_seed_determines_the_run() -> None:
     assert first.digest != other.digest
 
 
+@pytest.mark.slow
 def test_transcript_describes_run_without_changing_it() -> None:
     """It shows phases, faults and leaders. Ticks appear only with `every_event`."""
     short: list[str] = []
@@ -59,6 +60,7 @@ def fault_free_options(disaster: str = "") -> Options:
     )
 
 
+@pytest.mark.slow
 def test_fault_free_run_has_no_unknown_outcomes() -> None:
     result = Simulation(1, options=fault_free_options()).run()
 
@@ -68,6 +70,7 @@ def test_fault_free_run_has_no_unknown_outcomes() -> None:
     assert result.operations_ok > 50
 
 
+@pytest.mark.slow
 def test_bursts_of_requests_form_batches() -> None:
     options = msgspec.structs.replace(
         fault_free_options(), clients=6, think_ms=2, burst_ms=10, without_request_id=0.8
@@ -79,6 +82,7 @@ def test_bursts_of_requests_form_batches() -> None:
     assert result.coverage["shared idempotency record"] > 10
 
 
+@pytest.mark.slow
 def test_index_is_built_in_parts_while_leadership_moves() -> None:
     options = msgspec.structs.replace(
         fault_free_options(), index_builds=2.0, items=ITEMS_IN_PARTS, transfers=2.0, clients=1
@@ -101,6 +105,7 @@ def test_clogged_links_overflow_and_bare_quorum_accepts_write() -> None:
     assert 1 == result.coverage["write by a bare quorum"]
 
 
+@pytest.mark.slow
 def test_writes_make_progress_on_slow_hardware_before_and_after_the_leader_fails() -> None:
     options = msgspec.structs.replace(
         fault_free_options(), fault_phase_s=0.1, slow_sync_ms=700, slow_link_ms=150
@@ -122,6 +127,7 @@ def test_lack_of_progress_is_a_violation(monkeypatch: pytest.MonkeyPatch) -> Non
     assert "no progress" in Simulation(1, options=options).run().violation
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("disaster", ["recover", "restore", "lose"])
 def test_cluster_is_rebuilt_after_losing_its_majority(disaster: str) -> None:
     """A survivor or a backup is scaled up to three members, and the history is linearizable.
@@ -142,6 +148,7 @@ def role_change_options() -> Options:
     return msgspec.structs.replace(fault_free_options(), fault_phase_s=0.1, role_changes_s=80)
 
 
+@pytest.mark.slow
 def test_cluster_with_a_lease_loses_and_regains_its_role() -> None:
     result = Simulation(1, options=role_change_options()).run()
 

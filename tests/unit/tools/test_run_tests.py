@@ -89,6 +89,7 @@ def test_each_full_run_has_new_simulator_seeds() -> None:
     assert first != second
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(("ci", "status"), [("", 0), ("false", 0), ("true", 1)])
 def test_stage_that_cannot_run_fails_only_in_ci(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, ci: str, status: int
@@ -113,6 +114,7 @@ def test_stages_that_are_named_together_keep_the_order_of_the_suite() -> None:
     assert ["dev", "e2e", "e2e-alone"] == list(run_tests.named_stages(["e2e-alone", "dev", "e2e"]))
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     "arguments", [[], ["unti"], ["qualify", "nothing"], ["test-full", "nothing"]]
 )

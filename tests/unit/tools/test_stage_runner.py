@@ -38,6 +38,7 @@ def skipping(tmp_path: Path) -> Stage:
     return Stage([(*pytest_command, f"--junitxml={REPORT}", str(tests))])
 
 
+@pytest.mark.slow
 def test_failed_stage_does_not_hide_later_stages(
     tmp_path: Path, capfd: pytest.CaptureFixture[str]
 ) -> None:
@@ -92,6 +93,7 @@ def test_stage_that_cannot_run_fails_a_strict_run(
     assert ["FAILED, not run: needs root", "passed", "FAILED: first"] == summary(capfd)
 
 
+@pytest.mark.slow
 def test_skipped_tests_are_counted_by_reason(
     skipping: Stage, tmp_path: Path, capfd: pytest.CaptureFixture[str]
 ) -> None:
@@ -101,6 +103,7 @@ def test_skipped_tests_are_counted_by_reason(
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("may_skip", [False, True])
 def test_skipped_tests_fail_a_strict_run_unless_the_stage_may_skip(
     skipping: Stage, tmp_path: Path, may_skip: bool
@@ -110,12 +113,14 @@ def test_skipped_tests_fail_a_strict_run_unless_the_stage_may_skip(
     assert may_skip == run_stages({"only": stage}, tmp_path, strict=True)
 
 
+@pytest.mark.slow
 def test_report_of_an_earlier_run_is_ignored(skipping: Stage, tmp_path: Path) -> None:
     run_stages({"only": skipping}, tmp_path)
 
     assert run_stages({"only": Stage([("true",)])}, tmp_path, strict=True)
 
 
+@pytest.mark.slow
 def test_stage_waits_for_the_stages_that_it_names_and_by_default_for_all(tmp_path: Path) -> None:
     started, ended = tmp_path / "started", tmp_path / "ended"
     script = f"until test -e {started}; do sleep 0.05; done; sleep 0.5; touch {ended}"
@@ -143,6 +148,7 @@ def test_output_of_concurrent_stages_is_shown_in_their_order(
     assert output.index("42 errors") < output.index("9 passed")
 
 
+@pytest.mark.slow
 def test_command_is_interrupted_at_its_limit_and_can_clean_up(tmp_path: Path) -> None:
     script = f"trap 'touch {tmp_path}/cleaned; exit 0' INT; while true; do sleep 0.1; done"
     stage = Stage([("env", "--default-signal=INT", "sh", "-c", script)], command_s_max=2)
@@ -152,6 +158,7 @@ def test_command_is_interrupted_at_its_limit_and_can_clean_up(tmp_path: Path) ->
     assert "interrupted at its limit of 2 s" in (tmp_path / "only.log").read_text()
 
 
+@pytest.mark.slow
 def test_success_is_reported_only_for_a_stage_that_ran_and_passed_completely(
     skipping: Stage, tmp_path: Path
 ) -> None:

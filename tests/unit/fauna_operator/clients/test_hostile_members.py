@@ -40,6 +40,7 @@ RESPONSES: dict[str, tuple[int, dict[str, str], bytes, tuple[str, ...]]] = {
 }
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("name", RESPONSES)
 def test_response_leads_nowhere_and_causes_only_a_short_error(name: str, tmp_path: Path) -> None:
     status, headers, body, must_fail = RESPONSES[name]

@@ -137,6 +137,7 @@ def test_large_legitimate_object_is_read(kind: str, text: str) -> None:
     assert (text, "v1", kind) == (found["data"]["entry"], found["apiVersion"], found["kind"])
 
 
+@pytest.mark.slow
 def test_scan_gets_past_oversized_objects() -> None:
     api = PagedApi()
     for number, raw in enumerate(SHAPES.values()):
@@ -151,6 +152,7 @@ def test_scan_gets_past_oversized_objects() -> None:
     assert {"clusterRef": {"name": "orders"}} == found[0]["spec"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", [kind for kind in PATHS if kind != "Namespace"])
 def test_oversized_object_is_never_taken_for_an_absent_one(kind: str) -> None:
     api = PagedApi()
@@ -203,6 +205,7 @@ def test_namespace_holds_no_more_than_its_share(monkeypatch: pytest.MonkeyPatch)
     call(api, work)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", CUSTOM_KINDS)
 def test_oversized_resource_reports_it_and_waits_for_a_change(kind: str) -> None:
     api = PagedApi()

@@ -86,6 +86,7 @@ def phases(env: ClusterEnvironment) -> list[str]:
     return [phase for phase, _ in itertools.groupby(seen)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "change",
     [{"replicas": 5}, {"replicas": 1}, {"image": {"tag": "next"}}, {"replaceMembers": [2]}],
@@ -196,6 +197,7 @@ def test_refused_job_stalls_its_backup_and_appears_in_the_schedule(
     assert ("", "") == (stall(env.objects["FaunaBackup", name]), schedule_message())
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("job", ["back-validate", "back-restore"])
 def test_refused_job_stalls_its_restore(job: str, monkeypatch: pytest.MonkeyPatch) -> None:
     env, clock = fake_restore.new_environment(replicas=1), itertools.count()

@@ -236,6 +236,7 @@ def with_value(current: Any, schema: Manifest, path: Field, value: str) -> Any:
     return {**kept, key: with_value(current.get(key), inner, path[1:], value)}
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("value", [TRAVERSAL, *EXTENDED])
 @pytest.mark.parametrize("kind", SCHEMAS)
 def test_no_field_leads_out_of_the_namespace(
@@ -261,6 +262,7 @@ def test_no_field_leads_out_of_the_namespace(
         assert "maxLength" in schema, f"{path} needs a maxLength"
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("value", [TRAVERSAL, pytest.param(LARGE, id="large"), *EXTENDED])
 @pytest.mark.parametrize("part", ["labels", "annotations"])
 def test_no_label_or_annotation_breaks_a_reconciler(

@@ -23,6 +23,7 @@ def holder(env: ClusterEnvironment) -> str:
     return str(env.objects["Lease", "fauna-operator"]["spec"]["holderIdentity"])
 
 
+@pytest.mark.slow
 def test_standby_cannot_acquire_lease_that_is_being_renewed() -> None:
     env = ClusterEnvironment()
 
@@ -38,6 +39,7 @@ def test_standby_cannot_acquire_lease_that_is_being_renewed() -> None:
     assert "first" == holder(env)
 
 
+@pytest.mark.slow
 def test_unrenewed_lease_is_taken_over_after_full_duration() -> None:
     env = ClusterEnvironment()
 
@@ -52,6 +54,7 @@ def test_unrenewed_lease_is_taken_over_after_full_duration() -> None:
     assert "second" == holder(env)
 
 
+@pytest.mark.slow
 def test_leader_steps_down_when_renewal_keeps_failing() -> None:
     env = ClusterEnvironment()
 

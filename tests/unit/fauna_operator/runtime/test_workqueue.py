@@ -5,6 +5,8 @@ from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
+import pytest
+
 from fauna_operator.errors import Refused
 from fauna_operator.model import Blocked
 from fauna_operator.model.objects import Key
@@ -105,6 +107,7 @@ def test_ensure_running_starts_missing_loops_without_waking_others() -> None:
     assert {one: 1, two: 1} == dict(recorder.reconciles)
 
 
+@pytest.mark.slow
 def test_failed_reconcile_is_reported_and_retried() -> None:
     recorder = Recorder(results=[Refused("quota"), ValueError("odd")])
     run_queue(
@@ -150,6 +153,7 @@ class ParallelReconciler(FakeReconciler):
         raise Refused("not now")
 
 
+@pytest.mark.slow
 def test_loop_survives_failure_inside_task_group() -> None:
     """In Python 3.11 a failed task group can leave its parent task marked as cancelling."""
     recorder = Recorder()

@@ -55,6 +55,7 @@ def member_requests(plugin: Plugin) -> Iterator[list[Object]]:
         thread.join()
 
 
+@pytest.mark.slow
 def test_shell_sends_queries_with_root_secret(
     plugin: Plugin, member_requests: list[Object]
 ) -> None:
@@ -71,6 +72,7 @@ def test_shell_sends_queries_with_root_secret(
     assert {"Bearer s3cret"} == {each["secret"] for each in member_requests}
 
 
+@pytest.mark.slow
 def test_console_reports_that_it_is_turned_off_or_missing(
     plugin: Plugin, member_requests: list[Object]
 ) -> None:
@@ -82,6 +84,7 @@ def test_console_reports_that_it_is_turned_off_or_missing(
     assert "does not serve the console" in str(plugin.run("console", "orders").exception)
 
 
+@pytest.mark.slow
 def test_console_opens_its_address_and_reads_no_secret(
     plugin: Plugin, member_requests: list[Object], monkeypatch: pytest.MonkeyPatch
 ) -> None:

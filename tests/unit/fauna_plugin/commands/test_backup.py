@@ -10,6 +10,7 @@ from fauna_plugin.kubectl import NotFound
 from support.k8s.fake_kubectl import CLUSTER, Plugin, matches_schema, schema
 
 
+@pytest.mark.slow
 def test_waiting_for_backup_survives_transient_api_errors(plugin: Plugin) -> None:
     plugin.put(transient_failures=2)
     result = plugin.run("backup", "create", "orders", "--name", "b-1")
@@ -27,6 +28,7 @@ def test_backup_creates_valid_resource_and_prints_result(plugin: Plugin) -> None
     assert matches_schema({"spec": created["spec"]}, schema("backup"))
 
 
+@pytest.mark.slow
 def test_running_backup_shows_the_bytes_that_its_cluster_has_sent(
     plugin: Plugin, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -44,6 +46,7 @@ def test_running_backup_shows_the_bytes_that_its_cluster_has_sent(
     assert "Running, orders-2  1Mi of 4Mi, about 9s left, restarts: 0" in result.output
 
 
+@pytest.mark.slow
 def test_failed_backup_prints_error_and_exits_with_1(plugin: Plugin) -> None:
     plugin.put(outcome={"phase": "Failed", "error": "no bucket"})
     result = plugin.run("backup", "create", "orders")

@@ -12,6 +12,7 @@ from fauna_plugin.kubectl import Refused
 from support.k8s.fake_kubectl import ROOT, Object, Plugin, put_cluster, writes
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     "page", sorted((ROOT / "docs/runbooks").glob("*.md")), ids=lambda p: p.stem
 )
@@ -31,12 +32,14 @@ def test_runbook_commands_run(plugin: Plugin, page: Path, monkeypatch: pytest.Mo
         assert "shop" in plugin.kubectl_calls()[0][:4]
 
 
+@pytest.mark.slow
 def test_namespace_and_context_may_follow_the_command(plugin: Plugin) -> None:
     """As in kubectl, the later option wins."""
     plugin.run("-n", "other", "status", "orders", "--namespace", "shop", "--context", "east")
     assert ["--context", "east", "--namespace", "shop", "get"] == plugin.kubectl_calls()[0][:5]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("spec", "command", "message"),
     [
@@ -59,6 +62,7 @@ def test_command_that_cannot_succeed_changes_nothing(
     assert (Refused, True, []) == (type(error), message in str(error), writes(plugin))
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     "command",
     [

@@ -2,6 +2,8 @@
 
 import json
 
+import pytest
+
 from fauna_plugin.kubectl import Refused
 from support.k8s.fake_kubectl import (
     Plugin,
@@ -20,6 +22,7 @@ def test_transfer_leader_skips_current_leader_and_rejects_non_voter(plugin: Plug
     assert "orders-9 is not a voter of orders (voters: orders-1, orders-2)" == str(result.exception)
 
 
+@pytest.mark.slow
 def test_replace_appends_to_the_list_once(plugin: Plugin) -> None:
     put_cluster(plugin, replaceMembers=[9])
 

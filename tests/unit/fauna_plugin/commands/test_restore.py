@@ -25,6 +25,7 @@ def test_in_place_restore_is_dry_run_without_accept_data_loss(plugin: Plugin) ->
     assert matches_schema({"spec": created["spec"]}, schema("restore"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("phase", ["AwaitingConsent", "Failed"])
 def test_accepted_restore_is_confirmed_with_its_own_code(plugin: Plugin, phase: str) -> None:
     code, message = "recover-0123456789", "Writes may be lost."
@@ -44,6 +45,7 @@ def test_accepted_restore_is_confirmed_with_its_own_code(plugin: Plugin, phase: 
     assert (is_offered, is_offered) == (result.exit_code == 0, message in result.output)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("phase", "outcome"),
     [
@@ -71,6 +73,7 @@ def test_interrupt_withdraws_an_in_place_restore_until_it_stops_the_members(
     assert (outcome == "was cancelled") == any(path in args for args in plugin.kubectl_calls())
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("accepts", [False, True])
 def test_restore_to_new_cluster_passes_on_consent(plugin: Plugin, *, accepts: bool) -> None:
     plugin.put(**{"faunabackups.fauna.dev/b-1": {"spec": {"clusterRef": {"name": "orders"}}}})
@@ -80,6 +83,7 @@ def test_restore_to_new_cluster_passes_on_consent(plugin: Plugin, *, accepts: bo
     assert matches_schema({"spec": spec}, schema("restore"))
 
 
+@pytest.mark.slow
 def test_restore_to_new_cluster_copies_spec_without_deletion_protection(plugin: Plugin) -> None:
     backup = {"spec": {"clusterRef": {"name": "orders"}}}
     plugin.put(**{"faunabackups.fauna.dev/b-1": backup})
@@ -125,6 +129,7 @@ WITH_STORAGE = {**CLUSTER, "spec": {**CLUSTER["spec"], "backup": {"storeRef": {"
 BACKUPS = object_store("backups", STORAGE, "shop")
 
 
+@pytest.mark.slow
 def test_restore_from_store_needs_no_cluster(plugin: Plugin) -> None:
     source = {"backupID": "b-1", "clusterID": "ab"}
     outcome = {"phase": "Completed", "restoredTime": "T", "source": source, "warnings": ["a gap"]}
@@ -151,6 +156,7 @@ def test_restore_from_store_needs_no_cluster(plugin: Plugin) -> None:
     assert matches_schema({"spec": spec}, schema("restore"))
 
 
+@pytest.mark.slow
 def test_restore_takes_store_and_spec_from_a_manifest(plugin: Plugin) -> None:
     """The manifest's own restore is replaced, and its other documents are ignored."""
     bootstrap = {"source": {"backupID": "old"}, "discardVolumes": ["ab"]}
@@ -170,6 +176,7 @@ def test_restore_takes_store_and_spec_from_a_manifest(plugin: Plugin) -> None:
     assert expected == spec["target"]["newCluster"]["spec"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [(), ("--store=backups",)])
 def test_restore_refers_to_the_named_or_the_only_store(
     plugin: Plugin, options: tuple[str, ...]
@@ -182,12 +189,14 @@ def test_restore_refers_to_the_named_or_the_only_store(
     assert BACKUPS == plugin.created("faunaobjectstores")
 
 
+@pytest.mark.slow
 def test_backup_of_a_deleted_cluster_is_restored_with_a_size(plugin: Plugin) -> None:
     plugin.put(**{"faunabackups.fauna.dev/b-1": LEFT_BEHIND})
 
     assert 0 == plugin.run("backup", "restore", "b-1", "--to", "gone", "--size", "1Gi").exit_code
 
 
+@pytest.mark.slow
 def test_in_place_restore_of_a_copy_uses_its_subfolder_and_can_skip_the_safety_backup(
     plugin: Plugin,
 ) -> None:

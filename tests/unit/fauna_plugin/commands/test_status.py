@@ -19,6 +19,7 @@ def test_status_exits_with_3_and_names_the_pvc_if_a_volume_is_nearly_full(plugin
     assert (3, True) == (result.exit_code, "data-orders-1" in result.output)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("leader", "ready_pods", "exit_code"), [("orders-1", 2, 0), ("orders-1", 1, 1), ("", 3, 1)]
 )
@@ -33,6 +34,7 @@ def test_status_fails_without_a_quorum_although_available_is_still_true(
     assert exit_code == plugin.run("status", "orders").exit_code
 
 
+@pytest.mark.slow
 def test_status_exits_with_1_when_cluster_is_unavailable(plugin: Plugin) -> None:
     good = plugin.run("status", "orders")
     assert (0, True) == (good.exit_code, "shop/orders: Running" in good.output)
@@ -44,6 +46,7 @@ def test_status_exits_with_1_when_cluster_is_unavailable(plugin: Plugin) -> None
     assert (1, True) == (bad.exit_code, "Available=False" in bad.output)
 
 
+@pytest.mark.slow
 def test_status_reports_forbidden_or_missing_resources(plugin: Plugin) -> None:
     """The cluster is still shown to a user who may not list backups."""
     plugin.put(forbidden="faunabackups.fauna.dev", empty=True)

@@ -18,6 +18,7 @@ def store(plugin: Plugin) -> Plugin:
     return plugin
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("output", "line"), [("text", "CLUSTER"), ("json", '{"timelines": []}')])
 def test_backups_prints_the_listing_of_a_temporary_pod(
     store: Plugin, output: str, line: str
@@ -34,6 +35,7 @@ def test_backups_prints_the_listing_of_a_temporary_pod(
     assert ["delete", "pod", "listing"] == store.kubectl_calls()[-1][:3]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("state", "message"),
     [
@@ -50,6 +52,7 @@ def test_backups_reports_why_its_pod_failed_and_deletes_it(
     assert "delete" == store.kubectl_calls()[-1][0]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("args", "message"),
     [

@@ -1,8 +1,11 @@
 """Tests of `kubectl fauna volume`."""
 
+import pytest
+
 from support.k8s.fake_kubectl import Plugin, put_cluster, put_pod, writes
 
 
+@pytest.mark.slow
 def test_destroy_needs_confirmation_and_a_majority_of_other_voters(plugin: Plugin) -> None:
     put_cluster(plugin)
     put_pod(plugin, "orders-2", deletionTimestamp="now")

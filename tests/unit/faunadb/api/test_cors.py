@@ -70,6 +70,7 @@ def test_only_named_origins_may_send_credentials(
         assert expected == dict(response.headers).get("access-control-allow-credentials")
 
 
+@pytest.mark.sampled(4)
 @pytest.mark.parametrize("is_http2", [False, True])
 @pytest.mark.parametrize("origin", ["https://app.example", "https://evil.example"])
 @pytest.mark.parametrize(

@@ -32,6 +32,7 @@ def test_ping_reports_the_health_of_the_requested_scope(server: ServerThread) ->
         assert {"resource": "Scope Node is OK"} == response.json()
 
 
+@pytest.mark.sampled(3)
 @pytest.mark.parametrize(
     ("method", "path", "status", "code"),
     [
@@ -89,6 +90,7 @@ def test_environment_route_returns_names_and_types(server: ServerThread) -> None
 TRACE = "0af7651916cd43dd8448eb211c80319c"
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("traceparent", "continues_trace"),
     [

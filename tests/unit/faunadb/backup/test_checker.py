@@ -37,6 +37,7 @@ class Archive:
         return self.checker.recovery()
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("name", "damage"),
     [

@@ -244,6 +244,7 @@ class UnconditionalRun(SteppedRun):
         self.put(key, data)
 
 
+@pytest.mark.sampled(5)
 @pytest.mark.parametrize("second_requests", [*range(9, 17), REQUESTS_MAX])
 @pytest.mark.parametrize("first_requests", range(8, 19))
 def test_late_write_never_replaces_a_reported_backup(

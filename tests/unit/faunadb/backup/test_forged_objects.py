@@ -87,6 +87,7 @@ def store(tmp_path: Path) -> Store:
     return Store(key_folder(tmp_path))
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("forgery", FORGERIES)
 def test_added_object_is_reported_and_changes_no_conclusion(store: Store, forgery: str) -> None:
     def conclusions() -> object:

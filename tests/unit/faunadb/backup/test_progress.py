@@ -4,6 +4,8 @@ import threading
 import time
 from typing import Any
 
+import pytest
+
 from faunadb.backup.progress import Progress
 
 
@@ -36,6 +38,7 @@ def test_progress_is_logged_while_the_work_is_blocked() -> None:
     assert count == len(lines), "progress was logged after the block ended"
 
 
+@pytest.mark.slow
 def test_bandwidth_limit_applies_to_each_stage() -> None:
     """Bandwidth that one stage leaves unused is not carried over to the next."""
     progress = Progress(lambda *_, **__: None, mib_s=100)

@@ -157,6 +157,7 @@ def count_operations() -> int:
 OPERATIONS = count_operations()
 
 
+@pytest.mark.sampled(3)
 @pytest.mark.parametrize("kind", ["power", "eio", "enospc"])
 @pytest.mark.parametrize("restart", ["process", "power"])
 def test_retry_completes_restore_after_fault_at_any_step(kind: str, restart: str) -> None:
@@ -193,6 +194,7 @@ def check_not_empty(disk: SimDisk) -> None:
             open_member(disk, SimEngines(disk))
 
 
+@pytest.mark.slow
 def test_retry_completes_restore_after_fault_on_real_files(tmp_path: Path) -> None:
     """Each file operation fails in turn, this time with LMDB."""
     number, finished = 0, False

@@ -6,9 +6,12 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from faunadb.server.process.exit_codes import IO_ERROR
 
 
+@pytest.mark.slow
 def test_occupied_port_exits_with_io_error(tmp_path: Path) -> None:
     """The error is logged as one line of JSON, without an exception group's traceback."""
     occupied = socket.create_server(("127.0.0.1", 0))

@@ -100,6 +100,7 @@ def test_finished_command_applies_again(server: Server) -> None:
     assert [2, 0] * 5 == server.counts()
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("number", range(1, REQUESTS + 1))
 def test_retried_request_changes_no_document_twice(server: Server, number: int) -> None:
     server.lose_response(number, 503)
@@ -166,6 +167,7 @@ def test_failed_document_is_named_and_its_batch_is_discarded(server: Server) -> 
     assert [1] * 10 == server.counts()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("status", "code"),
     [(400, "invalid_request"), (409, "contended"), (429, "limit_exceeded"), (440, "time_out")],

@@ -229,6 +229,7 @@ ATTACKS: dict[str, Callable[[Env, str], bytes]] = {
 }
 
 
+@pytest.mark.sampled(3)
 @pytest.mark.parametrize("attack", ATTACKS)
 @pytest.mark.parametrize("kind", ["manifest", "part", "segment", "last segment"])
 def test_tampered_object_is_refused_by_name(env: Env, kind: str, attack: str) -> None:
@@ -358,6 +359,7 @@ def test_salt_changes_the_name_of_a_segment_but_not_its_entries() -> None:
         assert zstandard.decompress(plain_block) == reader.read()
 
 
+@pytest.mark.sampled(3)
 @pytest.mark.parametrize("encrypted", [False, True])
 @pytest.mark.parametrize("target", [(), ("--target-time=latest",), ("--target-index=4",)])
 def test_manifest_digest_refuses_a_replaced_backup(

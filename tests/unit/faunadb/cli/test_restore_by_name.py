@@ -214,6 +214,7 @@ def test_consent_does_not_select_an_older_cluster(
 VERIFY = ("verify", f"--cluster-id={CLUSTER_ID}", "--backup-id=b2", "--restore")
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("how", ["flipped", "truncated", "deleted"])
 @pytest.mark.parametrize("kind", ["part", "segment"])
 def test_verification_finds_damage_and_latest_then_avoids_it(

@@ -71,6 +71,7 @@ def found_role_id(folder: Path, *arguments: str) -> str:
     return str(json.loads(run(folder, "find-cluster", "shop/orders", *arguments))["role"]["id"])
 
 
+@pytest.mark.sampled(4)
 @pytest.mark.parametrize("changes", [(), (DEMOTED,), (DEMOTED, PROMOTED)], ids=len)
 @pytest.mark.parametrize("point", POINTS)
 @pytest.mark.parametrize("path", PATHS)
@@ -107,6 +108,7 @@ def test_role_of_a_name_comes_from_its_latest_cluster(tmp_path: Path, orders: Hi
     assert DEMOTED.id == found_role_id(tmp_path, "--for-restore", "--watch=0")
 
 
+@pytest.mark.sampled(3)
 @pytest.mark.parametrize("point", ["backup", "latest"])
 @pytest.mark.parametrize("damage", ["garbage", "forged", "renamed"])
 @pytest.mark.parametrize("role", [DEMOTED, PROMOTED], ids=["demoted", "promoted"])

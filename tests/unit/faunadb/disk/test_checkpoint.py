@@ -168,6 +168,7 @@ def test_start_returns_to_the_checkpoint(machine: Machine, fail: Callable[[Machi
     assert machine.member.applied > 0
 
 
+@pytest.mark.slow
 def test_checkpoint_without_a_pin_is_destroyed(
     machine: Machine, monkeypatch: pytest.MonkeyPatch
 ) -> None:

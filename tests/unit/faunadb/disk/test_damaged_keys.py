@@ -110,6 +110,7 @@ def answers(engine: LmdbEngine, read: Callable[[LmdbReader, bytes], object]) -> 
     return found
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("name", READS)
 def test_damaged_key_never_changes_an_answer(state: State, name: str) -> None:
     expected = answers(state.open(), READS[name])
@@ -131,6 +132,7 @@ def test_wrong_page_number_never_misleads_a_lookup(state: State, name: str) -> N
         assert {key: expected[key] for key in found} == found, damage
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("value", [b"new", None], ids=["put", "delete"])
 def test_damaged_key_never_misplaces_a_write(state: State, value: bytes | None) -> None:
     """The writes that succeed are read back, and must leave the intact keys in order."""

@@ -37,6 +37,7 @@ def stored_keys(engine: LmdbEngine) -> list[bytes]:
         return [key for key, _ in reader.scan(b"0", None)]
 
 
+@pytest.mark.slow
 @pytest.mark.needs_linux
 def test_scattered_writes_keep_few_pages_in_memory_and_stay_atomic(engine: LmdbEngine) -> None:
     added = [key + end for end in (b"a", b"b") for key in STORED[::2]]  # each page twice

@@ -96,6 +96,7 @@ class Interleaver:
             self.errors.append(error)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("first", "second"),
     [

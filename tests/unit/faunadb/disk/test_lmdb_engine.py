@@ -147,6 +147,7 @@ def test_scan_of_empty_state_returns_nothing(any_engine: LmdbEngine | SimEngine)
         assert [] == list(reader.scan(b"", b"z", reverse=True))
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("count", [1, 2, 5, 100])
 def test_blocks_hold_the_pairs_of_a_scan(engine: LmdbEngine, count: int) -> None:
     with engine.write() as writer:
@@ -161,6 +162,7 @@ def test_blocks_hold_the_pairs_of_a_scan(engine: LmdbEngine, count: int) -> None
             assert all(sum(map(len, block.raws[:-1])) <= BLOCK_BYTES_MAX for block in blocks)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(("waits_for_disk", "value_bytes"), [(False, 0), (True, 0), (True, 2500)])
 @pytest.mark.needs_linux
 def test_long_scan_requests_its_pages_ahead_once_it_has_waited_for_the_disk(
@@ -315,6 +317,7 @@ def test_garbage_data_file_raises_corrupt(tmp_path: Path) -> None:
         LmdbEngines(tmp_path).open("state-2/nowhere")
 
 
+@pytest.mark.slow
 def test_copy_passes_the_integrity_check(engine: LmdbEngine, tmp_path: Path) -> None:
     with engine.write() as writer:
         writer.put_many([(b"%06d" % i, b"v" * 50) for i in range(5000)])

@@ -105,6 +105,7 @@ def test_scan_drops_only_the_pages_that_were_not_in_memory(
     assert not any(offset % PAGE_BYTES for offset in dropped)
 
 
+@pytest.mark.slow
 def test_new_state_has_the_scanned_format_whatever_the_bindings_default(tmp_path: Path) -> None:
     script = (
         "import pathlib, sys; from faunadb.disk.lmdb_engine import LmdbEngine;"

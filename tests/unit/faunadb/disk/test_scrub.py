@@ -149,6 +149,7 @@ def test_table_equals_a_recomputation_after_writes_splits_and_power_losses(
                 assert hash_of(list(reader.scan(each.start, end))) == each.hash
 
 
+@pytest.mark.sampled(3)
 @pytest.mark.parametrize("is_first_pass", [True, False])
 @pytest.mark.parametrize("damage", ["missing", "stale", "extra"])
 def test_damage_that_checksums_miss_is_found_at_any_key(damage: str, is_first_pass: bool) -> None:

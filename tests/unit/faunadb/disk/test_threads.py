@@ -275,6 +275,7 @@ def _try_to_open(root: str) -> None:
     os._exit(0)
 
 
+@pytest.mark.slow
 def test_directory_lock_excludes_other_processes(tmp_path: Path) -> None:
     """A second process can open the directory only after the first has closed it."""
     files = DirectoryFiles(tmp_path)
@@ -320,6 +321,7 @@ def test_directory_files_implements_the_files_interface(tmp_path: Path) -> None:
     files.close()
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("task", ["fill another", "recycle a segment"])
 def test_preallocated_segment_is_not_replaced_during_a_roll(task: str) -> None:
     """The maintenance thread prepares the next file while the writer is activating this one.

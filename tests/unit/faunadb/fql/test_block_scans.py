@@ -495,6 +495,7 @@ def test_expensive_function_is_left_to_the_general_evaluator(
     assert 0 == block_rows["read"]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("source", ["T.byKind(1).isEmpty()", "T.where(.kind == 1).count() == 0"])
 def test_scan_of_an_emptied_queue_reports_its_dead_range(source: str) -> None:
     store = empty_store()

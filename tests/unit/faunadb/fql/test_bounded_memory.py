@@ -260,12 +260,14 @@ def calls(owner: str) -> Iterator[str]:
             yield from repeated(call, receivers, *slots)
 
 
+@pytest.mark.sampled(1)
 @with_steps
 @pytest.mark.parametrize("owner", DECLARATIONS)
 def test_every_built_in_is_bounded(store: EngineStore, owner: str, steps: int) -> None:
     assert {} == excesses(store, calls(owner), steps)
 
 
+@pytest.mark.sampled(4)
 @with_steps
 @pytest.mark.parametrize("operator", OPERATORS)
 def test_every_operator_is_bounded(store: EngineStore, operator: str, steps: int) -> None:
@@ -278,6 +280,7 @@ def test_every_operator_is_bounded(store: EngineStore, operator: str, steps: int
     assert {} == excesses(store, texts, steps)
 
 
+@pytest.mark.sampled(1)
 @with_steps
 @pytest.mark.parametrize("form", Format)
 @pytest.mark.parametrize("use", ["v", "abort(v)"])
@@ -313,6 +316,7 @@ NODES = {
 }
 
 
+@pytest.mark.sampled(3)
 @pytest.mark.parametrize("node", lower._LOWER, ids=lambda node: node.__name__)
 def test_long_function_of_every_kind_of_node_is_bounded(store: EngineStore, node: type) -> None:
     body = times(f"({NODES[node]})", 500)
@@ -384,6 +388,7 @@ def test_every_built_in_is_bounded_with_the_reserve(store: EngineStore, owner: s
     assert {} == refilled_excesses(store, calls(owner))
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("form", Format)
 def test_many_small_charges_cannot_add_up_to_much_memory(store: EngineStore, form: str) -> None:
     each = "Set.sequence(0, 1000).map(_ => %s).pageSize(1000)"
@@ -425,6 +430,7 @@ def test_event_source_is_bounded(store: EngineStore, function: str) -> None:
         assert "" == excess(feed)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("seed", "stride"),
     [(0, 7), *[pytest.param(seed, 1, marks=pytest.mark.extended) for seed in range(1, 5)]],
@@ -486,6 +492,7 @@ TEXTS = {
 QUICK_TEXTS = ("captures", "chain", "optional chain", "shared type")
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     "name",
     [
@@ -508,6 +515,7 @@ def test_compiling_and_reporting_are_bounded(store: EngineStore, name: str) -> N
 LONG_NAME = "n" * 40_000
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     "text",
     [

@@ -65,6 +65,7 @@ def test_deep_recursion_exceeds_the_stack_budget() -> None:
     assert "stack" == caught.value.resource
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     "text",
     [
@@ -108,6 +109,7 @@ def test_deeply_nested_value_exceeds_the_budget() -> None:
             evaluate(build + use, 1_000_000)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     "text",
     [

@@ -159,6 +159,7 @@ def test_examples_on_the_sample_data_have_the_shown_results(
     check_page(runner, page)
 
 
+@pytest.mark.slow
 def test_examples_of_the_schema_reference_have_the_shown_results(runner: ExampleRunner) -> None:
     check_page(runner, "reference/fsl.md")
 

@@ -327,6 +327,7 @@ def test_hidden_documents_do_not_affect_responses(seed: int) -> None:
 # ---------------------------------------------------------------- counted work
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("role", tenants.ROLES)
 @pytest.mark.parametrize("others", [40, pytest.param(5_000, marks=pytest.mark.extended)])
 def test_work_of_a_confined_caller_does_not_depend_on_others(role: str, others: int) -> None:

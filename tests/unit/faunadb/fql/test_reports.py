@@ -45,6 +45,7 @@ def _small_limits(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(blocks, "BATCH_ELEMENTS", 4)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("count", [1, 40, 1500])
 def test_groups_match_a_computation_in_python(count: int) -> None:
     rows = random_rows(random.Random(count), count)
@@ -85,6 +86,7 @@ def test_type_checker_knows_the_fields_of_groups() -> None:
     assert 400 == store.query("['a'].toSet().sum(x => x)", typecheck=True)["status"]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.usefixtures("small_limits")
 @pytest.mark.parametrize("source", SOURCES)
 @pytest.mark.parametrize("orderings", [".a", "desc(.b), .v", "desc(d => [d.a, d.b])", ".id", ""])

@@ -77,6 +77,7 @@ OPERATIONS: dict[str, tuple[Callable[[str], object], str]] = {
 }
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("name", OPERATIONS)
 def test_operation_has_its_recorded_result_for_all_code_points(name: str) -> None:
     operation, digest = OPERATIONS[name]

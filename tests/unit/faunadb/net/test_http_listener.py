@@ -62,6 +62,7 @@ def test_connection_without_a_complete_request_is_closed(sent: bytes, trusted: b
     assert b"" == exchange(sent, HttpLimits(anonymous_s=0.05, idle_s=0.05), trusted=trusted)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("path", [b"/slow", b"/absent"])
 def test_anonymous_connection_serves_one_request(path: bytes) -> None:
     request = HEAD.replace(b"/slow", path) + b"\r\n"
@@ -69,6 +70,7 @@ def test_anonymous_connection_serves_one_request(path: bytes) -> None:
     assert 1 == exchange(2 * request, HttpLimits(anonymous_s=99), trusted=False).count(b"HTTP/1.1")
 
 
+@pytest.mark.slow
 def test_authenticated_connection_is_kept_and_its_responses_may_be_slow() -> None:
     received = exchange(2 * (HEAD + b"\r\n"), HttpLimits(idle_s=0.25), trusted=True)
 

@@ -334,6 +334,7 @@ def outlast_the_deadline_and_the_history(leader: Host) -> None:
     leader.cluster.tick(SECONDS)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     "event",
     [

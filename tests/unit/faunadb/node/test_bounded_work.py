@@ -148,6 +148,7 @@ def queue() -> Host:
     return leader
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     "text",
     [
@@ -180,6 +181,7 @@ def test_unique_check_over_dead_entries_moves_to_worker(monkeypatch: pytest.Monk
     assert 1 == finish(leader, outcomes)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("order", ["", ".reverse()"])
 def test_scan_seeks_past_superseded_versions(order: str) -> None:
     leader = start()
@@ -207,6 +209,7 @@ def test_reads_skip_dead_range_after_first_poll(queue: Host) -> None:
         queue.data(f"Job.byId({FIRST_DEAD + number})!.delete()")
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("recent_keys_max", [0, 100])
 def test_document_written_during_read_in_worker_is_found(
     queue: Host, monkeypatch: pytest.MonkeyPatch, recent_keys_max: int
@@ -225,6 +228,7 @@ def test_document_written_during_read_in_worker_is_found(
     assert 5 == queue.data(poll)
 
 
+@pytest.mark.slow
 def test_consumers_skip_dead_range_after_first_poll(queue: Host) -> None:
     """Two consumers start together. Both succeed, and no later poll needs a worker."""
     queue.data("Set.sequence(0, 100).forEach(n => Job.create({id: 100000 + n, n: n}))")
@@ -241,6 +245,7 @@ def test_consumers_skip_dead_range_after_first_poll(queue: Host) -> None:
         assert visited < 3 * DEAD_RUN_KEYS_MIN
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("end", ["first", "last"])
 def test_document_written_into_dead_range_is_found(queue: Host, end: str) -> None:
     consume = CONSUME.replace("first", end)
@@ -252,6 +257,7 @@ def test_document_written_into_dead_range_is_found(queue: Host, end: str) -> Non
         assert [doc_id, None] == [queue.data(consume), queue.data(consume)]
 
 
+@pytest.mark.slow
 def test_document_written_during_worker_scan_is_found(queue: Host) -> None:
     outcomes = queue.submit(query(CONSUME))
     deliver = queue.workers.evaluate()
@@ -333,6 +339,7 @@ def batches(host: Host) -> list[float]:
     return times_s
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("text", ["Job.byId(1)!.n", "Job.byId(1)!.update({})?.n"])
 def test_simultaneous_queries_are_spread_over_batches(text: str) -> None:
     leader = start()
@@ -397,6 +404,7 @@ def test_new_leader_sees_entries_that_it_has_not_stored_yet(
     assert 99 == new.data("Job.byId(100)!.update({})!.n")
 
 
+@pytest.mark.slow
 def test_applying_pauses_while_store_is_behind(monkeypatch: pytest.MonkeyPatch) -> None:
     leader = start(3)
     slow = leader.cluster.others(leader)[0]
@@ -497,6 +505,7 @@ def test_read_point_includes_staged_transaction(monkeypatch: pytest.MonkeyPatch)
     assert [leader.member.core.last.index] == [point.index for point in points]
 
 
+@pytest.mark.slow
 def test_dead_range_does_not_hide_staged_writes(
     queue: Host, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -548,6 +557,7 @@ def test_new_leader_does_not_load_large_inherited_entries(monkeypatch: pytest.Mo
     assert 51 == run(new, "Job.create({})\nJob.all().count()")
 
 
+@pytest.mark.slow
 def test_large_stored_code_is_never_parsed_on_event_loop(monkeypatch: pytest.MonkeyPatch) -> None:
     leader = start()
     body = "() => [" + "1," * 5000 + "2].length"
@@ -630,6 +640,7 @@ def test_call_graph_is_analysed_once_for_each_function(monkeypatch: pytest.Monke
     assert len(parsed) <= 18
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("text", "typecheck"),
     [

@@ -38,6 +38,7 @@ def test_stopped_driver_rejects_pending_and_new_queries() -> None:
         assert "left the cluster" in str(response)
 
 
+@pytest.mark.slow
 def test_started_driver_elects_a_sole_voter_and_then_sleeps_between_heartbeats() -> None:
     async def run() -> tuple[int, float]:
         host, clock = Cluster(1).hosts[0], SystemClock()

@@ -17,6 +17,7 @@ from support.node import Cluster
 from support.node.cluster import query
 
 
+@pytest.mark.slow
 def test_write_submitted_from_callback_is_tracked_by_its_own_index(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -252,6 +252,7 @@ def test_cluster_serves_only_reads_until_writes_are_enabled() -> None:
     assert 2 == leader.data("1 + 1")
 
 
+@pytest.mark.slow
 def test_pending_proposals_are_bounded(one: Host) -> None:
     stall_log(one)
     responses = [one.submit(query("A.create({})")) for _ in range(PROPOSALS_PENDING_MAX + 2)]
@@ -348,6 +349,7 @@ def test_cursor_of_replaced_index_is_rejected(one: Host) -> None:
         assert (400, True) == (response.http_status, b"invalid_cursor" in response.data)
 
 
+@pytest.mark.slow
 def test_long_write_fails_with_contention_after_five_attempts(one: Host) -> None:
     """Each conflicting write also creates a key, so no reservation holds it back."""
     one.data("A.create({id: 1, left: 5})")
@@ -501,6 +503,7 @@ def test_forwarded_write_is_applied_once_after_leader_loss(three: Cluster) -> No
 # ---------------------------------------------------------------- lagging members
 
 
+@pytest.mark.slow
 def test_lagging_member_applies_in_batches(three: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     """Between batches it can respond to heartbeats and probes."""
     monkeypatch.setattr("faunadb.node.leader.proposals.SHARED_TRANSACTIONS_MAX", 1)

@@ -67,6 +67,7 @@ def term(cluster: Cluster) -> int:
     return max(host.member.core.term for host in cluster.hosts)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("delay_ticks", [0, 15])
 @pytest.mark.parametrize("sync_ticks", [60, 200])
 @pytest.mark.parametrize("is_slow", ["100", "010", "110", "011", "111"])
@@ -115,6 +116,7 @@ def test_members_that_start_on_slow_disks_elect_a_leader(sync_ticks: tuple[int, 
     )
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("sync_ticks", [(200, 200, 200), (0, 0, 200), (0, 200, 0), (60, 60, 200)])
 def test_dead_leader_is_replaced_in_one_election_on_slow_disks(
     three: Cluster, sync_ticks: tuple[int, ...]

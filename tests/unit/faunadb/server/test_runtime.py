@@ -14,6 +14,7 @@ from faunadb.server.runtime import RunningMember
 from faunadb.server.settings import Address
 
 
+@pytest.mark.slow
 def test_node_stops_before_the_snapshot_thread_is_joined(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

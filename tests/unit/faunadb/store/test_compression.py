@@ -83,6 +83,7 @@ def test_small_or_incompressible_document_is_stored_as_it_is(text: str) -> None:
     assert mvcc.encode_version({"text": text}, None) == effects.writes[0][1]
 
 
+@pytest.mark.slow
 def test_state_of_english_documents_is_smaller_than_their_json(tmp_path: Path) -> None:
     harness, json_bytes = StoreHarness(), 0
     with closing(LmdbEngine(tmp_path, "state")) as engine:

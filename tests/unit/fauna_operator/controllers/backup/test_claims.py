@@ -119,6 +119,7 @@ def test_claim_is_verified_with_the_clusters_store_and_keys_while_it_has_no_memb
     assert ("Completed", uri) == (env.status("one")["phase"], env.status("one")["uri"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "forgery",
     [

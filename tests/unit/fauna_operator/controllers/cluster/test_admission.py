@@ -102,6 +102,7 @@ def env() -> Platform:
     return found
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("state", [CRASHING, NEVER_READY], ids=["crashing", "never ready"])
 @pytest.mark.parametrize("affected", [(1,), (3,), (2, 3), (1, 2, 3)], ids=str)
 def test_template_that_removes_a_faulty_sidecar_is_rolled_out_without_losing_quorum(
@@ -116,6 +117,7 @@ def test_template_that_removes_a_faulty_sidecar_is_rolled_out_without_losing_quo
     assert READY == conditions(env)["Ready"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("state", [CRASHING, NEVER_READY], ids=["crashing", "never ready"])
 def test_replacement_continues_once_the_successor_loses_its_faulty_sidecar(
     env: Platform, state: Object
@@ -146,6 +148,7 @@ def test_quota_that_keeps_rejecting_the_new_template_stops_a_rollout(env: Platfo
     assert "exceeded quota" in env.ready_message()
 
 
+@pytest.mark.slow
 def test_smaller_requests_are_rolled_out_while_a_new_member_exceeds_the_quota(
     env: Platform,
 ) -> None:

@@ -155,6 +155,7 @@ def converged() -> ClusterEnvironment:
     return env
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("path", "value"), FIELDS, ids=lambda given: ".".join(given) if isinstance(given, tuple) else ""
 )
@@ -183,6 +184,7 @@ def test_changing_and_reverting_field_restarts_pods_only_for_new_template(
         assert ("True", suspension or "AllMembersReady") == condition
 
 
+@pytest.mark.slow
 def test_cluster_converges_to_last_of_many_rapid_edits(converged: ClusterEnvironment) -> None:
     env = converged.copy()
     seconds = itertools.count()

@@ -146,6 +146,7 @@ def test_unusable_store_is_reported_and_not_turned_on() -> None:
     assert [] == env.fencing_requests
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("changed", "lease_s", "is_removed"),
     [
@@ -183,6 +184,7 @@ def test_consent_does_not_cover_a_later_change_of_the_spec(env: FencingEnvironme
     assert ("ConsentInvalid", 1) == (outcome(env, "change"), len(env.fencing_requests))
 
 
+@pytest.mark.slow
 def test_rollout_stops_at_a_member_that_cannot_renew_the_lease() -> None:
     env = FencingEnvironment(**vars(new_environment(replicas=3, fencing=fencing())))
     settle(env)
@@ -293,6 +295,7 @@ def test_restore_keeps_the_fencing_settings(env: FencingEnvironment) -> None:
     assert (role, 1) == (env.roles[1], len(env.fencing_requests))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("site", "is_kept"), [(SITE, True), (f"{SITE}2", False), (None, False)])
 def test_copy_stays_in_the_group_only_under_the_name_in_the_record(
     site: str | None, *, is_kept: bool

@@ -148,6 +148,7 @@ def _failed_change() -> ClusterEnvironment:
     return env
 
 
+@pytest.mark.slow
 def test_operator_upgrade_restarts_no_member_until_the_owner_asks(next_image: str) -> None:
     env = cluster(selfHealing={"enabled": False})  # a change that does not affect the pods
     before = uids(env)
@@ -161,6 +162,7 @@ def test_operator_upgrade_restarts_no_member_until_the_owner_asks(next_image: st
     assert not set(before) & set(uids(env))
 
 
+@pytest.mark.slow
 def test_new_pods_keep_the_version_while_an_upgrade_is_pending(
     next_image: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -178,6 +180,7 @@ def test_new_pods_keep_the_version_while_an_upgrade_is_pending(
     assert ("", after) == (waits_for(env), uids(env))
 
 
+@pytest.mark.slow
 def test_owner_can_roll_back_while_an_upgrade_is_pending(next_image: str) -> None:
     env = cluster(image={"tag": "trial"})
     upgraded_operator(env, next_image).run(2)
@@ -212,6 +215,7 @@ def test_lost_pod_gets_the_new_image_if_the_old_one_is_no_longer_allowed() -> No
     assert ("UpgradeNotRequested", [OLD, NEW, OLD]) == (waits_for(env), images(env))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("limit", [1, 2])
 def test_upgrade_rolls_a_few_clusters_at_a_time_across_operator_restarts(limit: int) -> None:
     envs = [cluster() for _ in range(3)]
@@ -254,6 +258,7 @@ def test_failed_upgrade_halts_the_others_even_if_they_lose_a_pod() -> None:
     assert ("UpgradeHalted", [OLD] * 3) == (waits_for(waiting), images(waiting))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("change", "settings"),
     [
@@ -280,6 +285,7 @@ def test_owners_change_does_not_queue() -> None:
     assert [NEW] * 3 == images(env)
 
 
+@pytest.mark.slow
 def test_clusters_that_cannot_roll_hold_up_no_other() -> None:
     broken, last = cluster(), cluster()
     broken.objects["Pod", f"{NAME}-2"]["spec"]["containers"][0]["image"] = BROKEN

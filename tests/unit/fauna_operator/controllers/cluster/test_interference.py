@@ -70,6 +70,7 @@ class QuotaEnvironment(ClusterEnvironment):
         return await super().create(manifest)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", [PVC, "Pod"])
 def test_quota_rejection_does_not_block_other_work(kind: str) -> None:
     """After a rejected scale-up, scaling back down and recreating an evicted pod still work."""
@@ -102,6 +103,7 @@ def test_volumes_are_resized_without_a_leader() -> None:
     assert ["2Gi"] * 3 == sizes
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "spec",
     [
@@ -139,6 +141,7 @@ class PriorityClassEnvironment(ClusterEnvironment):
         return await super().create(manifest)
 
 
+@pytest.mark.slow
 def test_template_rejected_by_api_server_is_rolled_back() -> None:
     """The deleted pod is recreated from the last good template, and the status gives the reason."""
     env = PriorityClassEnvironment()
@@ -156,6 +159,7 @@ def test_template_rejected_by_api_server_is_rolled_back() -> None:
     assert ("True", "AllMembersReady") == conditions(env)["Ready"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("retention", ["99999999h", "edited"])
 def test_unusual_quarantine_deadline_does_not_break_reconcile(retention: str) -> None:
     """The deadline is either beyond the range of dates or edited by hand into RFC 3339 format."""
@@ -247,6 +251,7 @@ def test_condition_has_the_reason_why_a_snapshot_has_failed() -> None:
     assert "the cluster wrote more" in str([each["message"] for each in status["conditions"]])
 
 
+@pytest.mark.slow
 def test_retries_of_stalled_learners_are_limited() -> None:
     """Each attempt leaves a quarantined volume behind."""
     env, now = StalledLearnerEnvironment(), [0.0]

@@ -207,6 +207,7 @@ def test_removing_the_restart_request_restarts_nothing() -> None:
     assert (pods, READY) == (uids(env, "Pod"), conditions(env)["Ready"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("replicas", "listed", "expected"),
     [(1, [1], [2]), (3, [1], [2, 3, 4]), (3, [1, 2, 3], [4, 5, 6]), (4, [4], [1, 2, 3, 5])],
@@ -267,6 +268,7 @@ def test_replacement_happens_once_despite_a_crash_and_recreation_at_any_write() 
         assert (writes, 1, READY) == (writes, len(members(env)), conditions(env)["Ready"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("replicas", [1, 4])
 def test_storage_class_change_replaces_every_member(replicas: int) -> None:
     env = ready_cluster(replicas, storage=storage("fast"))
@@ -277,6 +279,7 @@ def test_storage_class_change_replaces_every_member(replicas: int) -> None:
     assert list(range(replicas + 1, 2 * replicas + 1)) == members(env)
 
 
+@pytest.mark.slow
 def test_storage_class_change_does_not_use_up_the_healing_limit() -> None:
     env = ready_cluster(storage=storage("fast"))
     run(env)
@@ -287,6 +290,7 @@ def test_storage_class_change_does_not_use_up_the_healing_limit() -> None:
     assert [4, 5, 7] == members(env)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("replicas", [1, 4])
 @pytest.mark.parametrize("correction", [{"size": "1Gi"}, storage("fast")], ids=["revert", "fast"])
 def test_missing_storage_class_costs_no_member(replicas: int, correction: Object) -> None:
@@ -330,6 +334,7 @@ def test_class_that_a_webhook_substitutes_causes_no_replacement() -> None:
     assert [2] == members(env)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("replicas", "expected"), [(1, [1]), (3, [1, 3, 4])])
 def test_member_is_removed_first_only_if_allowed_and_never_the_last(
     replicas: int, expected: list[int]

@@ -105,6 +105,7 @@ def test_read_service_prefers_read_replicas_and_never_loses_its_last_pod(env: En
     assert (voters, {4}) == (env.readers(), set(env.drains))
 
 
+@pytest.mark.slow
 def test_read_service_keeps_a_pod_while_its_only_read_replica_is_promoted(env: Environment) -> None:
     env.settle(replicas=4)
 
@@ -113,6 +114,7 @@ def test_read_service_keeps_a_pod_while_its_only_read_replica_is_promoted(env: E
     assert {f"{NAME}-6"} == env.readers()
 
 
+@pytest.mark.slow
 def test_read_service_keeps_a_pod_while_read_replicas_are_replaced(env: Environment) -> None:
     env.settle(replicas=4)
 

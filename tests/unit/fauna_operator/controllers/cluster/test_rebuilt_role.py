@@ -130,6 +130,7 @@ def restore_older_backups(env: StandbyEnvironment) -> None:
     lose_the_data(env, keeps_config_map=True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("standby", [STANDBY, None], ids=["standby", "no standby"])
 @pytest.mark.parametrize("stage", STAGES)
 @pytest.mark.parametrize(
@@ -160,6 +161,7 @@ def test_rebuild_keeps_the_role_whatever_the_manifest_says(
     assert current_role(before).history == current_role(env).history
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("standby", [STANDBY, {}, None], ids=["source", "no source", "primary"])
 @pytest.mark.parametrize("evidence", ["store", "ConfigMap", "unreadable", "none"])
 @pytest.mark.parametrize("stage", ["promoted", "demoted"])

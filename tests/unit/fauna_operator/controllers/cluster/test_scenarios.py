@@ -143,6 +143,7 @@ def test_cluster_bootstraps_once_despite_lost_response_at_any_write() -> None:
         assert (n, 1, [1, 2, 3]) == (n, env.bootstrap_count, sorted(env.voters))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("victims", [[1], [2], [3], [1, 2], [1, 2, 3]])
 def test_deleted_pods_are_recreated_on_their_volumes(victims: list[int]) -> None:
     env = new_environment()
@@ -267,6 +268,7 @@ def test_voter_with_lost_volume_is_swapped_for_new_member(loss: str) -> None:
     assert_only_members_have_certificates(env)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("obstacle", ["finalizer", "admission policy"])
 def test_certificate_that_cannot_be_deleted_does_not_stop_a_replacement(
     monkeypatch: pytest.MonkeyPatch, obstacle: str
@@ -345,6 +347,7 @@ def assert_only_members_have_certificates(env: ClusterEnvironment) -> None:
 SHAPES = {1: (1, 0, 1), 3: (3, 0, 3), 4: (3, 1, 4), 5: (5, 0, 5), 6: (5, 1, 6), 7: (5, 2, 7)}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "counts", [[3, 5, 3, 1, 3, 4], [5, 4, 5], [4, 6, 5], [1, 4, 1], [3, 7, 3], [6, 4, 3]]
 )
@@ -403,6 +406,7 @@ def test_scaling_can_be_reverted_at_any_write(before: int, after: int) -> None:
     assert writes > 5
 
 
+@pytest.mark.slow
 def test_scaling_eleven_members_does_not_depend_on_list_order() -> None:
     env = new_environment(replicas=11)
     env.shuffle = random.Random(7)
@@ -511,6 +515,7 @@ def test_broken_template_is_tried_on_one_member_and_rolled_back() -> None:
     assert f"kubectl fauna cluster restart {NAME}" in operation["blockedBy"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("next_tag", ["latest", "next"])
 def test_stuck_rollout_resumes_when_spec_is_fixed_or_reverted(next_tag: str) -> None:
     env = new_environment(updateStrategy={"minReadyDuration": "0s", "memberReadyTimeout": "0s"})
@@ -551,6 +556,7 @@ def test_single_member_is_rolled_back_without_a_leader() -> None:
     assert ("True", "QuorumHealthy") == conditions(env)["Available"]
 
 
+@pytest.mark.slow
 def test_scaling_during_rollout_completes_both() -> None:
     env = new_environment()
     run(env)
@@ -582,6 +588,7 @@ def reasons(env: ClusterEnvironment) -> list[str]:
     return [reason for reason, _ in env.events]
 
 
+@pytest.mark.slow
 def test_each_membership_change_records_one_event() -> None:
     env = new_environment()
     run(env)

@@ -71,6 +71,7 @@ def test_rollout_proceeds_despite_unschedulable_new_member(crowded: ClusterEnvir
     assert ["RolloutStarted", "RolloutFinished"] == [r for r, _ in crowded.events if "Rollout" in r]
 
 
+@pytest.mark.slow
 def test_members_keep_their_nodes_after_operator_crash_during_rollout(
     crowded: ClusterEnvironment,
 ) -> None:

@@ -79,6 +79,7 @@ Stages = list[tuple[StandbyEnvironment, Manifest]]
 SEEDED, PROMOTED, DEMOTED = 0, 2, 3
 
 
+@pytest.mark.slow
 def test_each_request_is_carried_out_and_changes_the_code(stages: Stages) -> None:
     assert [False, False, True, False, True, False, False] == [e.is_writable for e, _ in stages]
     assert [1, 2, 2, 2, 2, 2, 3] == [env.current_incarnation() for env, _ in stages]
@@ -115,6 +116,7 @@ def test_old_requests_have_no_effect_on_a_recreated_standby(stages: Stages) -> N
     assert {"ConsentInvalid"} == {outcome(env, f"copy-{n}") for n in range(len(stages) - 1)}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("stage", "standby", "reason"),
     [
@@ -179,6 +181,7 @@ def restore_in_place(env: StandbyEnvironment) -> None:
     env.request_restore(EXTERNAL, "by-hand", safetyBackup=False)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("keeps_spec", [True, False])
 @pytest.mark.parametrize("fault", [lose_every_volume, restore_in_place])
 @pytest.mark.parametrize("stage", [SEEDED, PROMOTED, DEMOTED])
@@ -207,6 +210,7 @@ def test_promotion_that_was_not_observed_is_not_replaced_by_the_source(stages: S
     assert "--standby" not in job_arguments(env, "-auto-restore")
 
 
+@pytest.mark.slow
 def test_standby_stays_read_only_if_a_quorum_recovery_loses_its_role() -> None:
     env = new_standby(replicas=3)
     settle(env)
@@ -241,6 +245,7 @@ def test_backup_after_a_promotion_is_taken_once(stages: Stages) -> None:
     assert ("FaunaBackup", name) not in env.objects
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_later_backup", [True, False])
 def test_gap_causes_a_reseed_only_if_that_helps(stages: Stages, *, has_later_backup: bool) -> None:
     env = copy.deepcopy(stages[SEEDED][0])

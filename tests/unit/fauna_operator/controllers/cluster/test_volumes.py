@@ -161,6 +161,7 @@ def test_volumes_grow_in_steps_up_to_the_limit_without_changing_the_spec() -> No
     assert "2Gi" == cluster.resource["status"]["volumeSize"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("limit", "available_mib", "expected"),
     [("10Gi", 1400, "1536Mi"), ("1Gi", 400, "1536Mi"), ("", 400, "1536Mi"), ("", 1400, "1Gi")],

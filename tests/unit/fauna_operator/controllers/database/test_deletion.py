@@ -150,6 +150,7 @@ async def check_history(first: str, second: str, third: str, *, is_operator_up: 
     assert (is_kept and had_finalizer) == len(site.events("DatabaseRetained")), history
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("first", FIRST_STATES)
 def test_database_is_dropped_only_by_the_primary_on_which_it_was_deleted(first: str) -> None:
     async def check_all() -> None:

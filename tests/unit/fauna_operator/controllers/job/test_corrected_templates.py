@@ -94,6 +94,7 @@ def test_running_backup_is_not_restarted_by_a_new_template() -> None:
     assert ("Completed", 1) == (env.status("one")["phase"], env.log.count("create Job one-backup"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("spared", "phase"), [("", "Validating"), ("--dry-run", "Restoring")])
 def test_restore_continues_after_the_correction(spared: str, phase: str) -> None:
     env = restores()

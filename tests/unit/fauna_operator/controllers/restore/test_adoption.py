@@ -83,6 +83,7 @@ def adoption_events(env: RestoreEnvironment) -> list[str]:
     return [note for reason, note in env.events if reason == "VolumesAdopted"]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("replicas", [1, 3, 5])
 @pytest.mark.parametrize("bootstrap", [{}, FROM_BACKUP], ids=["empty", "from-backup"])
 def test_recreated_cluster_continues_with_its_data(replicas: int, bootstrap: Object) -> None:
@@ -145,6 +146,7 @@ def test_discarding_applies_only_to_the_cluster_that_it_names() -> None:
     assert (READY, cluster_id) == (conditions(env)["Ready"], status(env)["clusterID"])
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("copied", [False, True])
 def test_volumes_of_two_clusters_wait_until_one_is_discarded(copied: bool) -> None:
     env = ready_cluster()
@@ -188,6 +190,7 @@ def copies(what: str) -> RestoreEnvironment:
     return env
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "what",
     ["namespace", "namespace with status", "PVCs", "bare snapshots", "under a living cluster"],
@@ -215,6 +218,7 @@ def test_copies_start_new_incarnation_from_most_complete_one(what: str) -> None:
     assert storage.location.endswith(status(env)["backupSubpath"])
 
 
+@pytest.mark.slow
 def test_automatic_restore_of_a_copy_reads_its_own_subfolder() -> None:
     env = copies("PVCs")
     run(env)
@@ -277,6 +281,7 @@ def test_one_copy_in_a_running_cluster_is_replaced_and_never_started() -> None:
     assert ([1, 2, 4], 1, last) == (voters(env), status(env)["incarnation"], disk(env, 3).last)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("everything", [False, True])
 def test_completed_restores_are_not_repeated(everything: bool) -> None:
     env = ready_cluster(replicas=1)
@@ -301,6 +306,7 @@ def request_new_cluster(env: RestoreEnvironment, name: str) -> None:
     env.put({"kind": RESTORE, "metadata": metadata, "spec": {"source": EXTERNAL, "target": target}})
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(("name", "phase"), [("first", "Completed"), ("other", "Failed")])
 def test_restore_to_new_cluster_never_replaces_retained_data(name: str, phase: str) -> None:
     env = new_environment()
@@ -330,6 +336,7 @@ def pod_uids(env: RestoreEnvironment, *member_ids: int) -> list[str]:
     return [env.objects["Pod", f"{NAME}-{each}"]["metadata"]["uid"] for each in member_ids]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("replaced", [False, True])
 def test_copy_from_an_earlier_resource_never_stops_a_running_cluster(replaced: bool) -> None:
     env = ready_cluster()
@@ -379,6 +386,7 @@ def test_copies_that_have_the_labels_of_a_cluster_with_another_name_are_adopted(
     assert (READY, [2, 4, 5]) == (conditions(env)["Ready"], voters(env))
 
 
+@pytest.mark.slow
 def test_unlabelled_copies_replace_all_volumes_of_a_hibernated_cluster() -> None:
     env = ready_cluster()
     spec = env.objects[names.KIND, NAME]["spec"]
@@ -423,6 +431,7 @@ def test_no_member_is_created_until_the_root_secret_is_restored() -> None:
     assert READY == conditions(env)["Ready"]
 
 
+@pytest.mark.slow
 def test_second_copy_from_the_same_snapshots_takes_its_own_base_backup() -> None:
     env = copies("bare snapshots")
     second = env.copy()
@@ -442,6 +451,7 @@ def persistent_volume(env: RestoreEnvironment, policy: str = "Retain", **claim: 
     return str(stored["metadata"]["uid"])
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("bootstrap", [{}, FROM_BACKUP], ids=["empty", "from-backup"])
 @pytest.mark.parametrize("decision", ["bind", "discard"])
 def test_cluster_waits_for_the_volumes_that_outlived_its_namespace(
@@ -504,6 +514,7 @@ def test_restore_that_is_created_again_continues_with_the_cluster_that_it_create
     assert {"first": "Completed"} == env.restores()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("phase", "outcome", "incarnation"),
     [

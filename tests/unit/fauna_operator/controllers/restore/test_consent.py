@@ -47,6 +47,7 @@ def assert_refused(env: RestoreEnvironment, message: str) -> None:
     assert [1] == list(env.groups)
 
 
+@pytest.mark.slow
 @SOURCES
 def test_restore_waits_for_its_code(source: Manifest) -> None:
     env = awaiting(source)
@@ -59,6 +60,7 @@ def test_restore_waits_for_its_code(source: Manifest) -> None:
     assert ({"back": "Completed"}, [1, 2]) == (env.restores(), list(env.groups))
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("standby", [True, False])
 def test_consent_says_if_the_cluster_becomes_a_standby(*, standby: bool) -> None:
     env = awaiting({**EXTERNAL, "standby": standby})
@@ -66,6 +68,7 @@ def test_consent_says_if_the_cluster_becomes_a_standby(*, standby: bool) -> None
     assert standby == ("read-only standby" in restore_status(env, "back")["consent"]["message"])
 
 
+@pytest.mark.sampled(1)
 @SOURCES
 @pytest.mark.parametrize("phase", ["", "AwaitingConsent", "Accepted"])
 def test_copy_of_a_confirmed_restore_never_runs(source: Manifest, phase: str) -> None:
@@ -79,6 +82,7 @@ def test_copy_of_a_confirmed_restore_never_runs(source: Manifest, phase: str) ->
     assert_refused(env, "create another")
 
 
+@pytest.mark.sampled(1)
 @SOURCES
 @pytest.mark.parametrize("phase", ["AwaitingConsent", "Accepted"])
 def test_confirmed_restore_does_not_start_after_its_deadline(source: Manifest, phase: str) -> None:
@@ -96,12 +100,14 @@ def test_unconfirmed_restore_is_refused_by_the_cluster_controller_too() -> None:
     assert_refused(env, "was not confirmed")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("component", [names.AUTO_RESTORE, names.RESEED])
 def test_label_of_the_operator_does_not_replace_consent(component: str) -> None:
     assert_refused(awaiting(EXTERNAL, **{names.COMPONENT: component}), "cancelled")
     assert {"back": "AwaitingConsent"} == awaiting(AUTO, **{names.COMPONENT: component}).restores()
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("component", [names.AUTO_RESTORE, names.RESEED])
 def test_label_of_the_operator_does_not_allow_another_store(component: str) -> None:
     source = {**EXTERNAL, "storeRef": store_ref({"pvc": {"claimName": "other"}})}

@@ -32,6 +32,7 @@ def run(policy: str, namesake: Manifest | None, *, job_fails: bool = False) -> R
     return env
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("policy", "state", "reason"),
     [
@@ -59,6 +60,7 @@ def test_selected_point_is_restored() -> None:
     assert ("True", "AllMembersReady") == conditions(env)["Ready"]
 
 
+@pytest.mark.slow
 def test_store_that_the_predecessor_had_left_is_not_restored_without_consent() -> None:
     """The predecessor's ConfigMap has its latest role, but not its latest data."""
     env = run("Restore", {"state": "absent"})
@@ -79,6 +81,7 @@ def expire(env: RestoreEnvironment, job: str) -> int:
     return int(env.objects.pop(("Job", f"{NAME}-{job}"))["spec"]["ttlSecondsAfterFinished"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("policy", ["Stop", "Restore"])
 def test_check_is_repeated_with_a_backoff_until_the_store_can_be_read(policy: str) -> None:
     env, delays = run(policy, None), []
@@ -95,6 +98,7 @@ def test_check_is_repeated_with_a_backoff_until_the_store_can_be_read(policy: st
     assert "AllMembersReady" == conditions(env)["Ready"][1]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("policy", ["Restore", "Ignore"])
 def test_stopped_cluster_follows_a_changed_policy(policy: str) -> None:
     env = run("Stop", {"state": "found"})
@@ -107,6 +111,7 @@ def test_stopped_cluster_follows_a_changed_policy(policy: str) -> None:
     assert (policy == "Restore") == ("restored" in env.objects[names.KIND, NAME]["status"])
 
 
+@pytest.mark.slow
 def test_failed_restore_gives_advice_and_is_repeated() -> None:
     env = run("Restore", {"state": "restorable", "source": SOURCE}, job_fails=True)
     ready = find_condition(env.objects[names.KIND, NAME]["status"], "Ready")

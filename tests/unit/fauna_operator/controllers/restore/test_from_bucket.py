@@ -141,6 +141,7 @@ def test_cluster_bootstraps_from_a_name_and_records_the_backup() -> None:
     assert "b1" == env.objects[names.KIND, NAME]["status"]["restored"]["backupID"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("source", [EXTERNAL, AUTO], ids=["backup", "survivor"])
 def test_writes_wait_for_the_base_backup_but_not_forever(
     source: Object, monkeypatch: pytest.MonkeyPatch
@@ -202,6 +203,7 @@ def delete_nodes(env: RestoreEnvironment) -> None:
     env.unschedulable = {1, 2, 3}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("lose", [delete_volumes, empty_volumes, delete_nodes])
 def test_total_loss_restores_the_current_incarnation_and_reports_the_loss(
     lose: Callable[[RestoreEnvironment], None],
@@ -302,6 +304,7 @@ def automatic() -> RestoreEnvironment:
     return ready_cluster(replicas=3, backup=AUTOMATIC)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("fault", "message"),
     [
@@ -326,6 +329,7 @@ def test_nothing_is_restored_while_data_may_remain(
     assert message in ready_message(env)
 
 
+@pytest.mark.slow
 def test_volume_that_reappears_cancels_the_restore_until_it_is_gone(
     automatic: RestoreEnvironment,
 ) -> None:
@@ -344,6 +348,7 @@ def test_volume_that_reappears_cancels_the_restore_until_it_is_gone(
     assert tick_until(env, lambda: "Completed" in env.restores().values())
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("steps", "restores"),
     [
@@ -390,6 +395,7 @@ def test_automatic_restore_reads_only_a_store_that_has_the_newest_data(
     assert restores or "the backup store was changed" in ready_message(env)
 
 
+@pytest.mark.slow
 def test_failing_restore_stops_before_it_fills_the_namespace_with_volumes() -> None:
     env = ready_cluster(backup=AUTOMATIC)
     env.job_fails = True

@@ -118,6 +118,7 @@ def test_recovery_waits_while_unreachable_members_may_be_serving() -> None:
     assert ["orders-1", "orders-2", "orders-3"] == env.pods()
 
 
+@pytest.mark.slow
 def test_fencing_waits_for_pod_on_unresponsive_node() -> None:
     """The member may still be serving until its pod has certainly terminated."""
     env = ready_cluster(replicas=5)
@@ -136,6 +137,7 @@ def test_fencing_waits_for_pod_on_unresponsive_node() -> None:
     assert 5 == len(voters(env))
 
 
+@pytest.mark.slow
 def test_in_place_restore_rebuilds_cluster_on_new_volumes() -> None:
     env = ready_cluster()
     before = volumes(env)
@@ -213,6 +215,7 @@ def test_restore_job_ignores_image_changed_during_restore() -> None:
     assert not pod["containers"][0]["image"].endswith("no-such")
 
 
+@pytest.mark.slow
 def test_survivor_pod_evicted_during_fencing_is_recreated() -> None:
     """Fencing can wait for hours until a dead node is confirmed dead."""
     env = ready_cluster(5)
@@ -232,6 +235,7 @@ def test_survivor_pod_evicted_during_fencing_is_recreated() -> None:
     assert ("True", "AllMembersReady") == conditions(env)["Ready"]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("writes", [1, 2, 3])
 def test_bootstrap_from_backup_survives_operator_crash(writes: int) -> None:
     """The operator crashes `writes` writes after creating the restore Job."""
@@ -328,6 +332,7 @@ def test_failed_restore_job_leaves_cluster_unchanged() -> None:
     assert ("True", "AllMembersReady") == conditions(env)["Ready"]
 
 
+@pytest.mark.slow
 def test_restore_job_is_deleted_when_its_pod_would_keep_a_deleted_pvc() -> None:
     env = ready_cluster()
     env.request_restore(EXTERNAL, "back", safetyBackup=False)
@@ -360,6 +365,7 @@ def test_deleting_restore_before_new_incarnation_cancels_it() -> None:
     assert ("True", "AllMembersReady") == conditions(env)["Ready"]
 
 
+@pytest.mark.slow
 def test_restore_survives_temporary_403_on_list() -> None:
     """An API server that has just started has not loaded its RBAC rules yet."""
     env = ready_cluster()
@@ -381,6 +387,7 @@ def test_restore_survives_temporary_403_on_list() -> None:
     assert "Completed" == restore_status(env, "back")["phase"]
 
 
+@pytest.mark.slow
 def test_stale_operator_does_not_recreate_pods_of_old_incarnation() -> None:
     env = ready_cluster()
     for name in env.pods():
@@ -402,6 +409,7 @@ def test_stale_operator_does_not_recreate_pods_of_old_incarnation() -> None:
     env.run_kubelets()
 
 
+@pytest.mark.slow
 def test_each_successive_restore_increments_incarnation_once() -> None:
     env = ready_cluster()
     env.request_restore(EXTERNAL, "one", safetyBackup=False)
@@ -439,6 +447,7 @@ def with_restore_request(scenario: str) -> RestoreEnvironment:
     return env
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("scenario", SCENARIOS)
 def test_restore_has_same_outcome_after_operator_crash_at_any_write(scenario: str) -> None:
     template = with_restore_request(scenario)
@@ -455,6 +464,7 @@ def test_restore_has_same_outcome_after_operator_crash_at_any_write(scenario: st
         assert (n, outcome) == (n, (env.restores(), voters(env), env.current_incarnation()))
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("scenario", SCENARIOS)
 def test_restore_completes_when_operator_crashes_after_every_write(scenario: str) -> None:
     template = with_restore_request(scenario)
@@ -474,6 +484,7 @@ def test_restore_completes_when_operator_crashes_after_every_write(scenario: str
     assert outcome == (env.restores(), voters(env), env.current_incarnation())
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("scenario", SCENARIOS)
 def test_restore_has_same_outcome_after_lost_response_at_any_write(scenario: str) -> None:
     template = with_restore_request(scenario)
@@ -496,6 +507,7 @@ def test_restore_has_same_outcome_after_lost_response_at_any_write(scenario: str
         assert (n, outcome) == (n, (env.restores(), voters(env), env.current_incarnation()))
 
 
+@pytest.mark.slow
 def test_second_recovery_supersedes_first_after_quorum_loss_during_scale_up() -> None:
     env = cluster_without_quorum()
     env.request_restore(AUTO, "first")
@@ -547,6 +559,7 @@ def test_new_cluster_ignores_pods_and_certificates_of_deleted_one() -> None:
     assert ("True", "Current") == conditions(env)["CredentialsReady"]
 
 
+@pytest.mark.slow
 def test_reapplied_restore_does_not_run_again() -> None:
     """A GitOps tool may recreate a deleted FaunaRestore, which must not discard newer data."""
     env = ready_cluster()

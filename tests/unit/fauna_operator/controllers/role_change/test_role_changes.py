@@ -88,6 +88,7 @@ def phase(env: StandbyEnvironment) -> str:
     return str(env.change_status("r").get("phase", "Pending"))
 
 
+@pytest.mark.sampled(1)
 @every_operation
 def test_request_runs_once_with_consent_and_reports_every_phase(
     starts: Starts, operation: str
@@ -110,6 +111,7 @@ def test_request_runs_once_with_consent_and_reports_every_phase(
     assert [] == env.objects[KIND, "r"]["metadata"]["finalizers"]
 
 
+@pytest.mark.sampled(1)
 @every_operation
 def test_copy_never_runs_whatever_became_of_the_original(starts: Starts, operation: str) -> None:
     """The copy is that of Git, or that of a restore tool, which also brings back the status."""
@@ -129,6 +131,7 @@ def test_copy_never_runs_whatever_became_of_the_original(starts: Starts, operati
     assert 6 == len(seen)
 
 
+@pytest.mark.sampled(1)
 @every_operation
 def test_deletion_cancels_exactly_until_the_point_of_no_return(
     starts: Starts, operation: str
@@ -143,6 +146,7 @@ def test_deletion_cancels_exactly_until_the_point_of_no_return(
         assert (KIND, "r") not in env.objects
 
 
+@pytest.mark.sampled(1)
 @every_operation
 def test_stale_read_cannot_commit_a_deleted_request(starts: Starts, operation: str) -> None:
     *_, env = (each for each in steps(starts[operation], operation) if phase(each) == "Preparing")
@@ -156,6 +160,7 @@ def test_stale_read_cannot_commit_a_deleted_request(starts: Starts, operation: s
     assert changes(starts[operation]) == changes(env)
 
 
+@pytest.mark.sampled(1)
 @every_operation
 def test_request_does_not_run_when_the_operator_returns_after_a_month(
     starts: Starts, operation: str
@@ -170,6 +175,7 @@ def test_request_does_not_run_when_the_operator_returns_after_a_month(
         assert (expected, changes(starts[operation])) == (outcome(env, "r"), changes(env))
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("obstructed", "expected"), [("Preparing", "NoProgress"), ("Committing", "NotCommitted")]
 )
@@ -296,6 +302,7 @@ def restore(env: StandbyEnvironment) -> None:
     settle(env)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("event", [change_source, change_role_and_back, restore])
 def test_code_is_void_in_other_circumstances(
     starts: Starts, event: Callable[[StandbyEnvironment], None]

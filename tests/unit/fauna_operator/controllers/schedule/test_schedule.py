@@ -373,6 +373,7 @@ def test_replace_policy_deletes_running_backup() -> None:
     assert backup_names(2) == scenario.backups()
 
 
+@pytest.mark.slow
 def test_failed_backups_are_pruned_and_last_verified_is_kept() -> None:
     scenario = Scenario(
         with_schedule(new_environment(), retention={"keepLast": 1, "failedHistoryLimit": 2})
@@ -429,6 +430,7 @@ def test_invalid_schedule_is_reported_in_condition() -> None:
     assert "Mars/Olympus" in condition["message"]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("with_backups", [False, True], ids=["schedule", "namespace"])
 def test_recreated_schedule_repeats_no_run_and_expires_its_earlier_backups(
     with_backups: bool,
@@ -468,6 +470,7 @@ def test_recreated_base_backup_keeps_its_place_in_the_retention_order() -> None:
     assert backup_names(1, 2) == sorted(scenario.backups())
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("protection", ["other cluster ID", "keep"])
 def test_retention_never_deletes_protected_data(protection: str) -> None:
     env = with_schedule(new_environment(), immediate=True, retention={"keepLast": 3})

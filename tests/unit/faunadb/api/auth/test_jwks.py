@@ -105,6 +105,7 @@ def test_key_is_found_by_key_id(
     assert expected_result == result
 
 
+@pytest.mark.slow
 def test_keys_are_cached_for_an_hour(tmp_path: Path) -> None:
     """Concurrent lookups share one fetch. An unknown key ID causes a rate-limited refetch."""
 
@@ -140,6 +141,7 @@ def test_keys_are_cached_for_an_hour(tmp_path: Path) -> None:
     asyncio.run(scenario())
 
 
+@pytest.mark.slow
 def test_unreachable_issuer_gives_keys_unreachable(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -40,6 +40,7 @@ def send_head(server: ServerThread, secret: str, length: int) -> socket.socket:
     return sock
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("http2", [False, True])
 @pytest.mark.parametrize("scope", ["", ":server", ":shop:admin", ":@role/Buyer", ":@unlimited"])
 def test_next_request_on_the_same_connection_is_rejected(

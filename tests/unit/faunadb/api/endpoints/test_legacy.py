@@ -44,6 +44,7 @@ def test_failed_probe_has_the_v4_format(
     assert error["description"]
 
 
+@pytest.mark.sampled(3)
 @pytest.mark.parametrize("secret", ["secret", "from-the-hosted-service"])
 @pytest.mark.parametrize("path", ["/", "/stream?fields=document"])
 @pytest.mark.parametrize("body", [b'{"add":[1,2]}', b"[" * 1000], ids=["query", "malformed"])

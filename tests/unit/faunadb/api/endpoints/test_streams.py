@@ -147,6 +147,7 @@ def test_disconnect_removes_the_stream_and_its_subscription(server: ServerThread
     assert_only_initial_queries(server)
 
 
+@pytest.mark.slow
 def test_slow_client_overflows_without_delaying_others() -> None:
     """Its changes queue up to the limit, and its stream then ends with `stream_overflow`."""
     with running_server(Limits(stream_changes_max=10)) as server:
@@ -241,6 +242,7 @@ def test_shutdown_aborts_streams() -> None:
             reader.next()
 
 
+@pytest.mark.slow
 def test_idle_stream_sends_status_events() -> None:
     """They advance the client's cursor so that it does not expire."""
     with running_server(Limits(stream_status_s=0.1)) as server, open_stream(server) as reader:
@@ -294,6 +296,7 @@ INVALID_REQUESTS = [
 ]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(("body", "feed", "stream"), INVALID_REQUESTS)
 def test_invalid_feed_or_stream_request_is_rejected(
     server: ServerThread, body: bytes, feed: str, stream: str | None

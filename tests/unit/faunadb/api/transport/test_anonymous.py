@@ -54,6 +54,7 @@ def test_invalid_secret_is_rejected_before_the_body_is_sent(
         assert until_closed(sock).startswith(b"HTTP/1.1 401")
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("framing", ["content-length", "chunked", "HTTP/2", "HTTP/2 chunked"])
 @pytest.mark.parametrize("is_valid", [False, True])
 def test_large_body_waits_until_its_secret_is_verified(
@@ -203,6 +204,7 @@ FLOODS = {
 }
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("flood", FLOODS)
 def test_http2_flood_closes_the_connection(flood: str) -> None:
     limits = Limits(anonymous_frames_max=50, request_s=0.1 if "unfinished" in flood else 30)

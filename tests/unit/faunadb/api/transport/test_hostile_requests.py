@@ -97,6 +97,7 @@ def test_bug_in_a_route_is_500_and_releases_the_request(
     asyncio.run(main())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("path", "secret", "body"),
     [
@@ -191,6 +192,7 @@ def test_http2_response_counts_in_full_until_its_last_byte_is_sent() -> None:
     asyncio.run(main())
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("header", "following"), [(b"connection: close\r\n", b""), (b"", b"malformed\r\n\r\n")]
 )

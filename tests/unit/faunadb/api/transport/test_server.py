@@ -271,6 +271,7 @@ def test_upload_without_memory_is_429_whatever_follows_it(after: bytes) -> None:
         assert 0 == server.http_server.state.bodies_bytes
 
 
+@pytest.mark.sampled(4)
 @pytest.mark.parametrize(
     "sent",
     [
@@ -327,6 +328,7 @@ def mutated(data: bytes, rng: random.Random) -> bytes:
     return bytes(changed)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "partial",
     [b"", b"P", b"PRI * HTTP/2.0\r\n", b"POST /query/1 HTTP/1.1\r\nx: y\r\n"],
@@ -339,6 +341,7 @@ def test_slowloris_client_is_dropped(partial: bytes) -> None:
         assert not received or received.startswith(b"HTTP/1.1 408")
 
 
+@pytest.mark.slow
 def test_idle_connection_is_closed() -> None:
     """The idle timeout applies to both protocols."""
     with running_server(Limits(idle_s=0.2)) as server:
@@ -350,6 +353,7 @@ def test_idle_connection_is_closed() -> None:
             until_closed(sock)
 
 
+@pytest.mark.slow
 def test_client_that_does_not_read_is_dropped() -> None:
     """Unsent responses must not accumulate without limit."""
     with running_server(Limits(write_s=0.3)) as server, connected(server, 4096) as sock:
@@ -362,6 +366,7 @@ def test_client_that_does_not_read_is_dropped() -> None:
         assert 0 == server.http_server.state.bodies_bytes
 
 
+@pytest.mark.slow
 def test_closing_connection_with_little_unread_output_is_dropped() -> None:
     """The response fills the socket's buffers, but is too small to pause the connection."""
     with running_server(Limits(write_s=0.1)) as server, connected(server, 4096) as sock:
@@ -489,6 +494,7 @@ def test_drain_completes_pending_requests_and_closes() -> None:
 # ---------------------------------------------------------------- HTTP/2
 
 
+@pytest.mark.slow
 def test_http2_streams_run_concurrently(server: ServerThread) -> None:
     """A hundred requests on one connection are in flight at once."""
     server.database.held = []
@@ -568,6 +574,7 @@ def test_response_respects_a_small_flow_control_window(server: ServerThread) -> 
     assert ["x" * 100] == json.loads(data)["data"]
 
 
+@pytest.mark.slow
 def test_client_whose_window_never_opens_is_dropped() -> None:
     with running_server(Limits(write_s=0.2)) as server, connected(server) as sock:
         client = H2Client(sock)
@@ -578,6 +585,7 @@ def test_client_whose_window_never_opens_is_dropped() -> None:
         wait_until(lambda: server.http_server.state.connections == 0)
 
 
+@pytest.mark.slow
 def test_unfinished_http2_request_is_reset() -> None:
     with running_server(Limits(request_s=0.2)) as server, connected(server) as sock:
         client = H2Client(sock)

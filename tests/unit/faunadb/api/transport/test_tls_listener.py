@@ -82,6 +82,7 @@ def test_official_driver_and_python_client_connect_over_https(
         assert ["1"] == client.query("1")
 
 
+@pytest.mark.slow
 def test_client_reports_an_untrusted_ca(server: ServerThread) -> None:
     with pytest.raises(ConnectionError, match="certificate verify failed"):
         fauna_client.Client(server.url, connect_timeout=2)
@@ -145,6 +146,7 @@ def test_pending_handshakes_count_toward_the_connection_limit(
         assert b"" == idle[1].recv(1)
 
 
+@pytest.mark.sampled(3)
 @pytest.mark.parametrize("framing", ["content-length", "chunked", "HTTP/2"])
 @pytest.mark.parametrize("https", [False, True])
 def test_upload_without_memory_is_429(
@@ -200,6 +202,7 @@ def test_unread_response_counts_toward_the_limit(credentials: Credentials, folde
             wait_until(lambda: server.http_server.state.connections == 0)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("http2", [False, True])
 def test_large_responses_arrive_intact(server: ServerThread, folder: Path, http2: bool) -> None:
     server.database.padding, server.database.history = 8 * MIB, [(1001, 0, 1)]

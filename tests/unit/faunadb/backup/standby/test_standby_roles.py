@@ -56,6 +56,7 @@ def test_writes_around_a_demotion_are_acknowledged_and_kept_or_plainly_refused(
     assert 1 + found.count(200) == count(west)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("steps", range(4))
 def test_long_write_commits_before_a_demotion_or_not_at_all(
     sites: Sites, east: Site, west: Site, steps: int
@@ -355,6 +356,7 @@ def test_failover_to_a_demoted_cluster_applies_the_writes_of_its_successor(
     assert ["Demote", "Failover"] == [each.operation for each in east.record.role.history]
 
 
+@pytest.mark.sampled(4)
 @pytest.mark.parametrize("operation", ["accept_data_loss", "undo_demotion"])
 @pytest.mark.parametrize("source", ["empty", "standby", "successor", "other data", "unreadable"])
 def test_demotion_is_undone_only_on_request_and_only_without_a_successor(

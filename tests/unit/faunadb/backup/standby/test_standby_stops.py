@@ -108,6 +108,7 @@ STOPS: list[tuple[str, Callable[[Site], object]]] = [
 ]
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize(("state", "cause"), STOPS)
 def test_stopped_standby_keeps_serving_and_is_promoted_only_by_force(
     sites: Sites, east: Site, west: Site, state: str, cause: Callable[[Site], object]

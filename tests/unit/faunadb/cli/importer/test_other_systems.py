@@ -380,6 +380,7 @@ SHAPES = [
 ]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("odd_name", ["plain", "first name", "it's", "ts"])
 def test_written_schema_declares_the_fields_and_admits_the_data(importer, folder, odd_name):
     """Each field has one shape in every document, one shape or none, or two shapes."""

@@ -147,6 +147,7 @@ def test_index_at_most_triples_the_keys_of_a_query_unless_the_push_warns() -> No
         assert 0 < outcomes["warned"] < outcomes["cheap"] / 5
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("team", "index", "condition"),
     [
@@ -168,6 +169,7 @@ def test_memberships_take_turns_with_the_index_of_a_filter(
     assert app.work(text).keys <= 3 * min(before.keys, app.work(text, "admin").keys) + KEYS_CONSTANT
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("number", range(len(TESTS)))
 @pytest.mark.parametrize("values", ["", "; values [.x]"])
 def test_repeated_exact_lookups_stay_cheap_with_the_index_of_a_role(

@@ -350,6 +350,7 @@ def test_no_index_is_suggested_for_a_path_through_a_reference() -> None:
         assert ".t.a]" not in store.query("C.where(.t?.a == 1 && .n == 1)", who)["summary"]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("role", tenants.ROLES)
 def test_confined_caller_gets_the_results_of_scans(role: str) -> None:
     store, secret = tenants.database(role, 6)

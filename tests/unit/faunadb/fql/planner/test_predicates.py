@@ -187,6 +187,7 @@ def teams() -> EngineStore:
     return store
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("rule", MEMBERSHIP + THROUGH_PROJECT)
 def test_lookup_costs_its_rows_and_the_memberships(teams: EngineStore, rule: str) -> None:
     set_rule(teams, rule)
@@ -199,6 +200,7 @@ def test_lookup_costs_its_rows_and_the_memberships(teams: EngineStore, rule: str
         assert user.keys <= admin.keys + 2 * MEMBERSHIPS + 4
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("in_worker", [False, True])
 @pytest.mark.parametrize("rule", MEMBERSHIP + THROUGH_PROJECT)
 def test_list_of_many_teams_reads_the_memberships_once(

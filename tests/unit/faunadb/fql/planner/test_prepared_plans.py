@@ -228,6 +228,7 @@ def test_warm_plan_serves_other_callers_values_and_times(
         assert min(grants[key] for key in product((False, True), repeat=2)) > 10, grants
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("write", range(len(OWN_WRITES)))
 def test_one_place_follows_its_values_and_the_writes_of_its_query(
     store: EngineStore, write: int
@@ -269,6 +270,7 @@ CHANGES = {
 }
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("change", CHANGES)
 def test_warm_plan_follows_a_change_of_the_schema_or_the_privileges(change: str) -> None:
     store = new_store()
@@ -312,6 +314,7 @@ def is_within(inner: ReadSet, outer: ReadSet) -> bool:
     )
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("who", ["@role/Every", *RESTRICTED[::2]])
 def test_read_set_is_within_that_of_planning_with_the_values(store: EngineStore, who: str) -> None:
     rng = Random(0)
@@ -335,6 +338,7 @@ def test_proof_for_an_empty_lookup_reads_only_what_a_call_of_the_index_reads() -
     assert called == filtered
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("write", [*(f"write({n})" for n in (0, 2, 3, 4)), "C(0)!.delete()"])
 def test_write_that_changes_a_prepared_result_conflicts(write: str) -> None:
     store = new_store()

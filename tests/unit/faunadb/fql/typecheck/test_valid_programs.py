@@ -88,6 +88,7 @@ def run_in_both(store: EngineStore, file: str, text: str) -> bool:
     return True
 
 
+@pytest.mark.slow
 def test_code_in_the_manual_the_examples_and_the_demo_passes() -> None:
     pages = [ROOT / "README.md", *sorted((ROOT / "examples").glob("*.yaml"))]
     for folder in ("tutorials", "how-to"):

@@ -128,6 +128,7 @@ def test_leadership_moves_to_member_with_correct_clock(skew_us: int) -> None:
     assert set() == leader_ids & {host.id for host in skewed_hosts}
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("text", ["1 + 1", "A.create({}).id"])
 def test_last_txn_ts_never_advances_cluster_time(three: Cluster, text: str) -> None:
     """It may be up to a minute ahead, as after a restore, but has no effect (safety rule 10)."""
@@ -162,6 +163,7 @@ def test_new_leader_starts_above_all_issued_timestamps(three: Cluster) -> None:
     assert later.txn_ts > earlier.txn_ts
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("skew_us", [US_PER_HOUR, -US_PER_HOUR])
 @pytest.mark.parametrize(("skewed_host", "down"), [(0, 1), (0, 2), (1, 0), (1, 2), (2, 0), (2, 1)])
 def test_writes_succeed_with_one_clock_skewed_and_one_member_down(

@@ -32,6 +32,7 @@ def tick_and_list_compacting(cluster: Cluster) -> list[Host]:
     return [host for host in cluster.hosts if host.snapshots.stage is CompactionStage.RUNNING]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("size", [1, 3, 5])
 @pytest.mark.parametrize("afterwards", [CompactionStage.IDLE, CompactionStage.DUE])
 def test_voters_compact_one_at_a_time(size: int, afterwards: CompactionStage) -> None:

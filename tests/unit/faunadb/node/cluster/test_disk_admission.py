@@ -97,6 +97,7 @@ def test_free_space_of_unreachable_or_stalled_member_does_not_count(
     assert NO_SPACE == rejection_message(leader.execute("A.create({})"))
 
 
+@pytest.mark.slow
 def test_full_disk_accepts_internal_entries(one: Host) -> None:
     """Timestamp ceilings and version removals are not client writes (safety rule 21)."""
     one.data('A.create({id: 1, name: "x"})')
@@ -142,6 +143,7 @@ def test_paused_index_build_does_not_block_version_removal(one: Host) -> None:
     assert not is_stored()
 
 
+@pytest.mark.slow
 def test_full_backlog_rejects_new_writes(three: Cluster) -> None:
     """The leader rejects them before Raft drops a whole batch (safety rule 6)."""
     leader = three.leaders()[-1]

@@ -511,6 +511,7 @@ def test_stream_catches_up_in_small_pages_without_worker(host: Host) -> None:
     assert not host.workers.jobs
 
 
+@pytest.mark.slow
 def test_later_pages_use_change_cache_instead_of_worker(host: Host) -> None:
     """The first page of a large collection needs a worker. Later pages read only recent changes."""
     source_token = token(host, "C.all().eventSource()")

@@ -199,6 +199,7 @@ def test_write_counts_the_objects_of_its_keys_on_every_member_until_it_is_stored
     assert [0] * 3 == [host.member.memory.backlog.used for host in cluster.hosts]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("has_conflict", [False, True])
 def test_large_write_is_freed_without_the_garbage_collector(*, has_conflict: bool) -> None:
     """A member collects its oldest objects only after millions of allocations."""
@@ -226,6 +227,7 @@ def test_large_write_is_freed_without_the_garbage_collector(*, has_conflict: boo
         gc.enable()
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("is_proposed", [False, True])
 def test_deposed_leader_frees_its_write_without_the_garbage_collector(*, is_proposed: bool) -> None:
     """Otherwise each election under load would leave a whole write in the member's memory."""

@@ -45,6 +45,7 @@ def calls_per_query(send: Callable[[str], object], secrets: Sequence[str]) -> fl
     return calls / SAMPLE
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("collections", [0, pytest.param(10, marks=pytest.mark.extended)])
 def test_work_of_a_query_does_not_depend_on_the_number_of_active_databases(
     collections: int,

@@ -11,6 +11,7 @@ TEXTS = [character * 20_000 for character in 'x\n"\x1b\u2028\ud800\U0001f600']
 VALUES = [*TEXTS, TEXTS, {"a": {"b": TEXTS[-1]}}, ValueError(TEXTS[1]), list(range(10_000))]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("log_format", ["text", "json"])
 def test_every_kind_of_event_is_one_bounded_line(
     log_format: str, capsys: pytest.CaptureFixture[str]

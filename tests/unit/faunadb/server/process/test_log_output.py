@@ -72,6 +72,7 @@ def test_lines_are_counted_after_the_reader_has_gone() -> None:
     assert output.dropped["ordinary"] > 0
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     "ending", ['logger.event("last")', 'fail(74, "last", "")', 'halt(74, "last", "")']
 )

@@ -170,6 +170,7 @@ def test_manual_lists_the_shares() -> None:
         assert f"| `{name}` | {sizes} |" in page
 
 
+@pytest.mark.slow
 def test_large_buffers_are_reused() -> None:
     """Allocating and freeing 400 MiB in 1 MiB blocks faults in only a few MiB."""
     faulted_bytes = int(subprocess.check_output([sys.executable, "-c", PAGE_FAULT_SCRIPT]))

@@ -164,6 +164,7 @@ def test_log_is_not_compacted_beyond_the_checkpoint() -> None:
     assert [durable, durable, storage.applied] == harness.log.compactions
 
 
+@pytest.mark.slow
 def test_due_compaction_waits_for_permission() -> None:
     async def run() -> None:
         async with running(Harness()) as harness:

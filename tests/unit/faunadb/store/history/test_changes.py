@@ -2,6 +2,8 @@
 
 import random
 
+import pytest
+
 from faunadb.store.history import changes as subject
 from faunadb.store.history.change_cache import (
     BATCH_KEYS_MAX,
@@ -104,6 +106,7 @@ def test_document_has_ordinal_of_its_first_key() -> None:
     )
 
 
+@pytest.mark.slow
 def test_long_history_is_scanned_in_batches_without_gaps() -> None:
     """A transaction is never split, even if it is larger than a batch."""
     count = subject.SCAN_BATCH_MAX
@@ -151,6 +154,7 @@ def test_cost_of_cached_page_is_proportional_to_its_size() -> None:
     assert 4998 + 3 * BATCH_KEYS_MAX - 251 == len(from_cache(cache, EventPosition(1, 250), 5000))
 
 
+@pytest.mark.slow
 def test_change_cache_is_inactive_without_readers() -> None:
     """It keeps nothing before the first request, or long after the last."""
     cache = ChangeCache()

@@ -2,6 +2,8 @@
 
 from typing import Any
 
+import pytest
+
 from faunadb.model.collation import _Collator
 from support.store.values import COLLATOR
 
@@ -18,6 +20,7 @@ def test_only_the_rules_of_the_collated_characters_are_parsed() -> None:
     assert {ord("a"), ord("l")} == set(collator.table.root.children)
 
 
+@pytest.mark.slow
 def test_every_rule_is_parsed_as_the_library_parses_it() -> None:
     collator = _Collator()
 

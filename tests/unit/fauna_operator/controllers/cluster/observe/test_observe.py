@@ -60,6 +60,7 @@ def volume(*alternatives: list[Object]) -> Object:
     }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("given", "expected"),
     [
@@ -105,6 +106,7 @@ def test_node_readiness_hostname_zone_and_taint_are_parsed() -> None:
     assert (expected,) == observe_once(env).inventory.nodes
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("transition_time", "exit_code"),
     [("2026-01-01T00:00:02Z", 78), ("2025-12-31T23:00:00Z", 78), ("2026-01-09T00:00:00Z", None)],
@@ -160,6 +162,7 @@ def test_nodes_and_volumes_are_unknown_without_permission() -> None:
     assert [None] * 3 == [pvc.nodes for pvc in found.inventory.pvcs]
 
 
+@pytest.mark.slow
 def test_leader_is_queried_again_after_slow_member() -> None:
     """Waiting for the slow member makes the leader's first response stale."""
     queried: list[int] = []
@@ -190,6 +193,7 @@ DISRUPTIVE_ACTIONS: list[Any] = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("action", DISRUPTIVE_ACTIONS, ids=lambda action: type(action).__name__)
 def test_disruptive_action_requires_recent_leader_status(action: Any) -> None:
     """The leader's status must be at most two seconds old."""

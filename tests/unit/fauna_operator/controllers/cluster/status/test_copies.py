@@ -13,6 +13,7 @@ from support.k8s.fake_cluster import NAME, NAMESPACE, converge, new_environment
 MIB = 2**20
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "field", "other_kind"),
     [("incoming", "snapshot", "backup"), ("backup", "backup", "compaction")],

@@ -80,6 +80,7 @@ def watch(replicas: int, delay: int) -> Watch:
     return Watch(env, env.run_kubelets, delay)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("delay", [1, 9])
 @pytest.mark.parametrize("replicas", [1, 3])
 def test_first_start_resume_and_rollout_are_no_outage(replicas: int, delay: int) -> None:
@@ -94,6 +95,7 @@ def test_first_start_resume_and_rollout_are_no_outage(replicas: int, delay: int)
     cluster.assert_no_outage(may_degrade=True)  # the member that restarts is down
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("delay", [1, 9])
 def test_scale_up_is_no_outage(delay: int) -> None:
     cluster = watch(1, delay)
@@ -104,6 +106,7 @@ def test_scale_up_is_no_outage(delay: int) -> None:
     cluster.assert_no_outage()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("delay", [1, 9])
 def test_bootstrap_from_a_backup_is_no_outage(delay: int) -> None:
     env = fake_restore.new_environment(bootstrap={"source": fake_restore.EXTERNAL})
@@ -124,6 +127,7 @@ def test_failed_restart_of_the_only_voter_is_an_outage() -> None:
     assert any(warning.startswith("QuorumLost") for warning in cluster.warnings)
 
 
+@pytest.mark.slow
 def test_restart_of_the_only_voter_that_never_ends_is_an_outage() -> None:
     env = new_environment(replicas=1)
     Watch(env, env.run_kubelets, 1).run({})
