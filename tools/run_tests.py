@@ -225,9 +225,7 @@ def all_stages(areas: Sequence[str] = ()) -> dict[str, Stage]:
         "chart": Stage(tests("chart", python=GATE_PYTHON), budget_s=30),
         "seeds": Stage([(*SIMULATOR, "--seeds", "8")], after=["dev", "unit-quick"], budget_s=30),
         "process-gate": Stage(process_gate, missing_linux, budget_s=70),
-        "e2e-gate": _e2e(
-            tests("e2e-gate", *BY_MODULE, "2", python=GATE_PYTHON), GATE, budget_s=250
-        ),
+        "e2e-gate": _e2e(tests("e2e-gate", python=GATE_PYTHON), GATE, budget_s=250),
         # `unit` does not run beside servers, because some of its tests have sockets and timeouts.
         "unit": Stage(
             tests("unit", *UNIT_OPTIONS), missing_git, is_required=True, after=["dev", "tools"]

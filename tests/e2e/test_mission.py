@@ -93,9 +93,8 @@ def truncated_log(backups: BackupEnv) -> None:
 
 def assert_serves_clients(database: Database, name: str) -> None:
     """Check that a cluster has all documents and produces a linearizable history."""
-    assert_documents_intact(
-        database, SMALL_MEGABYTES
-    )  # first, because `under_load` rewrites missing documents
+    # This comes first, because the load rewrites missing documents.
+    assert_documents_intact(database, SMALL_MEGABYTES)
     with under_light_load(database, name):
         Topology(database).await_stable(3)
 

@@ -4,7 +4,6 @@
 it starts it, and the last one removes it. `namespace` is a new namespace with the restricted Pod
 Security Standard. When a test fails, objects, events and logs are saved in `.run/failures/TEST/`.
 `FAUNA_KEEP_CLUSTER=1` keeps the cluster for the next session, and `make down` removes it.
-Run as a program, this module removes a kept cluster unless a session is using it.
 """
 
 import contextlib
@@ -118,7 +117,3 @@ def pytest_runtest_makereport(
         funcargs["kubernetes"].collect(folder)
         say(f"objects, events and logs of the failure: {folder}")
     return report
-
-
-if __name__ == "__main__":
-    remove_unused_cluster()
