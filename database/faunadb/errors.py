@@ -153,6 +153,12 @@ class Overloaded(TooManyPending):
     """The request would wait too long in a queue. Nothing was proposed."""
 
 
+class TooManyWrongPasswords(TooManyPending):
+    """A credential has used up its budget of wrong passwords. Nothing was proposed."""
+
+    code = "too_many_wrong_passwords"
+
+
 class LeaseExpired(TooManyPending):
     """The cluster cannot prove that it is still the primary. Nothing was proposed."""
 
