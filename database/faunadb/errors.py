@@ -159,6 +159,18 @@ class TooManyWrongPasswords(TooManyPending):
     code = "too_many_wrong_passwords"
 
 
+class LoginOverBudget(TooManyPending):
+    """A request is too costly for a login. The router continues it as an ordinary query."""
+
+    def __init__(
+        self,
+        message: str = "The request exceeded the budget of a login. Nothing was applied.",
+        *,
+        retry_after_s: float | None = None,
+    ) -> None:
+        super().__init__(message, retry_after_s=retry_after_s)
+
+
 class LeaseExpired(TooManyPending):
     """The cluster cannot prove that it is still the primary. Nothing was proposed."""
 

@@ -94,4 +94,9 @@ class SimWorkers(Workers):
                 schemas=SchemaCache(),
                 ids=ids,
                 clock=self._clock,
+                approve=_no_passwords,
             )
+
+
+def _no_passwords(_: object) -> None:
+    raise AssertionError("a simulated worker cannot wait for the approval of a password check")

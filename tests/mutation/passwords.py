@@ -15,7 +15,7 @@ MUTATIONS = (
     Mutation(
         name="supplied hash is stored for another password",
         file="fql/auth/password_state.py",
-        old=" or not self.supplied_match(input_digest(supplied.new_hash, password))",
+        old=" or not self.supplied_match(digest_of(supplied.new_hash, password))",
         new="",
         test=f"{TESTS}::test_new_hash_is_not_stored_for_another_password",
     ),

@@ -304,9 +304,18 @@ JWKS_ALLOW_OPTION = click.option(
     type=click.IntRange(min=0),
     default=Tuning.password_offload_failure_rate,
     show_default=True,
-    metavar="PER_SECOND",
-    help="Rate of wrong passwords in one database up to which the member that receives a login "
-    "hashes its password. Above it, and with 0, the leader hashes all passwords.",
+    metavar="NUMBER",
+    help="With 0, the leader hashes the passwords of all logins. With any other value, the member "
+    "that receives a login hashes its password.",
+)
+@click.option(
+    "--wrong-passwords-max",
+    type=click.IntRange(min=0),
+    default=Tuning.wrong_passwords_max,
+    show_default=True,
+    metavar="COUNT",
+    help="Number of wrong passwords after which a credential's password checks are refused. The "
+    "credential regains one each minute. 0 means no limit. The leader's value applies.",
 )
 @click.option(
     "--log-retention-mib",

@@ -45,7 +45,7 @@ def compile_query(
         names = [placeholder_name(number) for number in range(placeholders)]
         scope = Scope([*names, *arguments], "*query*")
         body = lower(tree, scope)
-        read_only = is_read_only(tree, schema, uses_of_function)
+        read_only = is_read_only(tree, scope.global_names, schema, uses_of_function)
     except RecursionError:
         raise _nesting_error() from None
     return Program(

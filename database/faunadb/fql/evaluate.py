@@ -89,7 +89,7 @@ def run(
 
     Raises `QueryError`, with the lines logged so far in its `log` attribute. Raises
     `InvalidRequest` if a variable refers to a module or definition that does not exist, and
-    `OverBudget` if the budget runs out.
+    `OverBudget` or `LoginOverBudget` if a budget runs out.
     """
     compiler = within_budget(program.compiler, budget)
     rt = Runtime(query_view(view), context, compiler, budget.steps_max, IndexPlanner())
@@ -107,13 +107,11 @@ def run(
     if context.hints or explain or budget.sample:
         rt.hints = Hints(("*query*", program.span))
     try:
-        frame = _placeholder_values(rt, program, arguments)
-        if program.names:
-            frame += _variables(rt, program, variables or {})
-        value = program.body(rt, frame + [None] * program.slots)
-        if rt.redefined:
-            _check_schema(rt, program.span)
-        result = materialize(rt, value)
+        if budget.login is None:
+            result = _evaluate(rt, program, arguments, variables)
+        else:
+            with budget.login.limiting(rt):
+                result = _evaluate(rt, program, arguments, variables)
     except QueryError as error:
         if error.constraint_failures:  # Many paths can repeat one long field name.
             charge_value(rt, error.constraint_failures)
@@ -132,6 +130,18 @@ def run(
         budget.spent = budget.steps_max + budget.refilled - rt.steps_left
     stats = reported_stats(rt, budget.spent)
     return EvaluationResult(result, _log_lines(rt), stats)
+
+
+def _evaluate(
+    rt: Runtime, program: Program, arguments: Sequence[Any], variables: Mapping[str, Any] | None
+) -> Result:
+    frame = _placeholder_values(rt, program, arguments)
+    if program.names:
+        frame += _variables(rt, program, variables or {})
+    value = program.body(rt, frame + [None] * program.slots)
+    if rt.redefined:
+        _check_schema(rt, program.span)
+    return materialize(rt, value)
 
 
 def reported_stats(rt: Runtime, steps: int) -> Stats:

@@ -115,6 +115,22 @@ def fields_decoder(names: Sequence[str]) -> Callable[[bytes], tuple[Value, ...]]
     return decode_selected
 
 
+def without_field(data: bytes, name: str) -> bytes:
+    """Remove a field from an encoded object, without decoding any value. Raises `Malformed`.
+
+    >>> decode_value(without_field(encode_value({"a": [1], "b": Date(2)}), "a"))
+    {'b': Date(2)}
+    """
+    try:
+        fields = _decode_raw_fields(data)
+    except (msgspec.DecodeError, RecursionError, ValueError) as error:
+        raise Malformed(f"cannot decode fields: {error}") from error
+    return data if fields.pop(name, None) is None else msgspec.msgpack.encode(fields)
+
+
+_decode_raw_fields = msgspec.msgpack.Decoder(dict[str, msgspec.Raw]).decode
+
+
 def block_decoder(names: Sequence[str]) -> Callable[[list[bytes]], list[list[Value]]]:
     """Return a function like that of `fields_decoder` that decodes many objects into columns.
 

@@ -2,6 +2,8 @@
 
 from collections.abc import Sequence
 
+from msgspec.structs import replace
+
 from faunadb.errors import RateLimited, TooManyPending
 from faunadb.node.call import Call
 from faunadb.node.run_queue import RunQueue
@@ -49,8 +51,23 @@ class Admission:
             return
         self._callers.identify(calls)
         for call in calls:
-            if error := self.overload(call) or self._charge(call):
+            if error := self.overload(call) or self._charge(call, call.query.tenant.rates):
                 call.done(error)
+
+    def is_login(self, call: Call) -> bool:
+        """Return whether a call was rightly admitted as a login. See `Callers.is_login`."""
+        return self._callers.is_login(call)
+
+    def readmit(self, call: Call) -> bool:
+        """Admit a supposed login as an ordinary query of its key, or end it and return False."""
+        assert call.key_tenant is not None
+        self.release(call)
+        call.charged_bytes = 0
+        call.query = replace(call.query, tenant=call.key_tenant)
+        call.key_tenant = None
+        if error := self.overload(call) or self._charge(call, rates=()):  # It has paid its rates.
+            call.done(error)
+        return error is None
 
     def release(self, call: Call) -> None:
         """Return the share of an admitted call."""
@@ -70,17 +87,16 @@ class Admission:
             return self._workers.refusal(call.query)
         return None
 
-    def _charge(self, call: Call) -> TooManyPending | None:
-        tenant = call.query.tenant
+    def _charge(self, call: Call, rates: Sequence[tuple[int, int]]) -> TooManyPending | None:
         body_bytes = len(call.query.kind.body)
-        path = tenant.path
+        path = call.query.tenant.path
         size_bytes = REQUEST_BYTES + body_bytes  # with a copy for a worker
         if not self._in_flight.allows(path, 1):
             self.over_share_total += 1
             return TooManyPending(_OVER_SHARE, retry_after_s=1)
         if not self._budget.fits(path, size_bytes, is_small=body_bytes <= SMALL_BYTES):
             return self._budget.refuse(Refusal.REQUEST)
-        if tenant.rates and (exceeded := self.rates.admit(tenant.rates, call.began_s, path)):
+        if rates and (exceeded := self.rates.admit(rates, call.began_s, path)):
             self.over_rate_total += 1
             return RateLimited(
                 f"The database exceeded its limit of {exceeded[0]} requests per second. Nothing was"

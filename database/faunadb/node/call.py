@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from faunadb.model.codec import HashResult
 from faunadb.node.activity.totals import ShapeEntry
 from faunadb.node.requests import Evaluated, Fql, NotLeader, NotReadOnly, Outcome, Query, Reply
+from faunadb.node.tenants.tenant import Tenant
 from faunadb.raft.entries import MemberId
 from faunadb.raft.state import NO_MEMBER
 
@@ -54,6 +55,7 @@ class Call(msgspec.Struct, eq=False):
     # Admit
     shape: ShapeEntry | None = None
     charged_bytes: int = 0  # against its tenant's memory; 0 unless it was admitted
+    key_tenant: Tenant | None = None  # of its key's ordinary queries, while it counts as a login
 
     # Route
     is_read_only: bool = True

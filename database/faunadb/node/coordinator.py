@@ -27,10 +27,13 @@ from faunadb.node.routing.messages import (
     HashReport,
     MemberStatus,
     NodeMessage,
+    PasswordQuestion,
+    PasswordVerdict,
     RateUsage,
     SnapshotOrder,
 )
 from faunadb.node.routing.messenger import Messenger
+from faunadb.node.routing.password_approvals import PasswordApprovals
 from faunadb.node.routing.router import Router
 from faunadb.node.state.applied import AppliedState
 from faunadb.node.state_checks import StateChecks, StoredState
@@ -104,6 +107,7 @@ class Coordinator:
         snapshots: StorageService,
         rates: RateLimiter,
         fencing: Enforcer,
+        passwords: PasswordApprovals,
     ) -> None:
         self._own_id = core.member
         self._core = core
@@ -111,6 +115,7 @@ class Coordinator:
         self._leadership = leadership
         self._router = router
         self._fencing = fencing
+        self._passwords = passwords
         self._effects = effects
         self._messenger = messenger
         self._clock = clock
@@ -168,6 +173,11 @@ class Coordinator:
                 self._on_member_status(sender, message)
             case ClusterTime():
                 self._on_cluster_time(message)
+                self._passwords.on_cluster_time(message)
+            case PasswordQuestion():
+                self._passwords.on_question(sender, message)
+            case PasswordVerdict():
+                self._passwords.on_verdict(message)
             case HashReport() | CheckRequest():
                 self.checks.received(sender, message)
             case SnapshotOrder() | CopyStatus():
@@ -291,7 +301,7 @@ class Coordinator:
         time = self._cluster_clock.estimate()
         if time is None or self._cluster_clock.now_us() is None:
             return None
-        return ClusterTime(self._core.term, time)
+        return ClusterTime(self._core.term, time, counts_passwords=True)
 
     def _on_cluster_time(self, message: ClusterTime) -> None:
         if message.term >= self._core.term and self._cluster_clock.sync_with_leader(message.time):

@@ -40,6 +40,7 @@ from faunadb.node.routing.messages import (
     decode_node_message,
 )
 from faunadb.node.routing.messenger import Messenger
+from faunadb.node.routing.password_approvals import PasswordApprovals
 from faunadb.node.routing.router import Router
 from faunadb.node.routing.running import RunningQueries
 from faunadb.node.state.applied import AppliedState
@@ -102,6 +103,7 @@ class Member:
     admission: Admission
     reads: LocalReads
     password_offload: PasswordOffload
+    password_approvals: PasswordApprovals
     messenger: Messenger
     forwarded: ForwardedWrites
     leadership: Leadership
@@ -193,6 +195,7 @@ class Member:
             self.router.tick(is_behind=self.readiness.is_behind)
             self.reads.drop_expired(self.clock.monotonic_s())
             self.reads.probe()
+            self.password_approvals.tick()
             self.state.run_queue.costs.forget_old()
             self.leadership.tick()
 

@@ -347,6 +347,9 @@ class Query(msgspec.Struct, frozen=True, array_like=True):
     max_staleness_ms: int = 0  # applies only to a read-only query; 0 is linearizable
     # Set by a member of a standby: the current time, by which credentials expire. Otherwise 0.
     now_us: int = 0
+    # Identifies a request that was admitted as a login, also once it has become an ordinary query.
+    # A member of version 0.3.0 leaves it 0, and its logins have no `LoginBudget`.
+    login_id: int = 0
 
 
 class NotReadOnly(Exception):

@@ -17,6 +17,7 @@ from faunadb.node.leader.leadership import Leadership
 from faunadb.node.member import Member
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.routing.messenger import Messenger
+from faunadb.node.routing.password_approvals import PasswordApprovals
 from faunadb.node.routing.router import Router
 from faunadb.node.routing.running import RunningQueries
 from faunadb.node.state.applied import AppliedState
@@ -62,6 +63,7 @@ def create_member(
     reads = LocalReads(state, callers, engine, workers, clock, core=core, memory=memory)
     password_offload = PasswordOffload(core, state, callers, workers, clock)
     messenger = Messenger(core, peers, clock)
+    password_approvals = PasswordApprovals(core, messenger, clock, random)
 
     # Evaluate and propose a write on the leader.
     disk_admission = DiskAdmission(core.member, core, snapshots)
@@ -108,6 +110,7 @@ def create_member(
         snapshots=snapshots,
         rates=admission.rates,
         fencing=fencing,
+        passwords=password_approvals,
     )
     member = Member(
         identity=identity,
@@ -126,6 +129,7 @@ def create_member(
         admission=admission,
         reads=reads,
         password_offload=password_offload,
+        password_approvals=password_approvals,
         messenger=messenger,
         forwarded=forwarded,
         leadership=leadership,
@@ -139,6 +143,8 @@ def create_member(
     # These parts call one that was created after them.
     effects.handler = member
     engine.totals.in_use = router.shapes_in_use
+    engine.passwords.approve = password_approvals.approve_on_loop
+    workers.ask_leader = password_approvals.ask
     run_queue.costs.suits_worker = workers.suits
     run_queue.guard.repeat_heartbeats = effects.repeat_heartbeats
     peers.set_peers(core.configuration.value)

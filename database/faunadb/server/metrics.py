@@ -399,11 +399,18 @@ def _queue_metrics(running: RunningMember) -> Iterator[Metric]:
         "Time that was kept free for short queries after costly queries.",
         run_queue.guard.cooldown_s_total,
     )
-    yield _password_offloads(running)
+    yield from _password_metrics(running)
 
 
-def _password_offloads(running: RunningMember) -> Metric:
-    return counter_by(
+def _password_metrics(running: RunningMember) -> Iterator[Metric]:
+    yield counter_by(
+        "password_checks",
+        "Password checks of all members that this member judged as leader: right, wrong, or refused"
+        " after too many wrong passwords.",
+        "result",
+        running.driver.member.password_approvals.budgets.totals,
+    )
+    yield counter_by(
         "password_offloads",
         "Passwords that this member hashed for the leader, which accepted or ignored the result.",
         "result",

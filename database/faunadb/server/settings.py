@@ -3,8 +3,8 @@
 from dataclasses import dataclass
 from pathlib import Path
 
-from faunadb.node.leader.guess_limit import FAILURES_PER_SECOND
 from faunadb.node.tenants.audit_budget import KIB_PER_MINUTE
+from faunadb.node.tenants.wrong_passwords import WRONG_PASSWORDS_DEFAULT
 from faunadb.raft.entries import MemberId
 from faunadb.server.process.log import Level
 
@@ -74,7 +74,8 @@ class Tuning:
     jwks_allowed: tuple[str, ...] = ()
     pause_background_work: bool = False
     audit_kib_per_minute: int = KIB_PER_MINUTE
-    password_offload_failure_rate: int = FAILURES_PER_SECOND  # 0 turns the offload off
+    password_offload_failure_rate: int = 5  # 0 turns the offload off; other values are alike
+    wrong_passwords_max: int = WRONG_PASSWORDS_DEFAULT  # 0 turns the limit off
 
 
 @dataclass(frozen=True)

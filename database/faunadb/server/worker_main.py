@@ -33,6 +33,7 @@ from faunadb.errors import (
     UnsupportedFormat,
 )
 from faunadb.failures import FAILURES, Boundary
+from faunadb.fql.auth.password_state import PasswordAttempt
 from faunadb.fql.executor.cursors import KEY_BYTES
 from faunadb.fql.runtime.budget import (
     RECURSION_LIMIT_DEEP,
@@ -41,7 +42,7 @@ from faunadb.fql.runtime.budget import (
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.query.internal_error import INTERNAL_ERROR_RESPONSE
 from faunadb.node.query.sliced_reader import Interrupted, SlicedReader
-from faunadb.node.routing.error_codec import encode_refusal
+from faunadb.node.routing.error_codec import decode_refusal, encode_refusal
 from faunadb.node.workers.jobs import WORKER_FAILED, evaluate_job
 from faunadb.node.workers.protocol import (
     INTERRUPT,
@@ -49,6 +50,7 @@ from faunadb.node.workers.protocol import (
     READY,
     Job,
     JobResult,
+    Verdict,
     decode_job,
     encode_result,
     split_result,
@@ -134,6 +136,7 @@ class _Worker:
         self._schemas = SchemaCache()
         self._ids: dict[int, IdSource] = {}
         self._reader: SlicedReader | None = None
+        self._input_lock = threading.Lock()  # held while a job waits for a `Verdict`
         self.needs_supervision = threading.Event()  # clear while the worker waits for a job
 
     @property
@@ -143,10 +146,13 @@ class _Worker:
     def check_job(self) -> None:
         """Release an old read transaction, and pass on an interrupt. Called by `_supervise`."""
         reader = self._reader
-        if reader is not None:
-            reader.release_if_expired()
-            if select.select([sys.stdin], [], [], 0)[0]:  # Only `INTERRUPT` arrives during a job.
+        if reader is None:
+            return
+        reader.release_if_expired()
+        if self._input_lock.acquire(blocking=False):
+            if select.select([sys.stdin], [], [], 0)[0]:  # Only `INTERRUPT` arrives unrequested.
                 reader.is_interrupted = True
+            self._input_lock.release()
 
     def serve(self) -> None:
         try:
@@ -207,7 +213,13 @@ class _Worker:
         ids = self._ids.setdefault(job.worker, IdSource(job.worker, job.share))
         try:
             outcome = evaluate_job(
-                job, reader, engine=self._engine, schemas=self._schemas, ids=ids, clock=clock
+                job,
+                reader,
+                engine=self._engine,
+                schemas=self._schemas,
+                ids=ids,
+                clock=clock,
+                approve=partial(self._approve, reader),
             )
             result = _error_result(outcome) if isinstance(outcome, FaunaError) else outcome
             return msgspec.structs.replace(split_result(result), keys_read=reader.keys_read)
@@ -215,6 +227,20 @@ class _Worker:
             self._reader = None
             reader.close()
             kv.close()
+
+    def _approve(self, reader: SlicedReader, attempt: PasswordAttempt) -> None:
+        """Wait for the leader's verdict on a password check, and raise it if it is a refusal."""
+        source = sys.stdin.buffer
+        with self._input_lock:
+            sys.stdout.buffer.writelines(encode_result(JobResult(attempt=attempt)))
+            sys.stdout.buffer.flush()
+            while (header := source.read(LENGTH.size)) == INTERRUPT:
+                reader.is_interrupted = True
+            if len(header) < LENGTH.size:
+                raise SystemExit  # The member is stopping this worker.
+            verdict = msgspec.msgpack.decode(source.read(LENGTH.unpack(header)[0]), type=Verdict)
+        if verdict.refusal:
+            raise decode_refusal(verdict.refusal)
 
     def _open(self, state: str) -> LmdbEngine:
         """Open the state for one job. An idle worker must not keep a replaced file's space."""

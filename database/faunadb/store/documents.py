@@ -10,6 +10,7 @@ the current schema.
 
 import msgspec
 
+from faunadb.model.codec import without_field
 from faunadb.model.migration_steps import apply_steps
 from faunadb.model.schema import CollectionDefinition, Document
 from faunadb.model.values import Fields
@@ -65,6 +66,15 @@ def decode_document(
     """
     _, number, doc_id = keys.parse_document_prefix(found.prefix)
     return decode_version(found.raw, found.ts, number, doc_id, coll, meter=meter)
+
+
+def decode_without_data(found: Version) -> Document:
+    """Decode a key, a token or a database without its field `data`, which a tenant can fill."""
+    raw = found.raw
+    offset = mvcc.PAYLOAD_OFFSETS.get(raw[0], 0)
+    raw = raw[:offset] + without_field(raw[offset:], "data")
+    _, number, doc_id = keys.parse_document_prefix(found.prefix)
+    return decode_version(raw, found.ts, number, doc_id, None, meter=UNMETERED)
 
 
 def decode_version(

@@ -126,6 +126,12 @@ class SchemaCache:
         """Return the result of `latest` if that needs no read, and otherwise None."""
         return self._schemas.get((scope, self._latest.get(scope, -1)))
 
+    def cached_at(self, reader: Reader, scope: int, ts: int) -> Schema | None:
+        """Return the result of `at` if it is cached, and otherwise None. `ts` is as in `latest`."""
+        return self.cached_latest(scope) or self._schemas.get(
+            (scope, schema_version(reader, scope, ts))
+        )
+
     def forget_latest(self) -> None:
         self._latest.clear()
 

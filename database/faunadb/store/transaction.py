@@ -16,7 +16,7 @@ from faunadb.store.catalog.definitions import bump_schema_version
 from faunadb.store.catalog.duplicates import queue_search, searchable_constraints
 from faunadb.store.catalog.writer import CatalogWriter
 from faunadb.store.document_writer import DocumentWriter
-from faunadb.store.documents import decode_document
+from faunadb.store.documents import decode_without_data
 from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.mvcc import COMPRESSED_FROM_BYTES
 from faunadb.store.keyspace.ports import Reader, stored_bytes
@@ -65,11 +65,14 @@ class QueryView(ReadView):
     # ------------------------------------------------------------ other databases
 
     def secret(self, database: int, coll: int, doc_id: int) -> Document | None:
-        """Return a key or token of any database, even of a deleted one. None if it is missing."""
+        """Return a key or token of any database, even of a deleted one. None if it is missing.
+
+        Like the definitions in `ancestors`, it lacks the field `data`.
+        """
         if database > NUMBER_MAX:
             return None
         found = self._buffer.visible(keys.document_prefix(database, coll, doc_id))
-        return None if found is None else decode_document(found, None)
+        return None if found is None else decode_without_data(found)
 
     def database(self, number: int) -> "QueryView | None":
         """Return a view of another database, or None if it or an ancestor has been deleted."""
@@ -78,15 +81,17 @@ class QueryView(ReadView):
         definitions = path_definitions(self._buffer, number)
         if definitions is None:
             return None
-        return self._enter(number, tuple([decode_document(found, None) for found in definitions]))
+        return self._enter(number, tuple(map(decode_without_data, definitions)))
 
     def child(self, name: str) -> "QueryView | None":
         """Return a view of the direct child database `name`, or None if there is none."""
         (index,) = DATABASES.indexes
         for entry in self.scan_index(index, DATABASES.id, [name]):
-            definition = self.get(DATABASES.id, entry.id)
-            assert definition is not None, "the name index refers to a missing database"
-            return self._enter(entry.id, (*self.ancestors, definition))
+            found = self._buffer.visible(
+                keys.document_prefix(self.schema.scope, DATABASES.id, entry.id)
+            )
+            assert found is not None, "the name index refers to a missing database"
+            return self._enter(entry.id, (*self.ancestors, decode_without_data(found)))
         return None
 
     def inspect(self, child: Document) -> "QueryView":

@@ -6,20 +6,24 @@ notifies both ends of each link, as a broken TCP connection does.
 """
 
 import json
+import os
 import random
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from copy import copy
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
-from faunadb.errors import DeadlineExceeded
+from faunadb.errors import DeadlineExceeded, FaunaError
+from faunadb.fql.auth.password_state import PasswordAttempt
 from faunadb.model.codec import QueryResponse, RequestId
 from faunadb.node.call import Call
 from faunadb.node.cluster.compaction_scheduler import CompactionStage
 from faunadb.node.member import TICK_S
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.requests import CANCELLED, Caller, IndexBuild, Outcome, Query
+from faunadb.node.routing.messages import PasswordQuestion, PasswordVerdict, decode_node_message
 from faunadb.node.state.applied import AppliedState
 from faunadb.node.state.read_watches import ReadWatches
 from faunadb.node.tenants.budget import MemoryBudget
@@ -149,6 +153,7 @@ class ManualWorkers(Workers):
         self.holds_builds = False
         self.has_started = False
         self._ids = IdSource(1000)
+        self.wait_for_verdict: Callable[[list[Any]], None] = lambda _: None
 
     def is_available(self) -> bool:
         return self.has_started
@@ -165,7 +170,7 @@ class ManualWorkers(Workers):
         known_dead: DeadRanges | None = None,
         is_speculative: bool = False,
     ) -> None:
-        job = Job(query, ts, term, "", 0, 0, is_pinned, known_dead, is_speculative)
+        job = Job(query, ts, term, "", 0, 0, is_pinned, known_dead, is_speculative, os.urandom(16))
         is_build = isinstance(query.kind, IndexBuild)
         jobs = self.jobs if not is_build or self.holds_builds else self.build_jobs
         jobs.append((job, done))
@@ -192,8 +197,16 @@ class ManualWorkers(Workers):
                 schemas=SchemaCache(),
                 ids=self._ids,
                 clock=self._clock,
+                approve=self._approve,
             )
         return partial(done, outcome)
+
+    def _approve(self, attempt: PasswordAttempt) -> None:
+        refusals: list[FaunaError | None] = []
+        self.ask_leader(attempt, refusals.append)
+        self.wait_for_verdict(refusals)
+        if refusals[0] is not None:
+            raise copy(refusals[0])
 
 
 class FakeTransfers:
@@ -295,6 +308,7 @@ class Host:
         process = rng.bytes(16)
         self.engine = QueryEngine(b"k" * 32, b"i" * 24, rng.bytes, cluster.on_internal_error)
         self.workers = ManualWorkers(kv, self.engine, self.clock)
+        self.workers.wait_for_verdict = self._wait_for_verdict
         self.snapshots = FakeSnapshots()
         self.is_disk_behind = False
         self.state = AppliedState(
@@ -343,6 +357,22 @@ class Host:
         else:
             self.cluster.hosts[to - 1].inbox.append((self.id, message))
         return True
+
+    def _wait_for_verdict(self, verdicts: list[Any]) -> None:
+        """Deliver only a job's question and its verdict, or else let the question time out.
+
+        The job shares its engine with the member, which must not evaluate anything meanwhile.
+        """
+        for host in (*self.cluster.others(self), self):
+            for sender, message in list(host.inbox):
+                if not isinstance(message, tuple):
+                    continue
+                if isinstance(decode_node_message(message[1]), PasswordQuestion | PasswordVerdict):
+                    host.inbox.remove((sender, message))
+                    host.member.received_node_message(sender, *message)
+        while not verdicts:
+            self.cluster.now_s += TICK_S
+            self.member.password_approvals.tick()
 
     # Methods for tests
 

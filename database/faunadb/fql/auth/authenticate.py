@@ -155,8 +155,8 @@ def _member_roles(rt: Runtime, owner: Ref) -> tuple[str, ...]:
         raise unauthorized()
     names = {definition.name, definition.alias} - {None}
     roles = []
+    rt.charge(len(rt.schema.roles))
     for role, fields in sorted(rt.schema.roles.items()):
-        rt.charge(1)
         for member in as_object_list(fields.get("membership")):
             if member.get("resource") in names and _membership_holds(
                 rt, member.get("predicate"), document

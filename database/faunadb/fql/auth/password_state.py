@@ -2,9 +2,10 @@
 
 Hashing is a pure function of a password and a salt, and a stored hash contains its salt. A result
 that is identified by exactly these inputs is therefore valid on every member and at any time. See
-safety rule 44 in `docs/internals/safety.md`.
+safety rules 44 and 45 in `docs/internals/safety.md`.
 """
 
+from collections.abc import Callable
 from hashlib import sha256
 
 import msgspec
@@ -20,25 +21,50 @@ class SpeculationEnded(Exception):
         self.result = result
 
 
-def input_digest(stored: object, password: str) -> bytes:
-    """Return a value that identifies the comparison of a password with a stored hash."""
-    return sha256(ascii((stored, password)).encode()).digest()
+class PasswordAttempt(msgspec.Struct, frozen=True, gc=False, array_like=True):
+    """A password check that needs the leader's approval. It is sent between members.
+
+    - `tenant` is the number of the credential's top-level database.
+    - `account` identifies the credential together with its stored hash, so a new password is a new
+      account for exactly the queries that see it.
+    - `fingerprint` identifies the account, the password and the request.
+    - `matched` is the outcome, or None before the comparison.
+    - `is_speculative` means that the leader will evaluate the request itself.
+    """
+
+    tenant: int
+    account: bytes
+    fingerprint: bytes
+    matched: bool | None = None
+    is_speculative: bool = False
+
+
+Approve = Callable[[PasswordAttempt], None]  # raises `TooManyPending` to refuse an attempt
+
+
+def digest_of(*inputs: object) -> bytes:
+    """Return a value that identifies `inputs`, such as a stored hash and a password."""
+    return sha256(ascii(inputs).encode()).digest()
 
 
 class PasswordState(msgspec.Struct):
     """The state of the current evaluation.
 
-    - `checks` holds its comparisons, by credential ID and `input_digest`.
+    - `checks` holds its comparisons, by credential ID and by the digest of their inputs.
     - `supplied` comes from the member that received the request, and never from the client.
     - `is_speculative` means that the evaluation runs only to produce such a result.
+    - `request` is the same in all evaluations of one request.
+    - `approve` consults the leader. The default is for an engine that belongs to no member.
     """
 
     checks: dict[tuple[int, bytes], PasswordCheck] = {}
     supplied: HashResult | None = None
     is_speculative: bool = False
+    request: object = None
+    approve: Approve = lambda _: None
 
     def supplied_match(self, digest: bytes) -> bool | None:
-        """Return the outcome of the comparison with this `input_digest`, or None if unknown."""
+        """Return the outcome of the comparison of these inputs, or None if unknown."""
         if self.supplied is None or self.supplied.digest != digest:
             return None
         return self.supplied.matched
@@ -46,7 +72,7 @@ class PasswordState(msgspec.Struct):
     def take_new_hash(self, password: str) -> str:
         """Return a supplied hash of `password` whose salt has not been used, or ""."""
         supplied = self.supplied
-        if supplied is None or not self.supplied_match(input_digest(supplied.new_hash, password)):
+        if supplied is None or not self.supplied_match(digest_of(supplied.new_hash, password)):
             return ""
         self.supplied = msgspec.structs.replace(supplied, new_hash="")
         return supplied.new_hash

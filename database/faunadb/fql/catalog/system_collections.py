@@ -9,6 +9,7 @@ cannot be used by name until the next query.
 """
 
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import nullcontext
 from functools import partial
 from typing import Any
 from zlib import crc32
@@ -21,7 +22,7 @@ from faunadb.fql.auth.credentials import (
     secret_hash,
     token_secret,
 )
-from faunadb.fql.auth.password_state import PasswordState, input_digest
+from faunadb.fql.auth.password_state import PasswordState, digest_of
 from faunadb.fql.auth.passwords import SALT_BYTES, is_current, password_hash
 from faunadb.fql.catalog.name_lengths import length_failures
 from faunadb.fql.catalog.protection import collection_deletion_failure
@@ -29,6 +30,7 @@ from faunadb.fql.catalog.validate import (
     ACTIONS,
     check_access_provider,
     check_collection_code,
+    check_data_size,
     check_database,
     check_function,
     check_role,
@@ -247,6 +249,7 @@ def validate_definition(
         for key in _READ_ONLY
         if stored.get(key) is not None and stored[key] != before.get(key)
     ]
+    failures += check_data_size(coll, stored, before)
     if not failures and coll in _CHECKS:
         failures += _CHECKS[coll](rt, stored, old)
     if not failures and coll == SystemCollection.COLLECTION:
@@ -312,6 +315,12 @@ def add_secret(rt: Runtime, doc: Doc, stored: Fields) -> Fields:
     return {**stored, "secret_hash": secret_hash(random)}
 
 
+def charge_hash(rt: Runtime) -> None:
+    """Charge the hashing of one password. Raises `OverBudget`, always on the event loop."""
+    with nullcontext() if rt.login is None else rt.login.lifted(rt):
+        rt.charge(PASSWORD_STEPS)
+
+
 def hash_password(rt: Runtime, stored: Fields) -> Fields:
     """Replace the `password` field, if there is one, with `password_hash`."""
     password = stored.pop("password", None)
@@ -320,9 +329,9 @@ def hash_password(rt: Runtime, stored: Fields) -> Fields:
     state = rt.context.passwords or PasswordState()
     hashed = state.take_new_hash(password)
     if not is_current(hashed):
-        rt.charge(PASSWORD_STEPS)
+        charge_hash(rt)
         hashed = password_hash(password, random_bytes(rt, SALT_BYTES))
-        digest = input_digest(hashed, password)
+        digest = digest_of(hashed, password)
         state.end_speculation(HashResult(digest, matched=True, new_hash=hashed))
     return {**stored, "password_hash": hashed}
 

@@ -142,6 +142,7 @@ def _variable(node: Variable, scope: Scope) -> Code:
     if slot is not None:
         return lambda rt, frame: frame[slot]
     name, site = node.name, scope.site(node.span)
+    scope.global_names.add(name)
 
     def resolve(rt: Runtime, frame: Frame) -> Any:
         value = global_value(rt, name)
@@ -318,7 +319,9 @@ def lambda_code(
 def _capture_scope(body: Any, own: Sequence[str], scope: Scope) -> Scope:
     """Return a new scope with the visible variables that `body` uses, except those in `own`."""
     names = [n for n in used_names(body, scope.nesting) if n in scope.names and n not in own]
-    return Scope(names, scope.source, scope.nulls, scope.nesting)
+    inner = Scope(names, scope.source, scope.nulls, scope.nesting)
+    inner.global_names = scope.global_names
+    return inner
 
 
 def _closure(code: LambdaCode, scope: Scope) -> Code:

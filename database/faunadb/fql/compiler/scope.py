@@ -46,10 +46,21 @@ class Scope:
     `names` maps the currently visible variables to their slots, and `nulls` maps them to their null
     origins (see `stack_traces`). `slots` is the size of the frame and only grows. `constants` maps
     the code of constant expressions to their values. `nodes` counts the operations of the code,
-    whether or not a call reaches them.
+    whether or not a call reaches them. `global_names` collects the names that are not variables,
+    also those of nested scopes.
     """
 
-    __slots__ = ("call", "constants", "names", "nesting", "nodes", "nulls", "slots", "source")
+    __slots__ = (
+        "call",
+        "constants",
+        "global_names",
+        "names",
+        "nesting",
+        "nodes",
+        "nulls",
+        "slots",
+        "source",
+    )
 
     def __init__(
         self,
@@ -61,6 +72,7 @@ class Scope:
         self.names: dict[str, int] = {name: slot for slot, name in enumerate(names)}
         self.slots = len(names)
         self.nodes = 0
+        self.global_names: set[str] = set()
         self.nesting = nesting or Nesting()
         self.source = source
         self.constants: dict[Code, Any] = {}

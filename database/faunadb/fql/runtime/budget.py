@@ -23,10 +23,14 @@ recursive query is over budget just like a long one.
 
 import sys
 from collections.abc import Callable
+from typing import TYPE_CHECKING
 
 import msgspec
 
 from faunadb.fql.wire.plans import PlanSample
+
+if TYPE_CHECKING:
+    from faunadb.fql.runtime.login_budget import LoginBudget
 
 RECURSION_LIMIT_DEEP = 60_000  # 2,048 FQL frames of at most 20 Python frames each, plus a margin.
 # From Python 3.14 on, C code such as a JSON decoder ignores that limit and may fill the stack.
@@ -143,6 +147,7 @@ class Budget(msgspec.Struct, eq=False, gc=False):
     memory_bytes: Callable[[], int] | None = None
     refilled: int = 0
     first_memory_bytes: int = 0  # at the first refill
+    login: "LoginBudget | None" = None  # a further limit, if the request is a login
 
     def refill(self, steps_left: int, data_steps: int) -> int:
         """Return `steps_left` with steps from the reserve. Raises `OverBudget`.

@@ -95,6 +95,10 @@ def is_callable(value: Any) -> bool:
 
 def call_user_function(rt: Runtime, function: UserFunction, args: Sequence[Any]) -> Any:
     """Authorize and call a user-defined function, under the function's own role if it has one."""
+    if (login := rt.login) is not None and not login.has_called:
+        login.has_called = True
+        with login.lifted(rt):
+            return call_user_function(rt, function, args)
     definition = function.definition
     if rt.computing or not may_call(rt, definition, args):
         raise permission_denied()

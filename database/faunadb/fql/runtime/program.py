@@ -9,7 +9,7 @@ Note: the result holds for one schema version only, because creating a function 
 refers to.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Container, Iterator
 from typing import Any
 
 import msgspec
@@ -60,13 +60,17 @@ class Uses(msgspec.Struct, frozen=True):
     names: tuple[str, ...] = ()
 
 
-def is_read_only(root: Any, schema: Schema, uses_of_function: Callable[[str], Uses]) -> bool:
+def is_read_only(
+    root: Any, global_names: Container[str], schema: Schema, uses_of_function: Callable[[str], Uses]
+) -> bool:
     """Return whether the tree `root` provably performs no writes.
 
     `uses_of_function` analyses the body of a user-defined function. It is called at most once for
-    each function.
+    each function. Of the names in `root`, only its `global_names` can refer to a function.
     """
-    pending, seen = [uses_of(root)], set[int]()
+    own = uses_of(root)
+    pending = [Uses(own.may_write, tuple([name for name in own.names if name in global_names]))]
+    seen = set[int]()
     while pending:
         uses = pending.pop()
         if uses.may_write:

@@ -42,6 +42,7 @@ from faunadb.model.values import Ref
 
 if TYPE_CHECKING:
     from faunadb.fql.auth.password_state import PasswordState
+    from faunadb.fql.runtime.login_budget import LoginBudget
 
 # Effects, from weakest to strongest. An observation reads the clock or generates an ID.
 PURE, OBSERVATION, READ, WRITE = range(4)
@@ -576,6 +577,7 @@ class Runtime:
     past_snapshot: ReadTime | None = None
     past: Past | None = None  # Set if `read` also requires the privileges of an earlier time.
     refill: Callable[[int, int], int] | None = None  # `Budget.refill`, if there is a reserve.
+    login: "LoginBudget | None" = None  # Set while `steps_left` are those of that budget.
     data_steps: int = 0  # Those that `charge_data` has charged.
     is_on_loop: bool = False  # True if `OverBudget` moves the query to a worker.
     is_importing: bool = False  # True while an imported schema is written, which may be outdated.

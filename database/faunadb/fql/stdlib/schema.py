@@ -9,8 +9,10 @@ Note: a new collection or function becomes available as a global name only in th
 from collections.abc import Iterator
 from typing import Any
 
+from msgspec.structs import replace
+
 from faunadb.errors import QueryError
-from faunadb.fql.auth.password_state import PasswordState, input_digest
+from faunadb.fql.auth.password_state import PasswordAttempt, PasswordState, digest_of
 from faunadb.fql.auth.passwords import WRONG_PASSWORDS_MAX, is_current, password_matches
 from faunadb.fql.catalog import system_collections
 from faunadb.fql.documents.identities import identity_exists
@@ -43,6 +45,7 @@ from faunadb.fql.runtime.state import (
 from faunadb.model.codec import HashResult, PasswordCheck
 from faunadb.model.schema import (
     CREDENTIALS,
+    ROOT,
     TOKENS,
     CollectionDefinition,
     Document,
@@ -334,6 +337,9 @@ def credential_by_document(rt: Runtime, this: Module, document: Doc) -> Doc:
 def verify(rt: Runtime, this: Doc, secret: str) -> bool:
     """Return whether `secret` matches the credential's password.
 
+    After 20 recent wrong passwords for the credential, the query fails with the error
+    `too_many_wrong_passwords` instead. An administrator can change that number.
+
     Credential.byDocument(Author.byId("1"))!.verify("a wrong guess") // => false
     """
     document = read_existing(rt, this, "verify")
@@ -341,16 +347,10 @@ def verify(rt: Runtime, this: Doc, secret: str) -> bool:
 
 
 def _check_password(rt: Runtime, credential: Document, password: str) -> bool:
-    """Compare a password with a credential's hash, once in a request, and record the result."""
+    """Compare a password with a credential's hash, once in an evaluation, and record the result."""
     state = rt.context.passwords or PasswordState()
     checks = state.checks
-    stored = credential.data.get("password_hash")
-    digest = input_digest(stored, password)
-    matched = state.supplied_match(digest)
-    if matched is None:
-        rt.charge(system_collections.PASSWORD_STEPS)
-    if not is_current(stored):
-        state.end_speculation(None)  # Its cost differs, and a login must replace it in any case.
+    digest = digest_of(credential.data.get("password_hash"), password)
     key = credential.id, digest
     if key not in checks:
         if sum(not check.matched for check in checks.values()) >= WRONG_PASSWORDS_MAX:
@@ -359,11 +359,37 @@ def _check_password(rt: Runtime, credential: Document, password: str) -> bool:
                 f"A query cannot check another password after {WRONG_PASSWORDS_MAX} wrong ones. "
                 "Use several queries.",
             )
-        if matched is None:
-            matched = password_matches(password, stored)
-            state.end_speculation(HashResult(digest, matched))
+        matched = _compare_with_approval(rt, state, credential, password, digest)
         checks[key] = PasswordCheck(database_path(rt.view.ancestors), credential.id, matched)
     return checks[key].matched
+
+
+def _compare_with_approval(
+    rt: Runtime, state: PasswordState, credential: Document, password: str, digest: bytes
+) -> bool:
+    """Return the outcome of a comparison once the leader has counted it (safety rule 45)."""
+    stored = credential.data.get("password_hash")
+    if not is_current(stored):
+        state.end_speculation(None)  # Its cost differs, and a login must replace it in any case.
+    if stored is None:  # There is no password to guess.
+        system_collections.charge_hash(rt)
+        return False
+    ancestors = rt.view.ancestors
+    account = digest_of(rt.schema.scope, credential.id, stored)
+    attempt = PasswordAttempt(
+        tenant=ancestors[0].id if ancestors else ROOT,
+        account=account,
+        fingerprint=digest_of(account, digest, state.request),
+        is_speculative=state.is_speculative,
+    )
+    matched = state.supplied_match(digest)
+    if matched is None:
+        state.approve(attempt)
+        system_collections.charge_hash(rt)
+        matched = password_matches(password, stored)
+        state.end_speculation(HashResult(digest, matched))
+    state.approve(replace(attempt, matched=matched))
+    return matched
 
 
 @method(

@@ -8,6 +8,8 @@ For example, it may test an argument before it uses it. An error in code that a 
 is therefore reported only if it occurs for arguments of any type.
 """
 
+from contextlib import nullcontext
+
 import msgspec
 
 from faunadb.cache import code_bytes, memoized
@@ -44,7 +46,7 @@ def type_query(
 
     The outcome depends only on `text`, `arguments`, `roles` and the schema's database and version,
     so a cache must have exactly these in its key. `roles` is as in `SchemaTypes`. Raises
-    `OverBudget`, which must not be cached.
+    `OverBudget` and `LoginOverBudget`, which must not be cached.
     """
     if budget is not None and budget.check_time is not None:
         budget.check_time()  # Compiling the query may have used up the time on the event loop.
@@ -80,11 +82,20 @@ def _infer(tree: Block, arguments: ArgumentTypes, types: SchemaTypes) -> tuple[T
 
 
 def _work(budget: Budget) -> Work:
-    def check_time(units: int) -> None:
+    login = budget.login
+
+    def on_work(units: int) -> None:
+        if login is not None:
+            login.charge_types(units)
         if budget.check_time is not None:
             budget.check_time()
 
-    return Work(check_time, lambda text: check_compilable(text, budget))
+    def on_parse(text: str) -> None:
+        if login is not None:
+            login.charge_text(text)
+        check_compilable(text, budget)
+
+    return Work(on_work, on_parse, nullcontext if login is None else login.suspended)
 
 
 @memoized(lambda _, text, __: code_bytes(text))

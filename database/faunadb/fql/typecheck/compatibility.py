@@ -201,18 +201,20 @@ def _compare_sequences(
     if len(names) > 1 or len(lengths) > 1:
         return Mismatch(given, expected)
     use = Use.STORED if use is Use.MERGED else use  # An update replaces an array as a whole.
-    if isinstance(given, Container) and isinstance(expected, Tuple):
-        # The element type combines all positions, so it cannot be held against one of them.
-        problems = (find_mismatch(types, given.element, one, use) for one in expected.elements)
-        if any(problem is None for problem in problems):
-            return None
+    # An element type combines all positions, so it cannot be held against one of them.
+    one_suffices = isinstance(given, Container) and isinstance(expected, Tuple)
+    first = None
     for position, one, wanted in zip(
         range(max(lengths, default=1)), _elements(given), _elements(expected), strict=False
     ):
         found = find_mismatch(types, one, wanted, use)
-        if found is not None:
-            return found._replace(path=(position, *found.path))
-    return None
+        if found is None and one_suffices:
+            return None
+        if found is not None and first is None:
+            first = found._replace(path=(position, *found.path))
+            if not one_suffices:
+                break
+    return first
 
 
 def _elements(sequence: Tuple | Container) -> Iterable[Type]:

@@ -198,9 +198,10 @@ class Inference:
         """Return the type of a user-defined function."""
         if not self.types.is_visible(definition):
             return ANY
-        if definition.signature is None:
-            return self._inferred((definition.id, ""), definition.body, None)
-        declared = self.types.stored_type(definition.signature)
+        with self.types.work.in_function():
+            if definition.signature is None:
+                return self._inferred((definition.id, ""), definition.body, None)
+            declared = self.types.stored_type(definition.signature)
         return declared if isinstance(declared, Function | Overloads) else ANY
 
     def computed_type(self, coll: CollectionDefinition, field: ComputedField) -> Type:

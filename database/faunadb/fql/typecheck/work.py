@@ -5,6 +5,7 @@ any cache, so every member gives up at the same point. Code beyond that point is
 """
 
 from collections.abc import Callable
+from contextlib import AbstractContextManager, nullcontext
 
 from faunadb.fql.typecheck.static_types import Type
 
@@ -23,9 +24,16 @@ class Work:
 
     `on_work` regularly receives the units since its last call, and `on_parse` receives each stored
     text before it is parsed. Both may raise `OverBudget` to move the check off the event loop.
+    `in_function` encloses the work for the type of a stored function.
     """
 
-    def __init__(self, on_work: Callable[[int], None], on_parse: Callable[[str], None]) -> None:
+    def __init__(
+        self,
+        on_work: Callable[[int], None],
+        on_parse: Callable[[str], None],
+        in_function: Callable[[], AbstractContextManager[None]] = nullcontext,
+    ) -> None:
+        self.in_function = in_function
         self._on_work = on_work
         self.on_parse = on_parse
         self._unreported = 0

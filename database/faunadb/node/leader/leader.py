@@ -211,7 +211,7 @@ class Leader:
                 return
             ts = self.timestamps.issue(now_us)
             evaluated = self._tip.evaluate(write, ts, after_conflict=conflict is not None)
-        except InvalidRequest as error:
+        except (InvalidRequest, TooManyPending) as error:
             write.done(error)
         except OverBudget as over:
             attempt = Attempt(write, attempts_left, self._clock.monotonic_s())

@@ -13,7 +13,6 @@ from faunadb.node.call import Call
 from faunadb.node.cluster.clock import ClusterClock
 from faunadb.node.cluster.disk_admission import DiskAdmission
 from faunadb.node.cluster.write_permit import WritePermit, withheld_acknowledgement
-from faunadb.node.leader.guess_limit import GuessLimit
 from faunadb.node.leader.index_builder import BuildCounts, IndexBuilder
 from faunadb.node.leader.leader import Leader
 from faunadb.node.leader.reservations import ReservationCounts
@@ -69,7 +68,6 @@ class Leadership:
         self.started_count = 0  # of the `Leader` objects of this process
         self.reservation_counts = ReservationCounts()
         self.audit_budget = AuditBudget()
-        self.guess_limit = GuessLimit()
         self.build_counts = BuildCounts()
         self.is_background_paused = False
         self._builder: IndexBuilder | None = None
@@ -179,7 +177,6 @@ class Leadership:
             clock=self._clock,
             generate_id=self._generate_id,
             verify=self._verify,
-            guess_limit=self.guess_limit,
         )
         make_leader = Leader if tip.standby is None else partial(StandbyLeader, tip.standby)
         self.started_count += 1
@@ -247,7 +244,6 @@ class Leadership:
         if self.leader is not None:
             self.leader.proposals.expire(self._clock.monotonic_s())
             self.leader.advance_reservations(expire=True)
-            self.guess_limit.forget_old(self._clock.monotonic_s())
             self._remove_expired()
             self._continue_builds(starts_new=True)
 

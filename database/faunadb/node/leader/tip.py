@@ -20,7 +20,6 @@ from faunadb.fql.runtime.budget import OverBudget
 from faunadb.model.codec import Command, QueryResponse, RemoveVersions, Standby, Transaction
 from faunadb.model.role import Role
 from faunadb.node.call import Call
-from faunadb.node.leader.guess_limit import GuessLimit
 from faunadb.node.overload.loop_guard import CoolingDown
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.query.metered_reader import MeteredReader
@@ -79,7 +78,6 @@ class LeaderTip:
         clock: Clock,
         generate_id: Callable[[int], int],
         verify: Verify,
-        guess_limit: GuessLimit,
     ) -> None:
         self._term = term
         self._state = state
@@ -88,7 +86,6 @@ class LeaderTip:
         self._workers = workers
         self._generate_id = generate_id
         self._clock = clock
-        self._guess_limit = guess_limit
         schemas = SchemaCache()
         self._schemas = schemas
         self._removals = RemovalPlanner(  # A function that used `self` would form a cycle.
@@ -119,8 +116,6 @@ class LeaderTip:
         return self._state.run_queue.costs.attempt(write, self._schemas, self._evaluate, write, ts)
 
     def _evaluate_with_hash(self, write: Call, ts: int) -> Evaluated:
-        """Evaluate a write directly after its hash is screened, so that no guesses can queue up."""
-        self._guess_limit.screen(write, self._clock.monotonic_s())
         try:
             return self._evaluate(write, ts)
         except OverBudget as over:
@@ -199,7 +194,6 @@ class LeaderTip:
         def on_result(outcome: Evaluated | FaunaError) -> None:
             if isinstance(outcome, Evaluated):
                 self._overlay.add_dead_ranges(outcome.effects)
-                self._guess_limit.count(query, outcome.response, self._clock.monotonic_s())
             done(outcome)
 
         def start() -> None:

@@ -78,13 +78,13 @@ class QueryEngine:
         typechecked: bool = True,
         totals: ShapeTotals | None = None,
     ) -> None:
-        self._passwords = PasswordState()  # of the current request
+        self.passwords = PasswordState()  # of the current request
         make_context = partial(
             Context,
             cursor_key=cursor_key,
             incarnation=incarnation,
             random_bytes=random_bytes,
-            passwords=self._passwords,
+            passwords=self.passwords,
             typechecked=typechecked,
         )
         self._context_for = lru_cache(CONTEXTS_CACHED_MAX)(
@@ -123,8 +123,8 @@ class QueryEngine:
         )
 
     def _take_password_checks(self) -> tuple[PasswordCheck, ...]:
-        checks = tuple(self._passwords.checks.values())
-        self._passwords.checks.clear()
+        checks = tuple(self.passwords.checks.values())
+        self.passwords.checks.clear()
         return checks
 
     def enter(
@@ -172,7 +172,7 @@ class QueryEngine:
         context = authenticate(watched, context, compiler, secret, scope, budget.steps_max)
         if context.role not in SERVER_ROLES:
             context = with_role_times(context, secret, watched, view.snapshot_ts)
-        return view, context, watched.is_repeatable and not self._passwords.checks
+        return view, context, watched.is_repeatable and not self.passwords.checks
 
     def forget_uncommitted(self) -> None:
         """Discard everything that was derived from the tip, after leadership is lost."""
@@ -191,8 +191,8 @@ class QueryEngine:
     ) -> tuple[QueryResponse, QueryView]:
         """Authenticate and evaluate a request, starting from a view of the root database.
 
-        Return the response and the view that holds the query's effects. Raises `OverBudget` and
-        `InvalidRequest`.
+        Return the response and the view that holds the query's effects. Raises `OverBudget`,
+        `InvalidRequest` and `TooManyPending`.
         """
         try:
             response, view = self._execute(query, view, budget)
@@ -200,7 +200,7 @@ class QueryEngine:
             self.on_internal_error(error)
             response = INTERNAL_ERROR_RESPONSE
         finally:
-            checks = self._take_password_checks() if self._passwords.checks else ()
+            checks = self._take_password_checks() if self.passwords.checks else ()
         if checks:
             response = msgspec.structs.replace(response, password_checks=checks)
         return response, view
@@ -210,13 +210,13 @@ class QueryEngine:
 
         Return None if the leader must hash the password, or there is none. Raises like `execute`.
         """
-        self._passwords.is_speculative = True
+        self.passwords.is_speculative = True
         try:
             self.execute(query, view, budget)
         except SpeculationEnded as end:
             return end.result
         finally:
-            self._passwords.is_speculative = False
+            self.passwords.is_speculative = False
         return None
 
     def read(
@@ -250,7 +250,8 @@ class QueryEngine:
         limit = EvaluationLimit(guard, call, self.totals.current_cpu_s)
         reader = MeteredReader(stored, limit.now_s, limit)
         self.totals.begin(entry)
-        self._passwords.supplied = call.hashed
+        self.passwords.supplied = call.hashed
+        self.passwords.request = call.query.request or call.query.login_id
         try:
             root = root_of(reader)
             return evaluate(call.query, root, reader.budget, *arguments), root
@@ -260,7 +261,7 @@ class QueryEngine:
             call.is_costly = True
             raise CoolingDown(over.resource) from None
         finally:
-            self._passwords.supplied = None
+            self.passwords.supplied = None
             limit.finish()
             if self.totals.end(entry, reader.keys_read):
                 reader = MeteredReader(stored, limit.now_s)
@@ -309,7 +310,7 @@ class QueryEngine:
         except Unauthorized:
             return False
         finally:
-            self._passwords.checks.clear()  # `execute` has reported those of role predicates
+            self.passwords.checks.clear()  # `execute` has reported those of role predicates
         return may_ever_write(context, view.schema)
 
     def _execute(
@@ -359,7 +360,7 @@ def _reservable(query: Query, context: Context, schema: Schema) -> frozenset[int
         for name, privileges in schema.privileges(role).items():
             found = schema.names.get(name)
             if not isinstance(found, CollectionDefinition):
-                may_log_in = may_log_in or bool(handles_passwords([name], schema))
+                may_log_in = may_log_in or handles_passwords([name], schema)
             elif any(True in (each.get("write"), each.get("delete")) for each in privileges):
                 owners.update([found.id], [index.id for index in found.backing_indexes])
     if context.token is not None or context.payload is not None:

@@ -17,6 +17,7 @@ from faunadb.fql.compile import compiler_of
 from faunadb.fql.evaluate import run
 from faunadb.fql.importing.endpoint import handle_import
 from faunadb.fql.runtime.budget import Budget
+from faunadb.fql.runtime.login_budget import LoginBudget
 from faunadb.fql.runtime.state import SERVER_ROLES, Context, LiveClock
 from faunadb.fql.runtime.summary import summarize_error, summarize_log
 from faunadb.fql.schema_api.endpoints import (
@@ -50,6 +51,7 @@ from faunadb.node.requests import (
     Query,
     SchemaCall,
 )
+from faunadb.node.tenants.tenant import LOGINS, group_of
 from faunadb.store.transaction import QueryView
 from faunadb.text import SUMMARY
 
@@ -79,6 +81,10 @@ def _fql(fql: Fql, evaluation: Evaluation) -> QueryResponse:
         return prepared
     if evaluation.is_read and not prepared.program.read_only:
         raise NotReadOnly
+    query = evaluation.query
+    if query.login_id and group_of(query.tenant.path) == LOGINS:
+        evaluation.budget.login = LoginBudget()
+        evaluation.budget.login.charge_request(fql.body, prepared.text)
     return _run_prepared(fql, prepared, evaluation)
 
 

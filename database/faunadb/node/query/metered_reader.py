@@ -23,6 +23,9 @@ MEMORY_ON_LOOP_BYTES = 4 * 1024 * 1024  # For decoded documents and computed ind
 # The evaluation of a request has more time than other work, and higher limits to match.
 EVALUATION_KEYS_MAX = 40_000
 EVALUATION_BYTES_MAX = 16 * 1024 * 1024
+# Finding the tenant of a request that is not admitted yet has the lowest limits.
+ADMISSION_KEYS_MAX = 500
+ADMISSION_BYTES_MAX = 256 * 1024
 _SMALL_VALUE_BYTES = 64  # The limits on keys and steps suffice for values up to this size.
 
 
@@ -32,7 +35,7 @@ class MeteredReader(Meter, BlockSource):
     `budget` is the step budget of the same evaluation. It shares the time limit. As a `Meter`, it
     also limits the memory for documents and index entries. A value to decode is charged with an
     upper bound, which is refined to an estimate only once the memory seems to have run out.
-    Without `limit`, the reader has the short limits.
+    Without `limit`, the reader has a short time limit, `keys_max` and `bytes_max`.
     """
 
     __slots__ = (
@@ -52,12 +55,14 @@ class MeteredReader(Meter, BlockSource):
         reader: Reader,
         now_s: Callable[[], float],
         limit: EvaluationLimit | None = None,
+        keys_max: int = KEYS_ON_LOOP,
+        bytes_max: int = MEMORY_ON_LOOP_BYTES,
     ) -> None:
         self._reader = reader
         self._now_s = now_s
         self._limit = limit or TimeLimit(now_s)
-        self._keys_max = EVALUATION_KEYS_MAX if limit else KEYS_ON_LOOP
-        self._bytes_max = EVALUATION_BYTES_MAX if limit else MEMORY_ON_LOOP_BYTES
+        self._keys_max = EVALUATION_KEYS_MAX if limit else keys_max
+        self._bytes_max = EVALUATION_BYTES_MAX if limit else bytes_max
         self._memory_left = self._bytes_max
         self._unestimated: list[bytes] = []
         self.keys_read = 0
@@ -129,3 +134,8 @@ class MeteredReader(Meter, BlockSource):
             raise OverBudget("keys")
         if (now_s := self._now_s()) >= self._limit.until_s:
             self._limit.overrun(now_s)
+
+
+def admission_reader(reader: Reader) -> MeteredReader:
+    """Return a reader for the work before admission. Its limits do not depend on the load."""
+    return MeteredReader(reader, float, None, ADMISSION_KEYS_MAX, ADMISSION_BYTES_MAX)

@@ -13,12 +13,14 @@ from faunadb.errors import (
     FaunaError,
     InvalidRequest,
     LeaseExpired,
+    LoginOverBudget,
     Malformed,
     OutcomeUnknown,
     QuotaExceeded,
     ReadOnlyStandby,
     ResponseNotStored,
     TooManyPending,
+    TooManyWrongPasswords,
 )
 
 _ERROR_TYPES: dict[str, type[FaunaError]] = {
@@ -26,6 +28,7 @@ _ERROR_TYPES: dict[str, type[FaunaError]] = {
     "standby": ReadOnlyStandby,
     "invalid": InvalidRequest,
     "lease": LeaseExpired,
+    "login": LoginOverBudget,
     "pending": TooManyPending,
     "deadline": DeadlineExceeded,
     "not_stored": ResponseNotStored,
@@ -38,12 +41,15 @@ _NAMES = {error_type: name for name, error_type in _ERROR_TYPES.items()}
 class _Refusal(msgspec.Struct, frozen=True, array_like=True):
     name: str
     message: str
+    # The delay of a `TooManyWrongPasswords`. Without this field, version 0.3.0 still returns 429.
+    password_delay_s: float | None = None
 
 
 def encode_refusal(error: FaunaError) -> bytes:
     """Encode an error's type and message. An unlisted type is encoded as `OutcomeUnknown`."""
     name = next((n for error_type, n in _NAMES.items() if isinstance(error, error_type)), "unknown")
-    return msgspec.msgpack.encode(_Refusal(name, str(error)))
+    delay_s = error.retry_after_s if isinstance(error, TooManyWrongPasswords) else None
+    return msgspec.msgpack.encode(_Refusal(name, str(error), delay_s))
 
 
 def decode_refusal(data: bytes) -> FaunaError:
@@ -55,6 +61,8 @@ def decode_refusal(data: bytes) -> FaunaError:
         refusal = msgspec.msgpack.decode(data, type=_Refusal)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
         raise Malformed(f"cannot decode a refusal: {error}") from error
+    if refusal.password_delay_s is not None:
+        return TooManyWrongPasswords(refusal.message, retry_after_s=refusal.password_delay_s)
     error_type = _ERROR_TYPES.get(refusal.name, OutcomeUnknown)
     if issubclass(error_type, TooManyPending):  # The delay is not encoded.
         return error_type(refusal.message, retry_after_s=1)

@@ -14,6 +14,7 @@ from typing import Annotated
 import msgspec
 
 from faunadb.errors import Malformed
+from faunadb.fql.auth.password_state import PasswordAttempt
 from faunadb.model.codec import HashResult, QueryResponse
 from faunadb.node.cluster.steady_time import SteadyTime
 from faunadb.node.requests import Query
@@ -105,6 +106,7 @@ class ClusterTime(msgspec.Struct, frozen=True, array_like=True, tag=7):
 
     term: int
     time: SteadyTime
+    counts_passwords: bool = False  # The leader responds to a `PasswordQuestion`.
 
 
 class CompactionTicket(msgspec.Struct, frozen=True, array_like=True, tag=8):
@@ -166,6 +168,20 @@ class CopyStatus(msgspec.Struct, frozen=True, array_like=True, tag=17):
     results: dict[MemberId, bool]
 
 
+class PasswordQuestion(msgspec.Struct, frozen=True, array_like=True, tag=18):
+    """A request for the leader's approval of a password check (safety rule 45)."""
+
+    nonce: bytes
+    attempt: PasswordAttempt
+
+
+class PasswordVerdict(msgspec.Struct, frozen=True, array_like=True, tag=19):
+    """The leader's response to the `PasswordQuestion` with this `nonce`."""
+
+    nonce: bytes
+    error: bytes = b""  # a refusal, encoded by `error_codec`; empty for an approval
+
+
 NodeMessage = (
     Forward
     | Forwarded
@@ -183,6 +199,8 @@ NodeMessage = (
     | FencingStatus
     | SnapshotOrder
     | CopyStatus
+    | PasswordQuestion
+    | PasswordVerdict
 )
 Batchable = Sequence[Forward] | Sequence[Forwarded]
 NODE_MESSAGE_KIND = 1

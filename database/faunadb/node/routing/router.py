@@ -25,11 +25,13 @@ from msgspec.structs import replace
 from faunadb.errors import (
     DeadlineExceeded,
     FaunaError,
+    LoginOverBudget,
     OutcomeUnknown,
     ResponseNotStored,
     TooManyPending,
 )
 from faunadb.failures import FAILURES, Boundary
+from faunadb.fql.runtime.budget import OverBudget
 from faunadb.model.codec import QueryResponse, RequestId
 from faunadb.node.activity.totals import ShapeEntry
 from faunadb.node.call import Call, Result, unanswered
@@ -75,6 +77,10 @@ class Admitter(Protocol):
     """The part of `admission.Admission` that the router uses."""
 
     def admit(self, calls: Sequence[Call]) -> None: ...
+
+    def is_login(self, call: Call) -> bool: ...
+
+    def readmit(self, call: Call) -> bool: ...
 
     def release(self, call: Call) -> None: ...
 
@@ -220,6 +226,8 @@ class Router:
             if call.reply is None:
                 continue
             try:
+                if call.key_tenant is not None and not self._stays_login(call):
+                    continue
                 if writers and (call.shape, call.query.caller) in writers and _is_plain(call):
                     call.is_read_only = False  # If it only reads, the leader evaluates it anyway.
                 elif not (call.is_cancelled or self._local_reads.is_read_only(call)):
@@ -234,6 +242,25 @@ class Router:
                 call.done(INTERNAL_ERROR_RESPONSE)
             else:
                 self._dispatch(call)
+
+    def _stays_login(self, call: Call) -> bool:
+        """Return whether a call that was admitted as a login is one. If not, route it again.
+
+        It keeps its place while its schema is being loaded, for up to half of its timeout.
+        """
+        try:
+            if self._admission.is_login(call):
+                return True
+        except OverBudget:
+            if (
+                not call.is_cancelled
+                and self._clock.monotonic_s() < (call.began_s + call.deadline_s) / 2
+            ):
+                self._run_queue.enqueue([call], self._classify, may_refuse=False)
+                return False
+        if self._admission.readmit(call):
+            self._admitted.append(call)
+        return False
 
     def _dispatch(self, call: Call) -> None:
         if call.is_cancelled and not call.send_count:
@@ -316,6 +343,9 @@ class Router:
             if isinstance(result, NotLeader | NotReadOnly):
                 self._reroute(call, result)
                 return
+            if isinstance(result, LoginOverBudget):
+                self._continue_as_query(call)
+                return
             if call.send_count > 1 and not isinstance(result, ResponseNotStored):
                 result = OutcomeUnknown(f'{_SENT_BEFORE} The last attempt failed with: "{result}"')
         call.reply = None
@@ -344,6 +374,14 @@ class Router:
             self._unsent.append(retry)
         else:
             self._unsent.append(call)
+
+    def _continue_as_query(self, login: Call) -> None:
+        """Route a login that has exceeded its budget as an ordinary query of its key."""
+        if login.peer:  # The leader has refused this attempt, so its outcome is known.
+            login.peer = NO_MEMBER
+            login.send_count -= 1
+        if self._admission.readmit(login):
+            self._dispatch(login)
 
     def leader_changed(self) -> None:
         """Resend the queries that waited for a leader or that went to a previous leader.

@@ -4,8 +4,8 @@ That state may be stale, so the answers decide only how a request is admitted, r
 `QueryEngine.enter` authenticates the caller again in the snapshot that the query reads.
 """
 
-from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
+from collections.abc import Collection, Iterable, Iterator
+from contextlib import contextmanager, suppress
 from functools import partial
 
 from msgspec.structs import replace
@@ -13,22 +13,23 @@ from msgspec.structs import replace
 from faunadb.errors import Unauthorized
 from faunadb.failures import FAILURES, Boundary
 from faunadb.fql.auth.database_scope import select_database
-from faunadb.fql.runtime.budget import OverBudget
+from faunadb.fql.runtime.budget import Budget, OverBudget
 from faunadb.fql.wire.query_shape import query_text
 from faunadb.model.codec import QueryResponse
 from faunadb.model.schema import Document, Schema, database_path
-from faunadb.node.activity.totals import ShapeEntry
 from faunadb.node.call import Call
 from faunadb.node.cluster.clock import ClusterClock
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.query.internal_error import INTERNAL_ERRORS
-from faunadb.node.query.metered_reader import MeteredReader
+from faunadb.node.query.metered_reader import MeteredReader, admission_reader
 from faunadb.node.requests import Caller, Fql, NotReadOnly, Query
 from faunadb.node.state.applied import AppliedState
 from faunadb.node.tenants.logins import (
     LOGIN_BYTES_MAX,
+    handles_passwords,
     has_login_words,
     is_login,
+    words_of,
 )
 from faunadb.node.tenants.tenant import (
     LOGINS,
@@ -40,8 +41,7 @@ from faunadb.node.tenants.tenant import (
     in_group,
 )
 from faunadb.ports import Clock
-
-_LOAD_INTERVAL_S = 0.05  # between two loads of a schema for requests that are not admitted yet
+from faunadb.store.keyspace.ports import Reader
 
 
 class Callers:
@@ -54,30 +54,34 @@ class Callers:
         self._engine = engine
         self._clock = clock
         self._cluster_clock = cluster_clock
-        self._next_load_s = 0.0
 
     def accepts(self, caller: Caller, now_us: int) -> bool:
-        """Return whether the applied state, which may be stale, authenticates `caller`."""
+        """Return whether the applied state, which may be stale, authenticates `caller`.
+
+        This precedes admission, so it loads no schema and evaluates no predicate (safety rule 29).
+        Where the caller's roles would need either, it checks only the secret.
+        """
         ts = max(self._state.last_ts, now_us)
-        try:
-            with self._state.read() as stored:
-                reader = MeteredReader(stored, self._clock.monotonic_s)
-                schema_of = partial(self._state.schema, reader, ts)
+        with _contained(), self._state.read() as stored:
+            reader = admission_reader(stored)
+            with suppress(OverBudget):
+                schema_of = partial(self._cached_schema, reader, ts)
                 root = self._engine.view(reader, schema_of, ts, defer_id_to_worker)
-                entered = self._engine.enter(Query(Fql(b""), caller=caller), root, reader.budget)
+                entered = self._engine.enter(Query(Fql(b""), caller=caller), root, Budget(0))
                 return not isinstance(entered, QueryResponse)
-        except OverBudget:
-            pass  # The role predicates are too expensive here, so check only the secret.
-        except Exception as error:  # noqa: BLE001 - a failure boundary
-            FAILURES.contain(Boundary.QUERY, error)
-            return False
-        try:
-            return self.schema_at(caller, ts) is not None
-        except OverBudget:
-            pass
-        except Exception as error:  # noqa: BLE001 - a failure boundary
-            FAILURES.contain(Boundary.QUERY, error)
+            root = self._engine.view(admission_reader(stored), _no_schema, ts, defer_id_to_worker)
+            try:
+                select_database(root, caller.claim, caller.path)
+            except OverBudget:
+                return self.tenant_of(caller) is not UNVERIFIED
+            return True
         return False
+
+    def _cached_schema(self, reader: Reader, ts: int, database: int) -> Schema:
+        schema = self._state.schemas.cached_at(reader, database, ts)
+        if schema is None:
+            raise OverBudget
+        return schema
 
     def is_root_admin_key(self, caller: Caller, now_us: int) -> bool:
         """Return whether `caller` is an admin key of the root database, by the applied state."""
@@ -146,6 +150,7 @@ class Callers:
         """Give each call its shape, the tenant of its caller, and at most that tenant's timeout.
 
         On a standby, whose snapshots are in the past, its query also gets the current time.
+        A call that may be a login gets the tenant of its key's logins.
         """
         now_us = 0 if self._state.record.standby is None else self.now_us()
         caller = None
@@ -166,33 +171,51 @@ class Callers:
                 call.deadline_s = call.began_s + tenant.timeout_ms / 1000
             call.query = query
             call.shape = find(query)
-            if tenant is not ROOT_TENANT and self._parses_as_login(query, call.shape):
+            if tenant is not ROOT_TENANT and self.may_be_login(call):
+                call.key_tenant = tenant
                 logins = replace(tenant, path=in_group(tenant.path, LOGINS))
-                call.query = replace(query, tenant=logins)
+                call.query = replace(query, tenant=logins, login_id=call.id)
 
-    def is_login(self, query: Query, entry: ShapeEntry) -> bool:
-        """Return whether an identified query is a login. Those of the root secret have no group."""
-        path = query.tenant.path
-        return group_of(path) == LOGINS if path else self._parses_as_login(query, entry)
+    def may_be_login(self, call: Call) -> bool:
+        """Return False if a call is known not to be a login. This reads and parses nothing."""
+        kind = call.query.kind
+        tenant = call.query.tenant
+        if not isinstance(kind, Fql) or len(kind.body) > LOGIN_BYTES_MAX:
+            return False
+        if group_of(tenant.path) == USERS or (database := tenant.database) is None:
+            return False
+        if (schema := self._state.schemas.cached_latest(database)) is None:
+            return True
+        entry = call.shape
+        assert entry is not None
+        if entry.no_login_version == schema.version:
+            return False
+        if has_login_words(_words(call), schema):
+            return True
+        if entry.is_complete:
+            entry.no_login_version = schema.version
+        return False
 
-    def _parses_as_login(self, query: Query, entry: ShapeEntry) -> bool:
-        kind = query.kind
-        group = group_of(query.tenant.path)
-        if group == USERS or not isinstance(kind, Fql) or len(kind.body) > LOGIN_BYTES_MAX:
+    def is_login(self, call: Call) -> bool:
+        """Decide for an admitted call that `may_be_login`.
+
+        Raises `OverBudget` after a step of loading or analysing the schema, and resumes next time.
+        """
+        kind = call.query.kind
+        tenant = call.key_tenant or call.query.tenant
+        assert isinstance(kind, Fql)
+        assert tenant.database is not None
+        ts = self._state.last_ts
+        with self._state.read() as stored:
+            reader = MeteredReader(stored, self._clock.monotonic_s)
+            schema = self._state.schema(reader, ts, tenant.database)
+        if not self.may_be_login(call):
             return False
-        if (database := query.tenant.database) is None:
-            return False
-        try:
-            schema = self._state.schemas.cached_latest(database)
-            if schema is None and self._clock.monotonic_s() >= self._next_load_s:
-                self._next_load_s = self._clock.monotonic_s() + _LOAD_INTERVAL_S
-                schema = self.schema_at(query.caller, self._state.last_ts)
-            if schema is not None and _needs_parser(entry, kind.body, schema):
-                return is_login(kind.body, kind.format, schema, is_trusted=not group)
-        except OverBudget:
-            pass
-        except Exception as error:  # noqa: BLE001 - a failure boundary
-            FAILURES.contain(Boundary.QUERY, error)
+        is_trusted = not group_of(tenant.path)
+        if is_login(kind.body, kind.format, schema, reader.check_time, is_trusted=is_trusted):
+            return True
+        with suppress(OverBudget):  # This lets `may_be_login` rule out the next such query.
+            handles_passwords(_words(call), schema, reader.check_time)
         return False
 
     def schema_at(self, caller: Caller, ts: int) -> Schema | None:
@@ -213,19 +236,15 @@ class Callers:
                 return None
 
 
-def _needs_parser(entry: ShapeEntry, body: bytes, schema: Schema) -> bool:
-    """Return whether a query has the words of a login.
+def _words(call: Call) -> Collection[str]:
+    """Return the words of a call's query.
 
-    Note: the cached answer must depend on the shape alone. A request can hide code from its shape,
-    and could otherwise decide for the logins of other callers.
+    Note: a result that is cached for a shape must depend on the shape alone. A request can hide
+    code from its shape, and could otherwise decide for the logins of other callers.
     """
-    if not entry.is_complete:
-        return has_login_words(query_text(body)[0], schema)
-    if entry.no_login_version != schema.version:
-        if has_login_words(entry.shape.query, schema):
-            return True
-        entry.no_login_version = schema.version
-    return False
+    entry = call.shape
+    assert entry is not None
+    return words_of(entry.shape.query if entry.is_complete else query_text(call.query.kind.body)[0])
 
 
 @contextmanager

@@ -9,7 +9,8 @@ stale, because the leader evaluates the whole query and uses the result only for
 from collections.abc import Callable
 from functools import partial
 
-from faunadb.errors import DeadlineExceeded, FaunaError
+from faunadb.errors import DeadlineExceeded, FaunaError, LoginOverBudget
+from faunadb.fql.runtime.budget import OverBudget
 from faunadb.node.call import Call
 from faunadb.node.state.applied import AppliedState
 from faunadb.node.state.callers import Callers
@@ -39,7 +40,7 @@ class PasswordOffload:
     def start(self, write: Call, forward: Callable[[Call], None]) -> bool:
         """Start to hash the password of a write, or return False if the leader should do that.
 
-        `forward` then gets the write, unless it times out or is cancelled.
+        `forward` then gets the write, unless it times out, is cancelled or exceeds its budget.
         """
         if self._core.leader in (NO_MEMBER, self._core.member) or not self._is_worthwhile(write):
             return False
@@ -66,18 +67,26 @@ class PasswordOffload:
             self.is_enabled
             and write.query.attempt == 1  # A retry may have a stored response.
             and write.shape is not None
-            and self._callers.is_login(write.query, write.shape)
+            and self._is_login(write)
             and self._clock.monotonic_s() >= write.shape.offload_from_s
             and not self._state.unstored.is_disk_behind()  # The job would wait for the store.
             and self._workers.is_available()
             and self._workers.refusal(write.query) is None
         )
 
+    def _is_login(self, write: Call) -> bool:
+        if write.query.tenant.path:
+            return write.key_tenant is not None
+        try:  # The root secret has no shares, so admission has not examined its queries.
+            return self._callers.may_be_login(write) and self._callers.is_login(write)
+        except OverBudget:
+            return False
+
 
 def _on_outcome(
     write: Call, forward: Callable[[Call], None], outcome: JobResult | FaunaError
 ) -> None:
-    if isinstance(outcome, DeadlineExceeded):
+    if isinstance(outcome, DeadlineExceeded | LoginOverBudget):
         write.done(outcome)
         return
     if isinstance(outcome, JobResult):

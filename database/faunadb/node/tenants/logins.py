@@ -2,23 +2,26 @@
 
 All visitors of an application share one public key, so only its text sets a login apart from an
 attack. With a user-defined role, a login is therefore a plain call of a function that handles
-passwords. It contains no code of the caller, and costs only what that function costs. A key with a
-built-in role is trusted, so it is enough that its query mentions such a function.
+passwords. It contains no code of the caller. A key with a built-in role is trusted, so it is enough
+that its query mentions such a function.
 
-Invariants: a query counts as a login only by the syntax tree of the parser that also compiles it.
-This runs before a request is admitted, so the amount of text that is parsed has a limit. The result
-never affects what a query may do.
+Before admission, `has_login_words` only compares words with what is already known, and errs towards
+a login. `is_login` decides afterwards, in the tenant's own turn. `LoginBudget` then limits the work
+that even a plain call can cause.
+
+Invariants: a query stays a login only by the syntax tree of the parser that also compiles it. The
+result never affects what a query may do.
 """
 
 import re
-import sys
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 
 import msgspec
 
-from faunadb.cache import MEMO, text_bytes
-from faunadb.errors import InvalidRequest, QueryError
-from faunadb.fql.runtime.compile_budget import punctuation_count
+from faunadb.cache import memoized, text_bytes
+from faunadb.errors import InvalidRequest, LoginOverBudget, QueryError
+from faunadb.fql.runtime.compile_budget import is_long
+from faunadb.fql.runtime.login_budget import LoginBudget
 from faunadb.fql.runtime.program import walk_nodes
 from faunadb.fql.syntax import nodes
 from faunadb.fql.syntax.parser import parse_lambda, parse_query
@@ -27,9 +30,7 @@ from faunadb.fql.wire.tagged import Format, ModuleArgument, RequestValue
 from faunadb.model.schema import FunctionDefinition, Schema
 
 LOGIN_BYTES_MAX = 2048  # of the request's body
-LOGIN_PUNCTUATION_MAX = 256  # of its text; parsing this much takes about a millisecond
-LOGIN_CODE_CHARS_MAX = 16 * 1024  # of all the functions that are parsed for one request
-_NAMES_MAX = 1024  # that one search follows
+_FUNCTIONS_MAX = 1024  # that one search follows
 _WORD = re.compile(r"[\w']+")
 _PASSWORD_WORDS = frozenset({"login", "verify", "Credential", "Credentials"})
 _SELECTIONS_MAX = 2  # levels of fields in the result, each of which can read a document
@@ -49,36 +50,51 @@ class ParsedRequest(msgspec.Struct, frozen=True):
     tree: nodes.Block
 
 
+class _KnownFunctions(msgspec.Struct, frozen=True):
+    """The results for one schema, by function ID. They last as long as the schema object."""
+
+    mentions: dict[int, Mentions] = {}  # with only the names of functions
+    verdicts: dict[int, bool] = {}  # of `handles_passwords`
+
+
 def parse_request(
-    body: bytes, form: str, punctuation_max: int = sys.maxsize
+    body: bytes, form: str, budget: LoginBudget | None = None
 ) -> ParsedRequest | None:
-    """Parse the body of a query. Return None if it is invalid or exceeds `punctuation_max`."""
+    """Parse the body of a query. Return None if it is invalid or exceeds `budget`."""
     try:
         request = decode_request(body, Format(form))
-        if punctuation_count(request.text) > punctuation_max:
-            return None
+        if budget is not None:
+            budget.charge_request(body, request.text)
         return ParsedRequest(request, parse_query(request.text, placeholders=len(request.values)))
-    except (InvalidRequest, QueryError, RecursionError):
+    except (InvalidRequest, LoginOverBudget, QueryError, RecursionError):
         return None
 
 
-def has_login_words(text: str, schema: Schema) -> bool:
-    """Return False if `text` names nothing that handles passwords, and so need not be parsed."""
-    words = dict.fromkeys(_WORD.findall(text))
+def words_of(text: str) -> Collection[str]:
+    """Return the distinct words of a query, which include all its names."""
+    return dict.fromkeys(_WORD.findall(text))
+
+
+def has_login_words(words: Collection[str], schema: Schema) -> bool:
+    """Return False if no word can refer to code that handles passwords. This parses nothing."""
     if not _PASSWORD_WORDS.isdisjoint(words):
         return True
-    return handles_passwords(words, schema, LOGIN_CODE_CHARS_MAX) is not False
+    verdicts = _known(schema).verdicts
+    return any(verdicts.get(function.id, True) for function in _functions(words, schema))
 
 
-def is_login(body: bytes, form: str, schema: Schema, *, is_trusted: bool) -> bool:
-    """Return whether a query is a login. `is_trusted` means that its key has a built-in role."""
-    parsed = parse_request(body, form, LOGIN_PUNCTUATION_MAX)
+def is_login(
+    body: bytes, form: str, schema: Schema, check_time: Callable[[], None], *, is_trusted: bool
+) -> bool:
+    """Return whether a query is a login. `is_trusted` means that its key has a built-in role.
+
+    `check_time` is as in `handles_passwords`.
+    """
+    parsed = parse_request(body, form, LoginBudget())
     if parsed is None:
         return False
     found = _mentions(parsed.tree) if is_trusted else Mentions(names=(plain_call(parsed),))
-    return found.hashes_password or bool(
-        handles_passwords(found.names, schema, LOGIN_CODE_CHARS_MAX)
-    )
+    return found.hashes_password or handles_passwords(found.names, schema, check_time)
 
 
 def plain_call(parsed: ParsedRequest) -> str:
@@ -97,7 +113,8 @@ def plain_call(parsed: ParsedRequest) -> str:
                 expression = inner
             case nodes.Block(statements=[*statements, last]):
                 for statement in statements:
-                    if not isinstance(statement, nodes.Let) or not _binds_data(statement):
+                    # With variables, each binding could double the data that the function gets.
+                    if not isinstance(statement, nodes.Let) or not _is_data(statement.value, ()):
                         return ""
                     variables.add(statement.name)
                 expression = last
@@ -106,35 +123,55 @@ def plain_call(parsed: ParsedRequest) -> str:
 
 
 def handles_passwords(
-    names: Iterable[str], schema: Schema, chars_max: int = sys.maxsize
-) -> bool | None:
+    names: Iterable[str], schema: Schema, check_time: Callable[[], None] = lambda: None
+) -> bool:
     """Return whether one of the named functions, or one that they refer to, hashes a password.
 
-    Return None if that takes parsing more than `chars_max` characters. The next call continues
-    where this one has stopped. A function that is longer by itself is skipped.
+    `check_time` is called after each piece of work whose result has been kept. If it raises, the
+    next call continues there. A function that is too long for the event loop is skipped.
     """
-    pending = list(names)
+    verdicts = _known(schema).verdicts
+    for function in _functions(names, schema):
+        if function.id not in verdicts:
+            verdicts[function.id] = _reaches_hash(function, schema, check_time)
+            check_time()
+        if verdicts[function.id]:
+            return True
+    return False
+
+
+def _reaches_hash(
+    first: FunctionDefinition, schema: Schema, check_time: Callable[[], None]
+) -> bool:
+    mentions = _known(schema).mentions
+    pending = [first]
     seen = set[int]()
-    parsed_chars = 0
-    for name in pending:
-        function = schema.names.get(name)
-        if not isinstance(function, FunctionDefinition) or function.id in seen:
+    for function in pending:
+        if function.id in seen:
             continue
         seen.add(function.id)
-        body = function.body
-        if len(body) > chars_max:
-            continue
-        key = Mentions, schema.scope, body
-        if (found := MEMO.get(key)) is None:
-            parsed_chars += len(body)
-            if parsed_chars > chars_max:
-                return None
-            found = _stored_mentions(body)
-            MEMO.put(key, found, 2 * text_bytes(body))
-        if found.hashes_password:
+        if function.id not in mentions:
+            found = (
+                Mentions()
+                if is_long(function.body)
+                else _stored_mentions(schema.scope, function.body)
+            )
+            callees = tuple([each.name for each in _functions(found.names, schema)])
+            mentions[function.id] = Mentions(found.hashes_password, callees)
+            check_time()
+        if mentions[function.id].hashes_password:
             return True
-        pending += found.names[: max(0, _NAMES_MAX - len(pending))]
+        pending += _functions(mentions[function.id].names[: _FUNCTIONS_MAX - len(pending)], schema)
     return False
+
+
+def _known(schema: Schema) -> _KnownFunctions:
+    known: _KnownFunctions = schema.bindings.setdefault(_KnownFunctions, _KnownFunctions())
+    return known
+
+
+def _functions(names: Iterable[str], schema: Schema) -> list[FunctionDefinition]:
+    return [each for each in map(schema.names.get, names) if isinstance(each, FunctionDefinition)]
 
 
 def _called_name(expression: nodes.Node, variables: Collection[str]) -> str:
@@ -163,16 +200,6 @@ def _only_selects(entries: Sequence[nodes.Entry]) -> bool:
             case nodes.Chain(base=nodes.This(), links=[nodes.Field(name=name)]):
                 fields.add(name)
     return len(fields) == len(entries)
-
-
-def _binds_data(binding: nodes.Let) -> bool:
-    """Return whether a `let` is as cheap as its text is short.
-
-    A variable in the value could double the data with each binding, and an intersection of unions
-    could do the same to the type.
-    """
-    multiplies = any(isinstance(node, nodes.TypeIntersection) for node in walk_nodes(binding.type))
-    return not multiplies and _is_data(binding.value, ())
 
 
 def _is_data(expression: nodes.Expr, variables: Collection[str]) -> bool:
@@ -214,7 +241,8 @@ def _mentions(tree: nodes.Node) -> Mentions:
     return Mentions(names=tuple(names))
 
 
-def _stored_mentions(body: str) -> Mentions:
+@memoized(lambda _, body: 2 * text_bytes(body))
+def _stored_mentions(_database: int, body: str) -> Mentions:
     try:
         return _mentions(parse_lambda(body))
     except (QueryError, RecursionError):

@@ -12,6 +12,7 @@ import msgspec
 
 from faunadb.errors import DeadlineExceeded, FaunaError, InvalidRequest, QueryError, TooManyPending
 from faunadb.failures import FAILURES, Boundary
+from faunadb.fql.auth.password_state import Approve, PasswordAttempt
 from faunadb.fql.catalog.system_collections import PASSWORD_STEPS
 from faunadb.fql.runtime.budget import (
     LOG_LINES_MAX,
@@ -26,6 +27,7 @@ from faunadb.node.query.engine import QueryEngine
 from faunadb.node.query.internal_error import INTERNAL_ERROR_RESPONSE, INTERNAL_ERRORS
 from faunadb.node.query.responses import fill_txn_time
 from faunadb.node.requests import Evaluated, IndexBuild, Query
+from faunadb.node.routing.password_approvals import VerdictDone
 from faunadb.node.workers.protocol import Job, JobResult
 from faunadb.ports import Clock
 from faunadb.store.catalog.build_parts import first_part
@@ -67,6 +69,8 @@ class Workers(ABC):
 
     `ts` is in microseconds and `deadline_s` is a monotonic time. Each `done` is called once.
     """
+
+    ask_leader: Callable[[PasswordAttempt, VerdictDone], None]  # set by `wiring.create_member`
 
     @property
     def waiting_count(self) -> int:
@@ -172,14 +176,19 @@ def evaluate_job(
     schemas: SchemaCache,
     ids: IdSource,
     clock: Clock,
+    approve: Approve,
 ) -> JobResult | FaunaError:
     """Evaluate a job against the stored state in `reader`, with a worker's budget.
 
-    The response still has placeholders for the transaction time. Raises `MemoryError`, and
-    `Corrupt`, which must stop the member.
+    `approve` waits for the result of `Workers.ask_leader`. The response still has placeholders for
+    the transaction time. Raises `MemoryError`, and `Corrupt`, which must stop the member.
     """
     end_s = clock.monotonic_s() + job.query.kind.slice_s(job.query.timeout_ms / 1000)
     budget = Budget(STEPS_IN_WORKER, deep=True, is_late=lambda: clock.monotonic_s() >= end_s)
+    passwords = engine.passwords
+    passwords.request = job.query.request or job.query.login_id or job.nonce
+    own_approve = passwords.approve
+    passwords.approve = approve
     try:
         check_snapshot_is_kept(read_metadata(reader), job.ts)
         evaluate = _evaluate_write if job.term else _evaluate_read
@@ -188,6 +197,8 @@ def evaluate_job(
         return InvalidRequest(_over_budget_message(over))
     except FaunaError as error:
         return error.with_traceback(None)  # The frames would keep the query's memory in use.
+    finally:
+        passwords.approve = own_approve
 
 
 def _over_budget_message(over: OverBudget) -> str:

@@ -36,6 +36,7 @@ worker also exits with the thread that started it, so that thread must live as l
 
 import asyncio
 import contextlib
+import secrets
 import signal
 import socket
 import subprocess
@@ -48,10 +49,11 @@ import msgspec
 
 from faunadb.errors import Corrupt, DeadlineExceeded, FaunaError, Malformed, TooManyPending
 from faunadb.failures import FAILURES, Boundary
+from faunadb.fql.auth.password_state import PasswordAttempt
 from faunadb.node.activity.totals import ShapeTotals
 from faunadb.node.overload.costs import OFFLOADED_S_MIN, JobCosts, JobKey
 from faunadb.node.requests import CANCELLED, Query
-from faunadb.node.routing.error_codec import decode_refusal
+from faunadb.node.routing.error_codec import decode_refusal, encode_refusal
 from faunadb.node.tenants.budget import SMALL_BYTES, WRITE_BYTES_MAX, MemoryBudget, Refusal
 from faunadb.node.tenants.tenant import LIMITED, group_of
 from faunadb.node.workers.jobs import (
@@ -69,6 +71,7 @@ from faunadb.node.workers.protocol import (
     RESULT_HEAD,
     Job,
     JobResult,
+    Verdict,
     decode_result,
     encode_frame,
     join_result,
@@ -107,6 +110,7 @@ class _Task(Scheduled, eq=False):
     known_dead: DeadRanges | None
     is_speculative: bool
     cost_key: JobKey
+    nonce: bytes
     timer: asyncio.TimerHandle | None = None  # fires at the deadline; None once `done` was called
     timeout: asyncio.Timeout | None = None  # ends the job while a worker runs it
     writer: asyncio.StreamWriter | None = None  # to that worker
@@ -214,6 +218,7 @@ class WorkerPool(Workers):
             known_dead,
             is_speculative,
             self._costs.key(query),
+            secrets.token_bytes(16),
             tenant=query.tenant.path,
             since_s=now_s,
             age_s=max(0.0, query.timeout_ms / 1000 - remaining_s),
@@ -436,6 +441,7 @@ class WorkerPool(Workers):
             task.is_pinned,
             task.known_dead,
             task.is_speculative,
+            task.nonce,
         )
         cpu_s = self.cpu_time_s(worker.process.pid)
         keys = 0
@@ -447,21 +453,18 @@ class WorkerPool(Workers):
         try:
             async with task.timeout:
                 worker.writer.write(encode_frame(job))
-                size = _Size(*RESULT_HEAD.unpack(await worker.reader.readexactly(RESULT_HEAD.size)))
-                if size.length > JOB_BYTES_MAX:
-                    return WorkerDied(_WORKER_DIED_MESSAGE)
-                if (refusal := await self._wait_for_memory(task, size)) is not None:
-                    await _discard(worker.reader, size.length)
-                    worker.is_exhausted = False  # an exhausted worker's result is small
-                    return self._memory.refuse(refusal)
-                done = await self._read_result(worker, task, size)
+                done = await self._receive(worker, task)
+                while isinstance(done, JobResult) and done.attempt is not None:
+                    worker.writer.write(encode_frame(await self._verdict(done.attempt)))
+                    done = await self._receive(worker, task)
+                if isinstance(done, FaunaError):
+                    return done
                 keys = done.keys_read
                 FAILURES.totals[Boundary.QUERY] += done.failures
                 if done.damage:
                     return self._report_damage(job, done.damage)
                 outcome = decode_refusal(done.refusal) if done.response is None else done
                 worker.is_exhausted = done.is_exhausted
-                worker.is_lending_memory = bool(task.term) and sum(size) > WRITE_BYTES_MAX
                 self.exhaustions_total += done.is_exhausted
                 return outcome
         except TimeoutError:
@@ -475,6 +478,25 @@ class WorkerPool(Workers):
             with contextlib.suppress(OSError):  # the worker may have exited
                 self._totals.add_job(query, self.cpu_time_s(worker.process.pid) - cpu_s, keys)
         return WorkerDied(message)
+
+    async def _receive(self, worker: "_Worker", task: _Task) -> JobResult | FaunaError:
+        """Return the worker's next frame, or the error if there is no memory for it."""
+        size = _Size(*RESULT_HEAD.unpack(await worker.reader.readexactly(RESULT_HEAD.size)))
+        if size.length > JOB_BYTES_MAX:
+            return WorkerDied(_WORKER_DIED_MESSAGE)
+        if (refusal := await self._wait_for_memory(task, size)) is not None:
+            await _discard(worker.reader, size.length)
+            worker.is_exhausted = False  # an exhausted worker's result is small
+            return self._memory.refuse(refusal)
+        result = await self._read_result(worker, task, size)
+        worker.is_lending_memory = bool(task.term) and sum(size) > WRITE_BYTES_MAX
+        return result
+
+    async def _verdict(self, attempt: PasswordAttempt) -> Verdict:
+        refusals = asyncio.Queue[FaunaError | None]()  # Unlike a future, it outlasts a timeout.
+        self._act(partial(self.ask_leader, attempt, refusals.put_nowait))
+        refusal = await refusals.get()
+        return Verdict(b"" if refusal is None else encode_refusal(refusal))
 
     async def _wait_for_memory(self, task: _Task, size: _Size) -> Refusal | None:
         """Wait until a result fits. Return the refusal if that takes too long."""

@@ -5,6 +5,9 @@ little-endian length followed by a `Job` or `JobResult` in MessagePack. A result
 `object_bytes` after the length, so that the member can wait for memory before it reads the rest.
 Both ends run the same program, but frames are still validated because a worker can be killed in the
 middle of one.
+
+During a job, a worker can send a `JobResult` that has only a password `attempt`. It then waits for
+a frame with the leader's `Verdict`, and continues the job.
 """
 
 import struct
@@ -13,6 +16,7 @@ from collections.abc import Generator
 import msgspec
 
 from faunadb.errors import Malformed
+from faunadb.fql.auth.password_state import PasswordAttempt
 from faunadb.model.codec import HashResult, QueryResponse
 from faunadb.node.requests import Query
 from faunadb.node.tenants.budget import DEFERRED_KEY_BYTES, KEY_BYTES
@@ -41,6 +45,7 @@ class Job(msgspec.Struct, frozen=True, array_like=True):
     A read skips the ranges in `known_dead`, which must hold at `ts`. A write gets those of the
     tip, and skips them only if they hold for the state that the worker opens.
     A read that `is_speculative` ends at its first password hash, and returns only that result.
+    `nonce` identifies the request if the query has no ID, also when its job is repeated.
     """
 
     query: Query
@@ -52,6 +57,7 @@ class Job(msgspec.Struct, frozen=True, array_like=True):
     is_pinned: bool = False
     known_dead: DeadRanges | None = None
     is_speculative: bool = False
+    nonce: bytes = b""
 
 
 class JobResult(msgspec.Struct, frozen=True, array_like=True):
@@ -75,6 +81,13 @@ class JobResult(msgspec.Struct, frozen=True, array_like=True):
     failures: int = 0  # those that the worker has contained and logged during the job
     keys_read: int = 0
     hashed: HashResult | None = None  # by a speculative job, whose response is empty
+    attempt: PasswordAttempt | None = None
+
+
+class Verdict(msgspec.Struct, frozen=True, array_like=True):
+    """The response to an `attempt`. `refusal` is encoded by `error_codec`, or empty to approve."""
+
+    refusal: bytes
 
 
 class _Part(msgspec.Struct, frozen=True, array_like=True):
@@ -129,7 +142,7 @@ def join_result(result: JobResult) -> Generator[None, None, JobResult]:
     return msgspec.structs.replace(result, effects=effects, parts=(), object_bytes=0)
 
 
-def encode_frame(message: Job | JobResult) -> bytearray:
+def encode_frame(message: Job | JobResult | Verdict) -> bytearray:
     """Encode a message with its length prefix."""
     frame = bytearray(LENGTH.size)
     _encoder.encode_into(message, frame, LENGTH.size)

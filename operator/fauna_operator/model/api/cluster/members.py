@@ -237,6 +237,7 @@ TUNING_FLAGS = {
     "changeCacheKeys": "--change-cache-keys",
     "auditKiBPerMinute": "--audit-kib-per-minute",
     "passwordOffloadFailureRate": "--password-offload-failure-rate",
+    "wrongPasswordsMax": "--wrong-passwords-max",
 }
 
 
@@ -349,9 +350,10 @@ class Server(msgspec.Struct, frozen=True, rename="camel"):
     `changeCacheKeys` is the number of recently written keys that each member caches for event feeds
     and streams. Its default is 100000, which takes about 12 MB. `auditKiBPerMinute` is the rate at
     which the audit budgets of each top-level database refill. Its default is 256, and 0 means no
-    limit. `passwordOffloadFailureRate` is the number of wrong passwords per second in one database
-    up to which the member that receives a login hashes its password. Its default is 5, and with 0
-    the leader hashes all passwords."""
+    limit. If `passwordOffloadFailureRate` is 0, the leader hashes the passwords of all logins, and
+    otherwise the member that receives a login does. `wrongPasswordsMax` is the number of wrong
+    passwords after which a credential's password checks are refused. The credential regains one
+    each minute. Its default is 20, and 0 means no limit. It requires members of version 0.4."""
 
 
 class SelfHealing(msgspec.Struct, frozen=True, rename="camel"):

@@ -1,7 +1,6 @@
 """The hashing of passwords on the member that received a login (safety rule 44)."""
 
 import json
-from collections.abc import Callable
 from typing import Any
 from unittest.mock import Mock
 
@@ -11,107 +10,17 @@ import pytest
 
 from faunadb.api.auth.header import Authenticator
 from faunadb.errors import DeadlineExceeded
-from faunadb.fql.auth import passwords
 from faunadb.fql.catalog import system_collections
 from faunadb.fql.runtime.budget import OverBudget
-from faunadb.fql.stdlib import schema
-from faunadb.model.codec import HashResult, PasswordCheck
+from faunadb.model.codec import PasswordCheck
 from faunadb.node.call import Call
-from faunadb.node.leader import forwarded_writes
-from faunadb.node.leader.guess_limit import BURST_S, FAILURES_PER_SECOND
 from faunadb.node.overload.loop_guard import EvaluationLimit
-from faunadb.node.requests import Caller, Query
-from faunadb.node.routing.messages import Forward, Forwarded, encode_node_message
+from faunadb.node.requests import Caller
 from faunadb.node.state.password_offload import PAUSE_S
 from faunadb.node.workers.jobs import WorkerDied
-from support.node.cluster import Cluster, Host, query
+from support.node.cluster import query
 from support.node.helpers import SECONDS, request, statuses, value
-
-BURST = int(BURST_S * FAILURES_PER_SECOND)
-FUNCTIONS = {
-    "logIn": "password => Credential.byId(1)!.login(password).secret",
-    "signUp": """(id, password) =>
-        Credential.create({ id: id, document: User.create({}), password: password })
-            .login(password).secret""",
-}
-
-
-class Site:
-    """A cluster with the credential 1 and a public key.
-
-    `hashes` has the member whose worker computed each hash. A hash on an event loop fails the test.
-    """
-
-    def __init__(self, patch: pytest.MonkeyPatch, size: int = 3) -> None:
-        self.cluster = Cluster(size)
-        self.leader = self.cluster.elect()
-        self.follower = self.cluster.others(self.leader)[0]
-        self.hashes: list[Host] = []
-        self.new_hashes: list[str] = []
-        self._working: Host | None = None
-        patch.setattr(passwords, "_MEMORY_KIB", 8)
-        patch.setattr(passwords, "_CURRENT_PREFIX", "$argon2id$v=19$m=8,")
-        patch.setattr(schema, "password_matches", self._matches)
-        patch.setattr(system_collections, "password_hash", self._hash)
-        self.change("Collection.create({ name: 'User' })")
-        for name, body in FUNCTIONS.items():
-            self.change(
-                f"Function.create({{ name: '{name}', role: 'server', body: {json.dumps(body)} }})"
-            )
-        privileges = [{"resource": name, "actions": {"call": True}} for name in FUNCTIONS]
-        self.change(f"Role.create({{ name: 'visitor', privileges: {json.dumps(privileges)} }})")
-        self.visitor = self.key("visitor")
-        self.change("signUp(1, 'sesame')")
-        self.cluster.tick(20)
-        self.hashes.clear()
-        for host in self.cluster.hosts:
-            host.state.run_queue.guard.memory_bytes = lambda: 0  # for the reserve of steps
-            host.workers.has_started = True
-
-    def key(self, role: str) -> Caller:
-        secret = self.change(f"Key.create({{ role: '{role}' }}).secret")
-        return Authenticator("root").caller(f"Bearer {secret}")
-
-    def change(self, text: str) -> Any:
-        outcome = self.run(self.leader, query(text))
-        assert [200] == statuses([outcome]), outcome
-        return value(outcome)
-
-    def login(self, password: str, **options: Any) -> Query:
-        return query(f"logIn('{password}')", caller=self.visitor, **options)
-
-    def run(self, host: Host, sent: Query) -> Any:
-        outcomes = host.submit(sent)
-        self.finish()
-        (outcome,) = outcomes
-        return outcome
-
-    def evaluate(self, host: Host) -> Callable[[], None]:
-        """Run the oldest job of a member, and return the function that delivers its result."""
-        self._working = host
-        deliver = host.workers.evaluate()
-        self._working = None
-        return deliver
-
-    def finish(self, hosts: list[Host] | None = None) -> None:
-        """Run all jobs of `hosts`, or of all members."""
-        self.cluster.pump()
-        while busy := [host for host in hosts or self.cluster.hosts if host.workers.jobs]:
-            self.evaluate(busy[0])()
-            self.cluster.pump()
-
-    def _record_hash(self) -> None:
-        assert self._working is not None, "a password was hashed on an event loop"
-        self.hashes.append(self._working)
-
-    def _matches(self, password: str, stored: object) -> bool:
-        self._record_hash()
-        return passwords.password_matches(password, stored)
-
-    def _hash(self, password: str, salt: bytes) -> str:
-        self._record_hash()
-        self.new_hashes.append(passwords.password_hash(password, salt))
-        return self.new_hashes[-1]
+from support.node.logins import Site
 
 
 @pytest.fixture
@@ -277,59 +186,15 @@ def test_outdated_hash_is_left_to_the_leader(site: Site, monkeypatch: pytest.Mon
     assert [site.leader, site.leader, site.follower] == site.hashes
 
 
-@pytest.mark.parametrize("size", [2, 5])
-def test_more_members_do_not_answer_more_guesses(
-    monkeypatch: pytest.MonkeyPatch, size: int
-) -> None:
-    """The followers ignore their pauses, and the leader's workers never finish."""
-    site = Site(monkeypatch, size)
-    followers = site.cluster.others(site.leader)
-    for host in followers:
-        monkeypatch.setattr(host.member.password_offload, "on_response", lambda *_, **__: None)
-    outcomes = []
-    for _ in range(4):
-        outcomes += [host.submit(site.login("wrong")) for host in followers * (20 // (size - 1))]
-        site.finish(followers)
-        site.cluster.tick(SECONDS // 4)
+def test_offload_pauses_for_a_shape_that_the_leader_hashes_again(site: Site) -> None:
+    sent = query("Credential(1)!.verify('other')\nlogIn('sesame')")
+    hash_counts = []
+    for pause_s in (0, 0, PAUSE_S):
+        site.cluster.tick(int(pause_s * SECONDS) + 1)
+        site.run(site.follower, sent)
+        hash_counts.append(site.hashes.count(site.follower))
 
-    assert BURST <= sum(map(len, outcomes)) <= BURST + FAILURES_PER_SECOND
-
-
-@pytest.mark.parametrize("receiver", ["leader", "follower"])
-def test_right_password_does_not_overtake_guesses(site: Site, receiver: str) -> None:
-    for _ in range(BURST + 1):
-        site.run(getattr(site, receiver), site.login("wrong"))
-    site.hashes.clear()
-    other = site.cluster.others(site.leader)[1]
-    outcome = site.run(other, site.login("sesame"))
-
-    assert 200 == outcome.http_status
-    assert [other, site.leader] == site.hashes
-
-
-def test_offload_pauses_during_guesses_and_then_resumes(site: Site) -> None:
-    for _ in range(BURST + 2):
-        site.run(site.follower, site.login("wrong"))
-    site.hashes.clear()
-    site.run(site.follower, site.login("sesame"))
-    site.cluster.tick(int(PAUSE_S * SECONDS) + 1)
-    site.run(site.follower, site.login("sesame"))
-
-    assert [site.leader, site.follower] == site.hashes
-
-
-def test_guesses_in_one_database_do_not_affect_another(site: Site) -> None:
-    site.change("Database.create({ name: 'child' })")
-    child = Caller(path=("child",))
-    create = "Credential.create({ id: 1, document: User.create({}), password: 'x' })"
-    for text in ("Collection.create({ name: 'User' })", create):
-        site.run(site.leader, query(text, caller=child))
-    for _ in range(2 * BURST):
-        site.run(site.follower, query("Credential(1)!.login('wrong')", caller=child))
-    site.hashes.clear()
-    site.run(site.follower, site.login("sesame"))
-
-    assert [site.follower] == site.hashes
+    assert [1, 1, 2] == hash_counts
 
 
 @pytest.mark.parametrize("elected", ["another member", "the receiver"])
@@ -381,44 +246,6 @@ def test_leader_hashes_what_a_follower_does_not(site: Site, reason: str) -> None
 
     assert 200 == site.run(site.follower, query(text, caller=site.visitor)).http_status
     assert [site.leader] == site.hashes
-
-
-@pytest.mark.parametrize("reason", ["disabled", "earlier version"])
-def test_follower_stops_hashing_for_a_leader_that_ignores_it(
-    site: Site, monkeypatch: pytest.MonkeyPatch, reason: str
-) -> None:
-    if reason == "disabled":
-        site.leader.member.leadership.guess_limit.failures_per_second = 0
-    else:
-        received = forwarded_writes.ForwardedWrites.received
-
-        def without_hashes(self: Any, sender: Any, forwards: list[Forward], *rest: Any) -> None:
-            received(self, sender, [Forward(each.call, each.query) for each in forwards], *rest)
-
-        monkeypatch.setattr(forwarded_writes.ForwardedWrites, "received", without_hashes)
-    outcomes = [site.run(site.follower, site.login(each)) for each in ("wrong", "sesame")]
-
-    assert [400, 200] == statuses(outcomes)
-    assert [site.follower, site.leader, site.leader] == site.hashes
-
-
-def test_messages_are_compatible_with_those_of_version_0_2() -> None:
-    class OldForward(msgspec.Struct, array_like=True, tag=1):
-        call: int
-        query: Query
-
-    class OldForwarded(msgspec.Struct, array_like=True, tag=2):
-        call: int
-        response: None = None
-        error: bytes = b""
-        not_leader: bool = False
-
-    sent = query("1")
-    new = encode_node_message(Forward(1, sent, HashResult(b"digest", matched=True)))
-    old = msgspec.msgpack.encode(OldForwarded(1))
-
-    assert OldForward(1, sent) == msgspec.msgpack.decode(new, type=OldForward)
-    assert not msgspec.msgpack.decode(old, type=Forwarded).is_hash_accepted
 
 
 def test_login_does_not_wait_for_the_slow_disk_of_a_follower(
