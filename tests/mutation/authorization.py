@@ -131,14 +131,6 @@ MUTATIONS = (
         test=f"{AUDIT}::test_retried_change_is_reported_once_with_its_origin",
     ),
     Mutation(
-        name="correct password is not delayed, which reveals the wrong ones early",
-        file="api/auth/failures.py",
-        old="            delay_s = max(delay_s, wait_s)\n",
-        new="            delay_s = max(delay_s, 0 if check.matched else wait_s)\n",
-        test="tests/unit/faunadb/api/auth/test_failures.py"
-        "::test_delay_does_not_reveal_the_result_early",
-    ),
-    Mutation(
         name="read predicate judges the current version instead of the one that is read",
         file="fql/runtime/authorization.py",
         old="    allowed = _allows_version(rt, grant, version)\n",

@@ -11,9 +11,6 @@ from functools import partial
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 
-ADA = "fnE" + "ada" * 16  # These have the form of tokens.
-EVE = "fnE" + "eve" * 16
-
 Json = dict[str, Any]
 CLUSTER_ID = "ab" * 16
 
@@ -144,7 +141,7 @@ class _Handler(BaseHTTPRequestHandler):
         self._reply(reply)
 
     def _is_allowed(self) -> bool:
-        return self.headers["authorization"] in ("Bearer secret", f"Bearer {ADA}", f"Bearer {EVE}")
+        return self.headers["authorization"] in ("Bearer secret", "Bearer ada", "Bearer eve")
 
     def _reply(self, reply: Response) -> None:
         if self._member.hang.is_set():

@@ -121,7 +121,8 @@ class Session:
 
     def _new_call(self, path: str, content: Mapping[str, Any]) -> Call:
         request_id = new_request_id(secrets.token_bytes(16), self.directory.clock_offset_us)
-        headers = {**self.headers(), ID_HEADER: request_id, "x-fauna-shared-client": "true"}
+        # With the value "true", a member of version 0.3.0 may respond in another format.
+        headers = {**self.headers(), ID_HEADER: request_id, "x-fauna-shared-client": "1"}
         return Call(path, json_bytes(content), headers, self.query_s, self.connect_s)
 
 

@@ -13,8 +13,6 @@ from fauna_client.settings import Settings
 from fauna_client.steps import NoResponse, NotSent, Outcome, Responded, Send
 
 CLOSED_MESSAGE = "fauna_client is closed"
-# The body follows after a delay: the real status, a newline and the real body.
-DELAYED_STATUS = 202
 IDLE_TIMEOUT_S = 60.0  # An idle connection is closed after this time.
 
 
@@ -64,7 +62,9 @@ def classify_outcome(response: httpx.Response | Exception) -> Outcome:
     """Convert an httpx response or exception, distinguishing unsent from unanswered requests."""
     match response:
         case httpx.Response():
-            return _read_response(response)
+            delay_s = retry_after_s(response.headers)
+            weight = _leader_weight(response.headers)
+            return Responded(response.status_code, response.content, delay_s, weight)
         case httpx.PoolTimeout():
             return NotSent("all connections of this client are busy", pool_exhausted=True)
         case httpx.ConnectError() | httpx.ConnectTimeout() | httpx.InvalidURL():
@@ -72,24 +72,6 @@ def classify_outcome(response: httpx.Response | Exception) -> Outcome:
         case httpx.UnsupportedProtocol() | httpx.LocalProtocolError() | UnicodeError():
             return NotSent(describe(response))
     return NoResponse(describe(response))
-
-
-def _read_response(response: httpx.Response) -> Outcome:
-    if response.status_code != DELAYED_STATUS:
-        headers = response.headers
-        return Responded(
-            response.status_code, response.content, retry_after_s(headers), _leader_weight(headers)
-        )
-    status, _, body = response.content.partition(b"\n")
-    if len(status) == 3 and status.isdigit():
-        return Responded(int(status), body)
-    return NoResponse("the delayed response has no status")
-
-
-def announces_delay(event: str, details: Mapping[str, Any]) -> bool:
-    """Return whether an event of httpcore's trace is the head of a delayed response."""
-    is_head = event == "http11.receive_response_headers.complete"
-    return is_head and details["return_value"][1] == DELAYED_STATUS
 
 
 def describe(error: Exception) -> str:

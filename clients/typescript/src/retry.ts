@@ -37,13 +37,11 @@ import { node } from "./node.js";
 import type { SecretSource } from "./secret.js";
 import type { Session } from "./session.js";
 import { NotSent, readText, reasonOf, type Message, type Reply } from "./transport.js";
-import { backoffMs, Scope, wait, type Slots } from "./waiting.js";
+import { backoffMs, Scope, wait } from "./waiting.js";
 
 const GRACE_MS = 2000; // The time after the deadline for a member to report the timeout itself.
 const RETRY_WINDOW_MS = 100_000; // The cluster deduplicates request IDs for 120 s.
 const QUERY_TIMEOUT_MAX_MS = 600_000;
-// The body follows after a delay: the real status, a newline and the real body.
-const DELAYED_STATUS = 202;
 
 export interface Call extends Message {
   /**
@@ -91,8 +89,6 @@ class Execution<T> {
   readonly #abandoned = new Map<Scope, Promise<void>>();
   #lateText: string | undefined;
   #current: Scope | undefined;
-  /** The lane in which the current attempt has a slot. */
-  #lane!: Slots;
   #requestId = "";
   #requestIdExpiry = 0;
   #attempts = 0;
@@ -141,15 +137,14 @@ class Execution<T> {
   }
 
   async #retry(): Promise<Success<T>> {
-    const { discovery, lanes } = this.#session;
+    const { discovery, slots } = this.#session;
     const { signal } = this.#call;
     const { answered } = discovery.refresh();
     if (this.#call.kind === "query" && !discovery.hasResponse) {
       await wait(this.#remainingMs / 2, signal, answered); // The request ID needs the time.
     }
     while (this.#mayContinue) {
-      this.#lane = lanes.first(this.#secret);
-      if (!(await this.#lane.take(this.#remainingMs, signal))) {
+      if (!(await slots.take(this.#remainingMs, signal))) {
         if (this.#attempts === 0) this.#lastError = new Error("all connections are busy");
         break;
       }
@@ -166,7 +161,7 @@ class Execution<T> {
         await wait(this.#remainingMs, signal, Promise.any(this.#abandoned.values()));
         if (this.#lateText === undefined) throw error;
       } finally {
-        this.#lane.release();
+        slots.release();
       }
       if (!endpoint) await this.#pause();
       else if (delayMs) await wait(Math.min(delayMs, this.#remainingMs), signal);
@@ -222,7 +217,7 @@ class Execution<T> {
     let isSent = false;
     const received = transport
       .send(endpoint, { ...this.#message(), onSent: () => (isSent = true) }, scope.signal)
-      .then((reply) => this.#read(reply, scope));
+      .then(async (reply): Promise<[Reply, string]> => [reply, await readText(reply)]);
     const mayRepeat = kind !== "change" && this.#attempts < attemptsMax;
     if (!mayRepeat || discovery.isSingleMember) return received;
     const overdueMs = OVERDUE_MS * 2 ** this.#abandoned.size;
@@ -242,16 +237,6 @@ class Execution<T> {
     throw new Error(reason);
   }
 
-  /** Return the real reply and its body. An attempt makes room for others while it is delayed. */
-  async #read(reply: Reply, scope: Scope): Promise<[Reply, string]> {
-    const isDelayed = reply.status === DELAYED_STATUS && this.#call.kind === "query";
-    if (!isDelayed) return [reply, await readText(reply)];
-    if (scope === this.#current) this.#lane = this.#session.lanes.setAside(this.#lane);
-    const text = await readText(reply);
-    if (!/^\d{3}\n/.test(text)) throw new Error("the delayed response has no status");
-    return [{ ...reply, status: Number(text.slice(0, 3)) }, text.slice(4)];
-  }
-
   #message(): Message {
     const { path, body, kind } = this.#call;
     const timeoutMs = Math.max(1, Math.floor(Math.min(this.#remainingMs, QUERY_TIMEOUT_MAX_MS)));
@@ -269,7 +254,8 @@ class Execution<T> {
     const identity = {
       "x-fauna-request-id": this.#requestId,
       "x-fauna-request-attempt": this.#maybeApplied ? "2" : "1",
-      ...(node && { "x-fauna-shared-client": "true" }),
+      // With the value "true", a member of version 0.3.0 may respond in another format.
+      ...(node && { "x-fauna-shared-client": "1" }),
     };
     return { path, body, headers: { ...headers, ...identity } };
   }

@@ -2,16 +2,15 @@
 
 import { Discovery } from "./discovery.js";
 import { HealthMonitor } from "./health.js";
-import { Lanes } from "./lanes.js";
 import type { Settings } from "./settings.js";
 import { newTransport, type Transport } from "./transport.js";
-import { RetryBudgets } from "./waiting.js";
+import { RetryBudgets, Slots } from "./waiting.js";
 
 export class Session {
   readonly transport: Transport;
   readonly discovery: Discovery;
   readonly health: HealthMonitor;
-  readonly lanes: Lanes;
+  readonly slots: Slots;
   readonly retryBudgets = new RetryBudgets();
   /** The latest transaction time seen, in microseconds. */
   lastTxnTs = 0;
@@ -24,7 +23,7 @@ export class Session {
     this.transport = newTransport(settings);
     this.discovery = new Discovery(settings, this.transport);
     this.health = new HealthMonitor(this.discovery.directory, this.transport);
-    this.lanes = new Lanes(settings);
+    this.slots = new Slots(settings.connections);
   }
 
   /** Return the headers that every request has. */

@@ -128,18 +128,15 @@ export class Slots {
 
   /** Return whether a slot was taken within `ms`. If so, the caller must `release` it. */
   async take(ms: number, signal?: AbortSignal): Promise<boolean> {
-    if (this.takeIfFree()) return true;
+    if (this.#free > 0) {
+      this.#free -= 1;
+      return true;
+    }
     let admit!: () => void;
     const admitted = new Promise<void>((resolve) => (admit = resolve));
     this.#waiting.add(admit);
     await wait(ms, signal, admitted);
     return !this.#waiting.delete(admit);
-  }
-
-  takeIfFree(): boolean {
-    if (this.#free === 0) return false;
-    this.#free -= 1;
-    return true;
   }
 
   release(): void {

@@ -49,9 +49,6 @@ class Request(Call, kw_only=True):
         """Send the response. Only the first call has an effect, and none raises."""
         raise NotImplementedError
 
-    def announce_delay(self) -> None:
-        """Report that a complete response is being delayed, if the client has asked for that."""
-
     def authenticated(self, caller: Caller | FaunaError) -> None:
         """Record the result of `Gate`."""
         self.caller = caller

@@ -232,16 +232,14 @@ class Routes:
         self._is_responding = False
 
     def _encode(self, request: Request, endpoint: Endpoint, outcome: Outcome) -> AnyResponse | None:
-        """Audit a denial, and delay the response to a query that has checked a password."""
+        """Count an outcome with its denial or its wrong passwords, and return its response."""
         assert endpoint.encode is not None, "an endpoint that returns a query needs `encode`"
         if endpoint.count is not None:
             endpoint.count(request, outcome)
         if outcome.http_status != 200:
             self.failures.count_denial(outcome, request.source)
         if isinstance(outcome, QueryResponse) and outcome.password_checks:
-            if self.failures.throttle(outcome, request.source, request.then(endpoint.encode)):
-                request.announce_delay()
-            return None
+            self.failures.count_passwords(outcome, request.source)
         return endpoint.encode(request, outcome)
 
     def _on_authenticated(

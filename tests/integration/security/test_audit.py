@@ -1,7 +1,6 @@
-"""The audit log and the throttling of logins, on three member processes."""
+"""The audit log, on three member processes."""
 
 import json
-import time
 from collections.abc import Iterator
 from typing import Any
 
@@ -38,7 +37,7 @@ def test_changes_are_logged_once_with_their_origin(members: Cluster) -> None:
         assert SECRET not in member.log.read_text()
 
 
-def test_guessing_is_delayed_and_logged_but_locks_no_user_out(members: Cluster) -> None:
+def test_wrong_passwords_are_logged_without_their_text(members: Cluster) -> None:
     member = members.followers()[0]
     member.query("Collection.create({ name: 'User' })", TIMEOUT_S)
     member.query("Credential.create({id: 7, document: User.create({}), password: 'pw'})", TIMEOUT_S)
@@ -47,9 +46,7 @@ def test_guessing_is_delayed_and_logged_but_locks_no_user_out(members: Cluster) 
         return member.query(f"Credential.byId(7)!.login('{password}')", TIMEOUT_S).status
 
     assert [400] * 7 == [log_in(f"guess-{number}") for number in range(7)]
-    began_s = time.monotonic()
     assert 200 == log_in("pw")
-    assert time.monotonic() - began_s > 0.2  # only a lower bound, which load cannot break
 
     wait_until(lambda: entries(members, "password.reject"), "the failures are reported")
     assert "7" == entries(members, "password.reject")[0]["credential"]

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from fauna_client import AsyncClient, Client, Unauthorized
-from support.fake_member import ADA, EVE, FakeMember, members, ok
+from support.fake_member import FakeMember, members, ok
 
 MISSING = [None, "", " \n", b"", False]
 Resolve = Callable[[Any], Any]
@@ -62,13 +62,13 @@ def test_with_secret_rejects_a_missing_secret(client: Any) -> None:
 def test_users_share_a_connection_but_no_credentials(
     client: Any, server: FakeMember, resolve: Resolve
 ) -> None:
-    ada = client.with_secret(ADA)
+    ada = client.with_secret("ada")
     with pytest.raises(Unauthorized):
-        resolve(client.with_secret(f"{ADA}wrong").query("1"))
-    for each in (ada, ada.with_secret(EVE), client):
+        resolve(client.with_secret("wrong").query("1"))
+    for each in (ada, ada.with_secret("eve"), client):
         resolve(each.query("1"))
 
-    assert [f"Bearer {ADA}", f"Bearer {EVE}", "Bearer secret"] == sent(server, "authorization")
+    assert ["Bearer ada", "Bearer eve", "Bearer secret"] == sent(server, "authorization")
     assert [None] * 3 == sent(server, "cookie")
     assert 1 == server.peak_connections
 
@@ -77,7 +77,7 @@ def test_users_share_observed_times_but_no_assignments(
     client: Any, server: FakeMember, resolve: Resolve
 ) -> None:
     server.script = [ok(None, txn_ts=7)] * 3
-    ada, eve = client.with_secret(ADA), client.with_secret(EVE)
+    ada, eve = client.with_secret("ada"), client.with_secret("eve")
     eve.last_txn_ts, eve.query_timeout = 99, 50
     for each in (eve, ada, client):
         resolve(each.query("1"))
@@ -90,7 +90,7 @@ def test_users_share_observed_times_but_no_assignments(
 def test_only_the_original_client_closes_the_others(
     client: Any, resolve: Resolve, closed: int, expected: list[bool]
 ) -> None:
-    clients = [client, client.with_secret(ADA), client.with_secret(EVE)]
+    clients = [client, client.with_secret("ada"), client.with_secret("eve")]
     subscription = clients[1].live("1")
     resolve(clients[closed].close())
 
@@ -102,7 +102,7 @@ def test_only_the_original_client_closes_the_others(
 
 
 def test_derived_client_outlives_its_origin_and_survives_a_fork(server: FakeMember) -> None:
-    ada = Client(server.url, connections=1).with_secret(ADA)
+    ada = Client(server.url, connections=1).with_secret("ada")
     ada.query("1")
     child = os.fork()
     if not child:
@@ -112,5 +112,5 @@ def test_derived_client_outlives_its_origin_and_survives_a_fork(server: FakeMemb
         os._exit(1)
 
     assert (child, 0) == os.waitpid(child, 0)
-    assert [f"Bearer {ADA}"] * 2 == sent(server, "authorization")
+    assert ["Bearer ada"] * 2 == sent(server, "authorization")
     assert 2 == server.peak_connections

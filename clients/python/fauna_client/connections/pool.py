@@ -11,23 +11,16 @@ import queue
 import socket
 import threading
 import time
-from collections.abc import Awaitable, Callable, Iterator, Mapping
-from contextlib import contextmanager, suppress
-from functools import partial
+from collections.abc import Mapping
+from contextlib import suppress
 from typing import Any
 
 import httpx
 
 from fauna_client.connections.health import HealthMonitor
-from fauna_client.connections.lanes import Lane, first_lane, lane_limits
 from fauna_client.session import Session
 from fauna_client.steps import Outcome, Send, Wait
-from fauna_client.transport import (
-    announces_delay,
-    classify_outcome,
-    client_arguments,
-    request_arguments,
-)
+from fauna_client.transport import classify_outcome, client_arguments, request_arguments
 
 _ERRORS = (httpx.HTTPError, httpx.InvalidURL, UnicodeError)
 _EXHAUSTED = classify_outcome(httpx.PoolTimeout("all connections are busy"))
@@ -38,50 +31,27 @@ class ConnectionPool:
 
     def __init__(self, session: Session) -> None:
         self._session = session
-        limits = lane_limits(session.settings)
-        self._slots = {lane: threading.Semaphore(limit) for lane, limit in limits.items()}
-        self._idle: queue.LifoQueue[_Connection] = queue.LifoQueue(session.settings.connections)
+        self._idle: queue.LifoQueue[_Connection] = queue.LifoQueue()
+        self._connections = [_Connection(session) for _ in range(session.settings.connections)]
+        for connection in self._connections:
+            self._idle.put(connection)
         self._monitor = HealthMonitor(session.directory, time.monotonic)
         self._closed = threading.Event()
 
     def send(self, send: Send) -> Outcome:
-        """Send one request as soon as its lane has room."""
+        """Send one request as soon as a connection is idle."""
         queued_at = time.monotonic()
-        slots = self._slots[first_lane(send, self._session.settings.secret)]
-        if not slots.acquire(timeout=max(0.0, send.pool_s)):
-            return _EXHAUSTED
-
-        def set_aside() -> None:
-            nonlocal slots
-            if self._slots[Lane.DELAYED].acquire(blocking=False):
-                slots.release()
-                slots = self._slots[Lane.DELAYED]
-
         try:
-            with (
-                self._borrow() as connection,
-                self._monitor.watch(send, queued_at, connection.interrupt),
-            ):
-                waited_s = time.monotonic() - queued_at
-                return classify_outcome(connection.request(send, waited_s, set_aside))
+            connection = self._idle.get(timeout=max(0.0, send.pool_s))
+        except queue.Empty:
+            return _EXHAUSTED
+        try:
+            with self._monitor.watch(send, queued_at, connection.interrupt):
+                return classify_outcome(connection.request(send, time.monotonic() - queued_at))
         except _ERRORS as error:
             return classify_outcome(error)
         finally:
-            slots.release()
-
-    @contextmanager
-    def _borrow(self) -> Iterator["_Connection"]:
-        try:
-            connection = self._idle.get_nowait()
-        except queue.Empty:
-            connection = _Connection(self._session)
-        try:
-            yield connection
-        finally:
-            try:
-                self._idle.put_nowait(connection)
-            except queue.Full:
-                connection.http.close()
+            self._idle.put(connection)
 
     def check_health(self) -> None:
         """Run the health checks until the pool is closed."""
@@ -101,9 +71,8 @@ class ConnectionPool:
     def close(self) -> None:
         """Close all connections. None may be in use."""
         self._closed.set()
-        with suppress(queue.Empty):
-            while True:
-                self._idle.get_nowait().http.close()
+        for connection in self._connections:
+            connection.http.close()
 
 
 class _Connection:
@@ -114,11 +83,9 @@ class _Connection:
         self._secret = session.settings.secret
         self._socket: socket.socket | None = None
 
-    def request(
-        self, send: Send, waited_s: float, on_delay: Callable[[], None] | None = None
-    ) -> httpx.Response:
+    def request(self, send: Send, waited_s: float) -> httpx.Response:
         arguments = request_arguments(send, self._secret, waited_s)
-        return self.http.request(**arguments, extensions={"trace": partial(self._trace, on_delay)})
+        return self.http.request(**arguments, extensions={"trace": self._trace})
 
     def interrupt(self) -> None:
         """Make the request fail, unless it is still connecting."""
@@ -127,13 +94,9 @@ class _Connection:
             with suppress(OSError):
                 socket.socket.shutdown(self._socket, socket.SHUT_RDWR)
 
-    def _trace(
-        self, on_delay: Callable[[], None] | None, event: str, details: Mapping[str, Any]
-    ) -> None:
+    def _trace(self, event: str, details: Mapping[str, Any]) -> None:
         if event in ("connection.connect_tcp.complete", "connection.start_tls.complete"):
             self._socket = details["return_value"].get_extra_info("socket")
-        elif on_delay is not None and announces_delay(event, details):
-            on_delay()
 
 
 class AsyncConnectionPool:
@@ -144,36 +107,25 @@ class AsyncConnectionPool:
         self._secret = session.settings.secret
         self._idle: list[httpx.AsyncClient] = []
         self._health_http = httpx.AsyncClient(**self._arguments)
-        self._idle_max = session.settings.connections
-        limits = lane_limits(session.settings)
-        self._slots = {lane: asyncio.Semaphore(limit) for lane, limit in limits.items()}
+        self._slots = asyncio.Semaphore(session.settings.connections)
         self._monitor = HealthMonitor(session.directory, time.monotonic)
 
     async def send(self, send: Send) -> Outcome:
-        """Send one request as soon as its lane has room."""
+        """Send one request as soon as a connection is idle."""
         queued_at = time.monotonic()
-        slots = self._slots[first_lane(send, self._secret)]
         try:
             async with asyncio.timeout(send.pool_s):
-                await slots.acquire()
+                await self._slots.acquire()
         except TimeoutError:
             return _EXHAUSTED
-
-        async def set_aside() -> None:
-            nonlocal slots
-            if not self._slots[Lane.DELAYED].locked():
-                await self._slots[Lane.DELAYED].acquire()
-                slots.release()
-                slots = self._slots[Lane.DELAYED]
-
         try:
-            request = _AsyncRequest(send, self._secret, time.monotonic() - queued_at, set_aside)
+            request = _AsyncRequest(send, self._secret, time.monotonic() - queued_at)
             with self._monitor.watch(send, queued_at, request.interrupt):
                 return classify_outcome(await self._run(request))
         except _ERRORS as error:
             return classify_outcome(error)
         finally:
-            slots.release()
+            self._slots.release()
 
     async def _run(self, request: "_AsyncRequest") -> httpx.Response:
         http = self._idle.pop() if self._idle else httpx.AsyncClient(**self._arguments)
@@ -182,10 +134,7 @@ class AsyncConnectionPool:
         except (Exception, asyncio.CancelledError):
             await http.aclose()
             raise
-        if len(self._idle) < self._idle_max:
-            self._idle.append(http)
-        else:
-            await http.aclose()
+        self._idle.append(http)
         return response
 
     async def close(self) -> None:
@@ -213,14 +162,7 @@ class AsyncConnectionPool:
 class _AsyncRequest:
     """A request that another task can interrupt."""
 
-    def __init__(
-        self,
-        send: Send,
-        secret: str,
-        waited_s: float,
-        on_delay: Callable[[], Awaitable[None]] | None = None,
-    ) -> None:
-        self._on_delay = on_delay
+    def __init__(self, send: Send, secret: str, waited_s: float) -> None:
         self._arguments = request_arguments(send, secret, waited_s)
         self._timeout = asyncio.timeout(None)
         self._is_connected = False
@@ -245,5 +187,3 @@ class _AsyncRequest:
         elif event == "connection.start_tls.failed":
             # httpcore 1.0.9 leaves the socket open if the task is cancelled during the handshake.
             await self._stream.aclose()
-        elif self._on_delay is not None and announces_delay(event, details):
-            await self._on_delay()

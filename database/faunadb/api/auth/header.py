@@ -30,8 +30,6 @@ from faunadb.model.codec import RequestId
 from faunadb.node.requests import Caller
 
 _PATH = re.compile(r"[A-Za-z0-9_/-]+", re.ASCII)
-# A key, a token or a JWT. The clients have the same pattern, and expect no delay for such a secret.
-GENERATED_SECRET = re.compile(r"fn[\w-]{38,}|ey[\w-]{16,}\.[\w-]*\.[\w-]*", re.ASCII)
 ROOT_KEY_FORMAT = (
     "the root secret must be printable ASCII, without `:` and without leading or trailing spaces"
 )
@@ -69,7 +67,7 @@ class Authenticator:
         """Accept exactly these root secrets from now on."""
         assert all(secrets), "a root secret must not be empty"
         self._roots = tuple(secret.encode() for secret in secrets)
-        self._has_root_like_generated = any(map(GENERATED_SECRET.fullmatch, secrets))
+        self.has_weak_root_secret = any(map(root_secret_weakness, secrets))
         self._jwts.clear()
         self._callers.clear()
         for callback in self.on_change:
@@ -83,16 +81,6 @@ class Authenticator:
             return self.caller(authorization).claim is not None
         except Unauthorized:
             return True
-
-    def is_guess(self, authorization: str | None) -> bool:
-        """Return whether a rejected header may be a wrong guess of a root secret.
-
-        People choose only root secrets. The others are random or signed, and cannot be guessed.
-        """
-        key = _credentials(authorization).partition(":")[0]
-        if self._is_root(key):
-            return False  # Only its scope is wrong.
-        return self._has_root_like_generated or not GENERATED_SECRET.fullmatch(key)
 
     def _is_root(self, key: str) -> bool:
         return any(hmac.compare_digest(key.encode(), root) for root in self._roots)

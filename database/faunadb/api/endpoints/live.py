@@ -40,14 +40,13 @@ class LiveEndpoint:
     def handle(self, request: Request, caller: Caller) -> None:
         options = read_options(request.headers)
         source = request.source
-        failures = self._failures
         opening = parse(request.body, Opening)
         timeout_ms = min(options.timeout_ms, self._timeout_ms_max)
         live_request = LiveRequest(
             Query(NULL_QUERY, caller, timeout_ms, options.last_txn_ts, source=source),
             _queries(request, opening.subscriptions),
             partial(self._authenticator.is_revoked, caller, request.headers.get("authorization")),
-            lambda response, reply: failures.throttle(response, source, reply),
+            partial(self._failures.count_passwords, source=source),
             opening.recover,
         )
 

@@ -105,15 +105,14 @@ class Scheduler(Protocol):
 class LiveRequest:
     """A parsed request. Its evaluations use the envelope of `query`, which checks the secret.
 
-    `is_revoked` returns whether its root secret is no longer accepted. `throttle` passes on a
-    response with password checks after their delay. With `recovers`, a subscription outlasts its
-    errors.
+    `is_revoked` returns whether its root secret is no longer accepted. `count_passwords` reports
+    the wrong passwords of an evaluation. With `recovers`, a subscription outlasts its errors.
     """
 
     query: Query
     subscriptions: dict[str, Fql]
     is_revoked: Callable[[], bool]
-    throttle: Callable[[QueryResponse, Reply], object]
+    count_passwords: Callable[[QueryResponse], None]
     recovers: bool
 
 
@@ -323,10 +322,9 @@ class Session:
             self.close(_unconfirmed(outcome))
 
     def _on_outcome(self, outcome: Outcome) -> None:
-        if isinstance(outcome, QueryResponse) and outcome.password_checks:
-            self._request.throttle(outcome, self._resume)
-        else:
-            self._resume(outcome)
+        if isinstance(outcome, QueryResponse):
+            self._request.count_passwords(outcome)
+        self._resume(outcome)
 
     def _resume(self, outcome: Outcome | None = None) -> None:
         self._is_waiting = False

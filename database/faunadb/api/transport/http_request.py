@@ -21,7 +21,6 @@ from faunadb.api.responses import (
     error_response,
     refusal_for,
 )
-from faunadb.api.transport.announced import AnnouncedResponse
 from faunadb.api.transport.intake import Intake
 from faunadb.api.transport.server_state import ServerState
 from faunadb.errors import FaunaError
@@ -172,28 +171,16 @@ class HttpRequest(Request, kw_only=True):
         else:
             self._end(send, response)
 
-    def announce_delay(self) -> None:
-        if (send := self._send) is None or not self._is_client_shared:
-            return
-        announced = AnnouncedResponse()
-
-        def finish(_: HttpRequest, response: AnyResponse) -> None:
-            assert isinstance(response, Response), "a stream delays its own messages"
-            announced.finish(response)
-
-        self._send = finish
-        send(self, StreamingResponse(announced, status=202))
-
     @property
     def _is_client_shared(self) -> bool:
         """Whether other users may be waiting for this connection. A web page has only one user."""
-        return self.headers.get("x-fauna-shared-client") == "true" and "origin" not in self.headers
+        is_declared = self.headers.get("x-fauna-shared-client") in ("1", "true")
+        return is_declared and "origin" not in self.headers
 
     def _count_rejection(self) -> float:
         """Count an invalid secret, and return the seconds for which to delay the response."""
         delay_s = self.state.failures.secret_delay_s(self.source)
-        is_guess = self.state.routes.authenticator.is_guess(self.headers.get("authorization"))
-        return delay_s if is_guess else 0.0
+        return delay_s if self.state.routes.authenticator.has_weak_root_secret else 0.0
 
     def _end(self, send: Send, response: AnyResponse) -> None:
         try:

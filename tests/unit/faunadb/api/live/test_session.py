@@ -660,12 +660,10 @@ def test_disconnect_cancels_the_evaluation(world: World) -> None:
     assert 0 == world.leader.member.memory.clients.used
 
 
-def test_wrong_passwords_are_throttled(world: World) -> None:
-    async def scenario() -> None:
-        world.write("Credential.create({document: User('1'), password: 'right'})")
-        world.watch(guess="Credential.byDocument(User('1'))!.verify('wrong')")
+def test_wrong_passwords_are_counted(world: World) -> None:
+    world.write("Credential.create({document: User('1'), password: 'right'})")
 
-    asyncio.run(scenario())
+    world.watch(guess="Credential.byDocument(User('1'))!.verify('wrong')")
 
     assert 1 == world.failures.totals["password"]
 
