@@ -45,6 +45,7 @@ class QueryError(FaunaError):
         self.abort = abort  # the argument of abort(), if `code` is "abort"
         self.txn_ts = txn_ts
         self.certain = True
+        self.retry_after = 0.0  # the seconds of the response's `Retry-After`, or 0 if it has none
 
     def __str__(self) -> str:
         return f"{self.code}: {self.message}" + (f"\n{self.summary}" if self.summary else "")

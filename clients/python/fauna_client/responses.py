@@ -18,6 +18,7 @@ from fauna_client.tagged import decode
 from fauna_client.values import Event, FeedPage, Result
 
 _T = TypeVar("_T")
+_FINAL_CODES = ("query_cancelled", "too_many_wrong_passwords")
 _STRUCTURE_ERRORS = (KeyError, TypeError, AttributeError, RecursionError)
 
 
@@ -80,13 +81,21 @@ def read_cluster(body: bytes) -> Cluster:
     )
 
 
-def read_error(status: int, body: bytes) -> QueryError | Unauthorized:
+def read_error(status: int, body: bytes, retry_after_s: float = 0.0) -> QueryError | Unauthorized:
     """Return the exception for an error response, even if its body is not valid JSON."""
     try:
         content = json_object(body)
     except ValueError:
         content = {}
-    return error_of(status, content)
+    error = error_of(status, content)
+    if isinstance(error, QueryError):
+        error.retry_after = retry_after_s
+    return error
+
+
+def is_final(error: FaunaError) -> bool:
+    """Return whether the code of `error` rules out a retry, whatever its status."""
+    return isinstance(error, QueryError) and error.code in _FINAL_CODES
 
 
 def error_of(status: int, content: dict[str, Any]) -> QueryError | Unauthorized:

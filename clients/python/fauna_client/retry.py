@@ -2,7 +2,7 @@
 
     not sent              try the next endpoint
     response_not_stored   raise it; an earlier attempt was applied
-    query_cancelled       raise it, or `OutcomeUnknown` if its status is 503
+    a final code          raise it, or `OutcomeUnknown` if its status is 503 (see `is_final`)
     no response, 502-504  try the next endpoint; the query may have been applied
     429                   try the next endpoint within the `RetryBudget`; this attempt did nothing
     409                   retry with backoff; this attempt did nothing
@@ -35,7 +35,7 @@ from fauna_client.errors import (
     ServerError,
     Unavailable,
 )
-from fauna_client.responses import read_error, read_result
+from fauna_client.responses import is_final, read_error, read_result
 from fauna_client.retry_budget import RetryBudget
 from fauna_client.steps import Exchange, NoResponse, NotSent, Responded, Send, Wait
 from fauna_client.values import Result
@@ -104,6 +104,8 @@ def execute_read(
     try:
         body, _ = yield from _execute(call, directory, now, random)
     except OutcomeUnknown as error:
+        if isinstance(cause := error.__cause__, QueryError) and is_final(cause):
+            raise cause from None
         raise Unavailable(f"no member responded within {call.timeout_s:g} s") from error
     return body
 
@@ -219,19 +221,19 @@ def _handle_error(
     response: Responded, endpoint: str, state: _RetryState, directory: EndpointDirectory, now: float
 ) -> float:
     """Return the minimum seconds to wait before a retry, or raise a final error."""
-    error = read_error(response.status, response.body)
+    error = read_error(response.status, response.body, response.retry_after_s)
     if isinstance(error, QueryError) and error.code == "response_not_stored":
         raise ResponseNotStored(error.message)
     state.retry_after_s = max(state.retry_after_s, response.retry_after_s)
     if response.status in UNKNOWN_OUTCOME_STATUSES:
-        if isinstance(error, QueryError) and error.code == "query_cancelled":
-            raise OutcomeUnknown(error.message)
+        if isinstance(error, QueryError) and is_final(error):
+            raise OutcomeUnknown(error.message) from error
         state.maybe_applied = True
         state.last_error = OutcomeUnknown(str(error))
         directory.record_failure(endpoint, now)
         return BACKOFF_S
     error.certain = not state.maybe_applied and not isinstance(error, ServerError)
-    if response.status in _RETRYABLE_STATUSES:
+    if response.status in _RETRYABLE_STATUSES and not is_final(error):
         state.last_error = error
         if response.status == 409:
             state.tried.clear()

@@ -7,7 +7,7 @@
 // member list only while the client has none, and its endpoint is tried last.
 
 import { EndpointDirectory } from "./endpoints.js";
-import { errorOf, parseErrorBody, Unauthorized } from "./errors.js";
+import { readError, Unauthorized } from "./errors.js";
 import { SecretSource } from "./secret.js";
 import type { Settings } from "./settings.js";
 import { readText, reasonOf, type Transport } from "./transport.js";
@@ -106,7 +106,7 @@ export class Discovery {
       const reply = await this.#transport.send(endpoint, message, scope.signal);
       const text = await readText(reply);
       if (reply.status !== 200) {
-        throw errorOf(reply.status, parseErrorBody(text), this.#settings.codec);
+        throw readError(reply.status, text, this.#settings.codec);
       }
       this.#adopt(endpoint, JSON.parse(text), performance.now() - sentAt);
       this.directory.recordWeight(endpoint, reply.leaderWeight);

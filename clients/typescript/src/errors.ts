@@ -13,6 +13,8 @@
 
 import type { Codec } from "./tagged.js";
 
+const FINAL_CODES = ["query_cancelled", "too_many_wrong_passwords"];
+
 export interface ConstraintFailure {
   /** The fields that the constraint covers. */
   paths: (string | number)[][];
@@ -50,6 +52,8 @@ export class QueryError extends FaunaError {
   readonly abort: unknown;
   /** Whether the query was not applied and never will be. */
   certain: boolean;
+  /** The delay in the response's `Retry-After`, or 0 if it has none. */
+  retryAfterMs = 0;
 
   constructor(
     readonly status: number,
@@ -139,8 +143,20 @@ export function errorOf(status: number, body: ErrorBody, codec: Codec): QueryErr
   return new (status >= 500 ? ServerError : QueryError)(status, body, codec);
 }
 
+/** Return the error for the body of an error response, with the delay of its `Retry-After`. */
+export function readError(status: number, text: string, codec: Codec, retryAfterMs = 0) {
+  const error = errorOf(status, parseErrorBody(text), codec);
+  if (error instanceof QueryError) error.retryAfterMs = retryAfterMs;
+  return error;
+}
+
+/** Return whether the code of `error` rules out a retry, whatever its status. */
+export function isFinal(error: FaunaError): boolean {
+  return error instanceof QueryError && FINAL_CODES.includes(error.code);
+}
+
 /** Return the JSON object in `text`, or an empty one if it has none. */
-export function parseErrorBody(text: string): ErrorBody {
+function parseErrorBody(text: string): ErrorBody {
   try {
     return Object(JSON.parse(text));
   } catch {

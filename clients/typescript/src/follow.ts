@@ -1,6 +1,6 @@
 // A long-lived response of JSON lines, which is reopened on another member when it ends.
 
-import { errorOf, parseErrorBody, Unauthorized, Unavailable, type FaunaError } from "./errors.js";
+import { isFinal, readError, Unauthorized, Unavailable, type FaunaError } from "./errors.js";
 import type { SecretSource } from "./secret.js";
 import type { Session } from "./session.js";
 import { readLines, readText, reasonOf, type Message } from "./transport.js";
@@ -111,8 +111,8 @@ async function* connection<T extends Line>(
 ): AsyncGenerator<T, Ending> {
   const ending: Ending = { wasServed: false, isTimeout: false, reason: "the response has ended" };
   function failure(status: number, text: string): Ending {
-    const error = errorOf(status, parseErrorBody(text), session.settings.codec);
-    const isTransient = status === 429 || status >= 500;
+    const error = readError(status, text, session.settings.codec, ending.retryAfterMs);
+    const isTransient = (status === 429 || status >= 500) && !isFinal(error);
     return isTransient ? { ...ending, reason: error.message } : { ...ending, refusal: error };
   }
 

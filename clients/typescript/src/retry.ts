@@ -2,7 +2,7 @@
 //
 //     not sent              try the next endpoint
 //     response_not_stored   wait for the abandoned attempts, then throw it; the write was applied
-//     query_cancelled       throw it, or `OutcomeUnknown` if its status is 503
+//     a final code          throw it, or `OutcomeUnknown` if its status is 503 (see `isFinal`)
 //     no response, 502-504  try the next endpoint; the request may have been applied
 //     429                   try the next endpoint within the `RetryBudget`; this attempt did nothing
 //     409 of a query        retry with backoff; this attempt did nothing
@@ -24,10 +24,10 @@ import {
   Cancelled,
   Contended,
   DeadlineExceeded,
-  errorOf,
+  isFinal,
   OutcomeUnknown,
-  parseErrorBody,
   QueryError,
+  readError,
   ResponseNotStored,
   Unauthorized,
   Unavailable,
@@ -206,7 +206,7 @@ class Execution<T> {
     this.#session.discovery.directory.recordWeight(endpoint, reply.leaderWeight);
     if (isSuccess(reply)) return this.#success(text);
     this.#retryAfterMs = Math.max(reply.retryAfterMs, this.#retryAfterMs);
-    this.#handleError(endpoint, reply.status, text);
+    this.#handleError(endpoint, reply, text);
     return undefined;
   }
 
@@ -271,15 +271,15 @@ class Execution<T> {
   }
 
   /** Record an error response, or throw it if it is final. */
-  #handleError(endpoint: string, status: number, text: string): void {
-    const error = errorOf(status, parseErrorBody(text), this.#session.settings.codec);
+  #handleError(endpoint: string, { status, retryAfterMs }: Reply, text: string): void {
+    const error = readError(status, text, this.#session.settings.codec, retryAfterMs);
     if (error instanceof QueryError && error.code === "response_not_stored") {
       throw new ResponseNotStored(error.message);
     }
-    if (error instanceof QueryError && error.code === "query_cancelled" && status === 503) {
-      throw new OutcomeUnknown(error.message);
-    }
     error.certain &&= !this.#maybeApplied;
+    if (isFinal(error)) {
+      throw status === 503 ? new OutcomeUnknown(error.message, { cause: error }) : error;
+    }
     this.#lastError = error;
     if (status === 429 && this.#wasRefused) this.#budget.recordRefusedRetry();
     this.#wasRefused ||= status === 429;

@@ -17,6 +17,7 @@ from faunadb.errors import (
     OutcomeUnknown,
     QueryError,
     RateLimited,
+    TooManyWrongPasswords,
     Unauthorized,
     Unavailable,
 )
@@ -147,16 +148,20 @@ def refusal_for(headers: Mapping[str, str], refusal: Response) -> Response:
     """Return a 429 response, or 503 in its place if the request's `headers` mark a retry.
 
     Status 429 means that nothing was applied, but an earlier attempt may have been (safety rule 43
-    in `docs/internals/safety.md`).
+    in `docs/internals/safety.md`). `TooManyWrongPasswords` keeps its code, so that the client stops
+    retrying.
     """
     if "x-fauna-request-id" not in headers or headers.get("x-fauna-request-attempt") == "1":
         return refusal
     body = msgspec.json.decode(refusal.body)
-    reason = body.get("error", {}).get("message", "")  # The legacy API has another format.
+    error = body.get("error", {})  # The legacy API has another format.
+    reason = error.get("message", "")
+    is_final = error.get("code") == TooManyWrongPasswords.code
+    advice = "Check that before you retry." if is_final else "Retry with the same request ID."
     body["error"] = {
-        "code": OutcomeUnknown.code,
+        "code": TooManyWrongPasswords.code if is_final else OutcomeUnknown.code,
         "message": "The outcome is unknown, because an earlier attempt may have been applied. "
-        f'Retry with the same request ID. This attempt was refused with: "{reason}"',
+        f'{advice} This attempt was refused with: "{reason}"',
     }
     return msgspec.structs.replace(refusal, status=OutcomeUnknown.http_status, body=_encode(body))
 

@@ -20,6 +20,7 @@ from faunadb.cli.connection import Connection
 
 RESPONSE_TIMEOUT_S = 130.0  # The server gives up after 120 s.
 BACKOFF_S, BACKOFF_MAX_S = 0.05, 2.0
+_FINAL_CODES = ("query_cancelled", "too_many_wrong_passwords")
 _Result = TypeVar("_Result")
 Body = bytes | Iterator[bytes]  # An iterator is endless, and has a body for each attempt.
 
@@ -133,7 +134,7 @@ class ClusterClient:
                 "",
                 f"the server responded with HTTP {response.status_code}.",
             )
-        if response.status_code in self.retried_statuses and code != "query_cancelled":
+        if response.status_code in self.retried_statuses and code not in _FINAL_CODES:
             return message
         if response.status_code == HTTPStatus.UNAUTHORIZED:
             message = self._connection.describe_rejection()

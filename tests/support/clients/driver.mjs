@@ -76,7 +76,8 @@ const OPERATIONS = {
 function failureOf(error) {
   const [, kind] = KINDS.find(([type]) => error instanceof type) ?? [];
   if (!kind) throw error;
-  return { error: kind, code: error.code, abort: error.abort };
+  const { code, abort, retryAfterMs } = error;
+  return { error: kind, code, abort, retry_after: retryAfterMs / 1000 };
 }
 
 for await (const line of createInterface({ input: process.stdin })) {

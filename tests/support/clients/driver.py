@@ -17,7 +17,8 @@ name, and replies with the value null. `source` is the name of a saved event sou
 `{"type": ..., "data": ...}`.
 
 The reply to a failed operation has `error`, which is `query`, `unauthorized`, `unavailable` or
-`outcome_unknown`. The first also has the server's `code`, and the argument of `abort`.
+`outcome_unknown`. The first also has the server's `code`, the argument of `abort`, and
+`retry_after` in seconds.
 """
 
 import json

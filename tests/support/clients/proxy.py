@@ -17,10 +17,20 @@ FaultKind = Literal[
     "withhold_response",  # The member responds, but then appears frozen until the next fault.
     "delay_response",  # The member responds, and the client receives that after `DELAY_S`.
     "status_429",  # The request is refused before it reaches the member.
+    "wrong_passwords",  # The same, as for a credential that is refused for a minute.
     "status_503",  # The member responds, but the client receives this status.
     "cancelled_in_doubt",  # The same, with the code of a cancelled query.
+    "wrong_passwords_in_doubt",  # The same, with the code and the delay of `wrong_passwords`.
 ]
 DELAY_S = 3.5  # longer than a client needs to leave a frozen member
+_WRONG_PASSWORDS = "too_many_wrong_passwords", "retry-after: 60\r\n"
+# The code and the further headers of the responses with status 429, and of those with status 503.
+_REFUSALS = {"status_429": ("limit_exceeded", ""), "wrong_passwords": _WRONG_PASSWORDS}
+_REPLACEMENTS = {
+    "status_503": ("time_out", ""),
+    "cancelled_in_doubt": ("query_cancelled", ""),
+    "wrong_passwords_in_doubt": _WRONG_PASSWORDS,
+}
 _CONTENT_LENGTH = re.compile(rb"^content-length: *(\d+)", re.IGNORECASE | re.MULTILINE)
 
 
@@ -121,8 +131,8 @@ class _Link:
             kind = self._fault and self._fault.kind
             if kind == "lose_request":
                 return
-            if kind == "status_429":
-                self._client.sendall(_error_response(429, "limit_exceeded"))
+            if kind in _REFUSALS:
+                self._client.sendall(_error_response(429, *_REFUSALS[kind]))
                 return
             if path in ("/stream/1", "/live/1"):
                 self.is_subscription, self._proxies.subscribed = True, self._member
@@ -135,10 +145,8 @@ class _Link:
                 fault, self._fault = self._fault, None
                 if fault is not None:
                     fault.then()
-                    if fault.kind == "status_503":
-                        self._client.sendall(_error_response(503, "time_out"))
-                    if fault.kind == "cancelled_in_doubt":
-                        self._client.sendall(_error_response(503, "query_cancelled"))
+                    if fault.kind in _REPLACEMENTS:
+                        self._client.sendall(_error_response(503, *_REPLACEMENTS[fault.kind]))
                     if fault.kind == "delay_response":
                         time.sleep(DELAY_S)
                     elif fault.kind == "withhold_response":
@@ -161,10 +169,10 @@ def _read_requests(file: BinaryIO) -> Iterator[tuple[str, bytes]]:
             head = b""
 
 
-def _error_response(status: int, code: str) -> bytes:
+def _error_response(status: int, code: str, more_headers: str) -> bytes:
     body = f'{{"error":{{"code":"{code}","message":"An injected fault."}}}}'
     headers = f"content-type: application/json\r\ncontent-length: {len(body)}\r\nconnection: close"
-    return f"HTTP/1.1 {status} Error\r\n{headers}\r\n\r\n{body}".encode()
+    return f"HTTP/1.1 {status} Error\r\n{more_headers}{headers}\r\n\r\n{body}".encode()
 
 
 def _shut_down(connection: socket.socket) -> None:

@@ -112,6 +112,7 @@ async def main(interface: str) -> None:
             reply = await getattr(operations, request.pop("op"))(**request)
         except QueryError as error:
             reply = {"error": "query", "code": error.code, "abort": error.abort}
+            reply["retry_after"] = error.retry_after
         except tuple(ERRORS) as error:
             reply = {"error": ERRORS[type(error)]}
         print(json.dumps(reply), flush=True)

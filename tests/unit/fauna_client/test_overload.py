@@ -6,12 +6,13 @@ from random import Random
 
 import pytest
 
-from fauna_client import FaunaError, OutcomeUnknown, Result, Unavailable
+from fauna_client import FaunaError, OutcomeUnknown, QueryError, Result, Unavailable
 from fauna_client.endpoints import EndpointDirectory
-from fauna_client.retry import Call, execute_query
+from fauna_client.retry import Call, execute_query, execute_read
 from fauna_client.steps import NoResponse, NotSent, Outcome, Responded, Wait
 
 REFUSED, DONE = Responded(429, b"", 1.0), Responded(200, b'{"data":1,"txn_ts":1}')
+WRONG_PASSWORDS = b'{"error":{"code":"too_many_wrong_passwords"}}'
 
 
 def simulate(count: int, respond: Callable[[float], Outcome]) -> tuple[set[type], list[float]]:
@@ -78,3 +79,26 @@ def test_refusals_of_one_secret_do_not_delay_the_retry_of_another() -> None:
 
     assert 10 == sum(retries_at_once("visitor") for _ in range(20))
     assert retries_at_once("user")
+
+
+@pytest.mark.parametrize(
+    ("execute", "status", "raised"),
+    [
+        (execute_query, 429, QueryError),
+        (execute_query, 503, OutcomeUnknown),
+        (execute_read, 429, QueryError),
+        (execute_read, 503, QueryError),
+    ],
+)
+def test_refused_password_costs_neither_health_nor_budget(execute, status, raised) -> None:
+    directory = EndpointDirectory(["http://a", "http://b"])
+    for _ in range(20):
+        steps = execute(Call("/", b"", {}, 10.0, 1.0), directory, lambda: 1.0, float)
+        next(steps)
+        retry = steps.send(REFUSED)
+        assert not isinstance(retry, Wait)
+
+        with pytest.raises(raised):
+            steps.send(Responded(status, WRONG_PASSWORDS, 60.0))
+
+        assert retry.endpoint == directory.order()[0]

@@ -12,8 +12,8 @@ from typing import Any
 import h11
 import httpx
 
-from fauna_client.errors import Unavailable
-from fauna_client.responses import json_object, read_error
+from fauna_client.errors import FaunaError, QueryError, Unavailable
+from fauna_client.responses import is_final, json_object, read_error
 from fauna_client.retry import BACKOFF_S
 from fauna_client.session import Session
 from fauna_client.settings import positive_s
@@ -31,9 +31,11 @@ class _Interrupted(Exception):
     """The response failed for a reason that may not apply to another attempt."""
 
 
-def is_temporary(status: int) -> bool:
-    """Return whether a subscription reconnects after an error with this HTTP status."""
-    return status == httpx.codes.TOO_MANY_REQUESTS or status >= 500
+def is_temporary(error: FaunaError) -> bool:
+    """Return whether a subscription reconnects after this error."""
+    if not isinstance(error, QueryError) or is_final(error):
+        return False
+    return error.status == httpx.codes.TOO_MANY_REQUESTS or error.status >= 500
 
 
 class Channel:
@@ -116,8 +118,8 @@ class Channel:
         body = b""
         while part := (yield from self._read_body(http)):
             body += part
-        error = read_error(response.status_code, body)
-        raise _Interrupted(error) if is_temporary(response.status_code) else error
+        error = read_error(response.status_code, body, self._retry_after_s)
+        raise _Interrupted(error) if is_temporary(error) else error
 
     def _connect_step(self, http: h11.Connection, body: bytes) -> Connect:
         url = httpx.URL(self._endpoint)

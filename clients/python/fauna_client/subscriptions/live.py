@@ -73,10 +73,10 @@ class _Group:
                     if message.get("type") != "error":
                         has_changed |= self._apply(message)
                         continue
-                    status = int(message["status"])
-                if not is_temporary(status):
-                    raise error_of(status, message)
-                yield from self._channel.fail(str(error_of(status, message)))
+                    error = error_of(int(message["status"]), message)
+                if not is_temporary(error):
+                    raise error
+                yield from self._channel.fail(str(error))
         return LiveSnapshot(dict(self._values), dict(self._errors), self._txn_ts)
 
     def _apply(self, message: dict[str, Any]) -> bool:

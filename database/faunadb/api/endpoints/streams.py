@@ -44,7 +44,13 @@ from faunadb.api.responses import (
     error_response,
 )
 from faunadb.cache import SizedCache
-from faunadb.errors import FaunaError, RateLimited, TooManyPending, Unavailable
+from faunadb.errors import (
+    FaunaError,
+    RateLimited,
+    TooManyPending,
+    TooManyWrongPasswords,
+    Unavailable,
+)
 from faunadb.failures import FAILURES, Boundary
 from faunadb.fql.wire.event_cursors import decode_position, encode_position
 from faunadb.model.codec import QueryResponse
@@ -143,7 +149,7 @@ class Streams:
 
         def on_opened(_: Request, outcome: Outcome) -> AnyResponse:
             self._shares.release(*share)
-            if isinstance(outcome, RateLimited):
+            if isinstance(outcome, RateLimited | TooManyWrongPasswords):
                 return error_response(outcome)
             if self._stopping or isinstance(outcome, Unavailable):
                 return StreamingResponse(_AbortedStream())
@@ -473,7 +479,7 @@ class Stream:
                 on_data(outcome.data)
             case QueryResponse(http_status=HTTPStatus.INTERNAL_SERVER_ERROR):
                 self._fail(*INTERNAL_ERROR)
-            case Unavailable():
+            case Unavailable() if not isinstance(outcome, TooManyWrongPasswords):
                 self.on_state_replaced()
             case FaunaError():
                 self._fail(outcome.code, str(outcome))

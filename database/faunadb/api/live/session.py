@@ -43,6 +43,7 @@ from faunadb.errors import (
     QueryCancelled,
     RateLimited,
     TooManyPending,
+    TooManyWrongPasswords,
 )
 from faunadb.failures import FAILURES, Boundary
 from faunadb.fql.auth.database_scope import unauthorized
@@ -418,7 +419,8 @@ class Session:
         failure: Outcome | None = outcome
         if isinstance(outcome, QueryResponse) and outcome.http_status == HTTPStatus.OK:
             failure = self._accept(round_, subscription, _decode_result(outcome.data))
-        if isinstance(failure, TooManyPending) and not isinstance(failure, WorkerDied):
+        is_caused_by_query = isinstance(failure, WorkerDied | TooManyWrongPasswords)
+        if isinstance(failure, TooManyPending) and not is_caused_by_query:
             must_slow_down = isinstance(failure, RateLimited | Overloaded)
             round_.retries += not must_slow_down
             retries_max = 0 if failure.lacks_memory and subscription.backoff_s else RETRIES_MAX

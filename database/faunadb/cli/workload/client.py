@@ -33,7 +33,7 @@ RETRY_WINDOW_S = 100.0  # The cluster deduplicates request IDs for 120 s.
 _NOT_SENT, _NO_RESPONSE = 0, 599  # in place of an HTTP status
 _TIMED_OUT = 440
 _TEMPORARY = frozenset({_NOT_SENT, 409, 429, _TIMED_OUT, 502, 503, 504, _NO_RESPONSE})
-_FINAL_CODES = ("response_not_stored", "query_cancelled")
+_FINAL_CODES = ("response_not_stored", "query_cancelled", "too_many_wrong_passwords")
 _TRANSPORT_ERRORS = (aiohttp.ClientError, OSError, msgspec.DecodeError)
 _decode = msgspec.json.Decoder(dict[str, Any]).decode
 
@@ -125,8 +125,9 @@ class Client:
             try:
                 result = await self._attempt(endpoint, body, headers)
             except QueryFailed as error:
-                attempts.add(endpoint, error.status, error.retry_after_s)
-                error.maybe_applied = attempts.maybe_applied
+                if error.is_temporary:
+                    attempts.add(endpoint, error.status, error.retry_after_s)
+                error.maybe_applied |= attempts.maybe_applied
                 tries -= 1
                 if not error.is_temporary or error.status == _TIMED_OUT or not tries:
                     raise

@@ -21,8 +21,8 @@
 #   connections: cut | silence
 #   kill: leader      Kill the leader. The member with the latest subscription becomes leader first.
 #
-# `value`, `attempts`, `error`, `code` and `abort` are the expected reply. `eventually` repeats a
-# step until the reply matches.
+# `value`, `attempts`, `error`, `code`, `abort` and `retry_after` are the expected reply.
+# `eventually` repeats a step until the reply matches.
 
 # Values and templates
 
@@ -133,6 +133,26 @@
 - name: a cancelled write that may have been applied is not retried
   steps:
     - {fault: cancelled_in_doubt}
+    - {query: *write, error: outcome_unknown}
+
+- name: a refusal for wrong passwords is reported with its delay and not retried
+  steps:
+    - {query: Item.all().eventSource(), save: items}
+    - {fault: wrong_passwords}
+    - {query: *write, error: query, code: &refused too_many_wrong_passwords, retry_after: 60}
+    - {query: *write, value: 1}
+    - {fault: wrong_passwords, path: /feed/1}
+    - {feed: items, error: query, code: *refused, retry_after: 60}
+    - {fault: wrong_passwords, path: /stream/1}
+    - stream: items
+    - {next: items, error: query, code: *refused, retry_after: 60}
+    - {fault: wrong_passwords, path: /live/1}
+    - {live: "1", name: one}
+    - {next: one, error: query, code: *refused, retry_after: 60}
+
+- name: a refusal for wrong passwords ends the retries of a write that may have been applied
+  steps:
+    - {fault: wrong_passwords_in_doubt}
     - {query: *write, error: outcome_unknown}
 
 - name: a write is applied once if the leader dies before the client has the response

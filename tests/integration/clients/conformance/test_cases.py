@@ -21,7 +21,7 @@ pytestmark = pytest.mark.process
 Json = dict[str, Any]
 CASES = load_yaml(Path(__file__).with_name("cases.yaml").read_text())
 CLIENTS = ("python-sync", "python-asyncio", "typescript")
-REPLY_FIELDS = ("value", "attempts", "error", "code", "abort")
+REPLY_FIELDS = ("value", "attempts", "error", "code", "abort", "retry_after")
 _database_numbers = itertools.count()
 
 

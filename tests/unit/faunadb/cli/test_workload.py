@@ -217,3 +217,8 @@ def test_saturated_leader_loses_turns(weight: float, expiry_s: float, turns: int
     chosen = [client._next_endpoint() for _ in range(1000)]
 
     assert pytest.approx(turns, rel=0.15) == chosen.count("http://leader")
+
+
+@pytest.mark.parametrize("status", [429, 503])
+def test_refused_password_is_not_temporary(status: int) -> None:
+    assert not QueryFailed(status, {"error": {"code": "too_many_wrong_passwords"}}).is_temporary

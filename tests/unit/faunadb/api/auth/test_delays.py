@@ -4,6 +4,7 @@ import httpx
 import pytest
 
 from faunadb.api.transport import http_request
+from faunadb.errors import TooManyWrongPasswords
 from faunadb.model.codec import PasswordCheck, QueryResponse
 from support.http_server import query_body, running_server
 from support.process.cluster import SECRET, TIMEOUT_S
@@ -13,9 +14,9 @@ SHARED = [{"x-fauna-shared-client": value} for value in ("1", "true")]
 FOREVER_S = 3600.0
 
 
-def post(server, headers, body=query_body("1"), timeout_s=TIMEOUT_S):  # noqa: B008 - immutable
+def post(server, headers, body=query_body("1"), path="/query/1", timeout_s=TIMEOUT_S):  # noqa: B008 - immutable
     headers = {"authorization": "Bearer secret", **headers}
-    url = f"{server.url}/query/1"
+    url = server.url + path
     return httpx.post(url, content=body, headers=headers, timeout=timeout_s, trust_env=False)
 
 
@@ -51,3 +52,18 @@ def test_wrong_passwords_are_counted_and_get_an_ordinary_response(headers):
 
         assert 400 == post(server, headers).status_code
         assert 30 == server.http_server.state.failures.totals["password"]
+
+
+@pytest.mark.parametrize(("attempt", "status"), [("1", 429), ("2", 503)])
+@pytest.mark.parametrize(
+    ("path", "body"), [("/query/1", query_body("1")), ("/feed/1", b'{"token": "t"}')]
+)
+def test_refused_password_has_its_code_and_delay_in_every_attempt(attempt, status, path, body):
+    headers = {"x-fauna-request-id": "1-" + "0" * 32, "x-fauna-request-attempt": attempt}
+    with running_server() as server:
+        server.database.outcome = TooManyWrongPasswords("Refused.", retry_after_s=60)
+        response = post(server, headers, body, path)
+
+    assert status == response.status_code
+    assert TooManyWrongPasswords.code == response.json()["error"]["code"]
+    assert "60" == response.headers["retry-after"]

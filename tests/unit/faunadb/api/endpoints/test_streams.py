@@ -16,7 +16,7 @@ import httpx
 import pytest
 
 from faunadb.api.limits import Limits
-from faunadb.errors import InvalidRequest, TooManyPending
+from faunadb.errors import InvalidRequest, TooManyPending, TooManyWrongPasswords
 from faunadb.fql.wire.event_cursors import encode_position
 from faunadb.fql.wire.tagged import TOO_DEEP
 from faunadb.model.codec import QueryResponse
@@ -209,6 +209,16 @@ def test_overloaded_member_aborts_the_stream(server: ServerThread) -> None:
         write_documents(server, 1001, 1)
         with pytest.raises(EOFError):
             reader.next()
+
+
+def test_refused_password_is_reported_instead_of_aborting_a_stream(server: ServerThread) -> None:
+    with open_stream(server) as reader:
+        server.database.outcome = TooManyWrongPasswords("Refused.", retry_after_s=60)
+        write_documents(server, 1001, 1)
+        assert TooManyWrongPasswords.code == reader.next()["error"]["code"]
+        assert reader.next() is None
+    with contextlib.closing(Http1Stream(server)) as reader:
+        assert reader.head.startswith("HTTP/1.1 429")
 
 
 def test_member_without_leader_aborts_a_new_stream(server: ServerThread) -> None:

@@ -1,6 +1,5 @@
 """The behaviour of live queries, on in-memory members in virtual time."""
 
-import asyncio
 import json
 from types import SimpleNamespace
 from typing import Any
@@ -20,6 +19,7 @@ from faunadb.errors import (
     Overloaded,
     QueryCancelled,
     TooManyPending,
+    TooManyWrongPasswords,
 )
 from faunadb.model.codec import QueryResponse
 from faunadb.node.query import live as live_responses
@@ -40,6 +40,7 @@ ROLE = """Role.create({name: 'user', membership: [{resource: 'User'}], privilege
 """
 COUNT = "Todo.all().count()"
 SLOW = "Set.sequence(0, 5000).count()"  # needs a worker
+REFUSAL = TooManyWrongPasswords("Refused.", retry_after_s=60)
 ANN = "secret:@doc/User/1"
 
 
@@ -361,7 +362,9 @@ def test_revocation_ends_a_response_that_has_only_errors(world: World, text: str
     assert (401, True) == (client.messages[-1]["status"], client.has_ended)
 
 
-@pytest.mark.parametrize("failure", [WorkerDied("It died."), DeadlineExceeded("It is late.")])
+@pytest.mark.parametrize(
+    "failure", [WorkerDied("It died."), DeadlineExceeded("It is late."), REFUSAL]
+)
 def test_failed_evaluation_is_repeated_with_backoff(world: World, failure: FaunaError) -> None:
     world.recovers = True
     client = world.watch(slow=f"{SLOW}; {COUNT}; 1")
@@ -379,6 +382,20 @@ def test_failed_evaluation_is_repeated_with_backoff(world: World, failure: Fauna
     assert [None, failure.http_status, None] == [
         each["results"][0].get("status") for each in client.updates
     ]
+
+
+@pytest.mark.parametrize("recovers", [False, True])
+def test_refused_password_fails_only_its_subscription(world: World, recovers: bool) -> None:
+    world.recovers = recovers
+    world.holds_jobs = True
+    client = world.watch(guess=SLOW, one="1")
+
+    world.leader.workers.jobs.popleft()[1](REFUSAL)
+    world.run(0.1)
+
+    assert REFUSAL.code == client.errors["guess"]["error"]["code"]
+    assert {"one": 1} == client.results
+    assert not client.has_ended
 
 
 def test_cancelled_subscription_does_not_recover(world: World) -> None:
