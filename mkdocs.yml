@@ -185,6 +185,7 @@ nav:
       - Databases and auditing:
           - runbooks/FaunaDatabaseNotReady.md
           - runbooks/FaunaDatabaseNewAdminKey.md
+          - runbooks/FaunaPasswordGuessing.md
           - runbooks/FaunaAuditBudgetExceeded.md
           - runbooks/FaunaAuditLogBlocked.md
       - The operator:

@@ -381,6 +381,15 @@ groups:
         annotations:
           summary: '{{ $labels.namespace }}/{{ $labels.pod }} had an internal error in a {{ $labels.boundary }}'
           runbook_url: RUNBOOKS/FaunaMemberInternalErrors.md
+      - alert: FaunaPasswordGuessing
+        expr: |-
+          sum by (namespace, fauna_dev_cluster) (rate(faunadb_password_checks_total{result="refused"}[5m])) > 0
+          or sum by (namespace, fauna_dev_cluster) (rate(faunadb_password_checks_total{result="wrong"}[5m])) > 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.fauna_dev_cluster }} keeps refusing password checks, or gets more than one wrong password a second'
+          runbook_url: RUNBOOKS/FaunaPasswordGuessing.md
       - alert: FaunaAuditBudgetExceeded
         expr: 'increase(faunadb_audit_budget_exceeded_total[15m]) > 0'
         for: 0m

@@ -530,6 +530,30 @@ FaunaStoreObjectsRefused:
     series:
       faunadb_archiver_refused_objects{MEMBER}: 0
 
+FaunaPasswordGuessing:
+  - name: guesses at one account, across a change of leader
+    at: 17
+    series:
+      faunadb_password_checks_total{MEMBER, result="refused"}: 0+2x8 16x8
+      faunadb_password_checks_total{namespace="shop", fauna_dev_cluster="orders", pod="orders-2", result="refused"}: 0x8 2+2x8
+    fires: namespace="shop", fauna_dev_cluster="orders"
+  - name: guesses at many accounts
+    at: 22
+    series:
+      faunadb_password_checks_total{MEMBER, result="wrong"}: 0+120x22
+    fires: namespace="shop", fauna_dev_cluster="orders"
+  - name: one user uses up the budget, and keeps trying for five minutes
+    at: 17
+    series:
+      faunadb_password_checks_total{MEMBER, result="wrong"}: 0 20+1x5 25x10
+      faunadb_password_checks_total{MEMBER, result="refused"}: 0+3x6 18x10
+  - name: the typos of a busy application
+    at: 22
+    series:
+      faunadb_password_checks_total{MEMBER, result="right"}: 0+600x22
+      faunadb_password_checks_total{MEMBER, result="wrong"}: 0+30x22
+      faunadb_password_checks_total{MEMBER, result="refused"}: 40
+
 FaunaAuditBudgetExceeded:
   - name: a new refusal
     at: 2
