@@ -75,8 +75,11 @@ class Database(Protocol):
         """Evaluate the call's query, and pass the outcome to its `reply`. Never raises."""
         ...
 
-    def accepts(self, caller: Caller) -> bool:
-        """Return whether the member's own state, which may be stale, authenticates `caller`."""
+    def accepts(self, caller: Caller) -> bool | None:
+        """Return whether the member's own state, which may be stale, authenticates `caller`.
+
+        None means that the secret is genuine, but that only a query can find out its roles.
+        """
         ...
 
     def read_here(self, query: Query, reply: Reply) -> Cancel | None:

@@ -53,6 +53,7 @@ class Call(msgspec.Struct, eq=False):
     is_cancelled_by_admin: bool = False
 
     # Admit
+    has_genuine_secret: bool = False  # Such a probe is charged to the tenant of its caller.
     shape: ShapeEntry | None = None
     charged_bytes: int = 0  # against its tenant's memory; 0 unless it was admitted
     key_tenant: Tenant | None = None  # of its key's ordinary queries, while it counts as a login

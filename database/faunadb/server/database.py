@@ -54,13 +54,11 @@ class MemberDatabase:
         else:
             self.running.driver.submit(call)
 
-    def accepts(self, caller: Caller) -> bool:
+    def accepts(self, caller: Caller) -> bool | None:
         if self.running is None:
             return False
         driver = self.running.driver
-        return bool(
-            driver.act(driver.member.callers.accepts, caller, driver.member.leadership.now_us())
-        )
+        return driver.act(driver.member.callers.accepts, caller, driver.member.leadership.now_us())
 
     def tenant(self, caller: Caller) -> TenantPath:
         running = self.running

@@ -435,7 +435,7 @@ class HostDatabase:
     def __init__(self, host: Host) -> None:
         self._member, self.submit = host.member, host.member.router.submit
 
-    def accepts(self, caller: Caller) -> bool:
+    def accepts(self, caller: Caller) -> bool | None:
         return self._member.callers.accepts(caller, self._member.leadership.now_us())
 
     def tenant(self, caller: Caller) -> TenantPath:

@@ -40,12 +40,9 @@ class Site:
         patch.setattr(schema, "password_matches", self._matches)
         patch.setattr(system_collections, "password_hash", self._hash)
         self.change("Collection.create({ name: 'User' })")
-        for name, body in FUNCTIONS.items():
-            self.change(
-                f"Function.create({{ name: '{name}', role: 'server', body: {json.dumps(body)} }})"
-            )
-        privileges = [{"resource": name, "actions": {"call": True}} for name in FUNCTIONS]
-        self.change(f"Role.create({{ name: 'visitor', privileges: {json.dumps(privileges)} }})")
+        self.change("Role.create({ name: 'visitor' })")
+        self._privileges: list[object] = [{"resource": "User", "actions": {"read": True}}]
+        self.add_functions(FUNCTIONS)
         self.visitor = self.key("visitor")
         self.change("signUp(1, 'sesame')")
         self.cluster.tick(20)
@@ -53,6 +50,17 @@ class Site:
         for host in self.cluster.hosts:
             host.state.run_queue.guard.memory_bytes = lambda: 0  # for the reserve of steps
             host.workers.has_started = True
+
+    def add_functions(self, bodies: dict[str, str]) -> None:
+        """Create functions that a visitor may call."""
+        for name, body in bodies.items():
+            self.change(
+                f"Function.create({{ name: '{name}', role: 'server', body: {json.dumps(body)} }})"
+            )
+            self._privileges.append({"resource": name, "actions": {"call": True}})
+        self.change(
+            f"Role.byName('visitor')!.update({{ privileges: {json.dumps(self._privileges)} }})"
+        )
 
     def key(self, role: str) -> Caller:
         secret = self.change(f"Key.create({{ role: '{role}' }}).secret")

@@ -6,6 +6,9 @@ until this member has caught up with the leader, and checks again. Neither check
 so a rejected request leaves no trace in the Raft log (safety rule 10 in
 `docs/internals/safety.md`).
 
+The first check evaluates no predicate (rule 29). If the roles of a genuine secret depend on one,
+the second check decides, within the limits of the secret's own tenant.
+
 Note: passing the gate grants no access. The member's state may be stale, so every query verifies
 the secret again in its own snapshot.
 """
@@ -82,15 +85,22 @@ class Gate:
             caller = self._authenticator.caller(authorization)
         except Unauthorized:
             return None
-        if is_root_with_built_in_role(caller):
+        if is_root_with_built_in_role(caller) or self._accepts(_digest(authorization), caller):
             return caller
-        digest = _digest(authorization)
-        if self._age_s(digest) >= RECHECK_S:
-            if not self._database.accepts(caller):
-                self._accepted_s.pop(digest, None)
-                return None
+        return None
+
+    def _accepts(self, digest: bytes, caller: Caller) -> bool:
+        age_s = self._age_s(digest)
+        if age_s < RECHECK_S:
+            return True
+        is_accepted = self._database.accepts(caller)
+        if is_accepted is None:
+            is_accepted = age_s < FAMILIAR_S
+        if is_accepted:
             self._remember(digest, caller)
-        return caller
+        else:
+            self._accepted_s.pop(digest, None)
+        return is_accepted
 
     def is_familiar(self, authorization: str | None) -> bool:
         """Return whether the header was accepted recently. `recognize` cannot verify a JWT."""
@@ -129,34 +139,36 @@ class Gate:
                 self._accepted_s.pop(_digest(authorization), None)
             done(result)
 
-        def probe(caller: Caller) -> None:
+        def check(caller: Caller | FaunaError) -> None:
+            if isinstance(caller, FaunaError) or (is_accepted := self._database.accepts(caller)):
+                finish(caller)
+                return
             query = Query(
                 Fql(b'{"query":"null"}'), caller=caller, timeout_ms=PROBE_TIMEOUT_MS, is_probe=True
             )
-            submit(Call(query, lambda outcome: finish(_probe_result(caller, outcome))))
-
-        def on_signature(result: Caller | FaunaError) -> None:
-            if isinstance(result, Caller) and not self._database.accepts(result):
-                probe(result)
+            probe = Call(query, lambda outcome: finish(_probe_result(caller, outcome)))
+            if is_accepted is None:
+                probe.has_genuine_secret = True
+                self._database.submit(probe)
             else:
-                finish(result)
+                submit(probe)
 
         if (jwt := self._authenticator.jwt(authorization)) is not None:
-            JwtAuthenticator(submit, self._keys).authenticate(jwt, on_signature)
+            JwtAuthenticator(submit, self._keys).authenticate(jwt, check)
             return
         try:
             claimed = self._authenticator.caller(authorization)
         except Unauthorized:
             finish(unauthorized())  # without a traceback, which would keep the request alive
         else:
-            probe(claimed)
+            check(claimed)
 
     def _age_s(self, digest: bytes) -> float:
         return self._now_s() - self._accepted_s.get(digest, -math.inf)
 
     def _recognize_jwt(self, digest: bytes) -> Caller | None:
         caller = self._jwts.get(digest) if self._age_s(digest) < SIGNATURE_S else None
-        return caller if caller is not None and self._database.accepts(caller) else None
+        return None if caller is None or self._database.accepts(caller) is False else caller
 
     def _remember(self, digest: bytes, caller: Caller) -> None:
         if caller.claim is not None and caller.claim.kind == "jwt":

@@ -30,7 +30,6 @@ from faunadb.fql.catalog.validate import (
     ACTIONS,
     check_access_provider,
     check_collection_code,
-    check_data_size,
     check_database,
     check_function,
     check_role,
@@ -249,7 +248,6 @@ def validate_definition(
         for key in _READ_ONLY
         if stored.get(key) is not None and stored[key] != before.get(key)
     ]
-    failures += check_data_size(coll, stored, before)
     if not failures and coll in _CHECKS:
         failures += _CHECKS[coll](rt, stored, old)
     if not failures and coll == SystemCollection.COLLECTION:

@@ -29,7 +29,6 @@ from faunadb.fql.runtime.view import Document
 from faunadb.fql.syntax.diagnostics import Diagnostic, InvalidQuery
 from faunadb.fql.syntax.nodes import ShortLambda
 from faunadb.fql.syntax.parser import parse_type
-from faunadb.model.codec import encode_value
 from faunadb.model.limits import DATABASE_COUNT, limits_on_path
 from faunadb.model.schema import USER_COLLECTION_MIN, SystemCollection
 from faunadb.model.values import Ref
@@ -41,12 +40,6 @@ _ARITIES = {"read": (1,), "create": (1,), "delete": (1,), "history_read": (1,),
 ACTIONS = (*_ARITIES, "call")
 _ACCESS_CONTROL_COLLECTIONS = frozenset(("Key", "Role", "Database", "AccessProvider"))
 _WRITE_ACTIONS = ("create", "write", "create_with_id", "delete")
-AUTHENTICATION_DATA_BYTES_MAX = 64 * 1024
-_AUTHENTICATION_COLLECTIONS = (
-    SystemCollection.KEY,
-    SystemCollection.TOKEN,
-    SystemCollection.DATABASE,
-)
 ROLES_MAX = 64  # Roles whose membership names the same collection.
 
 
@@ -251,21 +244,6 @@ def _provider_role_failures(roles: Any) -> Iterator[ConstraintFailure]:
         if not isinstance(item, str):
             item_path = (*path, "predicate")
             yield from non_null(lambda_failure(item["predicate"], (1,), item_path, "*predicate*"))
-
-
-def check_data_size(coll: int, stored: Fields, before: Fields) -> list[ConstraintFailure]:
-    """Limit new `data` in the documents that a member reads before it admits a request."""
-    data = stored.get("data")
-    if coll not in _AUTHENTICATION_COLLECTIONS or data is None:
-        return []
-    encoded = encode_value(data)
-    if len(encoded) <= AUTHENTICATION_DATA_BYTES_MAX or encoded == encode_value(before.get("data")):
-        return []
-    message = (
-        f"The field has {len(encoded)} bytes, and the limit is {AUTHENTICATION_DATA_BYTES_MAX}. "
-        "Store the data in a collection instead."
-    )
-    return [((("data",),), message)]
 
 
 def check_database(rt: Runtime, data: Fields, old: Document | None) -> list[ConstraintFailure]:

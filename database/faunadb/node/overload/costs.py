@@ -16,7 +16,7 @@ from faunadb.node.call import Call
 from faunadb.node.overload.backlog import Lane
 from faunadb.node.overload.loop_guard import CoolingDown
 from faunadb.node.requests import FeedRequest, Fql, LiveQuery, Query
-from faunadb.node.tenants.tenant import LIMITED, TenantPath, group_of
+from faunadb.node.tenants.tenant import LIMITED, UNVERIFIED, TenantPath, group_of
 from faunadb.store.schema import SchemaCache
 
 MODERATE_ON_LOOP_S = 0.0004
@@ -39,7 +39,7 @@ Arguments = TypeVarTuple("Arguments")
 
 def lane_of_kind(query: Query) -> Lane:
     """Return the lane of a request whose cost is unknown. The text of a query has no influence."""
-    if query.is_probe or query.caller.ignores_limits:
+    if (query.is_probe and query.tenant is UNVERIFIED) or query.caller.ignores_limits:
         return Lane.RESERVED
     if isinstance(query.kind, Fql):
         return Lane.CHEAP

@@ -13,10 +13,11 @@ from msgspec.structs import replace
 from faunadb.errors import Unauthorized
 from faunadb.failures import FAILURES, Boundary
 from faunadb.fql.auth.database_scope import select_database
+from faunadb.fql.runtime.authorization import BUILT_IN_ROLES
 from faunadb.fql.runtime.budget import Budget, OverBudget
 from faunadb.fql.wire.query_shape import query_text
 from faunadb.model.codec import QueryResponse
-from faunadb.model.schema import Document, Schema, database_path
+from faunadb.model.schema import Document, Schema, SystemCollection, database_path
 from faunadb.node.call import Call
 from faunadb.node.cluster.clock import ClusterClock
 from faunadb.node.query.engine import QueryEngine
@@ -55,11 +56,12 @@ class Callers:
         self._clock = clock
         self._cluster_clock = cluster_clock
 
-    def accepts(self, caller: Caller, now_us: int) -> bool:
+    def accepts(self, caller: Caller, now_us: int) -> bool | None:
         """Return whether the applied state, which may be stale, authenticates `caller`.
 
         This precedes admission, so it loads no schema and evaluates no predicate (safety rule 29).
-        Where the caller's roles would need either, it checks only the secret.
+        Where the roles would need either, a key or a token is accepted by its secret alone. For a
+        JWT or a scope, the result is then None: the secret is genuine, but may grant nothing.
         """
         ts = max(self._state.last_ts, now_us)
         with _contained(), self._state.read() as stored:
@@ -71,10 +73,10 @@ class Callers:
                 return not isinstance(entered, QueryResponse)
             root = self._engine.view(admission_reader(stored), _no_schema, ts, defer_id_to_worker)
             try:
-                select_database(root, caller.claim, caller.path)
+                _, secret = select_database(root, caller.claim, caller.path)
             except OverBudget:
-                return self.tenant_of(caller) is not UNVERIFIED
-            return True
+                return False if self.tenant_of(caller) is UNVERIFIED else None
+            return True if _secret_suffices(caller, secret) else None
         return False
 
     def _cached_schema(self, reader: Reader, ts: int, database: int) -> Schema:
@@ -158,10 +160,11 @@ class Callers:
         find = self._engine.totals.find
         for call in calls:
             query = call.query
-            if query.caller is not caller and not query.is_probe:
+            is_unverified = query.is_probe and not call.has_genuine_secret
+            if query.caller is not caller and not is_unverified:
                 caller = query.caller
                 own = self.tenant_of(query.caller)
-            tenant = UNVERIFIED if query.is_probe else own
+            tenant = UNVERIFIED if is_unverified else own
             if now_us:
                 query = replace(query, now_us=now_us)
             if tenant is not ROOT_TENANT:
@@ -234,6 +237,15 @@ class Callers:
             except INTERNAL_ERRORS as error:
                 self._engine.on_internal_error(error)
                 return None
+
+
+def _secret_suffices(caller: Caller, secret: Document | None) -> bool:
+    """Return whether a caller asks only for a role that its verified secret names or implies."""
+    if secret is None:
+        return caller.role in BUILT_IN_ROLES
+    if not caller.requested_role:
+        return secret.coll != SystemCollection.ACCESS_PROVIDER
+    return secret.data.get("role") == "admin" and caller.requested_role in BUILT_IN_ROLES
 
 
 def _words(call: Call) -> Collection[str]:

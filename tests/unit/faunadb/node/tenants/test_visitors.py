@@ -50,7 +50,12 @@ def host() -> Host:
 def is_login(host: Host, role: str, text: object, **arguments: object) -> bool:
     caller = Caller("", claim=decode_secret(host.data(f"Key.create({{role: '{role}'}}).secret")))
     body = json.dumps({"query": text, "arguments": {"a": "a", "b": "b", **arguments}}).encode()
-    return LOGINS == group_of(identified(host, Query(Fql(body), caller)).query.tenant.path)
+    return stays_login(host, Query(Fql(body), caller))
+
+
+def stays_login(host: Host, query: Query) -> bool:
+    call = identified(host, query)
+    return LOGINS == group_of(call.query.tenant.path) and host.member.callers.is_login(call)
 
 
 @pytest.mark.parametrize(
@@ -116,20 +121,9 @@ def test_hidden_code_does_not_decide_for_the_other_queries_of_its_shape(host: Ho
     assert not is_login(host, "server", 'report(b, "text")')
 
 
-def test_search_of_much_code_continues_with_the_next_request(
-    host: Host, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr("faunadb.node.tenants.logins.LOGIN_CODE_CHARS_MAX", 45)
-    for name, callee in ("one", "logIn"), ("two", "one"), ("three", "two"):
-        host.data(
-            f"Function.create({{name: '{name}', body: '(name, word) => {callee}(name, word)'}})"
-        )
-
-    assert [False, True] == [is_login(host, "visitor", "three(a, b)") for _ in range(2)]
-
-
 @pytest.mark.parametrize("text", ["report(a, a)", '"#{a}"', f"report(a, {'b' * 1200})"], ids=len)
-def test_ordinary_query_is_not_parsed_before_admission(host: Host, text: str) -> None:
+def test_ordinary_query_is_examined_only_once(host: Host, text: str) -> None:
+    is_login(host, "server", text)
     with patch("faunadb.node.tenants.logins.parse_query", wraps=parse_query) as parse:
         assert not any(is_login(host, "server", text, a=value) for value in "xyz")
 
@@ -154,8 +148,7 @@ def test_generated_logins_run_no_code_of_their_caller(host: Host) -> None:
         for before, after in generator.choices(pieces, k=generator.randint(1, 3)):
             code = before + code + generator.choice([after] * 5 + [generator.choice(pieces)[1]])
         text = generator.choice(places) % code
-        call = identified(host, Query(Fql(json.dumps({"query": text}).encode()), caller))
-        if group_of(call.query.tenant.path) == LOGINS:
+        if stays_login(host, Query(Fql(json.dumps({"query": text}).encode()), caller)):
             logins.add(text)
 
     assert len(logins) > 100

@@ -11,7 +11,6 @@ import pytest
 from faunadb.errors import TooManyPending, TooManyWrongPasswords
 from faunadb.fql.auth.password_state import PasswordAttempt, digest_of
 from faunadb.fql.stdlib import schema
-from faunadb.node import coordinator
 from faunadb.node.requests import Caller
 from faunadb.node.routing.error_codec import encode_refusal
 from faunadb.node.routing.messages import ClusterTime
@@ -189,8 +188,13 @@ def test_other_accounts_and_a_new_password_work(site: Site) -> None:
 
 
 def test_leader_of_version_0_3_has_no_limit_until_it_is_replaced(site: Site) -> None:
+    receive = PasswordApprovals.on_cluster_time
+
+    def receive_old_format(approvals: PasswordApprovals, message: ClusterTime) -> None:
+        receive(approvals, ClusterTime(message.term, message.time))
+
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(coordinator, "ClusterTime", lambda term, time, **_: ClusterTime(term, time))
+        patch.setattr(PasswordApprovals, "on_cluster_time", receive_old_format)
         patch.setattr(PasswordApprovals, "on_question", lambda *_: None)
         site.cluster.tick(2 * SECONDS)
         before = [site.run(site.follower, query(CHECK % "'wrong'")) for _ in range(21)]

@@ -1,0 +1,105 @@
+"""The budget for the work that the caller of a login controls (safety rule 46)."""
+
+import json
+from itertools import count
+from typing import Any
+
+import pytest
+
+from faunadb.fql.runtime import login_budget
+from faunadb.node.call import Call
+from faunadb.node.requests import Caller, Fql, Query
+from faunadb.node.tenants import logins
+from faunadb.node.tenants.tenant import LOGINS, group_of
+from support.node.cluster import Host
+from support.node.costly_requests import clear_caches
+from support.node.helpers import statuses
+from support.node.logins import Site
+
+LONG = "Set.sequence(0, 5000).fold(0, (a, b) => a + b)"
+PROFILE = {f"field{number}": "an ordinary value" for number in range(20)}
+HONEST = {
+    "text": "logIn('sesame')",
+    "template": {"fql": ["logIn(", {"value": "sesame"}, ")"]},
+    "generated": {"fql": ["{ let word: String = ", {"value": "sesame"}, ";\n logIn(word) }"]},
+    "profile": {"fql": ["enter('sesame', ", {"value": PROFILE}, ") { id, ts, name }"]},
+    "costly function": "slowLogIn('sesame')",
+}
+
+
+@pytest.fixture
+def site(monkeypatch: pytest.MonkeyPatch) -> Site:
+    site = Site(monkeypatch)
+    site.change(
+        f"User.definition.update({{ computed_fields: {{ slow: {{ body: '_ => {LONG}' }} }} }})"
+    )
+    site.add_functions(
+        {
+            "enter": "(password, profile) => { logIn(password); User.create(profile) }",
+            "peek": "password => { Credential(1)!.verify(password); User.all().first()! }",
+            "slowLogIn": f"password => {{ {LONG}; logIn(password) }}",
+        }
+    )
+    return site
+
+
+def keeps_its_place(site: Site, host: Host, text: object, caller: Caller) -> bool:
+    """Run a query that must succeed, and return whether it was a login until its end."""
+    outcomes: list[Any] = []
+    call = Call(Query(Fql(json.dumps({"query": text}).encode()), caller), outcomes.append)
+    host.member.router.submit(call)
+    site.finish()
+    assert [200] == statuses(outcomes), outcomes
+    return LOGINS == group_of(call.query.tenant.path)
+
+
+@pytest.mark.parametrize("form", HONEST)
+def test_honest_login_needs_a_third_of_the_budget_with_cold_caches(
+    site: Site, monkeypatch: pytest.MonkeyPatch, form: str
+) -> None:
+    monkeypatch.setattr(login_budget, "LOGIN_STEPS", login_budget.LOGIN_STEPS // 3)
+    for host in (site.leader, site.follower):
+        clear_caches()
+
+        assert keeps_its_place(site, host, HONEST[form], site.visitor)
+
+
+def test_login_keeps_its_place_while_its_functions_are_searched_in_steps(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    site.add_functions({"f0": "word => logIn(word)"})
+    site.add_functions({f"f{n}": f"word => f{n - 1}(word)" for n in range(1, 6)})
+    analyse = logins._stored_mentions
+    analysed = count()
+
+    def analyse_slowly(database: int, body: str) -> logins.Mentions:
+        next(analysed)
+        site.cluster.now_s += 0.03
+        return analyse(database, body)
+
+    monkeypatch.setattr(logins, "_stored_mentions", analyse_slowly)
+
+    assert keeps_its_place(site, site.follower, "f5('sesame')", site.visitor)
+    assert next(analysed) >= 7
+
+
+@pytest.mark.parametrize(
+    ("role", "text", "created"),
+    [
+        ("visitor", "enter('sesame', {}).slow", 1),
+        ("visitor", "peek('sesame') { slow }", 0),
+        ("visitor", f"enter('sesame', {{ a: [{'0,' * 800}] }}).id", 1),
+        ("server", f"{LONG}\nenter('sesame', {{}}).id", 1),
+        ("server", "enter('sesame', {})\nslowLogIn('sesame')", 1),
+        ("server", f"Credential(1)!.verify('sesame')\n{LONG}", 0),
+    ],
+    ids=lambda value: str(value)[:30],
+)
+def test_costly_login_continues_as_an_ordinary_query_and_is_applied_once(
+    site: Site, role: str, text: str, created: int
+) -> None:
+    caller = site.key(role)
+    for host in (site.leader, site.follower):
+        assert not keeps_its_place(site, host, text, caller)
+
+    assert 1 + 2 * created == site.change("User.all().count()")
