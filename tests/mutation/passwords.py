@@ -1,8 +1,11 @@
-"""Mutations of the hashing of passwords on the member that received a login."""
+"""Mutations of the hashing of passwords, and of the budgets of wrong passwords and of logins."""
 
 from mutation.model import Mutation
 
 TESTS = "tests/unit/faunadb/node/state/test_password_offload.py"
+TENANTS = "tests/unit/faunadb/node/tenants"
+GUESSES = f"{TENANTS}/test_wrong_passwords.py"
+SEARCH = f"{TENANTS}/test_costly_requests.py"
 
 MUTATIONS = (
     Mutation(
@@ -34,24 +37,59 @@ MUTATIONS = (
         test=f"{TESTS}::test_work_of_a_follower_does_not_depend_on_the_outcome",
     ),
     Mutation(
-        name="wrong passwords of followers are not counted",
-        file="node/leader/guess_limit.py",
-        old="elif not write.hashed.matched:",
-        new="elif False:",
-        test=f"{TESTS}::test_more_members_do_not_answer_more_guesses",
+        name="wrong password is not counted",
+        file="fql/stdlib/schema.py",
+        old="state.approve(replace(attempt, matched=matched))",
+        new="pass",
+        test=f"{GUESSES}::test_wrong_password_counts_once_whatever_becomes_of_its_query",
     ),
     Mutation(
-        name="wrong passwords of the leader are not counted",
-        file="node/leader/guess_limit.py",
-        old="in response.password_checks:",
-        new="in ():",
-        test=f"{TESTS}::test_right_password_does_not_overtake_guesses",
+        name="password is compared without a budget",
+        file="fql/stdlib/schema.py",
+        old="state.approve(attempt)",
+        new="pass",
+        test=f"{GUESSES}::test_every_check_is_refused_without_a_comparison_once_none_is_left",
     ),
     Mutation(
-        name="right password overtakes the guesses",
-        file="node/leader/guess_limit.py",
-        old="if level_s >= BURST_S or",
-        new="if (level_s >= BURST_S and not write.hashed.matched) or",
-        test=f"{TESTS}::test_right_password_does_not_overtake_guesses",
+        name="right password is accepted beyond the budget",
+        file="node/tenants/wrong_passwords.py",
+        old="if attempt.fingerprint in budgets.counted:",
+        new="if attempt.matched or attempt.fingerprint in budgets.counted:",
+        test=f"{GUESSES}::test_concurrent_guesses_on_all_members_do_not_overdraw_the_budget",
+    ),
+    Mutation(
+        name="all passwords of one request count once",
+        file="fql/stdlib/schema.py",
+        old="digest_of(account, digest, state.request)",
+        new="digest_of(account, state.request)",
+        test=f"{GUESSES}::test_request_id_does_not_hide_other_passwords",
+    ),
+    Mutation(
+        name="password check passes without a verdict",
+        file="node/routing/password_approvals.py",
+        old="TooManyPending(_NO_LEADER, retry_after_s=1)",
+        new="None",
+        test=f"{GUESSES}::test_check_that_cannot_reach_the_leader_is_refused",
+    ),
+    Mutation(
+        name="full table of accounts counts no further ones",
+        file="node/tenants/wrong_passwords.py",
+        old="self._shared_full_s[_slot(account)] = full_s",
+        new="pass",
+        test=f"{GUESSES}::test_guesses_at_other_accounts_neither_evict_a_count_nor_stop_logins",
+    ),
+    Mutation(
+        name="evaluation of a login has no budget",
+        file="fql/evaluate.py",
+        old="if budget.login is None:",
+        new="if True:",
+        test=f"{SEARCH}::test_work_in_the_share_of_logins_is_bounded",
+    ),
+    Mutation(
+        name="predicates are compiled before admission",
+        file="node/state/callers.py",
+        old="root, Budget(0))",
+        new="root, Budget(4000))",
+        test=f"{SEARCH}::test_work_before_admission_is_bounded",
     ),
 )

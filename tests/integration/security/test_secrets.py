@@ -1,6 +1,8 @@
 """Keys, roles, logins and scoped secrets, through the official driver on every member."""
 
+import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 from typing import Any
 
@@ -183,6 +185,26 @@ def test_followers_hash_the_passwords_of_their_logins(
 
     for _ in shared_cluster.members:
         assert "invalid_secret" == visitor.error_code('logIn("bob", "pw of ada")')
+
+
+def test_members_share_the_budget_of_wrong_passwords(shared_cluster: Cluster) -> None:
+    """Reads and writes guess at once on all members. A slow run regains one guess a minute."""
+    leader = shared_cluster.leader()
+    assert leader.query('Collection.create({ name: "Guessed" })').data
+    created = leader.query('Credential.create({ document: Guessed.create({}), password: "a" }).id')
+    checks = [f'Credential("{created.data}")!.{method}("b")' for method in ("verify", "login")]
+    began_s = time.monotonic()
+    with ThreadPoolExecutor(6) as threads:
+        guesses = [
+            threads.submit(member.query, text)
+            for text in checks * 7
+            for member in shared_cluster.members
+        ]
+    codes = [guess.result().body.get("error", {}).get("code") for guess in guesses]
+    answered = codes.count(None) + codes.count("invalid_secret")
+
+    assert 20 <= answered <= 20 + (time.monotonic() - began_s) / 60
+    assert len(codes) - answered == codes.count("too_many_wrong_passwords")
 
 
 def test_role_membership_is_reevaluated_on_every_request(sessions: Sessions) -> None:
