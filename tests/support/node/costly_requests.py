@@ -51,6 +51,9 @@ def worst_case(
 ) -> tuple[float, Case]:
     """Return the highest cost that was found, with its case.
 
+    The first value of each choice is preferred, because a case that is extreme in every way only
+    meets the limit on its size.
+
     A cost that would be the highest is measured again and the lowest result counts, so that an
     interruption by another process cannot decide.
     """
@@ -58,7 +61,10 @@ def worst_case(
     worst: Case = {}
     for attempt in range(attempts):
         if attempt < attempts * 2 // 3:
-            case = {name: generator.choice(values) for name, values in choices.items()}
+            case = {
+                name: values[0] if generator.random() < 0.5 else generator.choice(values)
+                for name, values in choices.items()
+            }
         else:
             name = generator.choice(list(choices))
             case = {**worst, name: generator.choice(choices[name])}
