@@ -270,6 +270,7 @@ def metrics() -> Iterator[str]:
         "faunadb_memory_refusals": ("kind",),
         "faunadb_memory_share_bytes": ("share",),
         "faunadb_memory_used_bytes": ("share",),
+        "faunadb_password_checks": ("result",),
         "faunadb_password_offloads": ("result",),
         "faunadb_query_failures": ("status",),
         "faunadb_queue_length": ("queue",),

@@ -6,6 +6,7 @@ TESTS = "tests/unit/faunadb/node/state/test_password_offload.py"
 TENANTS = "tests/unit/faunadb/node/tenants"
 GUESSES = f"{TENANTS}/test_wrong_passwords.py"
 SEARCH = f"{TENANTS}/test_costly_requests.py"
+BUDGET = f"{TENANTS}/test_login_budget.py"
 
 MUTATIONS = (
     Mutation(
@@ -83,13 +84,13 @@ MUTATIONS = (
         file="fql/evaluate.py",
         old="if budget.login is None:",
         new="if True:",
-        test=f"{SEARCH}::test_work_in_the_share_of_logins_is_bounded",
+        test=f"{BUDGET}::test_costly_login_continues_as_an_ordinary_query_and_is_applied_once",
     ),
     Mutation(
         name="predicates are compiled before admission",
         file="node/state/callers.py",
         old="root, Budget(0))",
         new="root, Budget(4000))",
-        test=f"{SEARCH}::test_work_before_admission_is_bounded",
+        test=f"{SEARCH}::test_work_before_admission_is_bounded[0-token]",
     ),
 )

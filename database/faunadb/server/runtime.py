@@ -153,6 +153,9 @@ class RunningMember:
         self.snapshots.policy.retention = self.retention
         self._audit_writer = AuditWriter(logger.audit)
         self.collation = CollationCheck(logger)
+        member.password_approvals.budgets.on_locked = lambda attempt: logger.event(
+            "credential_locked", database=attempt.database, credential=str(attempt.credential)
+        )
         member.on_audited = self._audit_writer.committed
         self.state.run_queue.guard.memory_bytes = anonymous_bytes
         check = GrowthCollector().check

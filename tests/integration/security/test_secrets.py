@@ -205,6 +205,7 @@ def test_members_share_the_budget_of_wrong_passwords(shared_cluster: Cluster) ->
 
     assert 20 <= answered <= 20 + (time.monotonic() - began_s) / 60
     assert len(codes) - answered == codes.count("too_many_wrong_passwords")
+    leader.wait_for_log("credential_locked")
 
 
 def test_role_membership_is_reevaluated_on_every_request(sessions: Sessions) -> None:

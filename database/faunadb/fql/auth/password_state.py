@@ -30,6 +30,7 @@ class PasswordAttempt(msgspec.Struct, frozen=True, gc=False, array_like=True):
     - `fingerprint` identifies the account, the password and the request.
     - `matched` is the outcome, or None before the comparison.
     - `is_speculative` means that the leader will evaluate the request itself.
+    - `database` and `credential` name the account in the log, as in a `PasswordCheck`.
     """
 
     tenant: int
@@ -37,6 +38,8 @@ class PasswordAttempt(msgspec.Struct, frozen=True, gc=False, array_like=True):
     fingerprint: bytes
     matched: bool | None = None
     is_speculative: bool = False
+    database: str = ""
+    credential: int = 0
 
 
 Approve = Callable[[PasswordAttempt], None]  # raises `TooManyPending` to refuse an attempt

@@ -335,10 +335,7 @@ def credential_by_document(rt: Runtime, this: Module, document: Doc) -> Doc:
 
 @method("Credential#", "verify", "(secret: String) => Boolean", effect=READ)
 def verify(rt: Runtime, this: Doc, secret: str) -> bool:
-    """Return whether `secret` matches the credential's password.
-
-    After 20 recent wrong passwords for the credential, the query fails with the error
-    `too_many_wrong_passwords` instead. An administrator can change that number.
+    """Return whether `secret` matches the password, or fail with `too_many_wrong_passwords`.
 
     Credential.byDocument(Author.byId("1"))!.verify("a wrong guess") // => false
     """
@@ -381,6 +378,8 @@ def _compare_with_approval(
         account=account,
         fingerprint=digest_of(account, digest, state.request),
         is_speculative=state.is_speculative,
+        database=database_path(ancestors),
+        credential=credential.id,
     )
     matched = state.supplied_match(digest)
     if matched is None:

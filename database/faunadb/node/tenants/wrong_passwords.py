@@ -14,6 +14,7 @@ accounts share a fixed array of counts, in which a count can be too high but nev
 
 from array import array
 from collections import OrderedDict
+from collections.abc import Callable
 from math import ceil
 
 from faunadb.errors import TooManyWrongPasswords
@@ -64,11 +65,13 @@ class WrongPasswordBudgets:
     """The budgets of all credentials. Times are monotonic.
 
     `wrong_max` is the size of each budget, or 0 for no limit. `totals` counts the checks by result.
+    `on_locked` gets each wrong password that uses up a budget.
     """
 
     def __init__(self) -> None:
         self.wrong_max = WRONG_PASSWORDS_DEFAULT
         self.totals = {"right": 0, "wrong": 0, "refused": 0}
+        self.on_locked: Callable[[PasswordAttempt], None] = lambda _: None
         self._tenants: dict[int, _TenantBudgets] = {}
         self._next_cleanup_s = 0.0
 
@@ -77,13 +80,11 @@ class WrongPasswordBudgets:
         budgets = self._tenants.get(attempt.tenant) or _TenantBudgets()
         if attempt.fingerprint in budgets.counted:
             return None
-        wait_s = budgets.full_s(attempt.account) - now_s - (self.wrong_max - 1) * REGAIN_S
-        if self.wrong_max and (retry_after_s := ceil(round(wait_s, 3))) > 0:
+        if self.wrong_max and (retry_after_s := self._wait_s(budgets, attempt, now_s)):
             self.totals["refused"] += not attempt.is_speculative
             return TooManyWrongPasswords(
-                "The password was not checked, because this account has had too many wrong "
-                f"passwords. Nothing was applied. Try again in {retry_after_s} s, or set a new "
-                "password.",
+                "The password was not checked, because too many wrong passwords have been tried. "
+                f"Nothing was applied. Try again in {retry_after_s} s.",
                 retry_after_s=retry_after_s,
             )
         if attempt.matched:
@@ -93,7 +94,14 @@ class WrongPasswordBudgets:
             if self.wrong_max:
                 budgets.count(attempt, now_s)
                 self._tenants[attempt.tenant] = budgets
+                if self._wait_s(budgets, attempt, now_s):
+                    self.on_locked(attempt)
         return None
+
+    def _wait_s(self, budgets: _TenantBudgets, attempt: PasswordAttempt, now_s: float) -> int:
+        """Return the whole seconds until the account has an attempt left."""
+        wait_s = budgets.full_s(attempt.account) - now_s - (self.wrong_max - 1) * REGAIN_S
+        return max(0, ceil(round(wait_s, 3)))
 
     def forget_full(self, now_s: float) -> None:
         """Free the memory of the budgets that are full again."""

@@ -44,6 +44,7 @@ REQUESTS = {
     "leaf": ["x", 1, [0] * 700, {f"a{n}": n for n in range(100)}],
     "is_template": [True, False],
     "is_annotated": [True, False],
+    "is_checked": [True, False],
     "bindings": [1, 3, 20],
     "variable": ["v", "f0"],
     "selection": ["", ".slow", " { slow, large }", ".next.next"],
@@ -122,7 +123,8 @@ class Tenant:
         ending = f"let u{next(self._serials)}=0;" + case["call"] % variable + case["selection"]
         body = body_of({"fql": [*binding * case["bindings"], ending]})
         return Call(
-            Query(Fql(body, format="simple"), self._callers[case["secret"]]), lambda _: None
+            Query(Fql(body, "simple", typecheck=case["is_checked"]), self._callers[case["secret"]]),
+            lambda _: None,
         )
 
 

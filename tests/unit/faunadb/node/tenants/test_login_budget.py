@@ -1,6 +1,5 @@
 """The budget for the work that the caller of a login controls (safety rule 46)."""
 
-import json
 from itertools import count
 from typing import Any
 
@@ -12,7 +11,7 @@ from faunadb.node.requests import Caller, Fql, Query
 from faunadb.node.tenants import logins
 from faunadb.node.tenants.tenant import LOGINS, group_of
 from support.node.cluster import Host
-from support.node.costly_requests import clear_caches
+from support.node.costly_requests import body_of, clear_caches
 from support.node.helpers import statuses
 from support.node.logins import Site
 
@@ -46,7 +45,7 @@ def site(monkeypatch: pytest.MonkeyPatch) -> Site:
 def keeps_its_place(site: Site, host: Host, text: object, caller: Caller) -> bool:
     """Run a query that must succeed, and return whether it was a login until its end."""
     outcomes: list[Any] = []
-    call = Call(Query(Fql(json.dumps({"query": text}).encode()), caller), outcomes.append)
+    call = Call(Query(Fql(body_of(text), typecheck=True), caller), outcomes.append)
     host.member.router.submit(call)
     site.finish()
     assert [200] == statuses(outcomes), outcomes
