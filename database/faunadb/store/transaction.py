@@ -111,6 +111,7 @@ class QueryView(ReadView):
             snapshot_ts=ts,
             generate_id=self._generate_id,
             computer=self._computer,
+            ancestors=self.ancestors,
         )
 
     def with_schema_at(self, ts: int, known: Schema | None = None) -> "QueryView":

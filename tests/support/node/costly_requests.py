@@ -13,6 +13,7 @@ from contextlib import contextmanager
 from typing import Any
 
 from faunadb.cache import CACHES
+from faunadb.fql.auth.passwords import password_hash
 
 Case = dict[str, Any]
 Choices = Mapping[str, Sequence[Any]]
@@ -89,6 +90,14 @@ def stopwatch() -> Iterator[Callable[[], float]]:
         yield lambda: time.thread_time() - began_s
     finally:
         gc.enable()
+
+
+def hash_s() -> float:
+    """Return the CPU seconds of one password hash, which any visitor can cause by design."""
+    with stopwatch() as elapsed_s:
+        for _ in range(5):
+            password_hash("sesame", bytes(16))
+        return elapsed_s() / 5
 
 
 def body_of(text: object, **arguments: object) -> bytes:

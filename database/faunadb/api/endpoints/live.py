@@ -7,7 +7,7 @@ import msgspec
 from faunadb.api.auth.failures import FailedAuthentications
 from faunadb.api.auth.header import Authenticator
 from faunadb.api.headers import TIMEOUT_MS_DEFAULT, read_options
-from faunadb.api.live.messages import Change, Opening, parse, parse_subscriptions
+from faunadb.api.live.messages import Change, Opening, parse, parse_ids, parse_subscriptions
 from faunadb.api.live.scheduler import NULL_QUERY, LiveQueries
 from faunadb.api.live.session import LiveRequest, Session
 from faunadb.api.request import Request
@@ -62,11 +62,11 @@ class LiveEndpoint:
         if (session := self._live.find(change.session, caller)) is None:
             message = "This member has no such session for this secret. Send a new /live/1 request."
             return protocol_error(404, "not_found", message)
-        session.change(change.revision, _queries(request, change.add), change.remove)
+        session.change(change.revision, _queries(request, change.add), parse_ids(change.remove))
         return Response(200, b"{}", JSON)
 
 
-def _queries(request: Request, subscriptions: list[msgspec.Raw]) -> dict[str, Fql]:
+def _queries(request: Request, subscriptions: msgspec.Raw) -> dict[str, Fql]:
     options = read_options(request.headers)
     return {
         name: Fql(body, options.format, options.typecheck)

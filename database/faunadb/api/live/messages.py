@@ -1,5 +1,6 @@
 """The request bodies and the response lines of `/live/1`. See `docs/reference/live-api.md`."""
 
+import re
 from collections.abc import Collection, Iterable
 from typing import Annotated, TypeVar
 
@@ -13,15 +14,26 @@ REQUEST_BYTES_MAX = 1024 * 1024
 SUBSCRIPTIONS_MAX = 1000  # in one request
 _SPLIT = "Split the subscriptions among several requests."
 HEARTBEAT = b'{"type":"heartbeat"}\r\n'
+_EMPTY_ARRAY = re.compile(rb"\[\s*+\]")
 _encode = msgspec.json.Encoder().encode
 _T = TypeVar("_T")
+# The decoder skips the elements beyond the fields of this type, so a long array is cheap to refuse.
+_FirstElements = msgspec.defstruct(
+    "_FirstElements",
+    [(f"element_{n}", msgspec.Raw, msgspec.Raw()) for n in range(SUBSCRIPTIONS_MAX + 1)],
+    array_like=True,
+)
 
 
 class Opening(msgspec.Struct):
     """The body of `/live/1`."""
 
-    subscriptions: Annotated[list[msgspec.Raw], msgspec.Meta(min_length=1)]
+    subscriptions: msgspec.Raw
     recover: bool = False
+
+    def __post_init__(self) -> None:
+        if _EMPTY_ARRAY.match(memoryview(self.subscriptions)):
+            raise ValueError("`subscriptions` must have a length >= 1")
 
 
 class Change(msgspec.Struct):
@@ -29,8 +41,8 @@ class Change(msgspec.Struct):
 
     session: str
     revision: int
-    add: list[msgspec.Raw] = []
-    remove: Annotated[frozenset[str], msgspec.Meta(max_length=SUBSCRIPTIONS_MAX)] = frozenset()
+    add: msgspec.Raw = msgspec.Raw(b"[]")
+    remove: msgspec.Raw = msgspec.Raw(b"[]")
 
 
 class _Subscription(msgspec.Struct):
@@ -45,15 +57,25 @@ def parse(body: bytes | msgspec.Raw, kind: type[_T]) -> _T:
         return msgspec.json.decode(body, type=kind)
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
         example = '{"subscriptions": [{"id": "a", "query": "..."}]}'
-        advice = "" if kind is Change else f" Send {example}."
+        advice = "" if kind in (Change, str) else f" Send {example}."
         raise bad_body(f"{error}.{advice}") from None
 
 
-def parse_subscriptions(subscriptions: list[msgspec.Raw]) -> dict[str, bytes]:
+def _elements(array: msgspec.Raw) -> list[msgspec.Raw]:
+    elements = list(filter(None, msgspec.structs.astuple(parse(array, _FirstElements))))
+    check_limits(elements)
+    return elements
+
+
+def parse_ids(ids: msgspec.Raw) -> frozenset[str]:
+    """Decode an array of subscription IDs. Raises `InvalidRequest`."""
+    return frozenset(parse(raw, str) for raw in _elements(ids))
+
+
+def parse_subscriptions(subscriptions: msgspec.Raw) -> dict[str, bytes]:
     """Return a body for `/query/1` for each subscription, by its ID. Raises `InvalidRequest`."""
-    check_limits(subscriptions)
     found: dict[str, bytes] = {}
-    for raw in subscriptions:
+    for raw in _elements(subscriptions):
         name = parse(raw, _Subscription).id
         if name in found:
             raise bad_body(f"two subscriptions have the ID {name!r}.")
@@ -63,9 +85,10 @@ def parse_subscriptions(subscriptions: list[msgspec.Raw]) -> dict[str, bytes]:
 
 def check_limits(bodies: Collection[bytes | msgspec.Raw]) -> None:
     """Raise `InvalidRequest` unless these subscriptions fit in one request."""
-    if (count := len(bodies)) > SUBSCRIPTIONS_MAX:
+    if len(bodies) > SUBSCRIPTIONS_MAX:
         raise bad_body(
-            f"it has {count} subscriptions, and the limit is {SUBSCRIPTIONS_MAX}. {_SPLIT}"
+            f"it has at least {len(bodies)} subscriptions, "
+            f"and the limit is {SUBSCRIPTIONS_MAX}. {_SPLIT}"
         )
     if (size := sum(map(len, bodies))) > REQUEST_BYTES_MAX:
         raise bad_body(f"it has {size} bytes, and the limit is {REQUEST_BYTES_MAX}. {_SPLIT}")

@@ -27,6 +27,7 @@ from faunadb.fql.runtime.registry import (
     coerce_id,
     user_function_code,
 )
+from faunadb.fql.runtime.sizes import charge_value
 from faunadb.fql.runtime.stack_traces import add_frame
 from faunadb.fql.runtime.state import (
     READ,
@@ -97,6 +98,7 @@ def call_user_function(rt: Runtime, function: UserFunction, args: Sequence[Any])
     """Authorize and call a user-defined function, under the function's own role if it has one."""
     if (login := rt.login) is not None and not login.has_called:
         login.has_called = True
+        charge_value(rt, list(args))  # A variable that they repeat counts each time.
         with login.lifted(rt):
             return call_user_function(rt, function, args)
     definition = function.definition

@@ -37,9 +37,6 @@ class LoginBudget:
     def charge_request(self, body: bytes, text: str) -> None:
         """Charge the decoding of a body, and the compilation of its query."""
         self._charge(BODY_BYTE_STEPS * len(body))
-        self.charge_text(text)
-
-    def charge_text(self, text: str) -> None:
         self._charge(PUNCTUATION_STEPS * punctuation_count(text))
 
     def charge_types(self, units: int) -> None:

@@ -91,8 +91,6 @@ def _work(budget: Budget) -> Work:
             budget.check_time()
 
     def on_parse(text: str) -> None:
-        if login is not None:
-            login.charge_text(text)
         check_compilable(text, budget)
 
     return Work(on_work, on_parse, nullcontext if login is None else login.suspended)

@@ -2,6 +2,7 @@
 
 import asyncio
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -18,6 +19,7 @@ from faunadb.node.requests import Caller
 from support.http_server import FakeRequest
 from support.jwt import token
 from support.node.cluster import Cluster, Host, HostDatabase
+from support.node.costly_requests import hash_s, stopwatch
 from support.node.helpers import SECONDS, request, statuses
 
 MADE_UP = "fn" + "A" * 38
@@ -100,6 +102,33 @@ def test_rejected_secret_leaves_no_log_entry(leader: Host) -> None:
         leader.member.core.last.index,
         leader.member.leadership.leader.timestamps.last_us,
     )
+
+
+@pytest.mark.parametrize("path", [path for method, path in ROUTES if method == "POST"])
+def test_large_body_is_cheap_to_examine_before_admission(leader: Host, path: str) -> None:
+    """Each body has nearly 1 MB of small parts, in a field that some endpoint decodes."""
+    part = '--b\r\ncontent-disposition: form-data; name="a.fsl"\r\n\r\n\r\n'
+    bodies = [part * count + "--b--\r\n" for count in (1000, 15_000)]
+    for field in ("subscriptions", "add", "remove", "query", "token"):
+        for element in ("0,", "[],", '"a",', '{"id":"a","query":"1"},', f'0],"{field}":['):
+            elements = element * (900_000 // len(element))
+            bodies.append(f'{{"session":"a","revision":1,"{field}":[{elements}0]}}')
+    headers = {"authorization": "Bearer secret", "content-type": "multipart/form-data; boundary=b"}
+
+    async def cost_s(body: bytes) -> float:
+        database = HostDatabase(leader)
+        database.submit = Mock()
+        routes = Routes(
+            database, Authenticator("secret"), Streams(database, Limits()), KeySets(float)
+        )
+        sent = FakeRequest(method="POST", target=path, headers=headers, body=body, on_response=id)
+        with stopwatch() as elapsed_s:
+            routes.handle(sent)
+            return elapsed_s()
+
+    limit_s = hash_s()
+    for body in bodies:
+        assert any(asyncio.run(cost_s(body.encode())) < limit_s for _ in range(3)), body[:80]
 
 
 def test_write_that_the_leader_rejects_leaves_no_log_entry(leader: Host) -> None:

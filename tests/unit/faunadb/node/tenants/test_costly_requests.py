@@ -14,7 +14,6 @@ import pytest
 from faunadb.api.auth.header import Authenticator
 from faunadb.errors import TooManyPending
 from faunadb.fql.auth.access_providers import jwt_secret_claim
-from faunadb.fql.auth.passwords import password_hash
 from faunadb.node.admission import Admission
 from faunadb.node.call import Call
 from faunadb.node.requests import Caller, Fql, Query
@@ -27,6 +26,7 @@ from support.node.costly_requests import (
     Case,
     body_of,
     clear_caches,
+    hash_s,
     nested,
     stopwatch,
     worst_case,
@@ -41,7 +41,7 @@ REQUESTS = {
     "nesting": list(NESTINGS),
     "depth": [16, 0, 4, 24, 40],
     "width": [0, 10, 100],
-    "leaf": ["x", 1, [0] * 700, {f"a{n}": n for n in range(100)}],
+    "leaf": ["x", 1, [0] * 700, [[[]]] * 200, {f"a{n}": n for n in range(100)}],
     "is_template": [True, False],
     "is_annotated": [True, False],
     "is_checked": [True, False],
@@ -72,7 +72,8 @@ class Tenant:
         for number in range(FUNCTIONS):
             self._run(f"Function.create({{ name: 'f{number}', body: {code('1')} }}).name")
         self._run("""Function.create({ name: 'logIn', role: 'server', body:
-            'x => { if (false) Credential(1)!.login(""); User(2)! }' }).name""")
+            'x => { if (false) Credential(1)!.login(""); User.create({ x: x }); User(2)! }'
+        }).name""")
         self._run(f"""Role.create({{ name: 'visitor',
             membership: {{ resource: 'User', predicate: {code("true")} }},
             privileges: [{{ resource: 'logIn', actions: {{ call: true }} }},
@@ -120,7 +121,11 @@ class Tenant:
             {"value": value} if case["is_template"] else json.dumps(value),
             ";",
         ]
-        ending = f"let u{next(self._serials)}=0;" + case["call"] % variable + case["selection"]
+        ending = (
+            f"let u{next(self._serials)}=0;"
+            + case["call"].replace("%s", variable)
+            + case["selection"]
+        )
         body = body_of({"fql": [*binding * case["bindings"], ending]})
         return Call(
             Query(Fql(body, "simple", typecheck=case["is_checked"]), self._callers[case["secret"]]),
@@ -136,13 +141,6 @@ def generator(request: pytest.FixtureRequest) -> random.Random:
 @pytest.fixture(scope="module")
 def tenant(generator: random.Random) -> Tenant:
     return Tenant(generator)
-
-
-def hash_s() -> float:
-    with stopwatch() as elapsed_s:
-        for _ in range(5):
-            password_hash("sesame", bytes(16))
-        return elapsed_s() / 5
 
 
 @pytest.mark.parametrize("secret", SECRETS)
@@ -204,7 +202,8 @@ def test_work_in_the_share_of_logins_is_bounded(
 
     tenant.load_schema()
     attempts = by_effort(18, 150)
-    calls = ["logIn(%s)"] + [f"let x=0;{build(600)};logIn(%s)" for build in CODE.values()]
+    calls = ["logIn(%s)", *(f"logIn([{'%s,' * copies}])" for copies in (10, 100, 300))]
+    calls += [f"let x=0;{build(600)};logIn(%s)" for build in CODE.values()]
     choices = {**REQUESTS, "nesting": [nesting], "secret": ["visitor", "server"], "call": calls}
     highest_s, case = worst_case(choices, cost_s, generator, attempts)
 

@@ -63,6 +63,19 @@ def test_honest_login_needs_a_third_of_the_budget_with_cold_caches(
         assert keeps_its_place(site, host, HONEST[form], site.visitor)
 
 
+def test_login_is_not_charged_for_parsing_a_stored_type(site: Site) -> None:
+    countries = " | ".join(f'"C{number}"' for number in range(249)) + " | Null"
+    site.change(
+        f"Collection.create({{ name: 'Home', fields: {{ land: {{ signature: '{countries}' }} }} }})"
+    )
+    site.add_functions({"home": "word => { logIn(word); Home.create({}) }"})
+    site.change("home.definition.update({ signature: '(word: String) => Home' })")
+    caller = site.key("server")
+    clear_caches()
+
+    assert keeps_its_place(site, site.follower, "home('sesame') { id, land }", caller)
+
+
 def test_login_keeps_its_place_while_its_functions_are_searched_in_steps(
     site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -88,6 +101,7 @@ def test_login_keeps_its_place_while_its_functions_are_searched_in_steps(
         ("visitor", "enter('sesame', {}).slow", 1),
         ("visitor", "peek('sesame') { slow }", 0),
         ("visitor", f"enter('sesame', {{ a: [{'0,' * 800}] }}).id", 1),
+        ("visitor", f"let a = [{'[],' * 100}]; enter('sesame', {{ a: [{'a,' * 100}] }}).id", 1),
         ("server", f"{LONG}\nenter('sesame', {{}}).id", 1),
         ("server", "enter('sesame', {})\nslowLogIn('sesame')", 1),
         ("server", f"Credential(1)!.verify('sesame')\n{LONG}", 0),

@@ -4,10 +4,13 @@ import json
 import random
 from collections import Counter
 from itertools import cycle, islice
+from typing import Any
 
 import msgspec
 import pytest
 
+from faunadb.api.endpoints.feeds import feed_query
+from faunadb.api.headers import Options
 from faunadb.errors import TooManyPending, TooManyWrongPasswords
 from faunadb.fql.auth.password_state import PasswordAttempt, digest_of
 from faunadb.fql.stdlib import schema
@@ -19,7 +22,7 @@ from faunadb.node.tenants import wrong_passwords
 from faunadb.node.tenants.wrong_passwords import ACCOUNTS_MAX, WrongPasswordBudgets
 from faunadb.node.workers.jobs import WorkerDied
 from support.node.cluster import query
-from support.node.helpers import SECONDS, request, statuses
+from support.node.helpers import SECONDS, request, statuses, value
 from support.node.logins import Site
 
 CHECK = "Credential(1)!.verify(%s)"
@@ -89,6 +92,24 @@ def test_predicate_cannot_hide_a_check(site: Site) -> None:
     outcomes = [site.run(site.follower, sent) for _ in range(21)]
 
     assert [400] * 20 + [TooManyWrongPasswords] == statuses(outcomes)
+
+
+def test_feed_of_a_child_database_shares_the_budget_of_its_queries(site: Site) -> None:
+    site.change("Database.create({ name: 'shop' })")
+    caller = Caller(path=("shop",))
+
+    def run(text: str) -> Any:
+        return site.run(site.leader, query(text, caller=caller))
+
+    run("Collection.create({ name: 'User' })")
+    run("Credential.create({ id: 1, document: User.create({}), password: 'sesame' })")
+    token = value(run(f"User.all().eventSource().map(_ => {CHECK % repr('sesame')})"))
+    run("User.create({})")
+    for _ in range(20):
+        run(CHECK % "'wrong'")
+    feed = feed_query(json.dumps({"token": token}).encode(), Options(), caller)
+
+    assert isinstance(site.run(site.follower, feed), TooManyWrongPasswords)
 
 
 def test_right_passwords_neither_use_up_nor_refill_the_budget(site: Site) -> None:
