@@ -153,6 +153,9 @@ class RunningMember:
         self.snapshots.policy.retention = self.retention
         self._audit_writer = AuditWriter(logger.audit)
         self.collation = CollationCheck(logger)
+        member.password_approvals.budgets.on_locked = lambda attempt: logger.event(
+            "credential_locked", database=attempt.database, credential=str(attempt.credential)
+        )
         member.on_audited = self._audit_writer.committed
         self.state.run_queue.guard.memory_bytes = anonymous_bytes
         check = GrowthCollector().check
@@ -343,9 +346,8 @@ def _core_config(settings: MemberSettings) -> CoreConfig:
 def _apply_settings(member: Member, settings: MemberSettings) -> None:
     member.leadership.is_background_paused = settings.tuning.pause_background_work
     member.leadership.audit_budget.kib_per_minute = settings.tuning.audit_kib_per_minute
-    failure_rate = settings.tuning.password_offload_failure_rate
-    member.leadership.guess_limit.failures_per_second = failure_rate
-    member.password_offload.is_enabled = failure_rate > 0
+    member.password_offload.is_enabled = settings.tuning.password_offload_failure_rate > 0
+    member.password_approvals.budgets.wrong_max = settings.tuning.wrong_passwords_max
     member.fencing.permit.standby_since_us = settings.standby_since_us
 
 
