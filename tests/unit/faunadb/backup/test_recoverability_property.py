@@ -37,7 +37,7 @@ from support.recoverability.fakes import MemoryObjectStore, State, VirtualLoop
 from support.recoverability.world import FAILURES, LIMITS, NAME, World
 
 STEPS = 40
-SEEDS = (8, 20)  # tests/mutation/backups.py relies on these
+SEEDS = (8, 20, 37)  # tests/mutation/backups.py relies on these
 LAG_US = int((READY_LAG_S + LIMITS.poll_s) * 1e6)
 WEIGHTS = {
     "write": 10,

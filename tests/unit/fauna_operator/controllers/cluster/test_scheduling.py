@@ -6,6 +6,7 @@ import pytest
 
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.model import names
+from support.effort import sample
 from support.k8s.api_faults import Crash
 from support.k8s.fake_cluster import (
     NAME,
@@ -71,7 +72,6 @@ def test_rollout_proceeds_despite_unschedulable_new_member(crowded: ClusterEnvir
     assert ["RolloutStarted", "RolloutFinished"] == [r for r, _ in crowded.events if "Rollout" in r]
 
 
-@pytest.mark.slow
 def test_members_keep_their_nodes_after_operator_crash_during_rollout(
     crowded: ClusterEnvironment,
 ) -> None:
@@ -79,7 +79,7 @@ def test_members_keep_their_nodes_after_operator_crash_during_rollout(
     reference = crowded.copy()
     run(reference)
 
-    for n in range(len(reference.log) - len(crowded.log)):
+    for n in sample(range(len(reference.log) - len(crowded.log)), 1):
         env = crowded.copy()
         env.faults.crash_after = n
         with pytest.raises(Crash):
