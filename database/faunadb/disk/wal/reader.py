@@ -90,15 +90,17 @@ def read_committed(
     segments have a gap. Raises OSError.
     """
     headers = _headers(files, watch)
-    earlier = [at for at, header in enumerate(headers) if header.first_index < start]
-    if not earlier and not (headers and headers[0].first_index == start):
+    if not headers:
         return
+    earlier = [at for at, header in enumerate(headers) if header.first_index < start]
     headers = headers[earlier[-1] if earlier else 0 :]
     replay, first = _Replay(start, bytes_max), None
     if shortcut and shortcut.after.index < start and headers[0].seq <= shortcut.frame.seq:
         first = shortcut.frame
         headers = [header for header in headers if header.seq >= first.seq]
         replay.record_prev(shortcut.after)
+    elif headers[0].first_index > start:
+        return
     for frame in _all_frames(files, headers, first, watch):
         if not replay.data(frame):
             break

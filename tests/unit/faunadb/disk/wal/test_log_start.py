@@ -17,6 +17,8 @@ from support.disk.member import Storage, entry
 from support.effort import seeds
 
 Sector = tuple[int, int]  # a segment and an offset in it
+# With this seed, the segment of `log_start` truncates the log to before its own first index.
+TRUNCATING_SEED = 91234576
 
 
 def new_storage(seed: int = 0) -> Storage:
@@ -80,7 +82,7 @@ def replayed_indexes(storage: Storage) -> list[int]:
     return found[1:]
 
 
-@pytest.mark.parametrize("seed", seeds(3, 12))
+@pytest.mark.parametrize("seed", [TRUNCATING_SEED, *seeds(3, 12, 200)])
 def test_damage_is_fatal_only_from_log_start_on(seed: int) -> None:
     """`Storage.open` compares the term, the vote and the entries with those that were synced."""
     *sectors, _confirming_frame = used_sectors(killed_member(seed))
