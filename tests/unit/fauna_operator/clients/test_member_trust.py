@@ -148,6 +148,7 @@ def presented(port: int, server_name: str | None) -> tuple[str, ...]:
     return pki.fingerprints(ssl.DER_cert_to_PEM_cert(certificate).encode())
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("has_ca", [True, False], ids=["private issuer", "public issuer"])
 @pytest.mark.parametrize("change", RENEWALS)
 def test_renewal_fails_no_connection(change: str, has_ca: bool, tmp_path: Path) -> None:

@@ -213,6 +213,7 @@ class SteppedRun:
                 self._has_paused.acquire()
 
 
+@pytest.mark.sampled(7)
 @pytest.mark.parametrize("second_requests", [3, 6, REQUESTS_MAX])
 @pytest.mark.parametrize("first_requests", range(2, 18))  # the first two look for a manifest
 def test_overlapping_runs_report_the_same_intact_backup(

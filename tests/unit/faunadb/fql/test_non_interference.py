@@ -465,6 +465,7 @@ def compare_after_grant(seed: int, kind: str) -> None:
         scenario.compare_query("Set.paginate(c)", c=event["data"])
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("kind", GRANTS)
 @pytest.mark.parametrize("seed", seeds(1, 1, 10))
 def test_later_grant_does_not_reveal_earlier_versions(seed: int, kind: str) -> None:

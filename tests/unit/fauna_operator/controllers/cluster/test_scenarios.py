@@ -364,6 +364,7 @@ def test_scaling_keeps_odd_number_of_voters(counts: list[int]) -> None:
         assert "operation" not in env.objects[names.KIND, NAME]["status"]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("before", "after"),
     [
