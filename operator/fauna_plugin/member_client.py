@@ -59,21 +59,17 @@ def _server_certificate(kubectl: Kubectl, cluster: Object) -> str:
 
 
 def _certificates_in_mode_secret(kubectl: Kubectl, cluster: Object, secret_name: str) -> str:
-    """Return the cluster's own CAs, and the user's certificate, which a member of 0.2.0 presents.
+    """Return the cluster's own CAs, or the user's certificate if the CA Secret is lost.
 
     The issuer of the user's certificate is left out, because it may sign for strangers.
     """
-    trusted = _member_cas(cluster)
-    try:
-        chain = secret_data(kubectl.get("secret", secret_name)).get("tls.crt", b"")
-    except Refused:
-        if not trusted:
-            raise
-    else:
-        trusted += split_certificates(chain.decode(errors="replace"))[:1]
-    if not trusted:
+    if own_cas := _member_cas(cluster):
+        return "\n".join(own_cas)
+    pem = secret_data(kubectl.get("secret", secret_name)).get("tls.crt", b"")
+    chain = split_certificates(pem.decode(errors="replace"))
+    if not chain:
         raise Refused(f"Secret {secret_name} has no certificate in tls.crt; correct it")
-    return "\n".join(trusted)
+    return chain[0]
 
 
 def transfer_leadership(kubectl: Kubectl, cluster: Object, leader: str, to: int) -> str:

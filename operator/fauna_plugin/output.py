@@ -144,10 +144,9 @@ def has_stopped(cluster: Object) -> bool:
     if _current_condition(cluster, ConditionType.SUSPENDED):
         return True
     reason = _current_condition(cluster, ConditionType.READY).get("reason")
-    if reason == Reason.ROLLOUT_STUCK:  # the rollback may still be restarting members
-        step = cluster_status(cluster).get("operation", {}).get("step")
-        return step in (None, OperationStep.STUCK)
-    return reason in (Reason.HIBERNATED, Reason.PAUSED)  # from an operator of version 0.2.0
+    step = cluster_status(cluster).get("operation", {}).get("step")
+    # At any other step, the rollback is still restarting members.
+    return reason == Reason.ROLLOUT_STUCK and step in (None, OperationStep.STUCK)
 
 
 def is_serving(pod: Object) -> bool:

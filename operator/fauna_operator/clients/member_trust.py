@@ -40,9 +40,10 @@ async def read_member_trust(kube: KubernetesReader, cluster: Desired) -> MemberT
     chain = split_certificates(_text(server.get("tls.crt", b"")))
     if not chain or not pki.fingerprints(chain[0].encode()):
         return None
-    trusted = f"{own_cas}\n{chain[0]}"  # a member of 0.2.0 presents the user's certificate
-    host = MEMBER_SERVER_NAME if own_cas else ""
-    return MemberTrust(trusted, host, _text(server.get("ca.crt", b"")))
+    client_cas = _text(server.get("ca.crt", b""))
+    if not own_cas:  # The CA Secret is lost, so only the user's certificate can be verified.
+        return MemberTrust(chain[0], "", client_cas)
+    return MemberTrust(own_cas, MEMBER_SERVER_NAME, client_cas)
 
 
 def _text(value: bytes) -> str:

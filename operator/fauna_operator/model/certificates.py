@@ -13,7 +13,7 @@ RENEW_BEFORE_S = 30 * 86_400.0  # certificates last 90 days and are renewed 30 d
 CLIENT_ROLES = BACKUP, REPLAY = ("backup", "replay")
 
 # To a client that asks for this name, the client port presents the member's own certificate instead
-# of the user's. Members of 0.2.0 and earlier ignore it.
+# of the user's.
 MEMBER_SERVER_NAME = "member.fauna.invalid"
 
 # The phases of a CA rotation.

@@ -6,7 +6,6 @@ is owned by its FaunaBackup and is deleted with it.
 
 import json
 import math
-import re
 from collections.abc import Iterable, Mapping
 from typing import Any
 
@@ -27,12 +26,10 @@ from fauna_operator.render.pods import TLS_DIR, job_resources
 from fauna_operator.render.stores import store_access
 from fauna_operator.render.workloads import (
     BACKOFF_LIMIT,
-    EX_USAGE,
     PodSettings,
     command_pod,
     job,
     with_early_eviction,
-    without_eviction,
 )
 
 SCRATCH = "/scratch"
@@ -103,15 +100,10 @@ def backup_job(backup: Backup, cluster: SourceCluster, remaining_s: float) -> Ma
         _metadata(backup, backup.backup_job_name, "backup"),
         pod,
         cluster,
-        may_overlap=record.inherited or _supports_overlap(record.image),
+        may_overlap=True,
         backoff_limit=spec.backoff_limit,
         deadline_s=remaining_s,
     )
-
-
-def _supports_overlap(image: str) -> bool:
-    """Return False for an image of 0.1.0, in which two writers can damage each other's objects."""
-    return not re.search(r":v?0\.1\.0\b", image)
 
 
 def _scratch_volume(backup: Backup, cluster: SourceCluster) -> Manifest:
@@ -260,7 +252,7 @@ def expiry_job(desired: Desired, cluster: SourceCluster, spared: Iterable[str]) 
         may_overlap=True,
         deadline_s=DELETE_JOB_S_MAX,
         finished_ttl_s=EXPIRY_INTERVAL_S,
-        permanent_exit_codes=[EX_USAGE],
+        fails_fast=True,
     )
 
 
@@ -281,7 +273,7 @@ def move_job(desired: Desired, identity: ClusterIdentity, storage: BackupStore) 
         may_overlap=True,
         deadline_s=DELETE_JOB_S_MAX,
         finished_ttl_s=MOVE_RETRY_S,
-        permanent_exit_codes=[EX_USAGE],
+        fails_fast=True,
     )
 
 
@@ -303,8 +295,7 @@ def archive_deployment(desired: Desired, cluster: SourceCluster) -> Manifest:
         "periodSeconds": 5,
         "timeoutSeconds": 5,
     }
-    may_overlap = cluster.storage.pvc is None or _supports_overlap(cluster.image)
-    return _deployment(desired, f"{desired.name}-archive", "archive", pod, may_overlap=may_overlap)
+    return _deployment(desired, f"{desired.name}-archive", "archive", pod)
 
 
 def replay_deployment(desired: Desired, cluster: SourceCluster) -> Manifest:
@@ -319,7 +310,7 @@ def replay_deployment(desired: Desired, cluster: SourceCluster) -> Manifest:
         f"--delay={desired.spec.standby_delay_s}",
     ]
     pod = _permanent_pod(desired, source.storage.with_keys_of(cluster.storage), args, REPLAY)
-    return _deployment(desired, names.replayer(desired.name), "replay", pod, may_overlap=True)
+    return _deployment(desired, names.replayer(desired.name), "replay", pod)
 
 
 def _member_args(cluster: SourceCluster) -> list[str]:
@@ -342,10 +333,7 @@ def _permanent_pod(desired: Desired, storage: BackupStore, args: list[str], role
     return {**pod, "restartPolicy": "Always"}
 
 
-def _deployment(
-    desired: Desired, name: str, component: str, pod: Manifest, *, may_overlap: bool
-) -> Manifest:
-    pod = with_early_eviction(pod) if may_overlap else without_eviction(pod)
+def _deployment(desired: Desired, name: str, component: str, pod: Manifest) -> Manifest:
     labels = names.labels(desired, component=component)
     selected = {key: labels[key] for key in (names.CLUSTER, names.COMPONENT)}
     spec = {
@@ -358,10 +346,8 @@ def _deployment(
             "rollingUpdate": {"maxSurge": 0, "maxUnavailable": 1},
         },
         "selector": {"matchLabels": selected},
-        "template": {"metadata": {"labels": labels}, "spec": pod},
+        "template": {"metadata": {"labels": labels}, "spec": with_early_eviction(pod)},
     }
-    if not may_overlap:
-        spec["strategy"] = {"type": "Recreate"}
     deployment: Manifest = {
         "apiVersion": "apps/v1",
         "kind": "Deployment",
@@ -433,7 +419,7 @@ def _job(
         backoff_limit=backoff_limit,
         deadline_s=max(1, int(deadline_s)),
         finished_ttl_s=SCRATCH_JOB_TTL_S if has_own_pvc else FINISHED_JOB_TTL_S,
-        permanent_exit_codes=[EX_USAGE],
+        fails_fast=True,
         survives_disruption=True,
     )
 

@@ -24,7 +24,7 @@ from fauna_operator.render.customize import pod_template
 from fauna_operator.render.identity import member_pvc
 from fauna_operator.render.pods import DATA_DIR, member_resources
 from fauna_operator.render.stores import store_access
-from fauna_operator.render.workloads import EX_CORRUPT, EX_USAGE, PodSettings, command_pod, job
+from fauna_operator.render.workloads import PodSettings, command_pod, job
 
 
 class RestoreJobSpec(msgspec.Struct, frozen=True):
@@ -295,7 +295,7 @@ def _job(
         may_overlap="persistentVolumeClaim" not in volume,
         deadline_s=whole_seconds(job_spec.timeout),
         finished_ttl_s=job_spec.finished_ttl_s,
-        permanent_exit_codes=[EX_USAGE, EX_CORRUPT],
+        fails_fast=True,
     )
 
 

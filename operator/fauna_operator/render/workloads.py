@@ -21,9 +21,7 @@ GRACE_S = 10
 # A command exits with this code if a retry cannot help, because its pod has `PERMANENT_CODE_ENV`.
 PERMANENT_EXIT_CODE = 65
 PERMANENT_CODE_ENV = {"name": "FAUNADB_PERMANENT_EXIT_CODE", "value": str(PERMANENT_EXIT_CODE)}
-# Version 0.2.0 ignores that variable. These are its codes for invalid arguments and corrupt data.
-EX_USAGE = 64
-EX_CORRUPT = 78
+EX_USAGE = 64  # for a command line that cannot be parsed, in spite of that variable
 NODE_FAILURE_TAINTS = ("node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable")
 NODE_FAILURE_TOLERATED_S = 15  # Kubernetes' default is 300
 
@@ -85,12 +83,6 @@ def with_early_eviction(pod: Manifest) -> Manifest:
     return {**pod, "tolerations": tolerations}
 
 
-def without_eviction(pod: Manifest) -> Manifest:
-    """Return the `spec` of a pod that stays on a failed node until that is out of service."""
-    always = {"operator": "Exists", "effect": "NoExecute"}
-    return {**pod, "tolerations": [{"key": key, **always} for key in NODE_FAILURE_TAINTS]}
-
-
 def job(
     metadata: Manifest,
     pod: Manifest,
@@ -100,13 +92,13 @@ def job(
     backoff_limit: int = BACKOFF_LIMIT,
     deadline_s: int | None = None,
     finished_ttl_s: int | None = None,
-    permanent_exit_codes: Sequence[int] = (),
+    fails_fast: bool = False,
     survives_disruption: bool = False,
 ) -> Manifest:
     """Return a Job that runs the result of `command_pod`, with the user's `template` applied.
 
-    The pods get the labels in `metadata`. A duration of None is unlimited. With
-    `permanent_exit_codes`, one of them or `PERMANENT_EXIT_CODE` fails the Job without a retry. If
+    The pods get the labels in `metadata`. A duration of None is unlimited. If it
+    `fails_fast`, the code `EX_USAGE` or `PERMANENT_EXIT_CODE` fails the Job without a retry. If
     it `survives_disruption`, an evicted pod does not count as a failure, and is replaced only after
     it has terminated.
 
@@ -117,11 +109,11 @@ def job(
         annotations = {**metadata.get("annotations", {}), names.MAY_OVERLAP: "true"}
         metadata, pod = {**metadata, "annotations": annotations}, with_early_eviction(pod)
     rules: list[Manifest] = []
-    if permanent_exit_codes:
+    if fails_fast:
         (container,) = pod["containers"]
         env = [*container.get("env", ()), PERMANENT_CODE_ENV]
         pod = {**pod, "containers": [{**container, "env": env}]}
-        values = sorted([*permanent_exit_codes, PERMANENT_EXIT_CODE])
+        values = [EX_USAGE, PERMANENT_EXIT_CODE]
         codes = {"containerName": CONTAINER, "operator": "In", "values": values}
         rules.append({"action": "FailJob", "onExitCodes": codes})
     if survives_disruption:

@@ -141,7 +141,9 @@ def put_cluster(plugin: Plugin, ready: str = "AllMembersReady", **spec: Any) -> 
     for number in (1, 2, 3):
         put_pod(plugin, f"orders-{number}")
     plugin.put(pvc__data={"metadata": {"name": "data-orders-3", "labels": {}}})
-    states = {"Ready": ready == "AllMembersReady", "Available": ready != "Hibernated"}
+    states = {"Ready": ready == "AllMembersReady", "Available": True}
+    if ready == "Hibernated":
+        states = {"Suspended": True, "Available": False}
     status = {
         **CLUSTER["status"],
         "members": [{"name": f"orders-{number}", "role": "Voter"} for number in (1, 2, 3)],

@@ -38,8 +38,7 @@ _LABEL = "[a-z0-9]([-a-z0-9]*[a-z0-9])?"
 class DatabaseClusterRef(msgspec.Struct, frozen=True):
     """A reference to a FaunaCluster in this or another namespace.
 
-    The namespace is a part of the name because version 0.2.0 would ignore a field of its own, and
-    use the local cluster with that name. No cluster can have a name with a slash.
+    The two forms cannot be confused, because no cluster can have a name with a slash.
     """
 
     name: Annotated[str, Length(min=1, max=104), Pattern(f"^({_LABEL}/)?{_LABEL}$")]

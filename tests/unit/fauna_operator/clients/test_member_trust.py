@@ -117,7 +117,7 @@ class Site:
             return self.operator_connects(running.port), plugin_connects()
 
     def plain_server(self, files: dict[str, bytes]) -> ssl.SSLContext:
-        """Return a server that ignores the server name, as a member of 0.2.0 does."""
+        """Return a server that ignores the server name."""
         folder = write(self._folder / "plain", files)
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.load_cert_chain(folder / "tls.crt", folder / "tls.key")
@@ -234,10 +234,10 @@ def test_protocol_is_negotiated_and_session_is_resumed(
     assert handshake(first.session).session_reused
 
 
-def test_member_of_the_previous_version_is_accepted(tmp_path: Path) -> None:
+def test_holder_of_the_users_certificate_cannot_pose_as_a_member(tmp_path: Path) -> None:
     site = Site(tmp_path, FIRST.files())
 
-    assert (True, True) == site.accepts(site.plain_server(FIRST.files()))
+    assert (False, False) == site.accepts(site.plain_server(FIRST.files()))
 
 
 def test_member_is_accepted_after_the_loss_of_the_ca_secret(tmp_path: Path) -> None:

@@ -1,5 +1,5 @@
 encrypted: {archive: 019c806fed50, backup: c9579f966e04, delete: 0d2d323b5dd8, inspect: a1485c007b3d,
-  listing: a72b1d57994a, restore: 37f3965ba5e6, validate: c1e1a68e0710}
+  listing: a72b1d57994a, restore: 7d72adb1c4ad, validate: daafa637beab}
 minimal:
   archive:
     apiVersion: apps/v1
@@ -330,7 +330,7 @@ minimal:
           onExitCodes:
             containerName: faunadb
             operator: In
-            values: [64, 65, 78]
+            values: [64, 65]
       template:
         metadata:
           labels: {app.kubernetes.io/managed-by: fauna-operator, fauna.dev/cluster: orders, fauna.dev/component: restore}
@@ -391,7 +391,7 @@ minimal:
           onExitCodes:
             containerName: faunadb
             operator: In
-            values: [64, 65, 78]
+            values: [64, 65]
       template:
         metadata:
           labels: {app.kubernetes.io/managed-by: fauna-operator, fauna.dev/cluster: orders, fauna.dev/component: restore}
@@ -437,8 +437,8 @@ minimal:
           - emptyDir: {sizeLimit: 256Mi}
             name: tmp
 scheduled: {archive: bf3bb6e63425, backup: af1df9c1d9bd, delete: aec590914d88, inspect: 12a1b4e2ba8b,
-  listing: 47bf0e1776b4, restore: 13244100c054, validate: 19ec33ba6cf6}
+  listing: 47bf0e1776b4, restore: 7b315460b9cf, validate: 8d7de0908fb9}
 templated: {archive: edb77dbc8c82, backup: f9c3c0e73b46, delete: 4f00abba3385, inspect: c25679e82985,
-  listing: 09bc72ad3d79, restore: 523284cb14ce, validate: 7facd4e2520e}
+  listing: 09bc72ad3d79, restore: 602a45a075cf, validate: fedaf5857ae6}
 volume: {archive: 1947664bfe89, backup: 99ca5d2851ae, delete: 02fb8ff83a11, inspect: a1485c007b3d, listing: ce9c5ed329cf,
-  restore: 4404180048d2, validate: 66531f7430fe}
+  restore: e1b11421d115, validate: 5718bd043ef8}

@@ -161,19 +161,6 @@ def test_keep_is_released_only_after_a_stranded_writer_has_gone(writer: str) -> 
     assert is_releasing()
 
 
-@pytest.mark.parametrize("tag", ["0.1.0", "v0.1.0", "0.1.0-amd64"])
-def test_writers_of_the_first_release_wait_for_their_node(tag: str) -> None:
-    store = {"storeRef": store_ref({"pvc": {"claimName": "nas"}})}
-
-    rendered = workloads(backup=store, image={"repository": "mirror/faunadb", "tag": tag})
-
-    assert names.MAY_OVERLAP not in rendered["backup"]["metadata"]["annotations"]
-    archiver = rendered["archive"]["spec"]
-    assert {"type": "Recreate"} == archiver["strategy"]
-    tolerations = archiver["template"]["spec"]["tolerations"]
-    assert [None, None] == [each.get("tolerationSeconds") for each in tolerations]
-
-
 def test_stranded_job_is_deleted_although_the_cleanup_of_a_pod_is_refused(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
