@@ -45,7 +45,7 @@ interface Update extends Line {
 interface Link {
   endpoint: string;
   secret: string;
-  /** The member's name for it. A member of version 0.1.0 has none, and accepts no changes. */
+  /** The member's name for it, which arrives with the first update. */
   session?: string | undefined;
   /** The subscriptions, and the number of the last change, that were sent. */
   ids: Set<string>;

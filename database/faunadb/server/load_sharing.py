@@ -1,8 +1,7 @@
 """The rounds of the `Balancer`: measuring the load, exchanging it, and applying the decisions.
 
 A member with clients sends its load to all others in each round, and a member without clients
-responds with its own. An idle cluster therefore sends nothing. A member of version 0.2.0 ignores
-the message, so no client is moved for its sake.
+responds with its own. An idle cluster therefore sends nothing.
 """
 
 from collections.abc import Callable, Iterable

@@ -23,7 +23,7 @@ _SET_UP = (
       id: ID(n), edits: 0, owner: User.create({ email: "u#{n}", city: "c#{n % 10}", age: n })
     }))""",
 )
-# In version 0.1.0, each of these queries keeps a reader slot, until the member exits.
+# The planner chooses an index for each of these queries.
 PLANNED_QUERIES = {
     'User.where(.email == "u7").first()!.age': 7,
     'User.firstWhere(.email == "u7")!.age': 7,
@@ -55,7 +55,7 @@ class Application:
         assert [27, 37] == page
 
     def repeat_planned_queries(self, endpoint: str) -> None:
-        """Run each query that stops a member of version 0.1.0, often enough to do so."""
+        """Run each planned query often enough to stop a member that leaks its reader slot."""
         for text, answer in PLANNED_QUERIES.items():
             assert [answer] * REPEATS == self._run(endpoint, self._secret, [text] * REPEATS), text
         assert [["7"]] * REPEATS == self._run(endpoint, self._token, [PLANNED_BY_ROLE] * REPEATS)

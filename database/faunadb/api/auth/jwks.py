@@ -86,7 +86,7 @@ class KeySet(msgspec.Struct):
     def find(self, kid: str | None) -> SigningKey | None:
         """Return the unique key with ID `kid`, or else the unique RSA key. None is any ID."""
         matching = [key for name, key in self.keys if kid is None or name == kid]
-        if len(matching) > 1:  # Version 0.1.0 ignores the other types, and accepts such tokens.
+        if len(matching) > 1:  # An issuer that adds another type of key keeps its RSA tokens valid.
             matching = [key for key in matching if key.algorithms[0] in _ALGORITHMS["RSA", ""]]
         return matching[0] if len(matching) == 1 else None
 

@@ -42,10 +42,7 @@ def seal(keyring: Keyring, name: str, text: bytes, replaced: Opened | None) -> b
             [each for each in replaced.seals.items() if each[0] not in keys][:FORMER_SEALS_MAX]
         )
     line = b"\n" + msgspec.json.encode(_Seals(tuple(keys), seals)) if len(seals) > 1 else b""
-    # Version 0.1.0 ignores the seals, so the key in the header changes only when it is removed.
-    earlier_ids = replaced.authentic_ids if replaced else ()
-    header_id = next((each for each in earlier_ids if each in keys), keyring.current_id)
-    return encrypt(Keyring(header_id, keys), name, text, text + line)
+    return encrypt(keyring, name, text, text + line)
 
 
 def unseal(keyring: Keyring, name: str, block: memoryview) -> Opened:

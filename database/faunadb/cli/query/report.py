@@ -23,7 +23,7 @@ def report(connection: Connection, action: str, fields: dict[str, object]) -> No
     if activity.missing_members:
         click.echo(
             f"warning: the queries of {', '.join(activity.missing_members)} are not covered. A "
-            "member does not respond if it is unreachable or runs version 0.1.0.",
+            "member does not respond if it is unreachable or stalled.",
             err=True,
         )
     if action == "cancel" and not activity.count:

@@ -1,7 +1,7 @@
 """Collection of the query activity of all members for `/activity/1`.
 
 The member that receives a request sends it directly to each peer. It needs no leader and waits in
-no queue of queries. A member of version 0.1.0 ignores the message, and is reported as missing.
+no queue of queries. A member that does not respond in time is reported as missing.
 """
 
 import asyncio

@@ -19,7 +19,6 @@ USAGE = 64
 IO_ERROR = 74
 IDENTITY_OR_CORRUPTION = 78
 # The environment variable with which a scheduler asks for one exit code for all permanent failures.
-# Unlike an option, it does no harm to an earlier version.
 PERMANENT_CODE_VARIABLE = "FAUNADB_PERMANENT_EXIT_CODE"
 VOLUME_FULL_HINT = "The data volume is full. Expand it, or remove unrelated files from it."
 TERMINATION_MESSAGE = Path("/dev/termination-log")  # exists only in a Kubernetes container

@@ -6,9 +6,6 @@
 
 The builds of all databases are stored in the root database, so the leader finds them with one scan.
 The queue also holds the searches for duplicates in unique constraints that are already built.
-
-Note: version 0.2.0 ignores `search`. It ends a build from `place` without searching, and removes
-the record of an index that is already built.
 """
 
 from collections.abc import Callable

@@ -7,7 +7,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from faunadb.backup.stores.encryption import decrypt, read_header, read_keyring
+from faunadb.backup.stores.encryption import read_header
 from faunadb.backup.stores.object_store import (
     ConditionUnsupported,
     ObjectMissing,
@@ -181,14 +181,13 @@ def test_claim_during_a_rotation_is_readable_by_any_next_leader(
     assert (in_west != "ba") == seen.lacks_writer_key
 
 
-def test_rotation_revokes_the_old_key_and_stays_readable_without_seals(tmp_path: Path) -> None:
+def test_rotation_revokes_the_old_key(tmp_path: Path) -> None:
     store, east, west = two_sites(tmp_path)
     text = msgspec.json.encode(RECORD)
     assert text == read_header("", memoryview(east.load("a").block))[1]
     for in_east, in_west in (("ba", "a"), ("b", "ba"), ("b", "b")):
         east.load_as_holder(in_east)
-        block = memoryview(west.load(in_west).block)
-        assert text == decrypt(read_keyring(west.folder), "group.primary", block)
+        assert RECORD == west.load(in_west).record
 
     forger = Site(store, tmp_path / "forger")
     forger.records.write("group", RECORD.with_lease(20), forger.load("a"))

@@ -228,7 +228,7 @@ def test_moves_become_rare_if_the_load_balancer_does_not_lead_to_the_idle_member
         lambda model: [each.__dict__.update(authority="m:8443") for each in model.connections],
         lambda model: [each.__dict__.update(is_authenticated=False) for each in model.connections],
     ],
-    ids=["draining", "behind", "older version", "disabled", "direct", "anonymous"],
+    ids=["draining", "behind", "silent", "disabled", "direct", "anonymous"],
 )
 def test_no_connection_is_moved(obstacle: Callable[[Model], object]) -> None:
     async def scenario() -> None:
