@@ -1075,8 +1075,7 @@ spec:
                       databases:
                         description: >-
                           The highest number of databases, including retained ones and those
-                          that admin keys create. Lowering it deletes none. It requires members
-                          of version 0.3.0 or later.
+                          that admin keys create. Lowering it deletes none.
                         type: integer
                         format: int32
                         minimum: 1

@@ -167,7 +167,7 @@ class BackupEnv:
     def archive_status(self) -> Json:
         """Return the archiver's /status response, or {} if no archiver pod responds."""
         policies = f"/apis/networking.k8s.io/v1/namespaces/{self.namespace}/networkpolicies"
-        if exists(self.cluster, f"{policies}/{self.database.name}-archive"):  # not before 0.3.0
+        if exists(self.cluster, f"{policies}/{self.database.name}-archive"):
             admit_api_server(self.database, "archive")
         labels = f"fauna.dev/cluster={self.database.name},fauna.dev/component=archive"
         pods = f"/api/v1/namespaces/{self.namespace}/pods"

@@ -125,7 +125,7 @@ def _finish_push(
             f"the cause and push again.\n{staged.pending_summary.rstrip()}"
         )
     _show_warnings(staged, shown=confirmed.diff)
-    if fail_on_warnings and staged.warnings != []:
+    if fail_on_warnings and staged.warnings:
         database.abandon(staged.version)
         _reject_warnings(staged)
     if staged.status != "none":  # Otherwise another client has committed the same files.
@@ -162,7 +162,7 @@ def commit(database: SchemaClient, *, is_confirmed: bool, fail_on_warnings: bool
     if staged.status == "failed":
         reason = staged.pending_summary.rstrip()
         raise click.ClickException(f"the staged schema failed. {_NEXT_STEPS['failed']}\n{reason}")
-    _show_warnings(staged, shown="\n".join(shown.warnings or ()))
+    _show_warnings(staged, shown="\n".join(shown.warnings))
     if fail_on_warnings:
         _reject_warnings(staged)
     database.commit(staged.version)
@@ -178,24 +178,18 @@ def abandon(database: SchemaClient) -> None:
 
 
 def _changes(source: Changes) -> dict[str, object]:
-    warnings = source.warnings or []
-    return {"diff": source.diff, "destructive": source.destructive, "warnings": warnings}
+    return {"diff": source.diff, "destructive": source.destructive, "warnings": source.warnings}
 
 
 def _show_warnings(source: Changes, *, shown: str = "") -> None:
     """Print the warnings that are not part of the text `shown`, such as a semantic diff."""
-    for warning in source.warnings or ():
+    for warning in source.warnings:
         if warning not in shown:
             click.echo(f"warning: {warning}")
 
 
 def _reject_warnings(source: Changes) -> None:
-    """Raise `ClickException` unless the change is known to have no warnings."""
-    if source.warnings is None:
-        raise click.ClickException(
-            "--fail-on-warnings requires members of version 0.3.0 or later. Upgrade the cluster, "
-            "or omit the option."
-        )
+    """Raise `ClickException` if the change has warnings."""
     if source.warnings:
         raise click.ClickException(
             "the change has warnings, and the active schema is unchanged. Correct their causes, or "

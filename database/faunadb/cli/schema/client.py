@@ -40,14 +40,11 @@ class Listing(Version, frozen=True):
 
 
 class Changes(Version, frozen=True, kw_only=True):
-    """The difference from the active schema, and the parts of it that need confirmation.
-
-    `warnings` is None if the member is too old to list them.
-    """
+    """The difference from the active schema, and the parts of it that need confirmation."""
 
     diff: str
     destructive: list[str]
-    warnings: list[str] | None = None
+    warnings: list[str] = []
 
 
 class Preview(Changes, frozen=True):

@@ -132,7 +132,7 @@ class SchemaDiff(msgspec.Struct, frozen=True):
 
     `summary` is "" if they are equivalent. `staging` is "none" if no schema is staged, and "other"
     if the staged schema is not a change to these files. Otherwise it is "pending", "ready" or
-    "failed". `warnings` is None if the member is too old to list them.
+    "failed".
     """
 
     files: dict[str, str]
@@ -141,7 +141,7 @@ class SchemaDiff(msgspec.Struct, frozen=True):
     data_loss: tuple[DataLoss, ...] = ()
     staging: str = "none"
     staging_summary: str = ""
-    warnings: tuple[str, ...] | None = ()
+    warnings: tuple[str, ...] = ()
     duplicates: tuple[DuplicatesStatus, ...] = ()
 
 

@@ -312,7 +312,7 @@ class Observer:
             version,
             active["diff"],
             data_loss,
-            warnings=_warnings(active),
+            warnings=tuple(active["warnings"]),
             duplicates=duplicates,
         )
         if staged["status"] == "none":
@@ -321,14 +321,10 @@ class Observer:
         if not diff.summary or (await post(connection, name, path, files))["diff"]:
             return msgspec.structs.replace(diff, staging="other")
         if staged["status"] == "ready":  # The builds may have found duplicates.
-            diff = msgspec.structs.replace(diff, warnings=_warnings(staged))
+            diff = msgspec.structs.replace(diff, warnings=tuple(staged["warnings"]))
         return msgspec.structs.replace(
             diff, staging=staged["status"], staging_summary=staged["pending_summary"]
         )
-
-
-def _warnings(response: Object) -> tuple[str, ...] | None:
-    return tuple(response["warnings"]) if "warnings" in response else None
 
 
 async def connect(kube: KubernetesReader, cluster: Desired) -> tuple[Connection, str] | Blocked:

@@ -266,8 +266,8 @@ def _schema(database: Database, contents: Contents, consent: Consent | None) -> 
         return
     elif not diff.summary:
         yield from [AbandonSchema(diff.version)] if diff.staging == "other" else []
-    elif spec.fail_on_warnings and diff.warnings != ():
-        listed = "\n".join(diff.warnings or ["the members must be upgraded to report warnings"])
+    elif spec.fail_on_warnings and diff.warnings:
+        listed = "\n".join(diff.warnings)
         message = (
             "the schema was not applied, because it has warnings. Correct their causes, or set "
             "spec.schema.failOnWarnings to false to accept them"
@@ -282,7 +282,7 @@ def _schema(database: Database, contents: Contents, consent: Consent | None) -> 
     elif diff.staging in ("none", "other"):
         yield StageSchema(diff.files, diff.version)
     elif diff.staging == "ready":
-        warnings = "".join(f"warning: {text}\n" for text in diff.warnings or ())
+        warnings = "".join(f"warning: {text}\n" for text in diff.warnings)
         yield CommitSchema(diff.version, diff.summary + warnings)
     elif diff.staging == "pending":
         message = "the new schema is staged and becomes active when its indexes are built"

@@ -383,13 +383,3 @@ def test_staged_duplicates_stop_a_commit_until_they_are_counted_again(large: Ser
     assert "  - unique [.n] of A (staged): 1\n" in large.run("status")
     large.store.data("A.firstWhere(.n == 1)!.delete()")
     assert "The schema was pushed." in large.run("push", FATAL)
-
-
-def test_member_that_cannot_list_warnings_fails_the_option(
-    server: Server, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    details = {"destructive": [], "builds": []}
-    monkeypatch.setattr(endpoints, "_validate_with_details", lambda *_: details)
-
-    assert "requires members of version 0.3.0" in server.push(PLAIN, FATAL, status=1)
-    assert [] == server.writes

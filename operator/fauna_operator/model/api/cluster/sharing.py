@@ -73,7 +73,7 @@ class NamespaceLimits(LimitsSpec, frozen=True, rename="camel"):
 
     databases: Annotated[Int32, Range(min=1)] | None = None
     """The highest number of databases, including retained ones and those that admin keys create.
-    Lowering it deletes none. It requires members of version 0.3.0 or later."""
+    Lowering it deletes none."""
 
     @property
     def fields(self) -> dict[str, int | None]:
