@@ -69,14 +69,22 @@ class AdminClient:
         return await self._request("POST", url, body, timeout_s, server_name)
 
     async def survey(
-        self, addresses: Iterable[str], *, timeout_s: float, query: str = ""
+        self,
+        addresses: Iterable[str],
+        *,
+        timeout_s: float,
+        query: str = "",
+        server_name: str | None = None,
     ) -> list[MemberReport]:
         """Send `GET /cluster` to each `host:port` concurrently, and return the results in order.
 
-        `query` is empty, or a query string with its question mark.
+        `query` is empty, or a query string with its question mark. See `get` for `server_name`.
         """
         async with asyncio.TaskGroup() as group:
-            tasks = [group.create_task(self._report(each, timeout_s, query)) for each in addresses]
+            tasks = [
+                group.create_task(self._report(each, timeout_s, query, server_name))
+                for each in addresses
+            ]
         return [task.result() for task in tasks]
 
     def stream(
@@ -85,9 +93,12 @@ class AdminClient:
         """Send a request whose response the caller reads. Options and exceptions are aiohttp's."""
         return self._session.request(method, url, ssl=self._tls(), **options)
 
-    async def _report(self, address: str, timeout_s: float, query: str) -> MemberReport:
+    async def _report(
+        self, address: str, timeout_s: float, query: str, server_name: str | None
+    ) -> MemberReport:
+        url = f"https://{address}/cluster{query}"
         try:
-            status, body = await self.get(f"https://{address}/cluster{query}", timeout_s=timeout_s)
+            status, body = await self.get(url, timeout_s=timeout_s, server_name=server_name)
         except (OSError, ValueError) as error:
             return MemberReport(address, None, error_message(error))
         match status, body:

@@ -294,9 +294,14 @@ class Desired(msgspec.Struct, frozen=True):
         """Return the name of a member's PVC."""
         return f"data-{self.name}-{member_id}"
 
+    @property
+    def members_host(self) -> str:
+        """Return the DNS name of the headless Service, which resolves to every member's pod."""
+        return f"{self.name}-members.{self.namespace}.svc"
+
     def host(self, member_id: int) -> str:
         """Return a member's DNS name, which is its address in the Raft configuration."""
-        return f"{self.member(member_id)}.{self.name}-members.{self.namespace}.svc"
+        return f"{self.member(member_id)}.{self.members_host}"
 
     def certificate_hosts(self, member_id: int) -> tuple[str, ...]:
         """Return the DNS names, and then the IP addresses, for a member's certificate.
@@ -304,7 +309,7 @@ class Desired(msgspec.Struct, frozen=True):
         In TLS mode SelfSigned, these include the Service names that clients connect to.
         """
         host, domain = self.host(member_id), self.spec.cluster_domain
-        own = (host, f"{host}.{domain}", self.member(member_id))
+        own = (host, f"{host}.{domain}", self.member(member_id), self.members_host)
         if self.spec.tls.mode != "SelfSigned":
             return own
         scopes = ("", f".{self.namespace}", f".{self.namespace}.svc")

@@ -282,7 +282,7 @@ def archive_deployment(desired: Desired, cluster: SourceCluster) -> Manifest:
     assert cluster.storage is not None, "a cluster without storage has no archiver"
     args = [
         *("backup", "archive"),
-        *_member_args(cluster),
+        *_member_args(desired, cluster),
         f"--cluster-name={desired.namespace}/{desired.name}",
         f"--listen=:{names.ARCHIVE_PORT}",
         *(() if desired.spec.backup.archive.enabled else ("--check-only",)),
@@ -305,7 +305,7 @@ def replay_deployment(desired: Desired, cluster: SourceCluster) -> Manifest:
     flags = {"--from-cluster": source.cluster_name, "--from-cluster-id": source.cluster_id}
     args = [
         *("standby", "replay"),
-        *_member_args(cluster),
+        *_member_args(desired, cluster),
         *(f"{flag}={value}" for flag, value in flags.items() if value),
         f"--delay={desired.spec.standby_delay_s}",
     ]
@@ -313,8 +313,9 @@ def replay_deployment(desired: Desired, cluster: SourceCluster) -> Manifest:
     return _deployment(desired, names.replayer(desired.name), "replay", pod)
 
 
-def _member_args(cluster: SourceCluster) -> list[str]:
-    members = ",".join(f"{host}:{names.ADMIN_PORT}" for host in cluster.hosts)
+def _member_args(desired: Desired, cluster: SourceCluster) -> list[str]:
+    """Name no single member, so that a change of membership does not restart the pod."""
+    members = f"{desired.members_host}:{names.ADMIN_PORT}"
     return [f"--members={members}", f"--tls-dir={TLS_DIR}", f"--cluster-id={cluster.cluster_id}"]
 
 
@@ -338,7 +339,7 @@ def _deployment(desired: Desired, name: str, component: str, pod: Manifest) -> M
     selected = {key: labels[key] for key in (names.CLUSTER, names.COMPONENT)}
     spec = {
         "replicas": 1,
-        "revisionHistoryLimit": 0,  # every change of the members creates a ReplicaSet
+        "revisionHistoryLimit": 0,
         # Like Recreate, this stops the old pod first. It does not wait until that has terminated,
         # which a pod on a dead node never does.
         "strategy": {

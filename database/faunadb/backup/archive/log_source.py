@@ -6,12 +6,18 @@ committed configuration. Survey results are never cached. `rank_members` prefers
 follower to the leader. `read` fetches entries with `GET /log?from=INDEX`, and `read_point` sends
 `GET /read-point`. `replay` sends `POST /cluster/replay` to the leader of a standby.
 
+A configured DNS name can stand for several members, as that of a headless Service does. A request
+reaches only one of them, which may be empty or cut off. A *search* therefore asks each IP address
+of the name for its member's own name. It accompanies every survey while there is no leader.
+
 Note: member names in the configuration refer to the peer port. `sibling_address` derives the admin
 address of a discovered member from that of the member that reported it.
 """
 
 import asyncio
 import io
+import socket
+import time
 from collections.abc import Callable, Iterable, Sequence
 from operator import attrgetter
 from pathlib import Path
@@ -24,14 +30,15 @@ from faunadb.backup.archive_format import Incarnation
 from faunadb.backup.snapshot_source import admin_address
 from faunadb.errors import Malformed
 from faunadb.model.role import Role
-from faunadb.net.admin_client import AdminClient, error_message
-from faunadb.net.tls import RenewingContext, sibling_address, split_name
+from faunadb.net.admin_client import AdminClient, MemberReport, error_message
+from faunadb.net.tls import RenewingContext, sibling_address, split_name, with_port
 from faunadb.node.admin.models import AdminError, ReadPointReport, ReplayRequest, ReplayResponse
 from faunadb.raft.entries import Entry
 from faunadb.raft.membership import MEMBERS_MAX
 from faunadb.raft.records import RecordReader
 
 SURVEY_TIMEOUT_S = 3.0
+SEARCH_INTERVAL_S = 30.0  # with a leader, which a restore may have superseded
 READ_TIMEOUT_S = 30.0  # between two chunks of a response
 NEAR_ENTRIES = 1000  # a follower at most this far behind is preferred to the leader
 _CHUNK_BYTES = 256 * 1024
@@ -61,7 +68,7 @@ class MemberLogStatus(NamedTuple):
 
 
 class Survey(NamedTuple):
-    """The status of each responding member, and the addresses that did not respond."""
+    """The status of each responding member, and the known addresses without a response."""
 
     members: tuple[MemberLogStatus, ...]
     unreachable: tuple[str, ...]
@@ -94,6 +101,7 @@ class LogSource:
     def __init__(self, members: Sequence[str], tls_dir: Path, cluster_id: str) -> None:
         self._configured = tuple(admin_address(each) for each in members)
         self._discovered: tuple[str, ...] = ()
+        self._search_due_s = 0.0
         self._tls_dir, self._cluster_id = tls_dir, cluster_id
         self._client: AdminClient | None = None
         self._leader = ""  # the address that accepted the last replay request
@@ -112,16 +120,26 @@ class LogSource:
         """Query all known members. Raises OSError if the certificates cannot be read."""
         addresses = dict.fromkeys((*self._configured, *self._discovered))
         query = "?archived={}-{}".format(*self.archived()) if self.archived else ""
-        reports = await self._open().survey(addresses, timeout_s=SURVEY_TIMEOUT_S, query=query)
-        members: list[MemberLogStatus] = []
-        unreachable: list[str] = []
-        for address, report, _ in reports:
-            if report is None:
-                unreachable.append(address)
-            elif report["state"] == "member" and report["cluster_id"] == self._cluster_id:
-                members.append(_parse_status(address, report))
-                self._discover(address, report)
-        return Survey(tuple(members), tuple(unreachable))
+        reports, searched = await asyncio.gather(
+            self._open().survey(addresses, timeout_s=SURVEY_TIMEOUT_S, query=query), self._search()
+        )
+        found = self._of_members(reports)
+        for address in sorted(found, key=lambda each: _authority(found[each])):
+            self._discover(address, found[address])
+        for address, report in self._of_members(searched).items():
+            self._remember(_own_address(address, report))
+        members = tuple(
+            _parse_status(address, report)
+            for address, report in found.items()
+            # The next request to a shared name may reach another member.
+            if _own_address(address, report) not in found.keys() - {address}
+        )
+        if not any(each.is_leader for each in members):
+            self._search_due_s = 0.0
+            reports += searched  # No configuration names the members that are down.
+        unreachable = [each.address for each in reports if each.report is None]
+        unreachable += (each for each in self._discovered if each not in addresses)
+        return Survey(members, tuple(unreachable))
 
     async def read(self, address: str, start: int, bytes_max: int) -> LogBatch:
         """Read about `bytes_max` bytes of committed entries from `start` on, or all there are.
@@ -192,6 +210,27 @@ class LogSource:
             )
         return self._client
 
+    async def _search(self) -> list[MemberReport]:
+        """Query each IP address of the configured names, or return [] if that is not due."""
+        if time.monotonic() < self._search_due_s:
+            return []
+        self._search_due_s = time.monotonic() + SEARCH_INTERVAL_S
+        results = await asyncio.gather(*map(self._search_name, self._configured))
+        return [each for reports in results for each in reports]
+
+    async def _search_name(self, address: str) -> list[MemberReport]:
+        host, port = split_name(address)
+        addresses = [with_port(ip, port) for ip in await _resolve(host) if ip != host]
+        return await self._open().survey(addresses, timeout_s=SURVEY_TIMEOUT_S, server_name=host)
+
+    def _of_members(self, reports: Iterable[MemberReport]) -> dict[str, dict[str, Any]]:
+        """Return the reports that come from members of this cluster, by address."""
+        return {
+            address: report
+            for address, report, _ in reports
+            if report and report["state"] == "member" and report["cluster_id"] == self._cluster_id
+        }
+
     def _discover(self, source: str, report: dict[str, Any]) -> None:
         """Learn the membership from a leader's report, or the leader from a follower's report."""
 
@@ -202,8 +241,32 @@ class LogSource:
         if configuration is not None:
             peers = (*configuration["voters"], *configuration["learners"])
             self._discovered = tuple(address_of(peer) for peer in peers)
-        elif leader is not None and (address := address_of(leader)) not in self._discovered:
+        elif leader is not None:
+            self._remember(address_of(leader))
+
+    def _remember(self, address: str) -> None:
+        if address not in self._discovered:
             self._discovered = (*self._discovered, address)[-MEMBERS_MAX:]
+
+
+async def _resolve(host: str) -> list[str]:
+    """Return the IP addresses of a host, or [] if the lookup fails."""
+    try:
+        async with asyncio.timeout(SURVEY_TIMEOUT_S):
+            found = await asyncio.get_running_loop().getaddrinfo(host, 0, type=socket.SOCK_STREAM)
+    except (OSError, UnicodeError):
+        return []
+    return sorted({str(endpoint[0]) for *_, endpoint in found})
+
+
+def _authority(report: dict[str, Any]) -> tuple[int, bool]:
+    """Return a key that is highest for the leader of the newest incarnation."""
+    return report["incarnation"], report["configuration"] is not None
+
+
+def _own_address(source: str, report: dict[str, Any]) -> str:
+    """Return the admin address that leads only to the member that responded at `source`."""
+    return with_port(report["name"], split_name(source)[1])
 
 
 def _parse_status(address: str, report: dict[str, Any]) -> MemberLogStatus:

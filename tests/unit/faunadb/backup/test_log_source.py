@@ -36,6 +36,7 @@ from faunadb.raft.records import encode_records
 
 pytestmark = pytest.mark.anyio
 CLUSTER, SALT = "6f1c2b0e9a7d4f53b8e1d2c3a4f5e607", "5a" * 16
+SERVICE = "members.invalid"
 PAGE = (Path(__file__).parents[4] / "docs/reference/admin-api.md").read_text()
 REPORT: dict[str, Any] = json.loads(
     re.findall(r"<!-- example: cluster leader -->\n```json\n(.*?)```", PAGE, re.DOTALL)[0]
@@ -50,7 +51,7 @@ def anyio_backend() -> str:
 @pytest.fixture(scope="module")
 def tls(tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp("ca")
-    hosts = ["127.0.0.1", "127.0.0.2"]
+    hosts = ["127.0.0.1", "127.0.0.2", SERVICE]
     write_dev_ca(folder / "tls", CLUSTER, {"m": hosts}, now=dt.datetime.now(dt.UTC))
     return folder / "tls"
 
@@ -74,9 +75,7 @@ class FakeMember:
 
     async def cluster(self) -> ClusterReport:
         report = msgspec.convert(self.report, ClusterReport)
-        return msgspec.structs.replace(
-            report, commit=self.commit, role="leader", configuration=self.configuration
-        )
+        return msgspec.structs.replace(report, commit=self.commit, configuration=self.configuration)
 
     def record_archived(self, incarnation_salt: str, index: int) -> None:
         self.archived = incarnation_salt, index
@@ -241,3 +240,56 @@ async def test_members_are_learned_from_the_leader(start: Start, tls: Path) -> N
     assert (f"127.0.0.3:{port}",) == third.unreachable
     assert (Incarnation(3, SALT), 40, True, Role()) == third.members[0][1:]
     assert both[:1] == [status.address for status in fourth.members]
+
+
+async def start_behind_service(
+    start: Start, monkeypatch: pytest.MonkeyPatch, *reports: dict[str, Any]
+) -> int:
+    """Start a member for each report, and return their port. `SERVICE` has three addresses."""
+    lookup = socket.getaddrinfo
+
+    def resolve(host: str, *args: Any, **options: Any) -> list[Any]:
+        hosts = [f"127.0.0.{at}" for at in (1, 2, 3)] if host == SERVICE else [host]
+        return [found for each in hosts for found in lookup(each, *args, **options)]
+
+    monkeypatch.setattr(socket, "getaddrinfo", resolve)
+    port = 0
+    for at, report in enumerate(reports, 1):
+        member = FakeMember()
+        member.report |= {"name": f"127.0.0.{at}", "leader": None, **report}
+        port = await start(member, f"127.0.0.{at}", port)
+    return port
+
+
+@pytest.mark.needs_linux
+@pytest.mark.parametrize(
+    "first",
+    [{"state": "waiting"}, {"state": "removed"}, {"role": "follower"}, {"incarnation": 2}],
+    ids=["empty", "removed", "cut off", "superseded"],
+)
+async def test_leader_is_found_whichever_member_a_shared_name_reaches(
+    first: dict[str, Any], start: Start, tls: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    port = await start_behind_service(start, monkeypatch, first, {})
+    leader = f"127.0.0.2:{port}"
+    async with LogSource([f"{SERVICE}:{port}"], tls / "backup", CLUSTER) as source:
+        assert leader in (await source.survey()).unreachable, "it may have the entries of a gap"
+        survey = await source.survey()
+
+    addresses = [each.address for each in survey.members]
+    assert leader in addresses
+    assert f"{SERVICE}:{port}" not in addresses
+
+
+@pytest.mark.needs_linux
+async def test_silent_address_of_a_shared_name_counts_while_there_is_no_leader(
+    start: Start, tls: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    follower = {"role": "follower"}
+    port = await start_behind_service(start, monkeypatch, follower, follower)
+    async with LogSource([f"{SERVICE}:{port}"], tls / "backup", CLUSTER) as source:
+        await source.survey()
+        survey = await source.survey()
+
+    assert 2 == len(survey.members)
+    assert (f"127.0.0.3:{port}",) == survey.unreachable

@@ -184,7 +184,7 @@ def test_archiver_deployment_follows_spec() -> None:
 
     env.objects["FaunaCluster", CLUSTER]["status"]["members"].pop()
     reconcile(env)
-    assert 2 == sum("patch Deployment" in line for line in env.log)
+    assert 1 == sum("patch Deployment" in line for line in env.log)
 
     env.objects["FaunaCluster", CLUSTER]["spec"]["backup"]["archive"] = {"enabled": False}
     for _ in range(2):
