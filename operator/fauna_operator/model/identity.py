@@ -58,6 +58,10 @@ class ClusterIdentity(msgspec.Struct, frozen=True, rename="camel", omit_defaults
             role = msgspec.structs.replace(role, history=known.history, changed_us=later_us)
         return msgspec.structs.replace(self, cluster_role=role)
 
+    def with_member_ids(self, count: int) -> "ClusterIdentity":
+        """Return a copy in which `count` more member IDs are allocated."""
+        return msgspec.structs.replace(self, next_member_id=self.next_member_id + count)
+
     def with_applied_restore(self, fingerprint: str) -> "ClusterIdentity":
         """Return a copy that records a restore. An empty `fingerprint` records nothing."""
         applied = (*self.applied_restores, fingerprint) if fingerprint else self.applied_restores

@@ -318,8 +318,10 @@ class ClusterEnvironment(FaultyApiServer):
                 voters_max if voters_max % 2 else voters_max - 1
             )
             self.read_replicas_max = max(self.read_replicas_max, read_replicas)
+            is_missing = len(self.voters) + len(self.learners) < spec.get("replicas", 3)
             self._check_invariant(
-                len(self.learners) <= self.read_replicas_max, "too many learners at once"
+                is_missing or len(self.learners) <= self.read_replicas_max,
+                "too many learners at once",
             )
             self.learners[member_id], self.highest_member_id = "", member_id
         elif op == "remove":

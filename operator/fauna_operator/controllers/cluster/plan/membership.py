@@ -1,8 +1,9 @@
 """Rules for Raft membership: bootstrap, scaling and the replacement of lost members.
 
 Each reconcile makes at most one change, conditional on the configuration that it observed. Voters
-are handled before read replicas. At most one learner at a time is being prepared for promotion. The
-other learners are read replicas, which do not vote.
+are handled before read replicas. The pods of all missing members start together. The missing voters
+copy the data side by side as learners, and are promoted one at a time. The other learners are read
+replicas, which do not vote.
 
 Invariants:
 - A lost voter is not removed before its replacement is ready. The replacement joins as a learner
@@ -12,7 +13,7 @@ Invariants:
   therefore be cancelled until its promotion commits.
 """
 
-import msgspec
+from collections.abc import Iterable
 
 from fauna_operator.controllers.cluster.plan.member_loss import loss_reason, lost_voters
 from fauna_operator.controllers.cluster.plan.scheduling import unschedulable_reason
@@ -143,7 +144,7 @@ def _replacement_learner(view: View) -> Peer | None:
         pvc = view.observed.pvc(learner.id)
         if pvc is None or pvc.replaces:
             return learner
-    return learners[-1] if len(learners) > view.desired.spec.read_replicas else None
+    return _readiest(view, learners[view.desired.spec.read_replicas :])
 
 
 def _voter_to_replace(view: View, replacement: Peer | None) -> tuple[Peer, str]:
@@ -229,16 +230,26 @@ def scale_voters(view: View) -> Outcome:
         return remove_voter(view, _voter_to_remove(view))
     if voters == desired_voters:
         return NOTHING
-    learners = sorted(
-        view.configuration.learners,
-        key=lambda p: (not _caught_up(view, p), _stalled(view, p), p.id),
-    )
-    return promote_when_ready(view, learners[0]) if learners else add_member(view)
+    learner = _readiest(view, view.configuration.learners)
+    lacks_learner = len(view.configuration.members) < desired_voters
+    if learner is None or (lacks_learner and not _caught_up(view, learner)):
+        return add_member(view)
+    return promote_when_ready(view, learner)
+
+
+def _readiest(view: View, learners: Iterable[Peer]) -> Peer | None:
+    """Return the learner that is closest to its promotion, or None if there is none."""
+
+    def obstacles(learner: Peer) -> tuple[bool, bool, bool, int]:
+        has_no_node = bool(unschedulable_reason(view, learner.id))
+        return not _caught_up(view, learner), has_no_node, _stalled(view, learner), learner.id
+
+    return min(learners, key=obstacles, default=None)
 
 
 def scale_read_replicas(view: View) -> Outcome:
     """Add one missing read replica. Later steps do not wait for it to catch up."""
-    if len(view.configuration.learners) < view.desired.spec.read_replicas:
+    if len(view.configuration.members) < view.desired.spec.replicas:
         return add_member(view)
     return NOTHING
 
@@ -303,15 +314,12 @@ def _stalled(view: View, learner: Peer) -> bool:
 
 
 def add_member(view: View) -> Outcome:
-    """Add the lowest unused member ID as a learner, allocating a new ID first if there is none."""
-    quarantined = {pvc.member_id for pvc in view.observed.inventory.pvcs if pvc.quarantined}
-    free = [member_id for member_id in view.joining_member_ids if member_id not in quarantined]
-    if free:
-        host = view.desired.host(free[0])
-        return Outcome((change(view, "add_learner", free[0], host=host),))
-    identity = view.identity
-    allocated = msgspec.structs.replace(identity, next_member_id=identity.next_member_id + 1)
-    return Outcome((PersistIdentity(allocated),))
+    """Add the lowest unused member ID as a learner, once every missing member has an ID."""
+    free = view.joining_member_ids
+    missing = max(1, view.desired.spec.replicas - len(view.configuration.members))
+    if len(free) < missing:
+        return Outcome((PersistIdentity(view.identity.with_member_ids(missing - len(free))),))
+    return Outcome((change(view, "add_learner", free[0], host=view.desired.host(free[0])),))
 
 
 def _voter_to_remove(view: View) -> int:

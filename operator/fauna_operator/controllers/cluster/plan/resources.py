@@ -184,8 +184,6 @@ def _certificates_to_issue(view: View, ca: Authorities) -> list[Action]:
 def ensure_pvcs(view: View) -> Outcome:
     """Create the missing PVCs of members that cannot have held data."""
     configuration = view.observed.configuration
-    if view.identity.bootstrapped and configuration is None:
-        return NOTHING
     have_data = set[int]()
     if configuration is not None:
         have_data = {peer.id for peer in (*configuration.voters, *configuration.voters_outgoing)}
@@ -197,12 +195,12 @@ def ensure_pvcs(view: View) -> Outcome:
         if view.observed.pvc(member_id) is None and member_id not in have_data
     ]
     size = new_volume_size(view.desired, view.observed)
-    return Outcome(
-        tuple(
-            Create(member_pvc(view.desired, view.identity, member_id, size, replaces=replaces))
-            for member_id in missing
-        )
-    )
+    actions = []
+    for member_id in missing:
+        pvc = member_pvc(view.desired, view.identity, member_id, size, replaces=replaces)
+        actions.append(Create(pvc))
+        replaces = 0  # the others scale up, and do not count towards the limit of replacements
+    return Outcome(tuple(actions))
 
 
 def resize_pvcs(view: View) -> Outcome:

@@ -23,6 +23,9 @@ def is_new(view: View, member_id: int) -> bool:
     """Return whether there is no evidence that a member has ever held data."""
     configuration, pvc = view.observed.configuration, view.observed.pvc(member_id)
     progress = view.observed.progress(member_id)
+    origin = view.identity.restore_origin
+    if origin is not None and origin.member == member_id:
+        return False
     is_voter = configuration is not None and member_id in {
         p.id for p in (*configuration.voters, *configuration.voters_outgoing)
     }

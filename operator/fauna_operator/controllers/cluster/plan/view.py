@@ -137,36 +137,40 @@ class View:
         return self.server_secret_unusable or "member" in self.template_errors
 
     @cached_property
-    def joining_member_ids(self) -> range:
-        """Return the member IDs that are allocated but have never been in the configuration."""
-        configuration = self.observed.configuration
-        if configuration is None:
-            return range(0)
-        allocated = range(configuration.highest_member_id + 1, self.identity.next_member_id)
-        return allocated[-LIST_ITEMS_MAX:]  # a member or an annotation can claim any ID
+    def joining_member_ids(self) -> tuple[int, ...]:
+        """Return the usable IDs that are allocated but have never been in the configuration.
+
+        Without a leader, they are known only while a restored backup starts. Its member was the
+        newest, and no other can join before `complete_restore`.
+        """
+        origin = self.identity.pending_restore
+        if self.observed.configuration is not None:
+            highest = self.observed.configuration.highest_member_id
+        elif origin is not None and not origin.from_survivor:
+            highest = origin.member
+        else:
+            return ()
+        # A member or an annotation can claim any ID.
+        allocated = range(highest + 1, self.identity.next_member_id)[-LIST_ITEMS_MAX:]
+        quarantined = {pvc.member_id for pvc in self.observed.inventory.pvcs if pvc.quarantined}
+        return tuple(each for each in allocated if each not in quarantined)
 
     @cached_property
     def member_ids(self) -> tuple[int, ...]:
         """Return the IDs of the members that should have a pod.
 
         Before bootstrap, these are the initial members. Afterwards, they are the members in the
-        configuration and those still waiting to join. If the configuration is unknown, they are all
-        members whose PVC is not quarantined.
+        configuration and those still waiting to join. If the configuration is unknown, each PVC
+        that is not quarantined counts as a member.
         """
-        identity, leader = self.identity, self.observed.leader
-        if not identity.bootstrapped:
-            return tuple(identity.initial_member_ids)
-        if leader is None or leader.configuration is None:
-            pvcs = (pvc for pvc in self.observed.inventory.pvcs if not pvc.quarantined)
-            return tuple(sorted(pvc.member_id for pvc in pvcs))
-        members = [peer.id for peer in leader.configuration.members]
+        if not self.identity.bootstrapped:
+            return tuple(self.identity.initial_member_ids)
+        if self.observed.configuration is None:
+            members = {pvc.member_id for pvc in self.observed.inventory.pvcs if not pvc.quarantined}
+        else:
+            members = {peer.id for peer in self.observed.configuration.members}
         missing = max(0, self.desired.spec.replicas - len(members))
-        volumes = {pvc.member_id for pvc in self.observed.inventory.pvcs if not pvc.quarantined}
-        waiting = [
-            member_id
-            for member_id in self.joining_member_ids
-            if not leader.open or member_id in volumes
-        ]
+        waiting = [each for each in self.joining_member_ids if each not in members]
         return tuple(sorted({*members, *waiting[:missing]}))
 
     @cached_property

@@ -286,18 +286,23 @@ def _commit(view: View, request: RestoreRequest) -> PersistIdentity:
     identity = msgspec.structs.replace(
         view.identity, incarnation=status.new_incarnation, restore_origin=restore_origin
     )
+    if not request.from_survivor:  # the other members start beside the restored one
+        identity = identity.with_member_ids(view.desired.spec.replicas - 1)
     return PersistIdentity(identity.with_applied_restore(request.fingerprint))
 
 
 def _start_incarnation(
     view: View, restore_origin: RestoreOrigin, request: RestoreRequest | None
 ) -> Outcome:
-    """Stop all pods of the old incarnation and quarantine every PVC but the starting member's."""
+    """Stop all pods of the old incarnation and quarantine the PVCs that it leaves behind."""
     inventory, identity = view.observed.inventory, view.identity
+    starting = {restore_origin.member}
+    if not restore_origin.from_survivor:
+        starting.update(view.joining_member_ids)
     old = [
         p
         for p in inventory.pods
-        if p.member_id != restore_origin.member or p.incarnation != identity.incarnation
+        if p.member_id not in starting or p.incarnation != identity.incarnation
     ]
     why = f"superseded incarnation {restore_origin.from_incarnation}"
     deletions = tuple(stop_pod(pod, why) for pod in old if is_running(pod))
@@ -311,7 +316,7 @@ def _start_incarnation(
     quarantines = tuple(
         quarantine(pvc, why)
         for pvc in inventory.pvcs
-        if pvc.member_id != restore_origin.member and not pvc.quarantined and not pvc.deleting
+        if pvc.member_id not in starting and not pvc.quarantined and not pvc.deleting
     )
     if quarantines:
         return Outcome(quarantines)

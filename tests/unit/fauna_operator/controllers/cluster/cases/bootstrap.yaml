@@ -67,7 +67,7 @@
   learners: [2]
   open: false
   actions: [promote member 2 (if configuration is 1/6/987)]
-- name: lagging learner blocks further additions
+- name: lagging learner does not delay the next future voter
   pvcs: [1, 2, 3]
   pods: [1, 2, 3]
   waiting: [3]
@@ -75,7 +75,7 @@
   learners: [2]
   behind: [2]
   open: false
-  blocked: [CatchingUp]
+  actions: [add_learner member 3 (if configuration is 1/6/987)]
 - name: writes are enabled with three voters
   pvcs: [1, 2, 3]
   pods: [1, 2, 3]

@@ -374,9 +374,10 @@
   actions: ["persist identity (bootstrapped, next member ID 6)"]
 - name: blocked replacement does not prevent scaling up
   spec: {replicas: 5, selfHealing: {enabled: false}}
-  identity: {nextMemberID: 5}
-  pvcs: [1, 3]
-  pods: [1, 3]
+  identity: {nextMemberID: 6}
+  pvcs: [1, 3, {member_id: 4, nonce: ""}, {member_id: 5, nonce: ""}]
+  pods: [1, 3, 4, 5]
+  waiting: [4, 5]
   voters: [1, 2, 3]
   actions: [add_learner member 4 (if configuration is 1/6/987)]
   blocked: [ReplaceBlocked]

@@ -185,13 +185,13 @@
   blocked: [RolloutStuck]
 - name: rollout waits for scaling in progress
   spec: {replicas: 5}
-  identity: {nextMemberID: 5}
+  identity: {nextMemberID: 6}
   templates: {good: GOOD}
-  pvcs: [1, 2, 3, 4]
-  pods: [{member_id: 1, template_hash: GOOD}, {member_id: 2, template_hash: GOOD}, {member_id: 3, template_hash: GOOD}, 4]
+  pvcs: [1, 2, 3, 4, 5]
+  pods: [{member_id: 1, template_hash: GOOD}, {member_id: 2, template_hash: GOOD}, {member_id: 3, template_hash: GOOD}, 4, 5]
   voters: [1, 2, 3]
-  learners: [4]
-  behind: [4]
+  learners: [4, 5]
+  behind: [4, 5]
   blocked: [CatchingUp]
 - name: leadership goes to the voter with the longest log
   templates: {good: GOOD}

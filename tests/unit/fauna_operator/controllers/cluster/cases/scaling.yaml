@@ -1,15 +1,23 @@
 # Scaling voters and read replicas. plan/test_cases.py describes the keys.
-- name: 3 to 5 - a member ID is reserved
+- name: 3 to 5 - both member IDs are reserved
   spec: {replicas: 5}
   pvcs: [1, 2, 3]
   pods: [1, 2, 3]
   voters: [1, 2, 3]
-  actions: ["persist identity (bootstrapped, next member ID 5)"]
-- name: 3 to 5 - an unused reserved member ID is used first
+  actions: ["persist identity (bootstrapped, next member ID 6)"]
+- name: 3 to 5 - both members get their volumes before either joins
   spec: {replicas: 5}
   identity: {nextMemberID: 6}
   pvcs: [1, 2, 3]
   pods: [1, 2, 3]
+  voters: [1, 2, 3]
+  actions: [create PersistentVolumeClaim data-orders-4, create PersistentVolumeClaim data-orders-5]
+- name: 3 to 5 - an unused reserved member ID is used first
+  spec: {replicas: 5}
+  identity: {nextMemberID: 6}
+  pvcs: [1, 2, 3, {member_id: 4, nonce: ""}, {member_id: 5, nonce: ""}]
+  pods: [1, 2, 3, 4, 5]
+  waiting: [4, 5]
   voters: [1, 2, 3]
   actions: [add_learner member 4 (if configuration is 1/6/987)]
 - name: 3 to 5 reverted before promotion - the learner is removed
@@ -106,9 +114,10 @@
   actions: [delete Pod orders-1 (update from template GOOD to HASH)]
 - name: member ID with a quarantined volume is never reused
   spec: {replicas: 5}
-  identity: {nextMemberID: 6}
-  pvcs: [1, 2, 3, {member_id: 4, quarantined: true, delete_after: 9999999999.0}]
-  pods: [1, 2, 3]
+  identity: {nextMemberID: 7}
+  pvcs: [1, 2, 3, {member_id: 4, quarantined: true, delete_after: 9999999999.0}, {member_id: 5, nonce: ""}, {member_id: 6, nonce: ""}]
+  pods: [1, 2, 3, 5, 6]
+  waiting: [5, 6]
   voters: [1, 2, 3]
   actions: [add_learner member 5 (if configuration is 1/6/987)]
 - name: four replicas are three voters and a read replica
@@ -132,8 +141,9 @@
 - name: 3 to 4 - a read replica is added
   spec: {replicas: 4}
   identity: {nextMemberID: 5}
-  pvcs: [1, 2, 3]
-  pods: [1, 2, 3]
+  pvcs: [1, 2, 3, {member_id: 4, nonce: ""}]
+  pods: [1, 2, 3, 4]
+  waiting: [4]
   voters: [1, 2, 3]
   actions: [add_learner member 4 (if configuration is 1/6/987)]
 - name: 4 at creation - the fourth member joins after writes are enabled
@@ -164,8 +174,9 @@
 - name: 4 to 5 - the fifth member is added after the promotion
   spec: {replicas: 5}
   identity: {nextMemberID: 6}
-  pvcs: [1, 2, 3, 4]
-  pods: [1, 2, 3, 4]
+  pvcs: [1, 2, 3, 4, {member_id: 5, nonce: ""}]
+  pods: [1, 2, 3, 4, 5]
+  waiting: [5]
   voters: [1, 2, 3, 4]
   actions: [add_learner member 5 (if configuration is 1/6/987)]
 - name: 5 to 4 - a second voter is removed
@@ -177,9 +188,10 @@
   actions: [remove member 4 (if configuration is 1/6/987)]
 - name: 5 to 4 - a read replica is added afterwards
   spec: {replicas: 4}
-  identity: {nextMemberID: 7}
-  pvcs: [1, 2, 3]
-  pods: [1, 2, 3]
+  identity: {nextMemberID: 5}
+  pvcs: [1, 2, 3, {member_id: 4, nonce: ""}]
+  pods: [1, 2, 3, 4]
+  waiting: [4]
   voters: [1, 2, 3]
   actions: [add_learner member 4 (if configuration is 1/6/987)]
 - name: 8 to 6 - the unreachable read replica is removed first
@@ -201,18 +213,20 @@
   actions: [remove member 8 (if configuration is 1/6/987)]
 - name: 3 to 8 - a second read replica is added while the first catches up
   spec: {replicas: 8}
-  identity: {nextMemberID: 8}
-  pvcs: [1, 2, 3, 4, 5, 6]
-  pods: [1, 2, 3, 4, 5, 6]
+  identity: {nextMemberID: 9}
+  pvcs: [1, 2, 3, 4, 5, 6, {member_id: 7, nonce: ""}, {member_id: 8, nonce: ""}]
+  pods: [1, 2, 3, 4, 5, 6, 7, 8]
+  waiting: [7, 8]
   voters: [1, 2, 3, 4, 5]
   learners: [6]
   behind: [6]
   actions: [add_learner member 7 (if configuration is 1/6/987)]
 - name: 3 to 8 - no read replica is added while a future voter catches up
   spec: {replicas: 8}
-  identity: {nextMemberID: 8}
-  pvcs: [1, 2, 3, 4, 5]
-  pods: [1, 2, 3, 4, 5]
+  identity: {nextMemberID: 9}
+  pvcs: [1, 2, 3, 4, 5, {member_id: 6, nonce: ""}, {member_id: 7, nonce: ""}, {member_id: 8, nonce: ""}]
+  pods: [1, 2, 3, 4, 5, 6, 7, 8]
+  waiting: [6, 7, 8]
   voters: [1, 2, 3, 4]
   learners: [5]
   behind: [5]

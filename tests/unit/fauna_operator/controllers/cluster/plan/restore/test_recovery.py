@@ -582,7 +582,7 @@ ID_RESERVED = msgspec.structs.replace(IDENTITY, next_member_id=5)
             },
             [
                 "report back Restoring: the backup has been restored to the volume",
-                "persist identity (bootstrapped, next member ID 5)",
+                "persist identity (bootstrapped, next member ID 7)",
             ],
         ),
         (
