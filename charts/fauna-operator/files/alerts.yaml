@@ -122,7 +122,7 @@ groups:
         expr: |-
           max by (namespace, name) (fauna_cluster_condition{condition="Recoverable", status="True"}) == 0
           unless on (namespace, name) fauna_cluster_condition_reason{condition="Available", reason="Hibernated"}
-          unless on (namespace, name) fauna_cluster_condition_reason{condition=~"Available|Reconciling", reason=~"Bootstrapping|Restoring|Resuming|Restarting"}
+          unless on (namespace, name) fauna_cluster_condition_reason{condition=~"Available|Reconciling|Recoverable", reason=~"Bootstrapping|Restoring|Resuming|Restarting"}
           # Without archiving, the wait for the first backup is left to FaunaClusterNeverBackedUp.
           unless on (namespace, name) (
             fauna_cluster_condition_reason{condition="Recoverable", reason="NoBackup"}

@@ -6,7 +6,13 @@ from typing import Any, Literal, cast
 from fauna_operator.model.api.cluster.status import ClusterStatus
 from fauna_operator.model.api.common import Condition
 from fauna_operator.model.api.units import iso
-from fauna_operator.model.enums import AnyReason, ConditionStatus, ConditionType, Reason
+from fauna_operator.model.enums import (
+    AnyReason,
+    ConditionStatus,
+    ConditionType,
+    ExternalReason,
+    Reason,
+)
 from fauna_operator.model.enums.next_commands import COMMANDS, Subject, with_next_command
 from fauna_operator.model.limits import truncated
 from fauna_operator.model.objects import Object
@@ -137,6 +143,13 @@ def find_condition(
         if entry.get("type") == condition_type and value in (None, entry.get("status")):
             return entry
     return {}
+
+
+def stored_state(status: Mapping[str, Any], condition_type: ConditionType) -> ConditionState | None:
+    """Return the state of a condition in a resource's status, or None if there is none."""
+    if not (found := find_condition(status, condition_type)):
+        return None
+    return found["status"], found.get("reason", ExternalReason("")), found.get("message", "")
 
 
 def is_ready(item: Object) -> bool:

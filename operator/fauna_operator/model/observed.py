@@ -482,6 +482,8 @@ class Observed(msgspec.Struct, frozen=True):
     # How long a pod has not been Ready, by pod UID, without the time that it spent catching up.
     unready_s: Mapping[str, float] = {}
     since_leader_s: float | None = None  # time since a leader responded; None if none has yet
+    # Time since the first of the consecutive observations without a confirmed leader, else None.
+    unconfirmed_s: float | None = None
     leader_queried_at_s: float | None = None  # on the monotonic clock
     leaderless_s: float = 0.0  # how long this process has continuously observed no leader
     watermarks: Mapping[int, Watermark] = {}  # by member ID, including unreachable members

@@ -4,10 +4,11 @@ from collections.abc import Mapping
 
 import msgspec
 
-from fauna_operator.model import Authorities, Certificate, Desired, names
+from fauna_operator.model import Authorities, Certificate, ClusterIdentity, Desired, names
 from fauna_operator.model.api.cluster.status import (
     ClusterStatus,
     StoreRecord,
+    decode_status,
     internal,
 )
 from fauna_operator.model.api.units import epoch
@@ -18,10 +19,11 @@ from fauna_operator.model.backups import (
     SourceCluster,
     store_hash,
 )
-from fauna_operator.model.conditions import is_hibernated
-from fauna_operator.model.enums import BackupPhase, RecoveryReason
+from fauna_operator.model.conditions import find_condition, is_hibernated
+from fauna_operator.model.enums import BackupPhase, ConditionType, Reason, RecoveryReason
 from fauna_operator.model.objects import Object
 from fauna_operator.model.problems import Problem
+from fauna_operator.render.restores import base_backup_name
 
 CHECK_AGE_S_MAX = 900.0  # an older check of the store is no basis for a condition or an action
 RANGES_MAX = 20
@@ -78,6 +80,21 @@ class Observation(msgspec.Struct, frozen=True):
     def members_stopped(self) -> bool:
         """Whether all members have stopped for hibernation."""
         return is_hibernated(self.status)
+
+    @property
+    def is_down_for_restore(self) -> bool:
+        """Whether the cluster accepts no writes because it is being restored."""
+        available = find_condition(self.status, ConditionType.AVAILABLE)
+        return available.get("reason") == Reason.RESTORING
+
+    @property
+    def restore_backup(self) -> Backup | None:
+        """The base backup that follows the restore of this incarnation, if it exists."""
+        try:
+            name = base_backup_name(self.desired, decode_status(self.status, ClusterIdentity))
+        except msgspec.ValidationError:
+            return None
+        return next((backup for backup in self.backups if backup.name == name), None)
 
     @property
     def store_hash(self) -> str:

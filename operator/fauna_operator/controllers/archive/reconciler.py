@@ -21,11 +21,12 @@ from fauna_operator.controllers.archive.status import (
     is_routine,
     updated_status,
 )
-from fauna_operator.errors import Refused, TooLarge
+from fauna_operator.errors import Refused, TooLarge, Unreachable
 from fauna_operator.model import Apply, Create, Delete, Desired, names
 from fauna_operator.model.actions import Event, Expire, action_key
 from fauna_operator.model.api.cluster.status import ClusterStatus, cluster_status
 from fauna_operator.model.api.units import epoch
+from fauna_operator.model.backups import ArchiverReport, SourceCluster
 from fauna_operator.model.certificates import REPLAY
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.enums import ConditionStatus, ConditionType, EventReason
@@ -43,8 +44,10 @@ log = logging.getLogger(__name__)
 IDLE_S = 300.0  # changes to the cluster or its backups wake the loop sooner
 POLL_S = 15.0  # neither the archiver's Deployment nor its report is watched
 SETTLING_S = 120.0  # after Recoverable has changed, someone is likely to watch the status
-SETTLING_POLL_S = 2.0  # during that time, if the condition is false
+SETTLING_POLL_S = 2.0  # during that time, if the condition is not true
+REPORT_AGE_S_MAX = 2.5 * POLL_S  # a report stands in for two that the archiver does not send
 ROUTINE_WRITE_S = 60.0  # the last recoverable time advances with every report
+NOT_TRUE: tuple[ConditionStatus, ...] = ("False", "Unknown")
 
 
 class ArchiveReconciler(Reconciler):
@@ -68,6 +71,8 @@ class ArchiveReconciler(Reconciler):
         super().__init__(kube, key, clock, policy=policy)
         self._changes = changes
         self._read_report = read_report
+        # The archiver's address and settings, the Unix time of its last report, and that report.
+        self._last_report: tuple[object, float, ArchiverReport] | None = None
         self._metrics = metrics
         self._expiry = BackupExpiry(self._kube)
         self._written_at = 0.0  # Unix time of the last status write
@@ -91,7 +96,9 @@ class ArchiveReconciler(Reconciler):
         source = parse_cluster(resource, self._policy.member_image, referents)
         if source is None:  # it is being deleted
             return IDLE_S
-        observed = await observe(self._kube, self._read_report, desired, resource, source)
+        observed = await observe(
+            self._kube, partial(self._recent_report, source), desired, resource, source
+        )
         now = self._clock()
         actions = plan(observed, now)
         writer = self._writer_for(resource)
@@ -112,13 +119,29 @@ class ArchiveReconciler(Reconciler):
             status = updated_status(observed, now, attempted=attempted)
             await self._write_status(writer, desired, status, now)
         if observed.needs_archiver and not observed.members_stopped:
-            return SETTLING_POLL_S if _is_settling(writer.status, "False", now) else POLL_S
+            is_awaited = any(_is_settling(writer.status, each, now) for each in NOT_TRUE)
+            return SETTLING_POLL_S if is_awaited else POLL_S
         if observed.needs_replayer:
             return POLL_S
         expires_backups = observed.source.storage is not None and not observed.members_stopped
         if count is not None and not actions and writer.status == status and not expires_backups:
             self._idle = count, now
         return POLL_S if observed.certificate_problem else IDLE_S
+
+    async def _recent_report(self, source: SourceCluster, ip: str) -> ArchiverReport:
+        """Query an archiver whose pod is running. If it is silent, its recent report counts."""
+        archiver = ip, source.storage, source.archives
+        try:
+            report = await self._read_report(ip)
+        except Unreachable:
+            if self._last_report is None:
+                raise
+            sender, sent_at, report = self._last_report
+            if sender != archiver or not 0 <= self._clock() - sent_at < REPORT_AGE_S_MAX:
+                raise
+        else:
+            self._last_report = archiver, self._clock(), report
+        return report
 
     async def _read_cluster(self) -> Object | None:
         """Return the cluster, or None if it is gone or oversized, which its reconciler reports."""

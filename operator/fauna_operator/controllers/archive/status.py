@@ -54,6 +54,12 @@ HIBERNATED: ConditionState = (
     Reason.HIBERNATED,
     "the store is checked again after hibernation",
 )
+RESTORING: ConditionState = (
+    "Unknown",
+    Reason.RESTORING,
+    "the restored data is about to be backed up and checked",
+)
+RESTORE_CHECK_S_MAX = 60.0  # for the archiver to find the base backup of a restore
 
 
 def updated_status(observed: Observation, now: float, *, attempted: bool = False) -> ClusterStatus:
@@ -127,6 +133,7 @@ def events_for_transition(before: ClusterStatus, after: ClusterStatus) -> Iterat
         None,
         RecoveryReason.NOT_CHECKED,
         Reason.HIBERNATED,
+        Reason.RESTORING,
         Reason.PENDING,  # the archiver's pod is starting
     ):
         return
@@ -135,8 +142,9 @@ def events_for_transition(before: ClusterStatus, after: ClusterStatus) -> Iterat
         return
     summary = before.get("backup") or {}
     had_backup = summary.get("lastSuccessfulTime") or summary.get("lastRecoverableTime")
-    # The lack of a backup is normal in a new cluster.
-    is_fault = bool(had_backup) or new["reason"] != RecoveryReason.NO_BACKUP
+    # The lack of a backup is normal in a new cluster, and directly after a restore.
+    is_new = not had_backup or old.get("reason") == Reason.RESTORING
+    is_fault = not is_new or new["reason"] != RecoveryReason.NO_BACKUP
     yield Event(EventReason.NOT_RECOVERABLE, f"{new['reason']}: {new['message']}", warning=is_fault)
 
 
@@ -189,7 +197,7 @@ def _condition_states(observed: Observation, now: float) -> ConditionStates:
     recovery = observed.recovery(now)
     if observed.uses_backups:
         states[ConditionType.BACKUP_HEALTHY] = _with_expiry(
-            _backup_health(observed, recovery), observed.expiry_error
+            _backup_health(observed, recovery, now), observed.expiry_error
         )
     if observed.needs_archiver:
         states[ConditionType.RECOVERABLE] = _recoverable(observed, recovery, now)
@@ -212,6 +220,8 @@ def _recoverable(observed: Observation, recovery: Recovery, now: float) -> Condi
         )
     if not recovery.reason:
         return "True", Reason.BACKUP_AVAILABLE, "the store holds the newest backup"
+    if _is_due_to_restore(observed, recovery, now):
+        return RESTORING
     message = truncated(recovery.message, CAUSE_BYTES_MAX)
     if recovery.needs_backup:
         message += f"; {obstacle(observed, now) or 'the operator is taking a backup'}"
@@ -221,7 +231,31 @@ def _recoverable(observed: Observation, recovery: Recovery, now: float) -> Condi
     return "False", recovery.reason, message
 
 
-def _backup_health(observed: Observation, recovery: Recovery) -> ConditionState:
+def _is_due_to_restore(observed: Observation, recovery: Recovery, now: float) -> bool:
+    """Return whether a restore explains the finding of an archiver that works.
+
+    Once the cluster accepts writes, a missing backup puts them at risk, whatever its cause is.
+    """
+    if observed.report is None or observed.archiver_problem:
+        return False
+    if recovery.reason == RecoveryReason.NOT_CHECKED:
+        return _awaits_restore_backup(observed, now)
+    expected = (RecoveryReason.NO_BACKUP, RecoveryReason.ARCHIVE_LAGGING)
+    return observed.is_down_for_restore and recovery.reason in expected
+
+
+def _awaits_restore_backup(observed: Observation, now: float) -> bool:
+    """Return whether the store is not expected to confirm a backup of the restored data yet."""
+    backup = observed.restore_backup
+    if backup is None or observed.is_down_for_restore:
+        return observed.is_down_for_restore
+    if backup.record.phase == BackupPhase.RUNNING:  # its timeout ends the wait
+        return True
+    changed = epoch(backup.record.completed_at) if backup.record.completed_at else backup.created
+    return backup.record.phase != BackupPhase.FAILED and now - changed < RESTORE_CHECK_S_MAX
+
+
+def _backup_health(observed: Observation, recovery: Recovery, now: float) -> ConditionState:
     """Return BackupHealthy: the outcome of the latest backup, unless the store contradicts it."""
     if problem := observed.certificate_problem:
         return "False", problem.reason, str(problem)
@@ -232,6 +266,8 @@ def _backup_health(observed: Observation, recovery: Recovery) -> ConditionState:
         return HIBERNATED
     if recovery.reason == RecoveryReason.NOT_CHECKED:
         return "Unknown", recovery.reason, f"{state[2]}, but {recovery.message}"
+    if recovery.reason == RecoveryReason.NO_BACKUP and _awaits_restore_backup(observed, now):
+        return RESTORING
     is_contradicted = recovery.reason in (
         RecoveryReason.NO_BACKUP,
         RecoveryReason.BACKUP_DAMAGED,

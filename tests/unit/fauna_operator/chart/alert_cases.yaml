@@ -219,6 +219,11 @@ FaunaClusterNotRecoverable:
       SHOP Recoverable=True: 0
       BANK Available/Hibernated: 1
     fires: SHOP
+  - name: the base backup of a restore has not been checked yet
+    at: 16
+    series:
+      SHOP Recoverable=True: 0
+      SHOP Recoverable/Restoring: 1
   - name: recoverable
     at: 16
     series:

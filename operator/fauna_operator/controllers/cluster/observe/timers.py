@@ -30,6 +30,7 @@ class Timers:
         # For each learner: its match index, and the time at which it last made progress.
         self._learner_match: dict[int, tuple[int, float]] = {}
         self._leader_seen_at: float | None = None
+        self._unconfirmed_at: float | None = None
         self._observed_at: float | None = None
         self._started_at: dict[str, dict[Any, float]] = {}  # by timer name, then by key
         self._watermarks: dict[int, Watermark] = {}
@@ -68,6 +69,7 @@ class Timers:
             ready_s=self._durations("ready", ready, now_s),
             unready_s=self._durations("unready", unready, now_s),
             since_leader_s=None if self._leader_seen_at is None else now_s - self._leader_seen_at,
+            unconfirmed_s=self._unconfirmed_s(observed, now_s),
             leaderless_s=self._leaderless_s(observed, now_s),
             watermarks=self._advance_watermarks(observed),
             replay_gap_s=self._replay_gap_s(observed, now_s),
@@ -95,6 +97,15 @@ class Timers:
             response = observed.responses.get(pod.member_id)
             if response is not None and response.is_behind and pod.uid in started_at:
                 started_at[pod.uid] += elapsed_s
+
+    def _unconfirmed_s(self, observed: Observed, now_s: float) -> float | None:
+        """A gap does not restart this timer, because it delays the report of an outage."""
+        if observed.leader is not None:
+            self._unconfirmed_at = None
+            return None
+        if self._unconfirmed_at is None:
+            self._unconfirmed_at = now_s
+        return now_s - self._unconfirmed_at
 
     def _leaderless_s(self, observed: Observed, now_s: float) -> float:
         has_leader = any(response.role == "leader" for response in observed.responses.values())

@@ -11,10 +11,18 @@ from fauna_operator.controllers.cluster.role import replaying, role_status
 from fauna_operator.controllers.cluster.status.effects import effect_of, needs_intervention
 from fauna_operator.controllers.cluster.status.fencing_secrets import fencing_warnings
 from fauna_operator.controllers.cluster.status.operation import current_operation
-from fauna_operator.controllers.cluster.status.redundancy import (
+from fauna_operator.controllers.cluster.status.planned_work import (
+    ELECTION_S_MAX,
     START_S_MAX,
+    can_grow,
+    has_missed_leader,
+    restore_downtime,
+)
+from fauna_operator.controllers.cluster.status.redundancy import (
+    START_REASONS,
     degraded,
     is_reachable,
+    lacks_only_new_members,
     member_names,
 )
 from fauna_operator.controllers.cluster.status.root_secret import root_secret_ready
@@ -46,23 +54,21 @@ from fauna_operator.model.conditions import (
     combined,
     find_condition,
     readiness,
+    stored_state,
 )
 from fauna_operator.model.desired import quorum
 from fauna_operator.model.enums import (
     AnyReason,
     ClusterPhase,
     ConditionType,
-    ExternalReason,
     OperationType,
     Reason,
-    RestorePhase,
 )
 from fauna_operator.model.enums.next_commands import CLUSTER_COMMANDS, with_next_command
 from fauna_operator.model.names import ADMIN_PORT, KIND
 from fauna_operator.model.observed import CONTACT_MS_MAX
 from fauna_operator.model.problems import PEER_POLICY_HINT, PERSISTENT_REASONS, policy_hint
 
-ELECTION_S_MAX = 15.0  # a longer period without a leader is an outage, not an election
 HIBERNATION_REASONS = (Reason.HIBERNATING, Reason.HIBERNATED, Reason.RESUMING)
 # The reason of the Reconciling condition for each type of `status.operation`.
 OPERATION_REASONS = {
@@ -114,8 +120,8 @@ def condition_states(
     routine = (
         (operation or Reason.RECONCILING) if plan.actions else operation if is_electing else None
     )
-    if available[1] == Reason.RESUMING:
-        routine = Reason.RESUMING
+    if available[1] in (Reason.RESTORING, Reason.RESUMING):
+        routine = Reason(available[1])
     elif routine in (None, Reason.RECONCILING):
         routine = _awaiting_pods(observed) or routine
     is_stalled = needs_intervention(ready[1])
@@ -126,10 +132,16 @@ def condition_states(
     is_suspended = desired.spec.paused or ready[1] == Reason.HIBERNATED
     is_working = not (is_stalled or is_suspended or (ready[0] == "True" and plan.actions))
     activity = _activity(plan, blocked, observed, operation, routine) if is_working else None
+    is_growing = (
+        is_working
+        and lacks_only_new_members(desired, observed)
+        and can_grow(observed, blocked, now)
+    )
+    start = _start_in_progress(observed, available[1], activity, is_growing=is_growing)
     states: ConditionStates = {
         ConditionType.AVAILABLE: available,
         **readiness(ready, stalled=is_stalled, suspended=is_suspended),
-        ConditionType.DEGRADED: degraded(desired, observed, blocked, available[1], activity),
+        ConditionType.DEGRADED: degraded(desired, observed, blocked, available[1], start),
         ConditionType.CREDENTIALS_READY: _credentials_ready(desired, observed, blocked, now),
         ConditionType.VOLUMES_READY: volumes_ready(desired, observed),
     }
@@ -145,6 +157,18 @@ def condition_states(
         if kind in states and states[kind][0] == "False" and states[kind][1] in CLUSTER_COMMANDS:
             states[kind] = _advised(desired, states[kind])
     return states
+
+
+def _start_in_progress(
+    observed: Observed, availability: AnyReason, activity: Reason | None, *, is_growing: bool
+) -> AnyReason | None:
+    """Return the start or the scale-up that explains missing members, or None if none does."""
+    if availability in START_REASONS:
+        return availability
+    was_degraded = find_condition(observed.status, ConditionType.DEGRADED, "True")
+    if activity == Reason.RESUMING and not (was_degraded or observed.members_without_state):
+        return activity  # a majority has resumed, and the other pods are still starting
+    return Reason.SCALING if is_growing else None
 
 
 def _advised(desired: Desired, state: ConditionState) -> ConditionState:
@@ -203,6 +227,8 @@ def _available(desired: Desired, observed: Observed) -> ConditionState:
                 f"the leader cannot reach {member_names(desired, down)}",
             )
         return "True", Reason.QUORUM_HEALTHY, f"all {voters} voters are in contact with the leader"
+    if downtime := restore_downtime(observed):
+        return "False", Reason.RESTORING, downtime
     return _starting(desired, observed) or _available_without_leader(desired, observed)
 
 
@@ -229,7 +255,7 @@ def _starting(desired: Desired, observed: Observed) -> ConditionState | None:
         return None
     previous = find_condition(observed.status, ConditionType.AVAILABLE)
     # A restored cluster is bootstrapped before its first pod exists.
-    if previous.get("reason") in (Reason.BOOTSTRAPPING, Reason.RESTORING):
+    if previous.get("reason") == Reason.BOOTSTRAPPING:
         is_due = any(seconds >= ELECTION_S_MAX for seconds in observed.ready_s.values())
         return None if is_due else ("False", _start_reason(observed), "the members are starting")
     if _restarts_only_voter(observed, previous):
@@ -274,27 +300,24 @@ def _bootstrap_message(desired: Desired, observed: Observed) -> str:
 
 def _available_without_leader(desired: Desired, observed: Observed) -> ConditionState:
     """Report the cause of an outage, but keep the previous state while an election can succeed."""
-    previous = find_condition(observed.status, ConditionType.AVAILABLE)
+    previous = stored_state(observed.status, ConditionType.AVAILABLE)
     elapsed_s = observed.since_leader_s
     voters = int(observed.status.get("voters", desired.spec.voters))
     members = {key for key, response in observed.responses.items() if response.state == "member"}
     members -= set(emptied_members(observed))
     running = members | {pod.member_id for pod in observed.inventory.pods if pod.ready}
     electing = elapsed_s is not None and elapsed_s < ELECTION_S_MAX
-    if previous and electing and len(running) >= quorum(voters):
-        return (
-            previous["status"],
-            previous.get("reason", ExternalReason("")),
-            previous.get("message", ""),
-        )
-    if previous.get("status") == "True" and (leader_id := _silent_leader(observed, voters)):
+    if previous and (has_missed_leader(observed) or (electing and len(running) >= quorum(voters))):
+        return previous
+    if previous and previous[0] == "True" and (leader_id := _silent_leader(observed, voters)):
         message = (
             f"the leader {desired.member(leader_id)} has not reported to the operator in time and"
             " may be overloaded, but a majority of the voters is in contact with it"
         )
         return "True", Reason.QUORUM_DEGRADED, message
     if not observed.responses:
-        return "False", Reason.UNREACHABLE, _unreachable_message(observed)
+        hint = policy_hint("the operator", ADMIN_PORT)
+        return "False", Reason.UNREACHABLE, f"the operator cannot reach any member; {hint}"
     if damage := _damage_without_leader(desired, observed, members):
         return "False", Reason.QUORUM_LOST, damage
     if len(members) < quorum(voters):
@@ -315,14 +338,6 @@ def _silent_leader(observed: Observed, voters: int) -> int | None:
         and response.leader_silent_ms <= CONTACT_MS_MAX
     )
     return next((each for each, count in followers.items() if count + 1 >= quorum(voters)), None)
-
-
-def _unreachable_message(observed: Observed) -> str:
-    """Explain why no member responds."""
-    for request in observed.restore_requests:
-        if request.status.phase in (RestorePhase.FENCING, RestorePhase.RESTORING):
-            return f"the operator has stopped the members for the FaunaRestore {request.name}"
-    return f"the operator cannot reach any member; {policy_hint('the operator', ADMIN_PORT)}"
 
 
 def _damage_without_leader(desired: Desired, observed: Observed, members: set[int]) -> str:
@@ -347,9 +362,13 @@ def _ready(
     desired: Desired,
     observed: Observed,
     plan: Plan,
-    blocked: Iterable[Blocked],
+    blocked: Sequence[Blocked],
     available: ConditionState,
 ) -> ConditionState:
+    lacks_only_leader = all(blocker.reason == Reason.NO_LEADER for blocker in blocked)
+    is_unconfirmed = lacks_only_leader and available[0] == "True" and has_missed_leader(observed)
+    if is_unconfirmed and _stays_ready(desired, observed, plan):
+        return "True", Reason.ALL_MEMBERS_READY, ""
     for blocker in blocked:
         if blocker.reason != Reason.NO_LEADER or available[0] == "True":
             hint = "; an election may be in progress" if blocker.reason == Reason.NO_LEADER else ""
@@ -361,6 +380,10 @@ def _ready(
         return "False", available[1], available[2]
     if plan.actions and not _stays_ready(desired, observed, plan):
         return "False", Reason.RECONCILING, "; ".join(map(str, plan.actions))
+    return _pods_ready(desired, observed)
+
+
+def _pods_ready(desired: Desired, observed: Observed) -> ConditionState:
     # Only current members count, because the pod of a removed member may be stuck terminating.
     members = observed.configuration.members if observed.configuration else ()
     pods = [pod for peer in members if (pod := observed.pod(peer.id)) is not None]

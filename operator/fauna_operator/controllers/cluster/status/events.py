@@ -35,6 +35,7 @@ from fauna_operator.model.problems import PERSISTENT_REASONS
 from fauna_operator.render.restores import is_automatic
 
 OUTAGE_REASONS = (Reason.QUORUM_LOST, Reason.NO_LEADER, Reason.UNREACHABLE)
+DOWNTIME_REASONS = (Reason.RESTARTING, Reason.RESTORING, Reason.RESUMING)  # planned, unlike those
 MEMBERSHIP_REASONS = {
     "add_learner": EventReason.MEMBER_ADDED,
     "promote": EventReason.MEMBER_PROMOTED,
@@ -87,7 +88,7 @@ def event_for_restore(action: UpdateRestoreStatus) -> Event | None:
     message = f"{action.request.name}: {status.message}"
     if is_automatic(action.request.resource):  # even its success means that data may be lost
         return Event(automatic_reason, f"every volume was gone; {message}", warning=True)
-    return Event(reason, message, warning=reason != EventReason.RESTORE_FINISHED)
+    return Event(reason, message, warning=reason == EventReason.RESTORE_FAILED)
 
 
 def events_for_transition(before: ClusterStatus, after: ClusterStatus) -> list[Event]:
@@ -123,9 +124,7 @@ def _outage_events(before: ClusterStatus, after: ClusterStatus) -> Iterable[Even
         find_condition(after, ConditionType.AVAILABLE),
     )
     lost = current.get("status") == "False" and current.get("reason") in OUTAGE_REASONS
-    if lost and (
-        has_quorum(before) or previous.get("reason") in (Reason.RESUMING, Reason.RESTARTING)
-    ):
+    if lost and (has_quorum(before) or previous.get("reason") in DOWNTIME_REASONS):
         yield Event(
             EventReason.QUORUM_LOST,
             f"{current['reason']}: {current.get('message', '')}",

@@ -9,13 +9,14 @@ from collections import Counter
 from collections.abc import Iterable
 
 from fauna_operator.controllers.cluster.status.effects import effect_of
+from fauna_operator.controllers.cluster.status.planned_work import has_missed_leader, joined_members
 from fauna_operator.controllers.cluster.volumes import members_refusing_snapshots, space_shortage
 from fauna_operator.model import Blocked, Configuration, Desired, Observed
 from fauna_operator.model.api.cluster.status import MemberStatus
 from fauna_operator.model.conditions import (
     ConditionState,
     combined,
-    find_condition,
+    stored_state,
 )
 from fauna_operator.model.desired import quorum
 from fauna_operator.model.enums import AnyReason, ConditionType, Reason
@@ -24,10 +25,7 @@ from fauna_operator.model.problems import PEER_POLICY_HINT
 
 Finding = tuple[Reason, str]  # the second is the message
 
-START_S_MAX = 300.0  # members that take longer to start than this have an outage
 START_REASONS = (Reason.BOOTSTRAPPING, Reason.RESTORING, Reason.RESUMING)  # of Available
-# The shortfalls that the addition of a member causes.
-GROWTH_REASONS = (Reason.VOTERS_MISSING, Reason.READ_REPLICAS_MISSING, Reason.READ_REPLICA_DOWN)
 
 
 def degraded(
@@ -35,11 +33,12 @@ def degraded(
     observed: Observed,
     blocked: Iterable[Blocked],
     availability: AnyReason,
-    activity: Reason | None,
+    start: AnyReason | None,
 ) -> ConditionState:
     """Return the Degraded condition.
 
-    `availability` is the reason of Available, and `activity` the work that is making progress.
+    `availability` is the reason of Available. `start` is the planned work that explains why
+    members are missing, or None if any shortfall is a loss.
     """
     if availability in (Reason.HIBERNATING, Reason.HIBERNATED):
         return _degraded_in_hibernation(observed)
@@ -48,9 +47,11 @@ def degraded(
     config = observed.configuration
     if config is None and availability in START_REASONS:
         return state or ("False", availability, "")
+    if has_missed_leader(observed):
+        state = state or stored_state(observed.status, ConditionType.DEGRADED)
     if config is None:
         return state or ("Unknown", Reason.NO_LEADER, "the Raft configuration is unknown")
-    state = state or _redundancy(desired, observed, config, availability, activity)
+    state = state or _redundancy(desired, observed, config, start)
     findings = [_quorum_risk(observed, config), _topology(observed, config)]
     if drain := _blocked_drain(desired, observed, config):  # it leaves the status unchanged
         return combined((state[0], *drain), state[1:], *findings)
@@ -91,11 +92,7 @@ def _degraded_in_hibernation(observed: Observed) -> ConditionState:
 
 
 def _redundancy(
-    desired: Desired,
-    observed: Observed,
-    config: Configuration,
-    availability: AnyReason,
-    activity: Reason | None,
+    desired: Desired, observed: Observed, config: Configuration, start: AnyReason | None
 ) -> ConditionState:
     shortage, shortfall = space_shortage(desired, observed), _shortfall(desired, observed, config)
     if shortage and members_refusing_snapshots(observed):  # waiting would not restore redundancy
@@ -103,7 +100,6 @@ def _redundancy(
     otherwise: ConditionState = "False", Reason.FULL_REDUNDANCY, ""
     topology = _topology(observed, config)
     if shortfall:
-        start = _start_in_progress(observed, shortfall[0], availability, activity)
         if start is None:
             return "True", *shortfall
         otherwise = "False", start, shortfall[1]
@@ -115,20 +111,15 @@ def _redundancy(
     return ("True", *shortage) if shortage else otherwise
 
 
-def _start_in_progress(
-    observed: Observed, shortfall: Reason, availability: AnyReason, activity: Reason | None
-) -> AnyReason | None:
-    """Return the start or the scale-up that explains a shortfall, or None if it is a loss."""
-    if availability in START_REASONS:
-        return availability
-    if not find_condition(observed.status, ConditionType.DEGRADED, "False"):
-        return None
-    if activity == Reason.RESUMING and shortfall != Reason.STATE_MISSING:
-        return activity  # a majority has resumed, and the other pods are still starting
-    is_growing = activity in (Reason.SCALING, Reason.BOOTSTRAPPING, Reason.RESTORING)
-    # The steps that prepare a scale-up are routine.
-    is_preparing = activity == Reason.RECONCILING and shortfall != Reason.READ_REPLICA_DOWN
-    return Reason.SCALING if shortfall in GROWTH_REASONS and (is_growing or is_preparing) else None
+def lacks_only_new_members(desired: Desired, observed: Observed) -> bool:
+    """Return whether the members fall short of the spec only by some that it has never had."""
+    config = observed.configuration
+    shortfall = _shortfall(desired, observed, config) if config else None
+    if not config or not shortfall or shortfall[0] in (Reason.MEMBER_DOWN, Reason.STATE_MISSING):
+        return False
+    joined = joined_members(desired, observed)
+    learners = sum(is_reachable(observed, peer.id) for peer in config.learners)
+    return len(config.voters) >= joined["voters"] and learners >= joined["readReplicas"]
 
 
 def _shortfall(desired: Desired, observed: Observed, config: Configuration) -> Finding | None:

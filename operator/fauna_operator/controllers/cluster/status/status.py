@@ -15,6 +15,7 @@ from fauna_operator.controllers.cluster.status.conditions import (
 )
 from fauna_operator.controllers.cluster.status.copies import copy_fields
 from fauna_operator.controllers.cluster.status.operation import current_operation
+from fauna_operator.controllers.cluster.status.planned_work import joined_members
 from fauna_operator.controllers.cluster.status.redundancy import (
     fault_tolerance,
     is_reachable,
@@ -175,6 +176,8 @@ def _bookkeeping(desired: Desired, observed: Observed, now: float) -> Internal:
         **stored_internal_fields(observed.status, "configuration"),
         **_watermarks(observed, now),
     }
+    if joined := joined_members(desired, observed):
+        fields["joined"] = joined
     if accepted := msgspec.to_builtins(desired.accepted):
         fields["accepted"] = accepted
     if observed.leader is not None and (config := observed.configuration) is not None:

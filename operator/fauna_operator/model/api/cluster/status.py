@@ -563,6 +563,16 @@ class StoreRecord(TypedDict, total=False):
     """The time when the operator last started such a backup."""
 
 
+class JoinedMembers(TypedDict, total=False):
+    """The `status.internal.joined` of a FaunaCluster."""
+
+    voters: int
+    """The number of voters."""
+
+    readReplicas: int
+    """The number of read replicas."""
+
+
 class Internal(TypedDict, total=False):
     """The operator's bookkeeping in the status of a FaunaCluster. It is not a part of the API."""
 
@@ -603,6 +613,10 @@ class Internal(TypedDict, total=False):
 
     configuration: ConfigurationStatus
     """The log position of the committed Raft membership configuration."""
+
+    joined: JoinedMembers
+    """How many of the members in the spec the cluster has had. Fewer members are a loss, and the
+    remainder is a scale-up."""
 
     store: StoreRecord
     """The state of the backup store that users do not need."""

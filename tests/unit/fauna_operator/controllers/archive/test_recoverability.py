@@ -8,7 +8,8 @@ import pytest
 
 from fauna_operator.controllers.archive.base_backups import BACKOFF_S_MAX, HISTORY_MAX
 from fauna_operator.controllers.archive.model import CHECK_AGE_S_MAX, RANGES_MAX
-from fauna_operator.controllers.archive.status import CHECK_FIELDS
+from fauna_operator.controllers.archive.reconciler import POLL_S, REPORT_AGE_S_MAX
+from fauna_operator.controllers.archive.status import CHECK_FIELDS, RESTORE_CHECK_S_MAX
 from fauna_operator.errors import Unreachable
 from fauna_operator.model import names
 from fauna_operator.model.api.units import epoch, iso
@@ -113,8 +114,13 @@ def pod_metadata(cluster: ArchivedCluster) -> dict[str, Any]:
     return metadata
 
 
+def silence(cluster: ArchivedCluster) -> None:
+    cluster.recovery = None
+    cluster.env.now += REPORT_AGE_S_MAX
+
+
 DOUBTS: dict[str, Callable[[Any], object]] = {
-    "no response": lambda c: setattr(c, "recovery", None),
+    "no response": silence,
     "no pod": lambda c: c.env.remove(*POD),
     "unowned pod": lambda c: pod_metadata(c).pop("ownerReferences"),
     "terminating pod": lambda c: pod_metadata(c).update(deletionTimestamp=iso(START)),
@@ -314,3 +320,66 @@ def test_base_backups_are_kept_while_the_store_has_some_that_need_another_key() 
     cluster.reconcile()
 
     assert "old-key" in unexpired(cluster)
+
+
+def test_missed_reports_change_the_conditions_only_if_they_persist() -> None:
+    cluster = healthy()
+    cluster.recovery = None
+
+    for expected in (ARCHIVE_CONDITIONS, ARCHIVE_CONDITIONS, ()):
+        cluster.env.now += POLL_S
+        cluster.reconcile()
+        assert list(expected) == true_conditions(cluster)
+
+
+def restoring() -> ArchivedCluster:
+    cluster = healthy()
+    cluster.condition("Available").update(status="False", reason="Restoring")
+    cluster.status.update(incarnation=2, bootstrapped=True)
+    cluster.status["internal"].update(bootstrapMemberID=1, nextMemberID=7)
+    return cluster
+
+
+def faults_after(cluster: ArchivedCluster, recovery: dict[str, Any] | None) -> list[str]:
+    """Reconcile with a report, and return the false conditions and all Warnings so far."""
+    cluster.recovery = recovery
+    cluster.reconcile()
+    events = [cluster.env.objects["Event", name] for name in named(cluster, "Event")]
+    false = [kind for kind in ARCHIVE_CONDITIONS if cluster.condition(kind)["status"] == "False"]
+    return false + [event["reason"] for event in events if event["type"] == "Warning"]
+
+
+def enable_writes(cluster: ArchivedCluster, **backup_status: str) -> None:
+    add_backup(cluster, f"{CLUSTER}-{CLUSTER_ID[:8]}-2-base", 0, base=True, **backup_status)
+    cluster.condition("Available").update(status="True", reason="QuorumHealthy")
+
+
+def test_restore_is_no_fault_of_the_store_until_its_check_is_overdue() -> None:
+    cluster = restoring()
+    unchecked = {"reason": "NotChecked"}
+    for recovery in (cluster.recovery, {"reason": "ArchiveLagging"}, unchecked, NO_BACKUP):
+        assert [] == faults_after(cluster, recovery)
+        assert [] == faults_after(cluster, None)
+        assert "Restoring" == cluster.condition("Recoverable")["reason"]
+
+    enable_writes(cluster)
+    assert [] == faults_after(cluster, unchecked)
+
+    cluster.env.now += RESTORE_CHECK_S_MAX
+    assert ["Recoverable"] == faults_after(cluster, unchecked)
+
+
+def test_writes_before_the_base_backup_are_not_recoverable_but_cause_no_warning() -> None:
+    cluster = restoring()
+    assert [] == faults_after(cluster, NO_BACKUP)
+
+    enable_writes(cluster, completedAt="")
+
+    assert ["Recoverable"] == faults_after(cluster, NO_BACKUP)
+
+
+@pytest.mark.parametrize(
+    "reason", ["StoreUnavailable", "BackupDamaged", "ArchiveGap", "ArchiveDamaged"]
+)
+def test_fault_of_the_store_is_reported_during_a_restore(reason: str) -> None:
+    assert {"Recoverable", "NotRecoverable"} <= set(faults_after(restoring(), {"reason": reason}))

@@ -204,9 +204,17 @@ def test_first_start_is_an_outage_only_when_a_pod_is_overdue(
 ) -> None:
     available = {"type": "Available", "status": "False", "reason": previous, "message": ""}
     observation = leaderless(responding, before={"conditions": [available]}, **timers)
-    is_starting = previous in ("Bootstrapping", "Restoring") and not is_overdue
+    is_starting = previous == "Bootstrapping" and not is_overdue
     expected = "Bootstrapping" if is_starting else outage
     assert ("False", expected) == condition(status_for(observation), "Available")
+
+    # The start after a restore is recorded, so it does not depend on the previous condition.
+    origin = RestoreOrigin("back", "r1", 1, 1, from_survivor=False)
+    identity = msgspec.structs.replace(observation.status_identity, restore_origin=origin)
+    inventory = msgspec.structs.replace(observation.inventory, pvcs=(Pvc(1, "data", "v1", "1"),))
+    restored = msgspec.structs.replace(observation, status_identity=identity, inventory=inventory)
+    expected = outage if is_overdue else "Restoring"
+    assert ("False", expected) == condition(status_for(restored), "Available")
 
 
 @pytest.mark.parametrize(
@@ -233,7 +241,7 @@ def test_ready_pods_without_leader_are_not_available() -> None:
 def test_available_stays_true_during_short_election(
     since_leader_s: float | None, expected: str
 ) -> None:
-    """The grace period is 15 s. It does not apply after an operator restart."""
+    """The grace period is 15 s. An election is assumed only after a leader was seen."""
     before = {"type": "Available", "status": "True", "reason": "QuorumHealthy", "message": ""}
     observation = leaderless(3, before={"conditions": [before]}, since_leader_s=since_leader_s)
 

@@ -1,0 +1,272 @@
+"""Planned work reports no fault, even if an observation is missed, and hides no real one."""
+
+import asyncio
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import cache
+
+import pytest
+
+from fauna_operator.controllers.cluster.reconciler import IDLE_S, ClusterReconciler
+from fauna_operator.controllers.cluster.status.planned_work import ELECTION_S_MAX, START_S_MAX
+from fauna_operator.controllers.restore.reconciler import RestoreReconciler
+from fauna_operator.errors import OperatorError
+from fauna_operator.model import Blocked, names
+from fauna_operator.model.conditions import find_condition
+from fauna_operator.model.enums import Reason
+from fauna_operator.model.objects import Manifest
+from support.k8s.copies import deep_copy
+from support.k8s.fake_cluster import NAME, NAMESPACE
+from support.k8s.fake_restore import EXTERNAL, RestoreEnvironment, new_environment, voters
+from support.k8s.reported_faults import reported_faults
+
+STEPS_MAX = 200
+KUBELET_STEPS = 3  # the kubelets act once in so many reconciles
+ALL_MEMBERS = frozenset(range(1, 16))
+
+
+@dataclass
+class Environment(RestoreEnvironment):
+    """Records the reported faults, and can keep member pods from starting."""
+
+    reported: set[str] = field(default_factory=set)
+    starts_pods: bool = True
+    steps: int = 0
+
+    async def create(self, manifest: Manifest) -> Manifest:
+        if manifest["kind"] == "Event" and manifest["type"] == "Warning":
+            self.reported.add(manifest["reason"])
+        return await super().create(manifest)
+
+    def _run_pod(self, name: str, item: Manifest) -> None:
+        if self.starts_pods:
+            super()._run_pod(name, item)
+        else:
+            item["spec"].setdefault("nodeName", f"n{name.rpartition('-')[2]}")
+
+
+class Run:
+    """A copy of an environment with a new operator, in virtual time."""
+
+    def __init__(self, env: Environment) -> None:
+        self.env = deep_copy(env)
+        self.operator = ClusterReconciler(
+            self.env, self.env, (NAMESPACE, NAME), clock=lambda: self.env.seconds
+        )
+
+    @property
+    def status(self) -> Manifest:
+        return self.env.objects[names.KIND, NAME]["status"]
+
+    def step(self, seconds: float = 1.0) -> None:
+        self.env.seconds += seconds
+        self.env.steps += 1
+        asyncio.run(self._reconcile())
+        self.env.reported.update(reported_faults(self.status))
+        self.env.reported.update(critical_alerts(self.status))
+        if self.env.steps % KUBELET_STEPS == 0:
+            self.env.run_kubelets()
+
+    async def _reconcile(self) -> None:
+        with suppress(OperatorError):
+            await self.operator.reconcile()
+            for name in self.env.restores():
+                await RestoreReconciler(self.env, (NAMESPACE, name), lambda *_: None).reconcile()
+
+    def steps(self) -> Iterator[None]:
+        """Yield before each step, until the work is complete."""
+        for _ in range(STEPS_MAX):
+            yield
+            self.step()
+            is_restored = set(self.env.restores().values()) <= {"Completed"}
+            if is_restored and find_condition(self.status, "Ready", "True"):
+                return
+        raise AssertionError(f"the work did not end: {self.status}")
+
+    def until(self, is_reached: Callable[[], object]) -> None:
+        assert any(is_reached() for _ in self.steps())
+
+    def wait(self, seconds: float) -> None:
+        for _ in range(int(seconds / IDLE_S) + 2):
+            self.step(IDLE_S)
+
+
+def critical_alerts(status: Manifest) -> Iterator[str]:
+    """Yield the critical alerts that would be pending without a condition of `reported_faults`."""
+    reasons = {find_condition(status, kind)["reason"] for kind in ("Available", "Degraded")}
+    is_at_risk = status.get("faultTolerance") == 0 and status["replicas"] > 1
+    is_shrinking = status.get("operation", {}).get("type") == "RemoveMember"
+    if is_at_risk and not is_shrinking and not reasons & {"Restoring", "Scaling"}:
+        yield "FaunaClusterAtRisk"
+
+
+@cache
+def settled(replicas: int) -> Environment:
+    run = Run(Environment(**vars(new_environment(replicas=replicas))))
+    list(run.steps())
+    run.env.reported.clear()
+    return run.env
+
+
+def scaling(before: int, after: int) -> Run:
+    run = Run(settled(before))
+    cluster = run.env.objects[names.KIND, NAME]
+    cluster["spec"]["replicas"] = after
+    cluster["metadata"]["generation"] += 1
+    return run
+
+
+def restore(replicas: int) -> Run:
+    """The restore begins with a backup."""
+    run = Run(settled(replicas))
+    run.env.request_restore(EXTERNAL, "back")
+    return run
+
+
+OPERATIONS: dict[str, Callable[[], Run]] = {
+    "1 to 3": lambda: scaling(1, 3),
+    "3 to 4": lambda: scaling(3, 4),
+    "3 to 5": lambda: scaling(3, 5),
+    "4 to 6": lambda: scaling(4, 6),
+    "5 to 4": lambda: scaling(5, 4),
+    "5 to 3": lambda: scaling(5, 3),
+    "3 to 1": lambda: scaling(3, 1),
+    "restore of 1": lambda: restore(1),
+    "restore of 3": lambda: restore(3),
+    "restore of 4": lambda: restore(4),
+}
+
+
+def miss_leader(run: Run) -> None:
+    run.env.unreachable = {run.env.leader_of(each) or 0 for each in run.env.groups}
+
+
+def miss_all_members(run: Run) -> None:
+    run.env.unreachable = set(ALL_MEMBERS)
+
+
+def miss_kubernetes(run: Run) -> None:
+    """The next reconcile reports the error of the one that failed."""
+    run.operator.on_error(Blocked(Reason.RECONCILE_FAILED, "the API server is unavailable"))
+
+
+@pytest.mark.parametrize("miss", [miss_leader, miss_all_members, miss_kubernetes])
+@pytest.mark.parametrize("operation", OPERATIONS)
+def test_missed_observation_at_any_step_reports_no_fault(
+    operation: str, miss: Callable[[Run], None]
+) -> None:
+    run = OPERATIONS[operation]()
+
+    for _ in run.steps():
+        branch = Run(run.env)
+        miss(branch)
+        branch.step()
+        branch.env.unreachable = set()
+        branch.step()
+        assert set() == branch.env.reported, branch.env.log[-5:]
+
+    assert set() == run.env.reported
+
+
+@pytest.mark.parametrize("replicas", [1, 3])
+def test_idle_cluster_keeps_its_conditions_until_the_silence_lasts(replicas: int) -> None:
+    """A backup can keep a member too busy to respond."""
+    run = Run(settled(replicas))
+    run.wait(IDLE_S)
+    before = run.status["conditions"]
+    miss_all_members(run)
+
+    run.step(IDLE_S)
+    assert before == run.status["conditions"]
+
+    run.step(ELECTION_S_MAX)
+    assert {"Unavailable", "Available/Unreachable", "QuorumLost"} == run.env.reported
+
+
+@pytest.mark.parametrize("operation", ["3 to 4", "3 to 5", "5 to 3"])
+@pytest.mark.parametrize(
+    ("lost", "expected"), [({2}, "Degraded/MemberDown"), ({1, 2, 3}, "QuorumLost")]
+)
+def test_lost_voters_are_reported_at_any_step_of_scaling(
+    operation: str, lost: set[int], expected: str
+) -> None:
+    run = OPERATIONS[operation]()
+
+    for _ in run.steps():
+        branch = Run(run.env)
+        for member_id in lost:
+            branch.env.destroy_volume(member_id)
+        branch.step()
+        assert expected in branch.env.reported
+
+
+def test_lost_read_replica_is_degraded_until_its_successor_has_joined() -> None:
+    run = Run(settled(4))
+    run.env.destroy_volume(4)
+    run.env.starts_pods = False
+
+    for _ in range(12):
+        run.step()
+        assert find_condition(run.status, "Degraded", "True")
+
+
+def test_loss_of_the_restored_volume_is_reported_at_any_step() -> None:
+    run = restore(3)
+    run.until(lambda: run.env.current_incarnation() == 2)
+
+    for _ in run.steps():
+        branch = Run(run.env)
+        branch.env.destroy_volume(4)
+        branch.wait(ELECTION_S_MAX)
+        assert {"QuorumLost", "Degraded/MemberDown"} & branch.env.reported, run.env.log[-5:]
+
+
+def test_failed_restore_is_reported() -> None:
+    run = restore(3)
+    run.env.job_fails = True
+
+    run.until(lambda: "Unavailable" in run.env.reported)
+
+    assert {"RestoreFailed", "QuorumLost"} <= run.env.reported
+
+
+@pytest.mark.parametrize(
+    ("operation", "pods", "expected"),
+    [
+        ("1 to 3", {2, 3}, {"Degraded/VotersMissing", "FaunaClusterAtRisk"}),
+        ("3 to 4", {4}, {"Degraded/ReadReplicaDown"}),
+        ("3 to 5", {4, 5}, {"Degraded/VotersMissing"}),
+        ("restore of 3", {4, 5, 6}, {"Unavailable", "QuorumLost"}),
+        ("restore of 4", {5, 6, 7, 8}, {"Unavailable", "QuorumLost"}),
+    ],
+)
+def test_pods_are_created_together_and_reported_if_they_never_start(
+    operation: str, pods: set[int], expected: set[str]
+) -> None:
+    run = OPERATIONS[operation]()
+    run.env.starts_pods = False
+
+    run.until(lambda: {f"{NAME}-{each}" for each in pods} <= set(run.env.pods()))
+    run.wait(START_S_MAX / 2)
+    assert set() == run.env.reported
+
+    run.wait(START_S_MAX)
+    assert expected <= run.env.reported
+
+
+def test_restored_member_gets_a_node_before_the_empty_ones() -> None:
+    run = restore(3)
+
+    run.until(lambda: f"{NAME}-4" in run.env.pods())
+
+    assert [f"{NAME}-4"] == run.env.pods()
+
+
+def test_member_without_a_node_does_not_hold_up_the_next() -> None:
+    run = scaling(3, 5)
+    run.env.unschedulable = {4}
+
+    run.until(lambda: voters(run.env) == [1, 2, 3, 5])
+
+    assert "Degraded/VotersMissing" in run.env.reported
