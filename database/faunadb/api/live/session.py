@@ -43,6 +43,7 @@ from faunadb.errors import (
     QueryCancelled,
     RateLimited,
     TooManyPending,
+    TooManyWrongPasswords,
 )
 from faunadb.failures import FAILURES, Boundary
 from faunadb.fql.auth.database_scope import unauthorized
@@ -105,15 +106,14 @@ class Scheduler(Protocol):
 class LiveRequest:
     """A parsed request. Its evaluations use the envelope of `query`, which checks the secret.
 
-    `is_revoked` returns whether its root secret is no longer accepted. `throttle` passes on a
-    response with password checks after their delay. With `recovers`, a subscription outlasts its
-    errors.
+    `is_revoked` returns whether its root secret is no longer accepted. `count_passwords` reports
+    the wrong passwords of an evaluation. With `recovers`, a subscription outlasts its errors.
     """
 
     query: Query
     subscriptions: dict[str, Fql]
     is_revoked: Callable[[], bool]
-    throttle: Callable[[QueryResponse, Reply], object]
+    count_passwords: Callable[[QueryResponse], None]
     recovers: bool
 
 
@@ -323,10 +323,9 @@ class Session:
             self.close(_unconfirmed(outcome))
 
     def _on_outcome(self, outcome: Outcome) -> None:
-        if isinstance(outcome, QueryResponse) and outcome.password_checks:
-            self._request.throttle(outcome, self._resume)
-        else:
-            self._resume(outcome)
+        if isinstance(outcome, QueryResponse):
+            self._request.count_passwords(outcome)
+        self._resume(outcome)
 
     def _resume(self, outcome: Outcome | None = None) -> None:
         self._is_waiting = False
@@ -420,7 +419,8 @@ class Session:
         failure: Outcome | None = outcome
         if isinstance(outcome, QueryResponse) and outcome.http_status == HTTPStatus.OK:
             failure = self._accept(round_, subscription, _decode_result(outcome.data))
-        if isinstance(failure, TooManyPending) and not isinstance(failure, WorkerDied):
+        is_caused_by_query = isinstance(failure, WorkerDied | TooManyWrongPasswords)
+        if isinstance(failure, TooManyPending) and not is_caused_by_query:
             must_slow_down = isinstance(failure, RateLimited | Overloaded)
             round_.retries += not must_slow_down
             retries_max = 0 if failure.lacks_memory and subscription.backoff_s else RETRIES_MAX
