@@ -1,11 +1,11 @@
-encrypted: {archive: 019c806fed50, backup: c9579f966e04, delete: 0d2d323b5dd8, inspect: a1485c007b3d,
+encrypted: {archive: ca502d4313ca, backup: c9579f966e04, delete: 0d2d323b5dd8, inspect: a1485c007b3d,
   listing: a72b1d57994a, restore: 7d72adb1c4ad, validate: daafa637beab}
 minimal:
   archive:
     apiVersion: apps/v1
     kind: Deployment
     metadata:
-      annotations: {fauna.dev/template-hash: 02afe40b56a6}
+      annotations: {fauna.dev/template-hash: 7c0178f467a5}
       labels: {app.kubernetes.io/managed-by: fauna-operator, fauna.dev/cluster: orders, fauna.dev/component: archive}
       name: orders-archive
       namespace: default
@@ -21,14 +21,14 @@ minimal:
         type: RollingUpdate
       template:
         metadata:
-          annotations: {fauna.dev/template-hash: 02afe40b56a6}
+          annotations: {fauna.dev/template-hash: 7c0178f467a5}
           labels: {app.kubernetes.io/managed-by: fauna-operator, fauna.dev/cluster: orders, fauna.dev/component: archive}
         spec:
           automountServiceAccountToken: false
           containers:
-          - args: [backup, archive, '--members=orders-1.orders-members.default.svc:8444,orders-2.orders-members.default.svc:8444,orders-3.orders-members.default.svc:8444',
-              --tls-dir=/etc/faunadb/tls, --cluster-id=6f1c2b0e9a7d4f53b8e1d2c3a4f5e607, --cluster-name=default/orders,
-              '--listen=:8080', --check-only, '--store=s3://backups', --credentials-dir=/etc/faunadb/store]
+          - args: [backup, archive, '--members=orders-members.default.svc:8444', --tls-dir=/etc/faunadb/tls,
+              --cluster-id=6f1c2b0e9a7d4f53b8e1d2c3a4f5e607, --cluster-name=default/orders, '--listen=:8080',
+              --check-only, '--store=s3://backups', --credentials-dir=/etc/faunadb/store]
             image: faunadb:latest
             imagePullPolicy: IfNotPresent
             name: faunadb
@@ -436,9 +436,9 @@ minimal:
             name: data
           - emptyDir: {sizeLimit: 256Mi}
             name: tmp
-scheduled: {archive: bf3bb6e63425, backup: af1df9c1d9bd, delete: aec590914d88, inspect: 12a1b4e2ba8b,
+scheduled: {archive: 075d0d1fa80c, backup: af1df9c1d9bd, delete: aec590914d88, inspect: 12a1b4e2ba8b,
   listing: 47bf0e1776b4, restore: 7b315460b9cf, validate: 8d7de0908fb9}
-templated: {archive: edb77dbc8c82, backup: f9c3c0e73b46, delete: 4f00abba3385, inspect: c25679e82985,
+templated: {archive: 0cb8903da997, backup: f9c3c0e73b46, delete: 4f00abba3385, inspect: c25679e82985,
   listing: 09bc72ad3d79, restore: 602a45a075cf, validate: fedaf5857ae6}
-volume: {archive: 1947664bfe89, backup: 99ca5d2851ae, delete: 02fb8ff83a11, inspect: a1485c007b3d, listing: ce9c5ed329cf,
+volume: {archive: 595da3879180, backup: 99ca5d2851ae, delete: 02fb8ff83a11, inspect: a1485c007b3d, listing: ce9c5ed329cf,
   restore: e1b11421d115, validate: 5718bd043ef8}

@@ -163,6 +163,8 @@ def _start_in_progress(
     observed: Observed, availability: AnyReason, activity: Reason | None, *, is_growing: bool
 ) -> AnyReason | None:
     """Return the start or the scale-up that explains missing members, or None if none does."""
+    if availability == Reason.RESTORING and not is_growing:
+        return None
     if availability in START_REASONS:
         return availability
     was_degraded = find_condition(observed.status, ConditionType.DEGRADED, "True")

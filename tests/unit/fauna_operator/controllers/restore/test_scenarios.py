@@ -152,16 +152,6 @@ def test_in_place_restore_rebuilds_cluster_on_new_volumes() -> None:
     assert ("True", "AllMembersReady") == conditions(env)["Ready"]
 
 
-def test_outage_of_an_in_place_restore_names_the_restore() -> None:
-    env = ready_cluster()
-
-    env.request_restore(EXTERNAL, "back")
-    run(env)
-
-    [outage] = [note for reason, note in env.events if reason == "QuorumLost"]
-    assert "stopped the members for the FaunaRestore back" in outage
-
-
 def test_cluster_keeps_serving_while_backup_is_unreadable() -> None:
     """A mistyped Secret or bucket name must not cause downtime."""
     env = ready_cluster()

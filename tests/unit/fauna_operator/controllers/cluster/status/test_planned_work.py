@@ -222,6 +222,24 @@ def test_loss_of_the_restored_volume_is_reported_at_any_step() -> None:
         assert {"QuorumLost", "Degraded/MemberDown"} & branch.env.reported, run.env.log[-5:]
 
 
+def test_downtime_of_a_restore_names_the_restore() -> None:
+    run = restore(3)
+
+    run.until(lambda: find_condition(run.status, "Available", "False"))
+
+    message = find_condition(run.status, "Available")["message"]
+    assert "stopped the members for the FaunaRestore back" in message
+
+
+def test_restore_is_degraded_if_the_empty_members_never_start() -> None:
+    run = restore(3)
+    run.env.unschedulable = {5, 6}
+
+    run.until(lambda: "Degraded/VotersMissing" in run.env.reported)
+
+    assert "Restoring" == find_condition(run.status, "Available", "False")["reason"]
+
+
 def test_failed_restore_is_reported() -> None:
     run = restore(3)
     run.env.job_fails = True
