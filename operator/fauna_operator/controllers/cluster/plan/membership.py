@@ -2,8 +2,8 @@
 
 Each reconcile makes at most one change, conditional on the configuration that it observed. Voters
 are handled before read replicas. The pods of all missing members start together. The missing voters
-copy the data side by side as learners, and are promoted one at a time. The other learners are read
-replicas, which do not vote.
+all join as learners, and are promoted one at a time. The other learners are read replicas, which do
+not vote.
 
 Invariants:
 - A lost voter is not removed before its replacement is ready. The replacement joins as a learner

@@ -17,6 +17,7 @@ from fauna_operator.controllers.cluster.status.planned_work import (
     can_grow,
     has_missed_leader,
     restore_downtime,
+    stopping_restore,
 )
 from fauna_operator.controllers.cluster.status.redundancy import (
     START_REASONS,
@@ -137,11 +138,11 @@ def condition_states(
         and lacks_only_new_members(desired, observed)
         and can_grow(observed, blocked, now)
     )
-    start = _start_in_progress(observed, available[1], activity, is_growing=is_growing)
+    work = _planned_work(observed, available[1], activity, is_growing=is_growing)
     states: ConditionStates = {
         ConditionType.AVAILABLE: available,
         **readiness(ready, stalled=is_stalled, suspended=is_suspended),
-        ConditionType.DEGRADED: degraded(desired, observed, blocked, available[1], start),
+        ConditionType.DEGRADED: degraded(desired, observed, blocked, available[1], work),
         ConditionType.CREDENTIALS_READY: _credentials_ready(desired, observed, blocked, now),
         ConditionType.VOLUMES_READY: volumes_ready(desired, observed),
     }
@@ -159,10 +160,12 @@ def condition_states(
     return states
 
 
-def _start_in_progress(
+def _planned_work(
     observed: Observed, availability: AnyReason, activity: Reason | None, *, is_growing: bool
 ) -> AnyReason | None:
-    """Return the start or the scale-up that explains missing members, or None if none does."""
+    """Return the planned work that explains missing members, or None if none does."""
+    if stopping_restore(observed):
+        return Reason.RESTORING
     if availability == Reason.RESTORING and not is_growing:
         return None
     if availability in START_REASONS:

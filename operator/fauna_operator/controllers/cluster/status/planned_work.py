@@ -54,10 +54,18 @@ def restore_downtime(observed: Observed) -> str:
     if identity is not None and (origin := identity.pending_restore) is not None:
         is_starting = _is_starting(observed, origin.member)
         return f"incarnation {identity.incarnation} is starting" if is_starting else ""
+    name = stopping_restore(observed)
+    return name and f"the operator has stopped the members for the FaunaRestore {name}"
+
+
+def stopping_restore(observed: Observed) -> str:
+    """Return the name of the FaunaRestore that has deleted every member's pod, or ""."""
+    if not all(pod.deleting for pod in observed.inventory.pods):
+        return ""  # the members keep serving while the restore waits for an unreachable node
     for request in observed.restore_requests:
         has_stopped = request.status.phase in (RestorePhase.FENCING, RestorePhase.RESTORING)
         if has_stopped and not request.from_survivor:
-            return f"the operator has stopped the members for the FaunaRestore {request.name}"
+            return request.name
     return ""
 
 

@@ -33,11 +33,11 @@ def degraded(
     observed: Observed,
     blocked: Iterable[Blocked],
     availability: AnyReason,
-    start: AnyReason | None,
+    work: AnyReason | None,
 ) -> ConditionState:
     """Return the Degraded condition.
 
-    `availability` is the reason of Available. `start` is the planned work that explains why
+    `availability` is the reason of Available. `work` is the planned work that explains why
     members are missing, or None if any shortfall is a loss.
     """
     if availability in (Reason.HIBERNATING, Reason.HIBERNATED):
@@ -51,7 +51,7 @@ def degraded(
         state = state or stored_state(observed.status, ConditionType.DEGRADED)
     if config is None:
         return state or ("Unknown", Reason.NO_LEADER, "the Raft configuration is unknown")
-    state = state or _redundancy(desired, observed, config, start)
+    state = state or _redundancy(desired, observed, config, work)
     findings = [_quorum_risk(observed, config), _topology(observed, config)]
     if drain := _blocked_drain(desired, observed, config):  # it leaves the status unchanged
         return combined((state[0], *drain), state[1:], *findings)
@@ -92,7 +92,7 @@ def _degraded_in_hibernation(observed: Observed) -> ConditionState:
 
 
 def _redundancy(
-    desired: Desired, observed: Observed, config: Configuration, start: AnyReason | None
+    desired: Desired, observed: Observed, config: Configuration, work: AnyReason | None
 ) -> ConditionState:
     shortage, shortfall = space_shortage(desired, observed), _shortfall(desired, observed, config)
     if shortage and members_refusing_snapshots(observed):  # waiting would not restore redundancy
@@ -100,9 +100,9 @@ def _redundancy(
     otherwise: ConditionState = "False", Reason.FULL_REDUNDANCY, ""
     topology = _topology(observed, config)
     if shortfall:
-        if start is None:
+        if work is None:
             return "True", *shortfall
-        otherwise = "False", start, shortfall[1]
+        otherwise = "False", work, shortfall[1]
     elif topology and topology[0] != Reason.TOPOLOGY_UNKNOWN:
         rules, is_shared = desired.spec.scheduling, topology[0] == Reason.NODE_SHARED
         if (rules.node_anti_affinity if is_shared else rules.zone_spread) == "Required":

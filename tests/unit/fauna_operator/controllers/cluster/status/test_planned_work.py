@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cache
+from itertools import permutations
 
 import pytest
 
@@ -16,6 +17,7 @@ from fauna_operator.model import Blocked, names
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.enums import Reason
 from fauna_operator.model.objects import Manifest
+from support.effort import by_effort
 from support.k8s.copies import deep_copy
 from support.k8s.fake_cluster import NAME, NAMESPACE
 from support.k8s.fake_restore import EXTERNAL, RestoreEnvironment, new_environment, voters
@@ -152,7 +154,7 @@ def miss_kubernetes(run: Run) -> None:
 
 
 @pytest.mark.parametrize("miss", [miss_leader, miss_all_members, miss_kubernetes])
-@pytest.mark.parametrize("operation", OPERATIONS)
+@pytest.mark.parametrize("operation", by_effort(["3 to 5", "restore of 3"], list(OPERATIONS)))
 def test_missed_observation_at_any_step_reports_no_fault(
     operation: str, miss: Callable[[Run], None]
 ) -> None:
@@ -229,6 +231,19 @@ def test_downtime_of_a_restore_names_the_restore() -> None:
 
     message = find_condition(run.status, "Available")["message"]
     assert "stopped the members for the FaunaRestore back" in message
+
+
+@pytest.mark.parametrize("order", list(permutations([1, 2, 3])), ids=str)
+def test_members_may_stop_for_a_restore_in_any_order(order: tuple[int, ...]) -> None:
+    run = restore(3)
+    run.env.kubelet_down = set(order)  # so that a deleted pod keeps running
+    run.until(lambda: "deletionTimestamp" in run.env.objects["Pod", f"{NAME}-3"]["metadata"])
+
+    for member_id in order:
+        del run.env.objects["Pod", f"{NAME}-{member_id}"]
+        run.step(ELECTION_S_MAX)
+
+    assert set() == run.env.reported
 
 
 def test_restore_is_degraded_if_the_empty_members_never_start() -> None:
