@@ -4,14 +4,16 @@ import json
 import random
 from collections import Counter
 from itertools import cycle, islice
+from typing import Any
 
 import msgspec
 import pytest
 
+from faunadb.api.endpoints.feeds import feed_query
+from faunadb.api.headers import Options
 from faunadb.errors import TooManyPending, TooManyWrongPasswords
 from faunadb.fql.auth.password_state import PasswordAttempt, digest_of
 from faunadb.fql.stdlib import schema
-from faunadb.node import coordinator
 from faunadb.node.requests import Caller
 from faunadb.node.routing.error_codec import encode_refusal
 from faunadb.node.routing.messages import ClusterTime
@@ -20,7 +22,7 @@ from faunadb.node.tenants import wrong_passwords
 from faunadb.node.tenants.wrong_passwords import ACCOUNTS_MAX, WrongPasswordBudgets
 from faunadb.node.workers.jobs import WorkerDied
 from support.node.cluster import query
-from support.node.helpers import SECONDS, request, statuses
+from support.node.helpers import SECONDS, request, statuses, value
 from support.node.logins import Site
 
 CHECK = "Credential(1)!.verify(%s)"
@@ -90,6 +92,24 @@ def test_predicate_cannot_hide_a_check(site: Site) -> None:
     outcomes = [site.run(site.follower, sent) for _ in range(21)]
 
     assert [400] * 20 + [TooManyWrongPasswords] == statuses(outcomes)
+
+
+def test_feed_of_a_child_database_shares_the_budget_of_its_queries(site: Site) -> None:
+    site.change("Database.create({ name: 'shop' })")
+    caller = Caller(path=("shop",))
+
+    def run(text: str) -> Any:
+        return site.run(site.leader, query(text, caller=caller))
+
+    run("Collection.create({ name: 'User' })")
+    run("Credential.create({ id: 1, document: User.create({}), password: 'sesame' })")
+    token = value(run(f"User.all().eventSource().map(_ => {CHECK % repr('sesame')})"))
+    run("User.create({})")
+    for _ in range(20):
+        run(CHECK % "'wrong'")
+    feed = feed_query(json.dumps({"token": token}).encode(), Options(), caller)
+
+    assert isinstance(site.run(site.follower, feed), TooManyWrongPasswords)
 
 
 def test_right_passwords_neither_use_up_nor_refill_the_budget(site: Site) -> None:
@@ -189,8 +209,13 @@ def test_other_accounts_and_a_new_password_work(site: Site) -> None:
 
 
 def test_leader_of_version_0_3_has_no_limit_until_it_is_replaced(site: Site) -> None:
+    receive = PasswordApprovals.on_cluster_time
+
+    def receive_old_format(approvals: PasswordApprovals, message: ClusterTime) -> None:
+        receive(approvals, ClusterTime(message.term, message.time))
+
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(coordinator, "ClusterTime", lambda term, time, **_: ClusterTime(term, time))
+        patch.setattr(PasswordApprovals, "on_cluster_time", receive_old_format)
         patch.setattr(PasswordApprovals, "on_question", lambda *_: None)
         site.cluster.tick(2 * SECONDS)
         before = [site.run(site.follower, query(CHECK % "'wrong'")) for _ in range(21)]
