@@ -5,9 +5,9 @@ from collections.abc import Mapping
 import msgspec
 
 from fauna_operator.model import Authorities, Certificate, ClusterIdentity, Desired, names
+from fauna_operator.model.api.cluster.internal_records import StoreRecord
 from fauna_operator.model.api.cluster.status import (
     ClusterStatus,
-    StoreRecord,
     decode_status,
     internal,
 )

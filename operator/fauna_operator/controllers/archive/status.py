@@ -15,11 +15,11 @@ from typing import Literal, cast, get_args
 from fauna_operator.controllers.archive.base_backups import obstacle
 from fauna_operator.controllers.archive.model import Observation, listed_windows
 from fauna_operator.model.actions import Event
+from fauna_operator.model.api.cluster.internal_records import StoreRecord
 from fauna_operator.model.api.cluster.status import (
     BackupSummary,
     ClusterStatus,
     RecoverableRange,
-    StoreRecord,
     internal,
 )
 from fauna_operator.model.api.units import epoch, exact_iso, iso

@@ -9,7 +9,8 @@ from collections.abc import Sequence
 from fauna_operator.controllers.cluster.status.effects import effect_of
 from fauna_operator.controllers.cluster.volumes import emptied_members
 from fauna_operator.model import Blocked, Desired, Observed
-from fauna_operator.model.api.cluster.status import JoinedMembers, MemberStatus, internal
+from fauna_operator.model.api.cluster.internal_records import JoinedMembers
+from fauna_operator.model.api.cluster.status import MemberStatus, internal
 from fauna_operator.model.api.units import epoch
 from fauna_operator.model.conditions import find_condition, has_quorum
 from fauna_operator.model.enums import ConditionType, OperationType, Reason, RestorePhase

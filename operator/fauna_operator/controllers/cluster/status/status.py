@@ -24,12 +24,12 @@ from fauna_operator.controllers.cluster.status.redundancy import (
 from fauna_operator.controllers.cluster.status.root_secret import root_secret_fields
 from fauna_operator.controllers.cluster.volumes import in_use, pending_replacements, volume_state
 from fauna_operator.model import Blocked, Desired, Observed, Plan
+from fauna_operator.model.api.cluster.internal_records import WatermarkStatus
 from fauna_operator.model.api.cluster.status import (
     ClusterStatus,
     Internal,
     MemberStatus,
     QuarantinedVolume,
-    WatermarkStatus,
     internal,
     merged,
     status_part,

@@ -9,6 +9,12 @@ from typing import Annotated, Any, Literal, TypedDict, cast
 
 import msgspec
 
+from fauna_operator.model.api.cluster.internal_records import (
+    ConfigurationStatus,
+    JoinedMembers,
+    StoreRecord,
+    WatermarkStatus,
+)
 from fauna_operator.model.api.common import Condition, Int32, Int64, Time, as_json, decode_status
 from fauna_operator.model.api.consent import Consent
 from fauna_operator.model.api.markers import (
@@ -297,36 +303,6 @@ class RestoredStatus(TypedDict, total=False):
     """The ID of the backup that was restored."""
 
 
-class WatermarkStatus(TypedDict, total=False):
-    """An entry of `status.internal.memberWatermarks`."""
-
-    memberID: Annotated[str, REQUIRED]
-    """The ID of the member."""
-
-    index: Int64
-    """The highest Raft log index observed on the member."""
-
-    timestampCeilingMicros: Int64
-    """The highest timestamp ceiling observed on the member, in microseconds since the
-    Unix epoch."""
-
-    observedAt: Time
-    """The time of the observation."""
-
-
-class ConfigurationStatus(TypedDict, total=False):
-    """The `status.internal.configuration` of a FaunaCluster."""
-
-    incarnation: int
-    """The incarnation in which the configuration was committed."""
-
-    term: Int64
-    """The Raft term of the configuration entry."""
-
-    index: Int64
-    """The Raft index of the configuration entry."""
-
-
 class CopyStatus(TypedDict, total=False):
     """The `snapshot` or `backup` of an entry of `status.members`."""
 
@@ -546,31 +522,6 @@ class TenantStatus(TypedDict, total=False):
 
     message: str
     """The cause of a failure, or what you can do next."""
-
-
-class StoreRecord(TypedDict, total=False):
-    """The `status.internal.store` of a FaunaCluster, which the archive controller writes."""
-
-    hash: str
-    """A hash of the cluster ID and the storage settings that this record and the recoverable times
-    apply to. Both are removed when it changes."""
-
-    baseBackupAttempts: int
-    """The number of base backups that the operator has started since the cluster was last
-    recoverable. Each one doubles the delay before the next."""
-
-    lastBaseBackupTime: Time
-    """The time when the operator last started such a backup."""
-
-
-class JoinedMembers(TypedDict, total=False):
-    """The `status.internal.joined` of a FaunaCluster."""
-
-    voters: int
-    """The number of voters."""
-
-    readReplicas: int
-    """The number of read replicas."""
 
 
 class Internal(TypedDict, total=False):

@@ -1,0 +1,61 @@
+"""The records in `status.internal` of a FaunaCluster, which are not a part of the API."""
+
+from typing import Annotated, TypedDict
+
+from fauna_operator.model.api.common import Int64, Time
+from fauna_operator.model.api.markers import REQUIRED
+
+
+class WatermarkStatus(TypedDict, total=False):
+    """An entry of `status.internal.memberWatermarks`."""
+
+    memberID: Annotated[str, REQUIRED]
+    """The ID of the member."""
+
+    index: Int64
+    """The highest Raft log index observed on the member."""
+
+    timestampCeilingMicros: Int64
+    """The highest timestamp ceiling observed on the member, in microseconds since the
+    Unix epoch."""
+
+    observedAt: Time
+    """The time of the observation."""
+
+
+class ConfigurationStatus(TypedDict, total=False):
+    """The `status.internal.configuration` of a FaunaCluster."""
+
+    incarnation: int
+    """The incarnation in which the configuration was committed."""
+
+    term: Int64
+    """The Raft term of the configuration entry."""
+
+    index: Int64
+    """The Raft index of the configuration entry."""
+
+
+class JoinedMembers(TypedDict, total=False):
+    """The `status.internal.joined` of a FaunaCluster."""
+
+    voters: int
+    """The number of voters."""
+
+    readReplicas: int
+    """The number of read replicas."""
+
+
+class StoreRecord(TypedDict, total=False):
+    """The `status.internal.store` of a FaunaCluster, which the archive controller writes."""
+
+    hash: str
+    """A hash of the cluster ID and the storage settings that this record and the recoverable times
+    apply to. Both are removed when it changes."""
+
+    baseBackupAttempts: int
+    """The number of base backups that the operator has started since the cluster was last
+    recoverable. Each one doubles the delay before the next."""
+
+    lastBaseBackupTime: Time
+    """The time when the operator last started such a backup."""
