@@ -8,9 +8,9 @@ from fauna_operator.model import Authorities, Certificate, ClusterIdentity, Desi
 from fauna_operator.model.api.cluster.internal_records import StoreRecord
 from fauna_operator.model.api.cluster.status import (
     ClusterStatus,
-    decode_status,
     internal,
 )
+from fauna_operator.model.api.common import decode_status
 from fauna_operator.model.api.units import epoch
 from fauna_operator.model.backups import (
     ArchiverReport,
