@@ -7,7 +7,6 @@ import pytest
 from corpus import __main__ as command
 from corpus import census
 from corpus.layout import ALL, CURRENT, REWRITE_HINT, Corpus, is_contained
-from faunadb.model import codec
 from released_versions import ReleasedVersion, released_versions
 
 # The kinds that the data cannot contain, with the reason.
@@ -16,8 +15,6 @@ ABSENT = {
     "file FaunaRSO": "exists only during a restore; encodings.json has samples",
     "schema IndexDefinition.is_outdated": "needs another version of the collation",
 }
-if codec.FEATURE_LEVEL == codec.FEATURE_LEVEL_BASE:
-    ABSENT["log payload RaiseFeatureLevel"] = "there is one level; encodings.json has samples"
 
 
 def test_data_has_every_kind_of_record(tmp_path: Path) -> None:
