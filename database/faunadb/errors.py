@@ -59,6 +59,12 @@ class ReadOnlyStandby(InvalidRequest):
     code = "read_only_standby"
 
 
+class ReadOnlyDatabase(InvalidRequest):
+    """The mode of the database or of an ancestor forbids the write. Nothing was applied."""
+
+    code = "read_only_database"
+
+
 class QueryCancelled(InvalidRequest):
     """An administrator cancelled the query. Nothing was applied."""
 

@@ -16,7 +16,7 @@ import msgspec
 from faunadb.errors import Contended, DeadlineExceeded, FaunaError, InvalidRequest, TooManyPending
 from faunadb.model.codec import QueryResponse, RequestId
 from faunadb.node.call import Call
-from faunadb.node.requests import Fql, Outcome, Query
+from faunadb.node.requests import Caller, Fql, Outcome, Query
 from faunadb.raft.entries import MemberId
 from faunadb_sim import history
 from faunadb_sim.history import Kind, Operation
@@ -327,11 +327,16 @@ def make_query(
     timeout_ms: int = 3_000,
     last_txn_ts: int = 0,
     request: RequestId | None = None,
+    path: tuple[str, ...] = (),
 ) -> Query:
     """Build a `Query` as the HTTP API does from a request body."""
     body = msgspec.json.encode({"query": text, "arguments": arguments})
     return Query(
-        Fql(body, "simple"), timeout_ms=timeout_ms, last_txn_ts=last_txn_ts, request=request
+        Fql(body, "simple"),
+        Caller(path=path),
+        timeout_ms=timeout_ms,
+        last_txn_ts=last_txn_ts,
+        request=request,
     )
 
 

@@ -80,6 +80,7 @@ class Options(msgspec.Struct, frozen=True):
     slow_sync_ms: float  # of a random subset of the disks
     slow_link_ms: float  # added to the latency of every link
 
+    mode_changes_s: float  # the duration of the phase in `modes.py`, or 0
     role_changes_s: float  # the duration of the last phase (`fencing/role_changes.py`), or 0
 
     def feature_level_at(self, now_us: int) -> int:
@@ -144,6 +145,7 @@ def generate_options(seed: int) -> Options:
         index_builds=maybe(0.25, 0.3, 1.0),
         items=ITEMS,
         role_changes_s=maybe(0.1, 60, 120),
+        mode_changes_s=maybe(0.25, 3, 6),
     )
     if 0 < options.index_builds < 0.4:  # a few of these seeds concentrate on large builds
         options = msgspec.structs.replace(options, index_builds=2.0, items=ITEMS_IN_PARTS)

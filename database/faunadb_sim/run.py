@@ -10,6 +10,7 @@
     slowness    in some seeds, disks or links become slow, and then the leader fails. Progress:
                 while a majority is connected and its disks complete their syncs, each write must
                 commit within a bound. Recovery follows.
+    modes       in some seeds, writes race with changes of a database's mode, under faults
     roles       in some seeds, the cluster takes a lease, and loses and regains its role
 
 There are three kinds of disaster:
@@ -37,7 +38,7 @@ from faunadb.node.query.engine import QueryEngine
 from faunadb.node.requests import Outcome
 from faunadb.raft.entries import NO_ENTRY, Configuration, Index, MemberId
 from faunadb.raft.events import Role
-from faunadb_sim import disaster_recovery, history
+from faunadb_sim import disaster_recovery, history, modes
 from faunadb_sim.clients import (
     IS_ITEM_INDEX_RIGHT,
     ITEM_INDEX_STATUS,
@@ -172,6 +173,8 @@ class Simulation:
                 self._run_on_slow_hardware()
                 self._recover()
             self._check_results()
+            if self.options.mode_changes_s:
+                self._change_modes()
             if self.options.role_changes_s:
                 self._change_roles()
         except Exception as error:  # a crash in the product must also be reported with its seed
@@ -209,11 +212,12 @@ class Simulation:
     def _inject_faults(self) -> None:
         self.scheduler.record("=== fault injection")
         self._start_clients()
-        self._faults = FaultInjector(
-            self.scheduler, self.options, self.network, self.hosts, self.add
-        )
+        self._run_with_faults(self.options, self.options.fault_phase_s)
+
+    def _run_with_faults(self, options: Options, duration_s: float) -> None:
+        self._faults = FaultInjector(self.scheduler, options, self.network, self.hosts, self.add)
         self._faults.start()
-        self.scheduler.run(self.scheduler.now_us + int(self.options.fault_phase_s * US_PER_S))
+        self.scheduler.run(self.scheduler.now_us + int(duration_s * US_PER_S))
 
     def _start_clients(self) -> None:
         for _ in range(self.options.clients):
@@ -246,14 +250,20 @@ class Simulation:
                 _check_progress(self.scheduler, others, slow.progress_s)
         slow.stop()
 
+    def _change_modes(self) -> None:
+        self.scheduler.record("=== mode changes")
+        for path, text in modes.SETUP:
+            self._query_until_success(text, path)
+        changes = modes.ModeChanges(self.scheduler, self.hosts)
+        self._run_with_faults(self.options, self.options.mode_changes_s)
+        changes.check()
+        self._recover()
+
     def _change_roles(self) -> None:
         """Run after the check of the history, because a standby's reads share their timestamps."""
         self.scheduler.record("=== role changes")
         changes = RoleChanges(self.scheduler, self.hosts, self.checker)
-        options = with_rare_faults(self.options)
-        self._faults = FaultInjector(self.scheduler, options, self.network, self.hosts, self.add)
-        self._faults.start()
-        self.scheduler.run(self.scheduler.now_us + int(self.options.role_changes_s * US_PER_S))
+        self._run_with_faults(with_rare_faults(self.options), self.options.role_changes_s)
         self._faults.stop()
         changes.stop()
         self._run_until(lambda: changes.is_writable, 4 * RECOVERY_S, "the role was not regained")
@@ -484,12 +494,12 @@ class Simulation:
                 raise Violation(f"{failure} within {within_s} s")
             self.scheduler.run(self.scheduler.now_us + POLL_US)
 
-    def _query_until_success(self, text: str) -> QueryResponse:
+    def _query_until_success(self, text: str, path: tuple[str, ...] = ()) -> QueryResponse:
         """Send a query to the leader, retrying until it succeeds or `RECOVERY_S` has elapsed."""
         response = None
         end_us = self.scheduler.now_us + int(RECOVERY_S * US_PER_S)
         while self.scheduler.now_us < end_us:
-            response = self._query_leader(text)
+            response = self._query_leader(text, path)
             if isinstance(response, QueryResponse):
                 if response.http_status != 200:
                     raise Violation(f"{text} failed with {response.data!r}")
@@ -497,13 +507,14 @@ class Simulation:
             self.scheduler.run(self.scheduler.now_us + POLL_US)
         raise Violation(f"{text} did not succeed in time: {response!r}")
 
-    def _query_leader(self, text: str) -> Outcome | None:
+    def _query_leader(self, text: str, path: tuple[str, ...] = ()) -> Outcome | None:
         """Return the query's outcome, or None if there is no leader or its process ends first."""
         host = self._leader()
         if host is None:
             return None
         responses, generation = list[Outcome](), host.generation
-        host.do(partial(host.member.router.submit, Call(make_query(text, {}), responses.append)))
+        query = make_query(text, {}, path=path)
+        host.do(partial(host.member.router.submit, Call(query, responses.append)))
         self._run_until(
             lambda: bool(responses) or host.generation != generation,
             RECOVERY_S,

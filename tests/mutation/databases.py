@@ -4,8 +4,45 @@ from mutation.model import Mutation
 
 STORE = "tests/unit/faunadb/store/catalog/test_databases.py"
 SCENARIOS = "tests/unit/faunadb/fql/test_databases.py"
+MODES = "tests/unit/faunadb/node/tenants/test_modes.py"
 
 MUTATIONS = (
+    Mutation(
+        name="read-only database accepts writes",
+        file="node/query/engine.py",
+        old="response = read_only_response(mode, response)",
+        new="pass",
+        test=f"{MODES}::test_write_in_a_worker_commits_before_the_change_or_fails",
+        violations=("contrary to the mode",),
+    ),
+    Mutation(
+        name="mode is not inherited",
+        file="model/modes.py",
+        old="in databases:",
+        new="in databases[-1:]:",
+        test=f"{MODES}::test_every_write_is_refused",
+    ),
+    Mutation(
+        name="read-only database accepts new secrets",
+        file="node/query/read_only.py",
+        old=" and (raw == mvcc.DELETED or caller.ignores_limits)",
+        new="",
+        test=f"{MODES}::test_every_write_is_refused",
+    ),
+    Mutation(
+        name="disabled database accepts its secrets",
+        file="fql/auth/database_scope.py",
+        old="mode_on_path(database.ancestors) == DISABLED",
+        new="False",
+        test=f"{MODES}::test_disabled_database_rejects_cached_secrets_until_it_is_enabled",
+    ),
+    Mutation(
+        name="mode is accepted below its feature level",
+        file="model/modes.py",
+        old="LEVEL = 2",
+        new="LEVEL = 1",
+        test=f"{MODES}::test_mode_is_refused_until_every_member_supports_it",
+    ),
     Mutation(
         name="child database remains reachable after its parent is deleted",
         file="store/catalog/databases.py",

@@ -21,6 +21,7 @@ from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.mvcc import COMPRESSED_FROM_BYTES
 from faunadb.store.keyspace.ports import Reader, stored_bytes
 from faunadb.store.read_view import ComputeFactory, ReadView
+from faunadb.store.replicated.metadata import read_metadata
 from faunadb.store.schema import load_schema, schema_version
 from faunadb.store.writes.buffer import Buffer
 from faunadb.store.writes.document_writes import as_stored, name_replaced
@@ -231,6 +232,10 @@ class QueryView(ReadView):
         return self._writer.is_unused(coll, doc_id)
 
     # ------------------------------------------------------------ writing definitions
+
+    def feature_level(self) -> int:
+        """Return the stored feature level. It never falls, so it is not part of the read set."""
+        return read_metadata(self._buffer.reader).feature_level
 
     @property
     def catalog(self) -> CatalogWriter[Self]:

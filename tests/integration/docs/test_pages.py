@@ -210,9 +210,9 @@ def test_databases_guide(tmp_path: Path) -> None:
     """Each tenant sees only its own data and loses access when its database is deleted."""
     values = printed_values(run_page("how-to/databases.md", tmp_path))
 
-    assert ["north", "south", "Order", 3, 1, 0, "tests", "Order", "west", ["north", "west"]] == [
-        value for value in values if value is not None
-    ]
+    expected = ["north", "south", "Order", 3, 1, 0, "tests", "Order", "west", ["north", "west"]]
+    expected += ["read_only", "disabled", "west"]
+    assert expected == [value for value in values if value is not None]
 
 
 def test_each_test_gets_its_own_database(tmp_path: Path) -> None:

@@ -10,8 +10,8 @@ child database names:
     JWT           The database that its audience names. A path is rejected.
 
 All reads use the query's snapshot and belong to its read set (safety rule 3 in
-`docs/internals/safety.md`). Renaming, deleting or recreating a database therefore affects the very
-next request on every member.
+`docs/internals/safety.md`). Renaming, deleting, recreating or disabling a database therefore
+affects the very next request on every member. Only the root secret enters a disabled database.
 
 Note: the secret is verified before any database is looked up. Otherwise the response or its timing
 would reveal to an unauthenticated client which databases exist.
@@ -28,6 +28,7 @@ from faunadb.fql.auth.access_providers import authenticate_jwt
 from faunadb.fql.auth.credentials import SecretClaim
 from faunadb.fql.runtime.state import Context
 from faunadb.fql.runtime.view import View
+from faunadb.model.modes import DISABLED, mode_on_path
 from faunadb.model.schema import Document, SystemCollection
 
 DATABASE_DEPTH_MAX = 10  # Each level adds two lookups to every request below it.
@@ -45,6 +46,15 @@ def select_database(
     """
     if claim is None:
         return _descend(view, path), None
+    database, secret = _select_by_claim(view, claim, path, now_us)
+    if mode_on_path(database.ancestors) == DISABLED:
+        raise unauthorized()
+    return database, secret
+
+
+def _select_by_claim(
+    view: V, claim: SecretClaim, path: Sequence[str], now_us: int
+) -> tuple[V, Document]:
     if claim.kind == "jwt":
         found = authenticate_jwt(view, claim, now_us)
         if found is None or path:

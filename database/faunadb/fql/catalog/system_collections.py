@@ -67,7 +67,7 @@ from faunadb.fql.runtime.view import Document
 from faunadb.model.codec import HashResult
 from faunadb.model.migration_steps import Step
 from faunadb.model.schema import KEYS, SystemCollection
-from faunadb.model.values import Ref, Time
+from faunadb.model.values import TRANSACTION_TIME, Ref, Time
 
 Fields = dict[str, Any]
 COLLECTION_IDS = range(1024, 32_768)
@@ -114,6 +114,7 @@ DEFINITION_TYPES = {
         audience: String | Null, audiences: {{ *: String }} | Null, data: {{ *: Any }} | Null }}""",
     SystemCollection.DATABASE: """{ name: String, typechecked: Boolean | Null,
         protected: Boolean | Null, priority: Long | Null, global_id: String | Null,
+        mode: "read_only" | "disabled" | Null, mode_ts: Time | Null,
         limits: { requests_per_second: Long | Null, storage_bytes: Long | Null,
                   query_timeout_ms: Long | Null, databases: Long | Null } | Null,
         data: { *: Any } | Null }""",
@@ -141,7 +142,7 @@ _UNIQUE_NAMES = (
     SystemCollection.ACCESS_PROVIDER,
     SystemCollection.DATABASE,
 )
-_READ_ONLY = ("audience", "global_id", "secret")
+_READ_ONLY = ("audience", "global_id", "mode_ts", "secret")
 
 
 def create(rt: Runtime, coll: int, data: Fields) -> Doc:
@@ -258,6 +259,8 @@ def validate_definition(
         check_unique_name(rt, coll, stored, old)
     if coll == SystemCollection.COLLECTION:
         return without_status(with_stored_paths(stored))
+    if coll == SystemCollection.DATABASE and stored.get("mode") != before.get("mode"):
+        return {**stored, "mode_ts": TRANSACTION_TIME}
     return stored
 
 
@@ -362,7 +365,7 @@ def update(rt: Runtime, doc: Doc, data: Fields, *, replace: bool, keep: Sequence
     hidden = {key: value for key, value in document.data.items() if key in _INTERNAL_FIELDS}
     base = {key: value for key, value in document.data.items() if key not in _INTERNAL_FIELDS}
     merged = apply_patch({} if replace else base, to_stored(rt, data, keep_nulls=True))
-    for kept in ("global_id", "audience", *keep):
+    for kept in ("global_id", "audience", "mode_ts", *keep):
         if kept in base:
             merged.setdefault(kept, base[kept])
     if data.get("history_days", 0) is None:

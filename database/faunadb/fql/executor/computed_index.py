@@ -57,7 +57,7 @@ class _NoReadView:
 
     get = put = delete = is_empty = _reject
     new_id = free_id = _reject
-    secret = database = child = descendants = inspect = at = with_schema_at = _reject
+    secret = database = child = descendants = feature_level = inspect = at = with_schema_at = _reject
 
     def scan(self, *_: Any, **__: Any) -> Iterator[Document]:
         self._reject()

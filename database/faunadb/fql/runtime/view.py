@@ -316,6 +316,10 @@ class View(Protocol):
         """Yield the numbers of all databases below any database, including this query's writes."""
         ...
 
+    def feature_level(self) -> int:
+        """Return a feature level that the cluster has reached. It may lag behind a recent rise."""
+        ...
+
     def at(self, ts: int) -> "View":
         """Return a read-only view of this database at `ts`, with the current schema."""
         ...

@@ -29,6 +29,7 @@ from faunadb.fql.runtime.budget import STEPS_ON_LOOP, Budget, OverBudget
 from faunadb.fql.runtime.compile_budget import within_budget
 from faunadb.fql.runtime.state import SERVER_ROLES, Context
 from faunadb.model.codec import HashResult, PasswordCheck, QueryResponse
+from faunadb.model.modes import mode_on_path
 from faunadb.model.schema import ROOT, CollectionDefinition, Schema
 from faunadb.node.activity.models import Shape
 from faunadb.node.activity.totals import ShapeTotals
@@ -42,6 +43,7 @@ from faunadb.node.query.internal_error import INTERNAL_ERROR_RESPONSE, INTERNAL_
 from faunadb.node.query.metered_reader import MeteredReader
 from faunadb.node.query.past_roles import with_role_times
 from faunadb.node.query.program_cache import ProgramCache
+from faunadb.node.query.read_only import mode_allows, read_only_response
 from faunadb.node.query.responses import forbidden_response, unauthorized_response
 from faunadb.node.requests import Access, Fql, NotReadOnly, Query
 from faunadb.node.tenants.logins import handles_passwords, parse_request, plain_call
@@ -290,6 +292,13 @@ class QueryEngine:
         response, used = self.execute(query, view, budget)
         try:
             effects = used.effects(base, term)
+            mode = mode_on_path(used.ancestors) if used.ancestors else None
+            if (
+                mode
+                and response.http_status == 200
+                and not mode_allows(mode, query.caller, effects)
+            ):
+                response = read_only_response(mode, response)
             if used.is_audited and response.http_status == 200:
                 effects = with_audit_record(effects, query, used, response)
             if query.caller.ignores_limits:
