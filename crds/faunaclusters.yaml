@@ -2254,6 +2254,16 @@ spec:
                         Active, Approved, NotApproved, NotAllowed, NamespaceDeleted, Detached
                         or Unknown.
                       type: string
+                    disabled:
+                      description: >-
+                        True if the namespace's databases accept no key, token or JWT.
+                      type: boolean
+                    standbyUID:
+                      description: >-
+                        The UID of the namespace, if it was approved while this cluster was
+                        a standby. After a promotion, it continues as the same tenant, with
+                        its own keys, tokens and access providers.
+                      type: string
                     keysRevoked:
                       description: >-
                         True if the operator has verified that none of the keys that it issued

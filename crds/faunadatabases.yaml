@@ -36,6 +36,10 @@ spec:
       type: string
       priority: 1
       jsonPath: .spec.name
+    - name: Mode
+      type: string
+      priority: 1
+      jsonPath: .status.mode
     - name: Message
       type: string
       priority: 1
@@ -151,8 +155,8 @@ spec:
               confirm:
                 description: >-
                   The code from `status.consent`, which allows one schema change that discards
-                  data. It confirms no other change and is valid for no other object, so it
-                  can stay in the manifest.
+                  data, or gives up a database that is gone. It confirms nothing else and is
+                  valid for no other object, so it can stay in the manifest.
                 type: string
                 maxLength: 48
                 pattern: ^[a-z][-a-z]*-[0-9a-f]{10}$
@@ -272,6 +276,18 @@ spec:
                     - rule: >-
                         !self.matches('^([0-9]{1,6}(h|m|s|ms))+$') || duration(self) >= duration('1s')
                       message: must be at least 1s
+              mode:
+                description: >-
+                  Restricts the database and its child databases. `ReadOnly` refuses writes,
+                  logins and schema changes. `Disabled` also rejects every key, token and JWT.
+                  Both need feature level 2, and no key of the database can undo them. If this
+                  field is absent, the operator does not change the mode, so set `ReadWrite`
+                  to end a restriction.
+                type: string
+                enum:
+                - ReadWrite
+                - ReadOnly
+                - Disabled
           status:
             description: The observed state of the database.
             type: object
@@ -280,6 +296,26 @@ spec:
                 description: The `metadata.generation` that this status describes.
                 type: integer
                 format: int64
+              databaseID:
+                description: >-
+                  The `global_id` of the database that this resource manages. The operator continues
+                  with another database of the same name only after `spec.confirm`.
+                type: string
+              mode:
+                description: 'The database''s own mode: ReadWrite, ReadOnly or Disabled.'
+                type: string
+              modeChangeTime:
+                description: >-
+                  The exact time of the transaction that last changed the mode.
+                type: string
+                format: date-time
+              collections:
+                description: >-
+                  Up to 256 collections of the last schema that was applied. If one of them
+                  disappears, the operator creates it again only after `spec.confirm`.
+                type: array
+                items:
+                  type: string
               keys:
                 description: The keys that have been written to a Secret.
                 type: array
@@ -328,8 +364,7 @@ spec:
                       format: int64
               consent:
                 description: >-
-                  The data that the schema would discard, and the code for `spec.confirm` that
-                  allows it.
+                  The data that would be lost, and the code for `spec.confirm` that allows it.
                 type: object
                 required:
                 - code

@@ -93,7 +93,8 @@ def cluster_lines(cluster: Object, backups: Sequence[Object], now: float) -> Ite
 
 def _tenant(tenant: TenantStatus) -> str:
     revoked = "keys revoked" if tenant.get("keysRevoked") else ""
-    parts = tenant["namespace"], tenant["database"], tenant["state"], revoked, tenant.get("message")
+    access = "disabled" if tenant.get("disabled") else revoked
+    parts = tenant["namespace"], tenant["database"], tenant["state"], access, tenant.get("message")
     return "  ".join(filter(None, parts))
 
 

@@ -171,7 +171,7 @@ def test_two_namespaces_share_a_cluster_as_the_guide_describes(
     orders = Database(kubernetes, namespace)
     guide = SharingGuide(orders, web, blog, tmp_path)
     blocks = re.findall(r"```sh\n(.*?)```", SHARING_PAGE, re.DOTALL)
-    allow, declare, inspect, withdraw, lock_out, approve = blocks
+    allow, declare, inspect, withdraw, approve = blocks
     apply = declare.partition("\nEOF\n")[0] + "\nEOF\n"
     orders.create(deploy.manifest(kubernetes, replicas=1))
     separate = apply.replace("name: databases/orders", "name: orders, namespace: other")
@@ -190,8 +190,6 @@ def test_two_namespaces_share_a_cluster_as_the_guide_describes(
 
     probes = [(storefront_secret(Database(kubernetes, web)), "1"), (token, "1"), ("", "1")]
     guide.run(withdraw)
-    assert ["unauthorized", "1", "1"] == run_application(orders, blog, probes)
-    guide.run(lock_out)
     assert ["unauthorized", "unauthorized", "1"] == run_application(orders, blog, probes)
     guide.await_reason("NamespaceNotAllowed")
     guide.run(allow)
@@ -201,7 +199,7 @@ def test_two_namespaces_share_a_cluster_as_the_guide_describes(
     guide.set_delete_policy(web)
     kubernetes.kubectl("delete", "namespace", web, seconds_max=TIMEOUT_S)
     deleted = {"namespace": web, "database": parent_name(web), "state": "NamespaceDeleted"}
-    revoked = {**deleted, "keysRevoked": True}
+    revoked = {**deleted, "disabled": True, "keysRevoked": True}
     wait_for("the revocation", lambda: revoked in orders.status()["tenants"], seconds_max=TIMEOUT_S)
     assert ["unauthorized"] == run_application(orders, blog, [(key, "1")])
 
@@ -210,7 +208,8 @@ def test_two_namespaces_share_a_cluster_as_the_guide_describes(
     guide.run(apply)
     guide.await_reason("NamespaceNotApproved")
     guide.run(approve)
-    assert ["1"] == run_application(orders, web, [("", "Note.all().count()")])
+    probes = [("", "Note.all().count()"), (token, "1")]
+    assert ["1", "unauthorized"] == run_application(orders, web, probes)
 
     guide.set_delete_policy(web)
     kubernetes.kubectl("delete", "-n", web, "faunadatabase/shop")
@@ -220,3 +219,7 @@ def test_two_namespaces_share_a_cluster_as_the_guide_describes(
         "kubectl fauna -n databases shell orders --database namespace_web 'Database.all().count()'"
     )
     assert ("0\n", "1\n") == (guide.run(count, web), guide.run(count, blog))
+
+    guide.run(count.replace("count()", "forEach(.delete())"), blog)
+    guide.run("kubectl -n blog wait faunadatabase/shop --for=condition=Stalled --timeout=5m")
+    assert "0\n" == guide.run(count, blog)

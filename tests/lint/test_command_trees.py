@@ -31,7 +31,7 @@ ONLY_IN = {
         *("console", "logs", "report", "namespace", "namespace finish-deletion"),
         *("cluster restart", "cluster hibernate", "cluster resume", "cluster maintenance"),
         *("cluster rotate-ca", "cluster rotate-root-secret", "member replace", "standby reseed"),
-        *("volume set-class", "volume keep", "volume delete", "volume rebind", "cluster lock-out"),
+        *("volume set-class", "volume keep", "volume delete", "volume rebind"),
     },
 }
 # These run until they are stopped, or print text that is not theirs.

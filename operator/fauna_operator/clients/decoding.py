@@ -40,7 +40,7 @@ _OUTLINE = {
         "target": {"inPlace": {"clusterRef": _NAME}, "newCluster": _NAME},
         "template": {"spec": {"clusterRef": _NAME}},
     },
-    "status": {"phase": None, "clusterID": None, "internal": {"primary": None}},
+    "status": {"phase": None, "clusterID": None, "databaseID": None, "internal": {"primary": None}},
 }
 Buffer = bytes | bytearray | memoryview | Raw
 

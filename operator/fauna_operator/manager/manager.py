@@ -37,6 +37,7 @@ from fauna_operator.policy import OperatorPolicy
 from fauna_operator.runtime.change_tracker import ChangeTracker
 from fauna_operator.runtime.clock import SteadyClock
 from fauna_operator.runtime.metrics import Metrics
+from fauna_operator.runtime.read_cache import ReadCache
 from fauna_operator.runtime.tenant_gate import TenantGate
 from fauna_operator.runtime.workqueue import WorkQueue
 from fauna_operator.settings import Settings
@@ -128,6 +129,7 @@ def _work_queue(
     locks, clock = ClusterLocks(), SteadyClock()
     fleet = Fleet(kube, namespaces, policy)
     gate = TenantGate(kube, policy)
+    cache = ReadCache(kube, changes)
     queue: WorkQueue = WorkQueue(
         {
             "FaunaCluster": lambda key: ClusterReconciler(
@@ -153,6 +155,7 @@ def _work_queue(
                 key,
                 gate=gate,
                 tombstones=changes.tombstones,
+                cache=cache,
                 policy=policy,
             ),
             TENANTS: lambda key: TenantsReconciler(

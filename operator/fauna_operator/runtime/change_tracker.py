@@ -33,6 +33,7 @@ class ChangeTracker:
         self._clock = clock
         self._known: dict[ObjectRef, tuple[str, Key]] = {}
         self._counts: Counter[Key] = Counter()
+        self._kind_counts: Counter[tuple[str, str]] = Counter()  # by kind and namespace
         self._global_count = 0  # changes that affect every cluster
         self._listed_at_s: dict[tuple[str, str], float] = {}  # by kind and namespace
         # The outlines of deleted FaunaDatabases of shared clusters. Their reconcilers remove them.
@@ -51,6 +52,7 @@ class ChangeTracker:
             self._known[ref] = version, cluster
         else:
             del self._known[ref]
+        self._kind_counts[ref[:2]] += 1
         self._increment(cluster)
         if before is not None and before[1] != cluster:
             self._increment(before[1])
@@ -65,6 +67,7 @@ class ChangeTracker:
         known = self._known.get(ref)
         if known is not None and known[0] == before:
             self._known[ref] = after, known[1]
+            self._kind_counts[ref[:2]] += before != after
 
     def record_list(self, kind: str, namespace: str, present: Collection[ObjectRef]) -> set[Key]:
         """Record the complete list of a kind in a namespace ("" for all namespaces).
@@ -92,10 +95,19 @@ class ChangeTracker:
 
     def count(self, cluster: Key) -> int | None:
         """Return the cluster's change count, or None if a list is too old to rule out changes."""
+        return self._counts[cluster] + self._global_count if self._is_current() else None
+
+    def kind_count(self, kind: str, namespace: str) -> int | None:
+        """Like `count`, for the objects of a kind in a namespace. Own writes count too."""
+        return self._kind_counts[kind, namespace] if self._is_current() else None
+
+    def is_known(self, ref: ObjectRef) -> bool:
+        """Return whether an object exists and its changes are reported."""
+        return ref in self._known
+
+    def _is_current(self) -> bool:
         oldest = min(self._listed_at_s.values(), default=float("-inf"))
-        if self._clock() - oldest > LIST_AGE_S_MAX:
-            return None
-        return self._counts[cluster] + self._global_count
+        return self._clock() - oldest <= LIST_AGE_S_MAX
 
     def _increment(self, cluster: Key) -> None:
         if any(cluster):  # a label can make the name empty, but not the namespace

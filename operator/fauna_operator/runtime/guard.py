@@ -26,6 +26,7 @@ from fauna_operator.model.objects import ANY_LABELS, Labels, Manifest, Object
 from fauna_operator.model.problems import creation_failure
 from fauna_operator.policy import OperatorPolicy
 from fauna_operator.render.ownership import belongs_to_cluster, conflict_message
+from fauna_operator.runtime.read_cache import ReadCache
 
 CLUSTER_SCOPED_READS = frozenset(
     {
@@ -40,9 +41,10 @@ CLUSTER_SCOPED_READS = frozenset(
 class NamespaceGuard:
     """A `Kubernetes` client for one namespace. Any other request raises `NotAllowed`."""
 
-    def __init__(self, kube: Kubernetes, namespace: str) -> None:
+    def __init__(self, kube: Kubernetes, namespace: str, cache: ReadCache | None = None) -> None:
         assert namespace, "an empty namespace means all namespaces"
         self._kube = kube
+        self._reader = cache or kube
         self._namespace = namespace
 
     async def get(self, kind: str, namespace: str, name: str) -> Object | None:
@@ -50,14 +52,14 @@ class NamespaceGuard:
         self._require("get", kind, namespace)
         if kind == "Namespace":
             self._require("read", kind, name)
-        return await self._kube.get(kind, namespace, name)
+        return await self._reader.get(kind, namespace, name)
 
     async def find(
         self, kind: str, namespace: str, labels: Labels = ANY_LABELS
     ) -> Sequence[Object]:
         """See `KubernetesReader.find`."""
         self._require("list", kind, namespace)
-        return await self._kube.find(kind, namespace, labels)
+        return await self._reader.find(kind, namespace, labels)
 
     def scan(self, kind: str, namespace: str) -> AsyncIterator[Object]:
         """See `KubernetesReader.scan`."""

@@ -17,6 +17,7 @@ from fauna_operator.model import names
 from fauna_operator.model.objects import Key, Object
 from fauna_operator.policy import OperatorPolicy
 from fauna_operator.runtime.guard import NamespaceGuard
+from fauna_operator.runtime.read_cache import ReadCache
 from fauna_operator.runtime.tenant_ownership import Namespace, sharing_of
 
 # These requests count against the share of the cluster's namespace in `Kube`, and must leave most
@@ -40,31 +41,35 @@ class TenantGate:
         self._watched = policy.watched_namespaces
         self._slots = CallSlots(TENANTS_AT_ONCE_MAX, 1)
 
-    async def read_namespace(self, name: str) -> Namespace | None:
+    async def read_namespace(self, name: str, cache: ReadCache | None = None) -> Namespace | None:
         """Return a namespace, or None if it is gone or being deleted.
 
         Raises `OperatorError` if that is unknown, as when the operator may not read it.
         """
-        found = await self._kube.get("Namespace", "", name)
+        found = await (cache or self._kube).get("Namespace", "", name)
         if found is None or "deletionTimestamp" in found["metadata"]:
             return None
         return Namespace(name, found["metadata"]["uid"], found["metadata"].get("labels") or {})
 
     @asynccontextmanager
-    async def enter(self, namespace: str, cluster: Key) -> AsyncIterator[Grant | None]:
+    async def enter(
+        self, namespace: str, cluster: Key, cache: ReadCache | None = None
+    ) -> AsyncIterator[Grant | None]:
         """Yield the grant for a namespace, or None if it has none. Raises `OperatorError`.
 
         Use the grant's reader only within the block.
         """
-        tenant = await self.read_namespace(namespace)
+        tenant = await self.read_namespace(namespace, cache)
         async with self._slots.hold(namespace):
-            yield await self._grant(tenant, *cluster) if tenant else None
+            yield await self._grant(tenant, *cluster, cache) if tenant else None
 
-    async def _grant(self, tenant: Namespace, namespace: str, name: str) -> Grant | None:
+    async def _grant(
+        self, tenant: Namespace, namespace: str, name: str, cache: ReadCache | None
+    ) -> Grant | None:
         # Only the operator that manages a cluster would revoke the keys again.
         if not namespace or (self._watched and namespace not in self._watched):
             return None
-        reader = NamespaceGuard(self._kube, namespace)
+        reader = NamespaceGuard(self._kube, namespace, cache)
         try:
             cluster = await reader.get(names.KIND, namespace, name)
         except TooLarge:  # its message would reveal that the cluster exists

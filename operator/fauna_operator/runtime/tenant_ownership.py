@@ -14,6 +14,7 @@ from fauna_operator.model.objects import Object
 
 OWNER = "faunaOperatorOwner"  # the field of a parent's `data` that holds its `Owner`
 FORMER_UIDS_MAX = 8
+DISABLED = "disabled"  # the `mode` of a withdrawn tenant's parent
 
 
 class Namespace(msgspec.Struct, frozen=True):
@@ -22,6 +23,12 @@ class Namespace(msgspec.Struct, frozen=True):
     name: str
     uid: str
     labels: dict[str, str] = {}
+
+
+class Withdrawal(msgspec.Struct, frozen=True):
+    """The record that the operator has disabled a parent, which had `previous_mode` or ""."""
+
+    previous_mode: str
 
 
 class Owner(msgspec.Struct, frozen=True):
@@ -33,11 +40,12 @@ class Owner(msgspec.Struct, frozen=True):
     namespace: str
     uid: str
     former_uids: tuple[str, ...] = ()
+    withdrawal: Withdrawal | None = None
 
     def transferred_to(self, uid: str) -> "Owner":
         """Return the record with `uid` as the owner."""
         former = (self.uid, *(each for each in self.former_uids if each != uid))
-        return Owner(self.namespace, uid, former[:FORMER_UIDS_MAX])
+        return Owner(self.namespace, uid, former[:FORMER_UIDS_MAX], self.withdrawal)
 
 
 def parent_name(namespace: str) -> str:

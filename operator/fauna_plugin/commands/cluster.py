@@ -8,7 +8,6 @@ from fauna_operator.model.api.cluster.status import cluster_status
 from fauna_operator.model.objects import Object
 from fauna_plugin import output
 from fauna_plugin.arguments import cluster_argument, no_wait_option
-from fauna_plugin.client_commands.lock_out import lock_out
 from fauna_plugin.kubectl import CLUSTER, Kubectl, Refused
 from fauna_plugin.lifecycle import follow, get_awake, get_unpaused
 from fauna_plugin.member_client import confirm_clocks
@@ -30,9 +29,6 @@ from faunadb.cli.output import output_option, show_result
 )
 def commands() -> None:
     """Restart, hibernate and resume a cluster, and rotate its credentials."""
-
-
-commands.add_command(lock_out)
 
 
 @commands.command()

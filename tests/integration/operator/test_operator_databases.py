@@ -115,6 +115,7 @@ class Scenario:
 @pytest.fixture(scope="module")
 def member() -> Iterator[MemberProcess]:
     with cluster(1) as members:
+        members.wait_for_feature_level()
         yield members.leader()
 
 
@@ -140,6 +141,91 @@ def test_secret_holds_a_key_with_the_declared_role(shop: Scenario) -> None:
     denied = shop.query('Product.create({ name: "x" })', shop.secret())
     assert "permission_denied" == denied.body["error"]["code"]
     assert ["DatabaseApplied", "SchemaApplied", "KeyIssued"] == shop.kube.events
+
+
+DELETE = 'Database.byName("NAME")!.delete()'
+RENAME = 'Database.byName("NAME")!.update({ name: "old_NAME" })'
+
+
+@pytest.mark.parametrize(
+    ("fql", "also_lost"),
+    [
+        (DELETE, ""),
+        (DELETE, "status"),
+        (DELETE, "Secret"),
+        (RENAME, ""),
+        (DELETE + '; Database.create({ name: "NAME" })', ""),
+    ],
+)
+def test_vanished_database_is_replaced_only_with_consent(
+    shop: Scenario, fql: str, also_lost: str
+) -> None:
+    shop.query(fql.replace("NAME", shop.database), SECRET)
+    if also_lost == "status":
+        shop.spec = shop.declare("shop")["spec"]
+    elif also_lost == "Secret":
+        shop.kube.remove("Secret", "shop-app")
+    secret = copy.deepcopy(shop.kube.objects.get(("Secret", "shop-app")))
+    shop.kube.events.clear()
+
+    assert ["DatabaseMissing"] * 2 == [shop.converge()["reason"] for _ in range(2)]
+    assert ["DatabaseMissing"] == shop.kube.events
+    assert secret == shop.kube.objects.get(("Secret", "shop-app"))
+    assert ("create" in fql) == shop.database_exists()
+
+    shop.confirm()
+    assert "Applied" == shop.converge()["reason"]
+    assert 0 == shop.query("Product.all().count()", shop.secret()).data
+    shop.query(DELETE.replace("NAME", shop.database), SECRET)
+    assert "DatabaseMissing" == shop.converge()["reason"]
+
+
+def test_database_that_returns_needs_no_consent(shop: Scenario) -> None:
+    secret = shop.secret()
+    shop.query(RENAME.replace("NAME", shop.database), SECRET)
+    shop.converge()
+
+    undo = 'Database.byName("old_NAME")!.update({ name: "NAME" })'
+    shop.query(undo.replace("NAME", shop.database), SECRET)
+
+    assert "Applied" == shop.converge()["reason"]
+    assert secret == shop.secret()
+    assert "consent" not in shop.status()
+
+
+def test_vanished_collection_is_created_again_only_with_consent(shop: Scenario) -> None:
+    shop.set_schema(SCHEMA + "collection Review {}")
+    shop.converge()
+    assert 200 == shop.query("Review.definition.delete()").status
+    shop.set_schema(SCHEMA + "collection Review {}\ncollection New {}")
+
+    assert "DataLossNotConfirmed" == shop.converge()["reason"]
+    expected = ["replace the missing collection Review with an empty one"]
+    assert expected == shop.status()["consent"]["loss"]["items"]
+
+    shop.confirm()
+    assert "Applied" == shop.converge()["reason"]
+
+
+@pytest.mark.parametrize(("mode", "read_status"), [("ReadOnly", 200), ("Disabled", 401)])
+def test_mode_holds_back_the_schema_but_no_rotation(
+    shop: Scenario, mode: str, read_status: int
+) -> None:
+    leaked = shop.secret()
+    shop.spec["mode"] = mode
+    assert "Applied" == shop.converge()["reason"]
+    changed = shop.query(f'Database.byName("{shop.database}")!.ts', SECRET).data
+    del shop.spec["mode"]
+    shop.spec["keys"][0] |= {"rotationRequestedAt": ROTATED, "overlap": "0s"}
+    shop.set_schema(SCHEMA + "collection Review {}")
+
+    assert "DatabaseNotWritable" == shop.converge()["reason"]
+    assert (mode, changed) == (shop.status()["mode"], shop.status()["modeChangeTime"])
+    assert read_status == shop.query("Product.all()", shop.secret()).status
+
+    shop.spec["mode"] = "ReadWrite"
+    assert "Applied" == shop.converge()["reason"]
+    assert [401, 200] == [shop.query("1", each).status for each in (leaked, shop.secret())]
 
 
 def test_idle_reconcile_writes_nothing(shop: Scenario) -> None:

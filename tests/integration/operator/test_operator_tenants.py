@@ -4,6 +4,8 @@ import asyncio
 import itertools
 import secrets
 from collections.abc import Callable, Iterator
+from contextlib import closing
+from pathlib import Path
 from typing import Any
 
 import msgspec
@@ -13,8 +15,8 @@ from fauna_operator.clients.admin_api import AdminSession
 from fauna_operator.clients.decoding import outline
 from fauna_operator.controllers.database.model import MANAGER, RECORDS
 from fauna_operator.controllers.database.plan import SUPERSEDED_KEYS_MAX
-from fauna_operator.controllers.database.reconciler import DatabaseReconciler
-from fauna_operator.controllers.tenants import store
+from fauna_operator.controllers.database.reconciler import IDLE_S, DatabaseReconciler
+from fauna_operator.controllers.tenants import purge, store
 from fauna_operator.controllers.tenants.reconciler import TenantsReconciler
 from fauna_operator.errors import OperatorError, Refused, Unreachable
 from fauna_operator.manager.event_handler import EventHandler
@@ -22,12 +24,17 @@ from fauna_operator.model.conditions import ready_condition
 from fauna_operator.model.objects import Object
 from fauna_operator.policy import DEFAULT_POLICY
 from fauna_operator.runtime.change_tracker import ChangeTracker
+from fauna_operator.runtime.read_cache import KEY_SECRETS_AGE_S_MAX, ReadCache
 from fauna_operator.runtime.reconciler import Reconciler
 from fauna_operator.runtime.tenant_gate import TenantGate
 from fauna_operator.runtime.tenant_ownership import OWNER
 from fauna_operator.runtime.workqueue import ReconcileLoop, WorkQueue
+from faunadb.cli.connection import Connection
+from faunadb.cli.schema.client import SchemaClient
+from released_versions import released_versions
 from support.k8s.fake_databases import Namespaces, PortClient
 from support.process.cluster import SECRET, MemberProcess, Response, cluster
+from support.upgrade import committed_version
 
 pytestmark = pytest.mark.process
 
@@ -92,11 +99,11 @@ class Site:
         found = self.kube.of[namespace].objects.get(("FaunaDatabase", resource), {})
         return dict(ready_condition(found.get("status", {})))
 
-    def tenants(self) -> dict[str, str]:
+    def tenants(self, times: int = 2) -> dict[str, str]:
         """Run the tenants controller, and return the state of each namespace."""
         gate = TenantGate(self.kube, DEFAULT_POLICY)
         key = "databases", "orders"
-        self._run(lambda client: TenantsReconciler(self.kube, client, gate, key), times=2)
+        self._run(lambda client: TenantsReconciler(self.kube, client, gate, key), times)
         return {each["namespace"]: each["state"] for each in self.cluster["status"]["tenants"]}
 
     def tenant(self, namespace: str) -> Object:
@@ -133,6 +140,7 @@ class Site:
 @pytest.fixture(scope="module")
 def member() -> Iterator[MemberProcess]:
     with cluster(1) as members:
+        members.wait_for_feature_level()
         yield members.leader()
 
 
@@ -174,6 +182,51 @@ def test_idle_controllers_write_nothing(site: Site) -> None:
 
     assert "write" not in {verb for verb, *_ in site.kube.requests}
     assert before == site.query(definitions).data
+
+
+def test_idle_database_makes_few_reads_and_still_notices_changes(new: Site) -> None:
+    files = new.kube.put("ConfigMap", "web", "schema", data={"main.fsl": "collection Note {}"})
+    spec = new.declare("web", schema={"configMapRef": {"name": "schema"}})
+    new.changes.expect([("Pod", "")])
+    new.changes.record_list("Pod", "", ())
+    owner = "databases", "orders"
+    for kind, name in new.kube.of["databases"].objects:
+        new.changes.record((kind, "databases", name), "1", owner)
+    cache = ReadCache(new.kube, new.changes, lambda: new.now)
+
+    async def scenario(reconciler: DatabaseReconciler) -> None:
+        async def run_for(seconds: float) -> None:
+            end = new.now + seconds
+            while new.now < end:
+                version = str(new.kube.of["web"].objects["FaunaDatabase", "shop"])
+                new.changes.record(("FaunaDatabase", "web", "shop"), version, owner)
+                new.now += await reconciler.reconcile() or 0
+
+        await run_for(60)
+        new.kube.requests.clear()
+        await run_for(15 * 60)
+        assert len(new.kube.requests) <= 15 * 6
+
+        files["data"]["main.fsl"] += "\ncollection Other {}"
+        await run_for(IDLE_S)
+        assert 2 == new.query("Collection.all().count()", new.key("web")).data
+        new.kube.of["web"].remove("Secret", "shop-app")
+        await run_for(KEY_SECRETS_AGE_S_MAX + IDLE_S)
+        assert new.works(new.key("web", "shop-app"))
+
+        new.sharing["namespaces"] = []  # No watch reports this, so only a fresh read finds it.
+        spec["mode"] = "Disabled"
+        await run_for(IDLE_S)
+        assert "NamespaceNotAllowed" == new.ready("web")["reason"]
+        assert new.works(new.key("web"))
+
+    async def main() -> None:
+        async with AdminSession() as session:
+            client = PortClient(session)
+            client.port = new.member.address.client_port
+            await scenario(DatabaseReconciler(new.kube, client, ("web", "shop"), cache=cache))
+
+    asyncio.run(main())
 
 
 def test_tenant_chooses_no_address_and_never_sees_the_root_secret(new: Site) -> None:
@@ -358,6 +411,14 @@ def test_schema_of_a_tenant_is_applied(new: Site) -> None:
 
 # ---------------------------------------------------------------- withdrawal
 
+
+def own_secrets(site: Site, admin: str) -> list[str]:
+    """Create a key and a token as a tenant."""
+    key = 'Key.create({ role: "admin" }).secret'
+    token = "Token.create({ document: Note.all().first() ?? Note.create({}) }).secret"
+    return list(site.query(f"[{key}, {token}]", admin).data)
+
+
 WITHDRAWALS: dict[str, tuple[str, str, Callable[[Site], object]]] = {
     "name removed": ("web", "NotAllowed", lambda site: site.sharing.pop("namespaces")),
     "label removed": ("blog", "NotAllowed", lambda site: site.blog["labels"].clear()),
@@ -384,13 +445,15 @@ def test_withdrawal_revokes_the_issued_keys_and_keeps_the_data(site: Site, case:
     site.converge(namespace, "retained")
     site.delete(namespace, "retained")
     issued = [site.key(namespace, each) for each in ("shop-app", "shop-admin", "retained-app")]
+    issued += own_secrets(site, site.key(namespace))
 
     withdraw(site)
 
     assert {namespace: state, other: "Active"} == site.tenants()
-    assert [False] * 3 == list(map(site.works, issued))
+    assert not any(map(site.works, issued))
+    assert site.tenant(namespace)["disabled"]
     assert site.tenant(namespace)["keysRevoked"]
-    assert ["TenantKeysRevoked"] == site.kube.of["databases"].events
+    assert ["TenantDisabled", "TenantKeysRevoked"] == site.kube.of["databases"].events
     assert [namespace] == site.notes("x" if state == "Detached" else namespace)
     assert site.works(site.key(other))
 
@@ -416,6 +479,7 @@ def test_nothing_in_its_database_lets_a_tenant_keep_an_issued_key(site: Site) ->
     site.tenants()
 
     assert [False, False] == [site.works(each) for each in (admin, site.key("web", "shop-app"))]
+    assert site.tenant("web")["keysRevoked"]
 
 
 def test_removing_all_sharing_revokes_the_keys_and_keeps_the_limits(site: Site) -> None:
@@ -433,6 +497,7 @@ def test_removing_all_sharing_revokes_the_keys_and_keeps_the_limits(site: Site) 
 
 def test_withdrawn_tenant_gets_no_key_until_it_is_allowed_again(site: Site) -> None:
     revoked = site.key("web")
+    own = own_secrets(site, revoked)
     site.sharing["namespaces"] = []
     site.tenants()
 
@@ -440,6 +505,9 @@ def test_withdrawn_tenant_gets_no_key_until_it_is_allowed_again(site: Site) -> N
     assert revoked == site.key("web")
 
     site.sharing["namespaces"] = ["web"]
+    assert "Applying" == site.converge("web")
+    site.tenants()
+    assert all(map(site.works, own))
     assert "Applied" == site.converge("web")
     assert (False, True) == (site.works(revoked), site.works(site.key("web")))
 
@@ -481,7 +549,9 @@ def test_keys_that_return_after_a_revocation_are_revoked_again(site: Site) -> No
     site.sharing["namespaces"] = []
     site.tenants()
     site.sharing["namespaces"] = ["web"]
+    site.tenants()
     site.converge("web")
+    assert site.works(site.key("web"))
     site.sharing["namespaces"] = []
 
     site.tenants()
@@ -503,6 +573,8 @@ def test_every_page_of_keys_is_revoked_although_no_record_can_be_removed(
     site.tenants()
 
     assert [False] * 3 == [site.works(site.key("web", f"{each}-app")) for each in resources]
+    for each in resources:
+        assert 0 == site.query("Key.all().count()", f"{SECRET}:namespace_web/{each}:admin").data
     assert "cannot revoke" in site.tenant("web")["message"]
 
 
@@ -529,8 +601,82 @@ def test_recreated_namespace_gets_the_data_only_with_approval_and_new_keys(site:
     assert ["web"] == site.query("Note.all().map(.by).toArray()", site.key("web")).data
 
 
+@pytest.mark.parametrize("mode", ["read_only", "disabled"])
+def test_mode_that_the_owner_has_set_outlasts_a_withdrawal(site: Site, mode: str) -> None:
+    site.query(f'Database.byName("namespace_web")!.update({{ mode: "{mode}" }})')
+
+    for namespaces in ([], ["web"]):
+        site.sharing["namespaces"] = namespaces
+        site.tenants()
+
+    assert mode == site.query('Database.byName("namespace_web")!.mode').data
+
+
+def test_successor_inherits_no_access_whatever_the_tenant_has_prepared(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Each child hides its provider behind a staged schema, and has a restriction."""
+    notes = "collection Note {}\n"
+    provider = 'access provider id { issuer "https://a.example"\njwks_uri "https://a.example/k" }'
+    children = {
+        "a": '{ mode: "read_only" }',
+        "b": '{ mode: "disabled" }',
+        "c": "{ limits: { query_timeout_ms: 1, requests_per_second: 1, storage_bytes: 1 } }",
+    }
+    admin = site.key("web")
+    own = own_secrets(site, admin)
+    for name, settings in children.items():
+        site.query(f'Database.create({{ name: "{name}" }})', admin)
+        connection = Connection(site.member.address.endpoint, f"{admin}:{name}:admin")
+        with closing(SchemaClient(connection, patience_s=0)) as schema:
+            schema.update({"main.fsl": notes + provider}, schema.staged().version, staged=False)
+            own += own_secrets(site, connection.secret)
+            schema.update({"main.fsl": notes}, schema.staged().version, staged=True)
+        assert 200 == site.query(f'Database.byName("{name}")!.update({settings})', admin).status
+    monkeypatch.setattr(purge, "BATCH_SIZE", 8)
+    monkeypatch.setattr(purge, "STEPS_MAX", 2)
+    monkeypatch.setattr(purge, "DELETE_ACCESS", "if (size > 2) abort(0)" + purge.DELETE_ACCESS)
+    site.sharing["approvedNamespaceUIDs"] = [site.kube.create_namespace("web")["uid"]]
+
+    assert "Approved" == site.tenants()["web"]
+    assert not any(map(site.works, own))
+    assert "Active" == site.tenants(times=10)["web"]
+
+    assert not any(map(site.works, own))
+    counts = "[Key, Token, AccessProvider, Note].map(each => each.all().count())"
+    for name in children:
+        secret = f"{SECRET}:namespace_web/shop/{name}:@unlimited"
+        with closing(SchemaClient(Connection(connection.endpoint, secret), patience_s=0)) as schema:
+            assert "none" == schema.staged().status
+        assert [0, 0, 0, 1] == site.query(counts, secret).data
+    assert site.works(site.key("blog"))
+
+
+def test_members_of_0_3_0_lose_the_issued_keys_and_pass_nothing_on(tmp_path: Path) -> None:
+    [release] = [each for each in released_versions() if each.version == "0.3.0"]
+    old = committed_version(release.commit, tmp_path)
+    with cluster(1, environments={1: old.environment}) as members:
+        site = Site(members.leader())
+        spec = site.declare("web", mode="ReadWrite")
+        assert "Applied" == site.converge("web")
+        spec["mode"] = "ReadOnly"
+        assert "DatabaseRefused" == site.converge("web")
+        key = site.key("web")
+        site.sharing["approvedNamespaceUIDs"] = [site.kube.create_namespace("web")["uid"]]
+
+        assert {"web": "Approved"} == site.tenants()
+        assert not site.works(key)
+        assert "feature level 2" in site.tenant("web")["message"]
+
+        for role in ("Standby", "Primary"):
+            site.cluster["status"]["role"] = role
+            states = site.tenants()
+        assert {"web": "Active"} == states, "a failover does not need the feature level"
+
+
 def test_switchover_to_another_kubernetes_cluster_and_back(site: Site) -> None:
     """Both sites use one member, which stands for the replicated data."""
+    own = own_secrets(site, site.key("web"))
     west = Site(site.member)
     uid = west.kube.create_namespace("web")["uid"]
     west.declare("web")
@@ -543,6 +689,10 @@ def test_switchover_to_another_kubernetes_cluster_and_back(site: Site) -> None:
     assert "Approved" == west.tenants()["web"]
     assert site.works(site.key("web"))
 
+    west.kube.failures["Pod"] = Unreachable("timed out")
+    assert "Unknown" == west.tenants()["web"]
+    west.kube.failures.clear()
+
     for primary, standby in itertools.permutations((west, site)):
         primary.cluster["status"]["role"] = "Primary"
         standby.cluster["status"]["role"] = "Standby"
@@ -551,6 +701,7 @@ def test_switchover_to_another_kubernetes_cluster_and_back(site: Site) -> None:
         assert "Applied" == primary.converge("web")
         assert "ClusterIsStandby" == standby.converge("web")
         assert 1 == primary.query("Note.all().count()", primary.key("web")).data
+        assert all(map(site.works, own))
 
 
 def test_standby_creates_no_parent(new: Site) -> None:
@@ -589,6 +740,16 @@ def test_policy_that_changed_just_before_the_deletion_counts(deletable: Site) ->
     deletable.converge("web")
 
     assert ["web"] == deletable.notes("web")
+
+
+def test_delete_policy_spares_another_database_with_the_same_name(deletable: Site) -> None:
+    parent = f"{SECRET}:namespace_web:admin"
+    deletable.query('Database.byName("shop")!.delete(); Database.create({ name: "shop" })', parent)
+    deletable.delete("web")
+
+    deletable.converge("web")
+
+    assert 1 == deletable.query("Database.all().count()", parent).data
 
 
 def recreate_and_approve(site: Site) -> None:

@@ -67,7 +67,6 @@ NOT_RUN = (
     "logs",
     "console",
     "completion",
-    "cluster lock-out",  # It needs a member, and has a test in `tests/integration/operator/`.
     "shell",
     "schema",
     "import",

@@ -38,12 +38,14 @@ from fauna_operator.controllers.database.model import (
     RevokeKey,
     SetFinalizer,
     SetKeyRole,
+    SetMode,
     StageSchema,
     UpdateSecret,
     WriteDatabase,
 )
 from fauna_operator.errors import DatabaseRefused, Refused, Stale, WebhookDown
 from fauna_operator.model import names
+from fauna_operator.model.api.database import MODES
 from fauna_operator.model.objects import Manifest
 from fauna_operator.runtime.writer import ResourceWriter
 
@@ -81,9 +83,11 @@ class Actor:
             case RemoveFinalizer() | RetainDatabase():
                 await self._set_finalizer("")
             case WriteDatabase() if action.create:
-                await self._create_database()
+                await self._write_or_stall(CREATE_DATABASE, spec.settings)
             case WriteDatabase():
                 await self._query("", UPDATE_DATABASE, name=spec.name, settings=spec.settings)
+            case SetMode():
+                await self._write_or_stall(UPDATE_DATABASE, {"mode": MODES[action.mode]})
             case DeleteDatabase():
                 await self._query("", DELETE_DATABASE, name=spec.name)
             case StageSchema():
@@ -116,10 +120,10 @@ class Actor:
         elif not self.database.is_gone:
             await self.writer.set_status({**self.writer.status, "internal": {STATUS_STAMP: stamp}})
 
-    async def _create_database(self) -> None:
-        spec = self.database.spec
+    async def _write_or_stall(self, fql: str, settings: Mapping[str, object]) -> None:
+        """Write the `Database` document. Raises `DatabaseRefused` if a retry cannot help."""
         try:
-            await self._query("", CREATE_DATABASE, name=spec.name, settings=spec.settings)
+            await self._query("", fql, name=self.database.spec.name, settings=settings)
         except Refused as refused:
             if refused.code != str(HTTPStatus.BAD_REQUEST.value):
                 raise

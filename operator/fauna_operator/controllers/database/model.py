@@ -38,7 +38,7 @@ SECRET_ENTRY, ENDPOINT_ENTRY, CA_ENTRY = "FAUNA_SECRET", "FAUNA_ENDPOINT", "ca.c
 
 
 class Database(msgspec.Struct, frozen=True):
-    """The metadata and spec of one FaunaDatabase, and the consent that its status offers."""
+    """The metadata and spec of one FaunaDatabase, and what its status remembers."""
 
     name: str
     namespace: str
@@ -50,6 +50,8 @@ class Database(msgspec.Struct, frozen=True):
     uid: str = ""
     consent: Consent | None = None
     is_gone: bool = False  # the resource no longer exists, and this was its last state
+    database_id: str = ""  # "" until a database has been observed
+    collections: tuple[str, ...] = ()  # those of the last schema that was applied
 
     @classmethod
     def from_resource(cls, resource: Mapping[str, Any]) -> "Database":
@@ -74,6 +76,8 @@ class Database(msgspec.Struct, frozen=True):
             deleted_at=epoch(deleted_at) if deleted_at else None,
             uid=metadata["uid"],
             consent=stored_consent(status),
+            database_id=status.get("databaseID", ""),
+            collections=tuple(status.get("collections", ())),
         )
 
     @property
@@ -132,7 +136,7 @@ class SchemaDiff(msgspec.Struct, frozen=True):
 
     `summary` is "" if they are equivalent. `staging` is "none" if no schema is staged, and "other"
     if the staged schema is not a change to these files. Otherwise it is "pending", "ready" or
-    "failed".
+    "failed". `vanished` are the declared collections that have existed and are missing.
     """
 
     files: dict[str, str]
@@ -143,6 +147,8 @@ class SchemaDiff(msgspec.Struct, frozen=True):
     staging_summary: str = ""
     warnings: tuple[str, ...] = ()
     duplicates: tuple[DuplicatesStatus, ...] = ()
+    collections: tuple[str, ...] = ()  # those that the files declare
+    vanished: tuple[str, ...] = ()
 
 
 class Contents(msgspec.Struct, frozen=True):
@@ -159,6 +165,9 @@ class Contents(msgspec.Struct, frozen=True):
     schema: SchemaDiff | Blocked | None = None
     records: dict[str, KeyRecord] = {}
     other_admin_keys: tuple[str, ...] | Blocked = ()
+    id: str = ""  # the `global_id`
+    mode: str = "ReadWrite"  # as in `spec.mode`
+    mode_change_time: str = ""
 
 
 class Observation(msgspec.Struct, frozen=True):
@@ -221,6 +230,15 @@ class WriteDatabase(msgspec.Struct, frozen=True):
 
     def __str__(self) -> str:
         return "create the database" if self.create else "update the database's settings"
+
+
+class SetMode(msgspec.Struct, frozen=True):
+    """Change the database's mode to a value of `spec.mode`."""
+
+    mode: str
+
+    def __str__(self) -> str:
+        return f"set the database's mode to {self.mode}"
 
 
 class DeleteDatabase(msgspec.Struct, frozen=True):
@@ -322,6 +340,7 @@ Action = (
     | RemoveFinalizer
     | RetainDatabase
     | WriteDatabase
+    | SetMode
     | DeleteDatabase
     | StageSchema
     | CommitSchema
@@ -341,3 +360,4 @@ class Plan(msgspec.Struct, frozen=True):
     actions: tuple[Action, ...] = ()
     blockers: tuple[Blocked, ...] = ()
     consent: Consent | None = None  # the value of `status.consent`
+    database_id: str = ""  # the value of `status.databaseID`

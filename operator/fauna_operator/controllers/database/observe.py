@@ -34,19 +34,23 @@ from fauna_operator.controllers.database.parents import enter_parent
 from fauna_operator.errors import OperatorError, Refused, Stale
 from fauna_operator.model import Blocked, Desired, names
 from fauna_operator.model.api.cluster.status import ClusterStatus, cluster_status, internal
-from fauna_operator.model.api.database import DuplicatesStatus
+from fauna_operator.model.api.database import MODES, DuplicatesStatus
 from fauna_operator.model.conditions import is_ready
 from fauna_operator.model.consent import History, reported_history
 from fauna_operator.model.enums import Reason
 from fauna_operator.model.objects import Object, secret_data
 from fauna_operator.model.root_secrets import stored_root_secrets
 from fauna_operator.render.ownership import if_own, is_owned_by, is_part_of
+from fauna_operator.runtime.read_cache import ReadCache
 from fauna_operator.runtime.tenant_gate import Grant, TenantGate
 from fauna_operator.runtime.tenant_ownership import OWNER
 
 SETTINGS_QUERY = """
 let database = Database.byName(name)
 if (!database.exists()) null else ({
+  id: database!.global_id,
+  mode: database!.mode,
+  mode_ts: database!.mode_ts,
   typechecked: database!.typechecked,
   protected: database!.protected,
   records: database!.data?.[records],
@@ -81,6 +85,12 @@ let is_claimed = key => key.data?.managedBy == manager
 }"""
 OTHER_KEYS_MAX = 256
 ADMIN_KEYS_MAX = 20
+_MODE_NAMES = {stored: name for name, stored in MODES.items()}
+# The other alternatives consume comments and strings. They always match, so the time is linear.
+_COLLECTION = re.compile(
+    r"""\bcollection\s+(\w+)\s*\{|//[^\n]*|/\*.*?(?:\*/|\Z)|"(?:\\.|[^"])*+"?|'(?:\\.|[^'])*+'?""",
+    re.DOTALL,
+)
 _KEY_ID = re.compile(r"0|[1-9][0-9]{0,18}")
 
 
@@ -98,9 +108,16 @@ class _Cluster(NamedTuple):
 
 
 class Observer:
-    """Observes one FaunaDatabase."""
+    """Observes one FaunaDatabase. With a `cache`, the Kubernetes objects may be outdated."""
 
-    def __init__(self, kube: KubernetesReader, client: DatabaseClient, gate: TenantGate) -> None:
+    def __init__(
+        self,
+        kube: KubernetesReader,
+        client: DatabaseClient,
+        gate: TenantGate,
+        cache: ReadCache | None = None,
+    ) -> None:
+        self._cache = cache
         self._kube = kube
         self._client = client
         self._gate = gate
@@ -126,7 +143,11 @@ class Observer:
         connection, ca_pem = found.connected
         if found.grant is not None:
             entered = await enter_parent(
-                self._client, connection, found.grant, is_standby=observed.is_standby
+                self._client,
+                connection,
+                found.grant,
+                is_standby=observed.is_standby,
+                may_create=self._cache is None,
             )
             if isinstance(entered, Blocked):
                 return _unmanaged(observed, entered), None
@@ -159,7 +180,7 @@ class Observer:
         """Return the cluster, or the reason that no database of it can belong to this resource."""
         name = database.spec.cluster_ref.name
         if shared := database.spec.cluster_ref.shared:
-            async with self._gate.enter(database.namespace, shared) as grant:
+            async with self._gate.enter(database.namespace, shared, self._cache) as grant:
                 if grant is not None:
                     connected = await connect(grant.kube, Desired.from_resource(grant.cluster))
                     return _Cluster(grant.cluster, connected, grant)
@@ -249,6 +270,9 @@ class Observer:
             others = msgspec.convert(found["data"], _OtherKeys)
             keys += [{"id": key_id, "name": "", "role": ""} for key_id in others.claimed]
             admins = others.admins
+        database_id = settings.get("id", "")
+        if database_id != database.database_id:
+            database = msgspec.structs.replace(database, collections=())
         return Contents(
             settings=settings,
             roles=frozenset(response["data"]["roles"]),
@@ -258,6 +282,9 @@ class Observer:
             ),
             records=records,
             other_admin_keys=admins,
+            id=database_id,
+            mode=_MODE_NAMES.get(settings.get("mode"), "Disabled"),
+            mode_change_time=settings.get("mode_ts") or "",
         )
 
     async def _schema(
@@ -279,11 +306,26 @@ class Observer:
                 if (known, diff.files, diff.version) == (history, files, version):
                     return diff
             diff = await self._diff(connection, database.spec.name, files)
+            diff = await self._with_collections(connection, database, diff)
         except OperatorError as error:
             return _schema_failure(error)
         if not diff.summary and diff.staging == "none":
             self._last_in_sync = history, diff
         return diff
+
+    async def _with_collections(
+        self, connection: Connection, database: Database, diff: SchemaDiff
+    ) -> SchemaDiff:
+        """Add the declared collections, and those of them that the active schema has lost."""
+        declared = _collection_names(diff.files)
+        vanished = declared.intersection(database.collections if diff.summary else ())
+        if vanished:
+            path = f"files?details=true&version={diff.version}"
+            active = await self._client.get_schema(connection, database.spec.name, path)
+            vanished -= _collection_names(active["contents"])
+        return msgspec.structs.replace(
+            diff, collections=tuple(sorted(declared)), vanished=tuple(sorted(vanished))
+        )
 
     async def _files(self, namespace: str, name: str) -> dict[str, str] | Blocked:
         config_map = await self._kube.get("ConfigMap", namespace, name)
@@ -356,6 +398,15 @@ async def connect(kube: KubernetesReader, cluster: Desired) -> tuple[Connection,
 
 def _unmanaged(observed: Observation, cause: Blocked) -> Observation:
     return msgspec.structs.replace(observed, unavailable=cause, is_managed=False, address={})
+
+
+def _collection_names(files: dict[str, str]) -> set[str]:
+    """Return the names of the collections that valid FSL files declare.
+
+    >>> _collection_names({"main.fsl": "collection A { x: String = '/*' } // collection B {}"})
+    {'A'}
+    """
+    return {name for text in files.values() for name in _COLLECTION.findall(text) if name}
 
 
 def _is_key_id(text: str) -> bool:

@@ -11,6 +11,7 @@ from fauna_operator.model import Blocked
 from fauna_operator.model.enums import Reason, TenantState
 from fauna_operator.runtime.tenant_gate import Grant
 from fauna_operator.runtime.tenant_ownership import (
+    DISABLED,
     OWNER,
     Owner,
     parent_name,
@@ -20,7 +21,7 @@ from fauna_operator.runtime.tenant_ownership import (
 
 OWNER_QUERY = """
 let parent = Database.byName(name)
-if (parent.exists()) ({ owner: parent!.data?.[field] }) else null
+if (parent.exists()) ({ owner: parent!.data?.[field], mode: parent!.mode }) else null
 """
 # A parent never exists without its owner and its limits.
 CREATE_PARENT = """
@@ -30,12 +31,12 @@ if (!Database.byName(name).exists()) Database.create({ name: name, limits: limit
 
 
 async def enter_parent(
-    client: DatabaseClient, root: Connection, grant: Grant, *, is_standby: bool
+    client: DatabaseClient, root: Connection, grant: Grant, *, is_standby: bool, may_create: bool
 ) -> Connection | Blocked:
     """Return a connection that is confined to the tenant's parent, or why it may not be used.
 
-    A primary creates the parent if it is missing. A standby is only checked for a missing approval,
-    and its connection must not be used. Raises `OperatorError`.
+    A primary creates a missing parent if it `may_create`. A standby is only checked for a missing
+    approval, and its connection must not be used. Raises `OperatorError`.
     """
     tenant = grant.tenant
     sharing = sharing_of(grant.cluster)
@@ -45,6 +46,8 @@ async def enter_parent(
     if found is None:
         if is_standby:
             return confined
+        if not may_create:
+            return Blocked(Reason.APPLYING, f"database {name} does not exist yet")
         settings = {
             "limits": sharing.limits.fields,
             "data": {OWNER: Owner(tenant.name, tenant.uid)},
@@ -58,11 +61,23 @@ async def enter_parent(
             "cluster's owner to rename it"
         )
         return Blocked(Reason.DUPLICATE_DATABASE, message)
-    match tenant_state(sharing, owner, tenant):
+    is_disabled = found.get("mode") == DISABLED
+    return _obstacle(grant, owner, is_standby=is_standby, is_disabled=is_disabled) or confined
+
+
+def _obstacle(grant: Grant, owner: Owner, *, is_standby: bool, is_disabled: bool) -> Blocked | None:
+    """Return why a namespace may not use the parent that has its name, or None if it may."""
+    tenant = grant.tenant
+    match tenant_state(sharing_of(grant.cluster), owner, tenant):
+        case TenantState.ACTIVE | TenantState.APPROVED if is_standby:
+            return None
+        case TenantState.ACTIVE if is_disabled and owner.withdrawal:
+            return Blocked(Reason.APPLYING, "the databases of this namespace are being enabled")
+        case TenantState.ACTIVE if is_disabled:
+            message = "the cluster's owner has disabled the databases of this namespace"
+            return Blocked(Reason.NAMESPACE_NOT_ALLOWED, message)
         case TenantState.ACTIVE:
-            return confined
-        case TenantState.APPROVED if is_standby:
-            return confined
+            return None
         case TenantState.APPROVED:
             return Blocked(Reason.APPLYING, "the databases are being transferred to this namespace")
     message = (

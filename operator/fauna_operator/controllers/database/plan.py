@@ -5,6 +5,8 @@ a leaked key. Key actions come first, because a role can be removed only when no
 
 Invariants:
 - A schema change that discards data is applied only with the consent to that change.
+- A database or a collection that has existed is replaced only with consent. Until then, the Secrets
+  stay as they are, and another database with the same name is neither changed nor deleted.
 - The database is deleted only when its FaunaDatabase is deleted with `deletionPolicy: Delete`, and
   no other FaunaDatabase declares it.
 - A deletion never runs under another role or incarnation. The finalizer is stamped with those of
@@ -16,6 +18,8 @@ Invariants:
 """
 
 from collections.abc import Iterator
+
+import msgspec
 
 from fauna_operator.controllers.database.model import (
     AbandonSchema,
@@ -37,6 +41,7 @@ from fauna_operator.controllers.database.model import (
     SchemaDiff,
     SetFinalizer,
     SetKeyRole,
+    SetMode,
     StageSchema,
     UpdateSecret,
     WriteDatabase,
@@ -45,7 +50,7 @@ from fauna_operator.model import Blocked
 from fauna_operator.model.api.consent import Consent, Loss
 from fauna_operator.model.api.database import KeySpec
 from fauna_operator.model.api.units import whole_seconds
-from fauna_operator.model.consent import Subject
+from fauna_operator.model.consent import Subject, consent_request
 from fauna_operator.model.enums import Reason
 
 BUILT_IN_ROLES = frozenset({"admin", "server", "server-readonly", "client"})
@@ -58,13 +63,51 @@ Steps = Iterator[Action | Blocked]
 
 def plan(database: Database, observed: Observation, now: float) -> Plan:
     """Return the next actions for a FaunaDatabase, and what blocks it. `now` is in Unix seconds."""
-    consent = _consent(database, observed, now)
+    replacement = _replacement_consent(database, observed, now)
+    if replacement is not None and database.spec.confirm != replacement.code:
+        missing = Blocked(Reason.DATABASE_MISSING, consent_request(replacement))
+        observed = msgspec.structs.replace(observed, unavailable=missing, address={}, contents=None)
+    consent = _schema_consent(database, observed, now)
     steps = list(_steps(database, observed, consent, now))
+    adopted = None if database.deleting else observed.contents
     return Plan(
         tuple(step for step in steps if not isinstance(step, Blocked)),
         tuple(step for step in steps if isinstance(step, Blocked)),
-        consent,
+        replacement or consent,
+        adopted.id if adopted else database.database_id,
     )
+
+
+def _replacement_consent(database: Database, observed: Observation, now: float) -> Consent | None:
+    """Return the consent to give up the resource's database, or None unless that is gone.
+
+    A Secret with a key proves that a database has existed, even if the status was lost. One code
+    covers both the creation of an empty database and its adoption by the next reconcile.
+    """
+    if database.deleting or observed.unavailable is not None:
+        return None
+    if observed.contents is None:
+        has_keys = any(secret.key_id for secret in observed.secrets.values())
+        is_gone = bool(database.database_id) or has_keys
+    else:
+        is_gone = _is_replaced(database, observed.contents)
+    if not is_gone:
+        return None
+    name = database.spec.name
+    message = (
+        f"The database {name} of this resource was deleted, renamed or replaced. Restore it, or "
+        "give it its name back. Otherwise the operator can write new keys to the Secrets, for the "
+        "database that now has this name or else for an empty one."
+    )
+    subject = Subject(
+        "replace", database.uid, observed.history, observed.primary, database.database_id
+    )
+    loss = Loss(items=(f"the contents of the former database {name}",))
+    return subject.renew(database.consent, loss, message, now)
+
+
+def _is_replaced(database: Database, contents: Contents) -> bool:
+    return database.database_id not in ("", contents.id)
 
 
 def _steps(database: Database, observed: Observation, consent: Consent | None, now: float) -> Steps:
@@ -89,14 +132,22 @@ def _steps(database: Database, observed: Observation, consent: Consent | None, n
 
 
 def _settings_and_schema(database: Database, contents: Contents, consent: Consent | None) -> Steps:
-    """Update the settings, and then the schema.
+    """Update the mode, the other settings, and then the schema.
 
     `typechecked` can be turned on only for a schema without type errors. If it is the only setting
     that changes, a new schema is therefore applied first, because it may correct them.
     """
     wanted, steps = database.spec.settings.items(), list(_schema(database, contents, consent))
     enables_checks = wanted <= {**contents.settings, "typechecked": True}.items()
-    if wanted <= contents.settings.items() or (enables_checks and steps):
+    if steps and contents.mode != "ReadWrite" and not isinstance(contents.schema, Blocked):
+        message = (
+            f"the schema was not applied, because the database has the mode {contents.mode}; "
+            "revert the schema, or set spec.mode to ReadWrite"
+        )
+        steps = [Blocked(Reason.DATABASE_NOT_WRITABLE, message)]
+    if database.spec.mode not in ("", contents.mode):
+        yield SetMode(database.spec.mode)
+    elif wanted <= contents.settings.items() or (enables_checks and steps):
         yield from steps
     else:
         yield WriteDatabase(create=False)
@@ -143,6 +194,8 @@ def _reason_to_retain(database: Database, observed: Observation) -> str:
     cluster = f"FaunaCluster {database.spec.cluster_ref.name}"
     if observed.unavailable is not None and not observed.is_managed:
         return observed.unavailable.message
+    if observed.contents is not None and _is_replaced(database, observed.contents):
+        return f"another database has taken the name {database.spec.name}"
     if observed.is_protected:
         return f"{cluster} has spec.deletionProtection"
     if observed.is_standby:
@@ -292,7 +345,7 @@ def _schema(database: Database, contents: Contents, consent: Consent | None) -> 
         yield Blocked(Reason.INDEX_BUILD_FAILED, f"{message}:\n{diff.staging_summary}")
 
 
-def _consent(database: Database, observed: Observation, now: float) -> Consent | None:
+def _schema_consent(database: Database, observed: Observation, now: float) -> Consent | None:
     """Return the consent that the schema needs, or None if it discards no data.
 
     A code covers exactly these losses from these files. It does not cover a new collection with the
@@ -302,9 +355,11 @@ def _consent(database: Database, observed: Observation, now: float) -> Consent |
     diff = observed.contents.schema if observed.contents else observed.unavailable
     if isinstance(diff, Blocked):
         return database.consent
-    if diff is None or not diff.data_loss:
+    if diff is None or not (diff.data_loss or diff.vanished):
         return None
-    changes = diff.files, diff.data_loss
+    changes = diff.files, diff.data_loss, *diff.vanished
     subject = Subject("schema", database.uid, observed.history, observed.primary, changes)
-    loss = Loss(items=tuple(each.description for each in diff.data_loss))
+    items = [each.description for each in diff.data_loss]
+    items += [f"replace the missing collection {name} with an empty one" for name in diff.vanished]
+    loss = Loss(items=tuple(items))
     return subject.renew(database.consent, loss, f"The schema would {', '.join(loss.items)}.", now)

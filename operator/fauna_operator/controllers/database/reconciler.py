@@ -8,7 +8,8 @@ from typing import cast
 
 import msgspec
 
-from fauna_operator.clients.database_api import DatabaseClient
+from fauna_operator.clients.database_api import Connection, DatabaseClient
+from fauna_operator.clients.decoding import Oversized
 from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.controllers.database.act import Actor
 from fauna_operator.controllers.database.model import (
@@ -22,6 +23,7 @@ from fauna_operator.controllers.database.model import (
     RetainDatabase,
     RevokeKey,
     SetKeyRole,
+    SetMode,
     UpdateSecret,
 )
 from fauna_operator.controllers.database.observe import Observer
@@ -38,8 +40,11 @@ from fauna_operator.model.actions import Event
 from fauna_operator.model.api.database import DatabaseStatus
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.enums import ConditionType, EventReason, Reason
+from fauna_operator.model.limits import bounded
 from fauna_operator.model.objects import Key, Object
 from fauna_operator.policy import DEFAULT_POLICY, OperatorPolicy
+from fauna_operator.runtime.guard import NamespaceGuard
+from fauna_operator.runtime.read_cache import ReadCache
 from fauna_operator.runtime.reconciler import Reconciler
 from fauna_operator.runtime.tenant_gate import TenantGate
 from fauna_operator.runtime.writer import ResourceWriter
@@ -63,11 +68,16 @@ class DatabaseReconciler(Reconciler):
         *,
         gate: TenantGate | None = None,
         tombstones: dict[Key, Object] | None = None,
+        cache: ReadCache | None = None,
         policy: OperatorPolicy = DEFAULT_POLICY,
     ) -> None:
         super().__init__(kube, key, clock, policy=policy)
         self._client = client
-        self._observer = Observer(self._kube, client, gate or TenantGate(kube, policy))
+        gate = gate or TenantGate(kube, policy)
+        self._observer = Observer(self._kube, client, gate)
+        self._cached_kube = NamespaceGuard(kube, self._namespace, cache)
+        self._cached_observer = Observer(self._cached_kube, client, gate, cache) if cache else None
+        self._was_idle = False
         self._tombstones = {} if tombstones is None else tombstones
         self._gone: tuple[Object, Database] | None = None
 
@@ -76,17 +86,16 @@ class DatabaseReconciler(Reconciler):
 
         Returns None if the FaunaDatabase is gone, or is being deleted and needs no cleanup.
         """
+        if self._was_idle and (idle := await self._idle_plan()):
+            return _poll_delay_s(idle)
+        self._was_idle = False
         found = await self._read_database()
         if found is None:
             return None
         resource, database = found
         if database.deleting and not database.has_finalizer:
             return None
-        try:
-            observed, connection = await self._observer.observe(database)
-        except (Refused, Unreachable) as error:
-            failure = Blocked(Reason.RECONCILE_FAILED, str(error))
-            observed, connection = Observation(unavailable=failure), None
+        observed, connection = await _observe(self._observer, database)
         planned = plan(database, observed, self._clock())
         writer = self._writer_for(resource)
         if not database.is_gone:
@@ -100,8 +109,26 @@ class DatabaseReconciler(Reconciler):
         delay_s = self._repeat_backoff_s(planned.actions)
         if planned.actions:
             return delay_s
-        is_waiting = planned.blockers and planned.blockers[0].reason not in STALLED_REASONS
-        return WAITING_S if is_waiting else IDLE_S
+        self._was_idle = observed.is_managed and not database.deleting
+        return _poll_delay_s(planned)
+
+    async def _idle_plan(self) -> Plan | None:
+        """Plan from cached objects. Return None if a write may be due, which needs fresh ones."""
+        if self._cached_observer is None:
+            return None
+        listed = await self._cached_kube.find(KIND, self._namespace)
+        resource = next((each for each in listed if each["metadata"]["name"] == self._name), None)
+        if resource is None or isinstance(resource, Oversized):
+            return None
+        database = Database.from_resource(resource)
+        observed, _ = await _observe(self._cached_observer, database)
+        now = self._clock()
+        planned = plan(database, observed, now)
+        before = resource.get("status") or {}
+        after = status(
+            database, observed, planned, None, before=cast(DatabaseStatus, before), now=now
+        )
+        return None if planned.actions or bounded(after) != before else planned
 
     async def _read_database(self) -> tuple[Object, Database] | None:
         """Return the resource, or its last state if it was just deleted without a finalizer."""
@@ -146,6 +173,20 @@ class DatabaseReconciler(Reconciler):
         await writer.emit(event, {names.DATABASE: self._name}, self._clock())
 
 
+async def _observe(observer: Observer, database: Database) -> tuple[Observation, Connection | None]:
+    try:
+        return await observer.observe(database)
+    except (Refused, Unreachable) as error:
+        return Observation(unavailable=Blocked(Reason.RECONCILE_FAILED, str(error))), None
+
+
+def _poll_delay_s(planned: Plan) -> float:
+    is_waiting = planned.blockers and planned.blockers[0].reason not in STALLED_REASONS
+    return WAITING_S if is_waiting else IDLE_S
+
+
 def _is_independent(action: Action, _refused: Action) -> bool:
-    """Return whether an action is for a key. No refusal may delay a rotation or a revocation."""
-    return isinstance(action, IssueKey | RecordKeys | SetKeyRole | RevokeKey | UpdateSecret)
+    """Return whether an action is for a key or the mode, which no refusal may delay."""
+    return isinstance(
+        action, SetMode | IssueKey | RecordKeys | SetKeyRole | RevokeKey | UpdateSecret
+    )

@@ -18,6 +18,7 @@ from fauna_operator.controllers.database.model import (
     RevokeKey,
     SchemaDiff,
     SetKeyRole,
+    SetMode,
     WriteDatabase,
 )
 from fauna_operator.model import Blocked
@@ -31,6 +32,8 @@ STALLED_REASONS = frozenset(
         Reason.CHANGE_REFUSED,
         Reason.CREATE_REFUSED,
         Reason.DATA_LOSS_NOT_CONFIRMED,
+        Reason.DATABASE_MISSING,
+        Reason.DATABASE_NOT_WRITABLE,
         Reason.DATABASE_REFUSED,
         Reason.DUPLICATE_DATABASE,
         Reason.INDEX_BUILD_FAILED,
@@ -44,6 +47,7 @@ STALLED_REASONS = frozenset(
 SUSPENDED_REASONS = (Reason.CLUSTER_HIBERNATED, Reason.CLUSTER_IS_STANDBY)
 EVENT_REASONS: dict[type[Action], EventReason] = {
     WriteDatabase: EventReason.DATABASE_APPLIED,
+    SetMode: EventReason.DATABASE_APPLIED,
     DeleteDatabase: EventReason.DATABASE_DELETED,
     RetainDatabase: EventReason.DATABASE_RETAINED,
     CommitSchema: EventReason.SCHEMA_APPLIED,
@@ -75,6 +79,7 @@ def status(
         "observedGeneration": database.generation,
         "conditions": conditions(states, stored_conditions(before), database.generation, now),
     }
+    result.update(_managed_database(database, observed, planned))
     keys = [
         _key_status(key, secret)
         for key in database.spec.keys
@@ -93,6 +98,26 @@ def status(
         result["duplicates"] = list(schema.duplicates)
     if planned.consent is not None:  # JSON has lists, which equal those of the stored status
         result["consent"] = msgspec.json.decode(msgspec.json.encode(planned.consent))
+    return result
+
+
+def _managed_database(database: Database, observed: Observation, planned: Plan) -> DatabaseStatus:
+    """Return the ID and the collections, which are remembered, and the mode if it is known."""
+    if not planned.database_id:
+        return {}
+    result: DatabaseStatus = {"databaseID": planned.database_id}
+    collections = database.collections if planned.database_id == database.database_id else ()
+    contents = observed.contents
+    if contents is not None and contents.id == planned.database_id:
+        result["mode"] = contents.mode
+        if contents.mode_change_time:
+            result["modeChangeTime"] = contents.mode_change_time
+        if database.spec.schema is None:
+            collections = ()
+        elif isinstance(contents.schema, SchemaDiff) and not contents.schema.summary:
+            collections = contents.schema.collections
+    if collections:
+        result["collections"] = list(collections)
     return result
 
 

@@ -1,9 +1,11 @@
 """The reconcile loop for the tenants of one FaunaCluster.
 
 Invariants:
-- Keys are revoked only after a lookup has shown that their namespace has no access, or if the spec
-  rules that out for any result of the lookup.
-- Databases are transferred to another namespace only after the former owner's keys are revoked.
+- A tenant is disabled and its keys are revoked only after a lookup has shown that its namespace has
+  no access, or if the spec rules that out for any result of the lookup.
+- Databases pass to a successor only after they were disabled, and have then lost every key, token
+  and access provider. The same tenant at another site loses only the keys of the operator.
+- The operator ends only a mode that it has set itself.
 - No database is ever deleted.
 """
 
@@ -16,6 +18,7 @@ from contextlib import contextmanager
 from fauna_operator.clients.database_api import DatabaseClient
 from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.controllers.database.observe import connect
+from fauna_operator.controllers.tenants.purge import Purge
 from fauna_operator.controllers.tenants.store import Parent, TenantStore
 from fauna_operator.errors import OperatorError, TooLarge, Unreachable
 from fauna_operator.model import Blocked, Desired, names
@@ -29,12 +32,13 @@ from fauna_operator.policy import DEFAULT_POLICY, OperatorPolicy
 from fauna_operator.runtime.change_tracker import CACHE_TTL_S
 from fauna_operator.runtime.reconciler import Reconciler
 from fauna_operator.runtime.tenant_gate import TenantGate
-from fauna_operator.runtime.tenant_ownership import parent_name, sharing_of, tenant_state
+from fauna_operator.runtime.tenant_ownership import DISABLED, parent_name, sharing_of, tenant_state
 from fauna_operator.runtime.writer import ResourceWriter
 
 log = logging.getLogger(__name__)
 
 POLL_S = 15.0  # namespaces and databases are not watched
+TRANSFER_POLL_S = 1.0
 
 
 class TenantsReconciler(Reconciler):
@@ -55,6 +59,8 @@ class TenantsReconciler(Reconciler):
         self._gate = gate
         self._searched: object = None  # the `_data_version` of the last successful search
         self._retry_s = POLL_S
+        self._poll_s = POLL_S
+        self._purges: dict[str, Purge] = {}  # by the name of the parent
 
     async def reconcile(self) -> float | None:
         """Return the seconds until the next reconcile, or None if the cluster is gone.
@@ -74,6 +80,7 @@ class TenantsReconciler(Reconciler):
         if not is_shared and not self._needs_search(resource, cluster):
             return CACHE_TTL_S
         writer = self._writer_for(resource)
+        self._poll_s = POLL_S
         try:
             tenants = await self._reconcile_tenants(writer, cluster)
         except OperatorError as error:
@@ -85,7 +92,7 @@ class TenantsReconciler(Reconciler):
         await _set_tenants(writer, tenants)
         self._searched = _data_version(resource)
         self._retry_s = POLL_S
-        return POLL_S if is_shared or tenants else CACHE_TTL_S
+        return self._poll_s if is_shared or tenants else CACHE_TTL_S
 
     def _needs_search(self, resource: Object, cluster: Desired) -> bool:
         """Return whether to search a cluster that has no known tenants.
@@ -123,23 +130,77 @@ class TenantsReconciler(Reconciler):
                 "the databases belong to another namespace with this name; to transfer them, add "
                 f"{uid} to spec.sharing.approvedNamespaceUIDs"
             )
-        if cluster_status(writer.resource).get("role") == names.STANDBY:
-            return entry
-        with _reporting(entry, "cannot set the limits"):
-            await _update_limits(writer.resource, store, parent)
-        if state in (TenantState.ACTIVE, TenantState.UNKNOWN):
-            return entry
+        is_standby = cluster_status(writer.resource).get("role") == names.STANDBY
+        standby_uid = _standby_uid(writer.resource, parent)
+        if is_standby and state == TenantState.APPROVED:
+            standby_uid = uid
+        if standby_uid and state in (TenantState.APPROVED, TenantState.UNKNOWN):
+            entry["standbyUID"] = standby_uid
+        if not is_standby:
+            with _reporting(entry, "cannot set the limits"):
+                await _update_limits(writer.resource, store, parent)
+            if state == TenantState.ACTIVE and parent.owner.withdrawal:
+                with _reporting(entry, "cannot enable the databases"):
+                    parent = await store.admit(parent, parent.owner)
+                    event = Event(EventReason.TENANT_ENABLED, f"enabled {parent.name} again")
+                    await self._emit(writer, event)
+            elif state not in (TenantState.ACTIVE, TenantState.UNKNOWN):
+                parent = await self._end_access(writer, store, parent, entry, uid)
+        if parent.mode == DISABLED:
+            entry["disabled"] = True
+        return entry
+
+    async def _end_access(
+        self,
+        writer: ResourceWriter,
+        store: TenantStore,
+        parent: Parent,
+        entry: TenantStatus,
+        uid: str,
+    ) -> Parent:
+        """End the access of a parent's owner, and pass it to the namespace `uid` if it is approved.
+
+        Report the progress in `entry`, and return the parent's new state.
+        """
+        state = entry["state"]
+        is_approved = state == TenantState.APPROVED
+        other_sites = entry.get("standbyUID"), *parent.owner.former_uids
+        is_same_tenant = is_approved and uid in other_sites and parent.mode != DISABLED
+        if not is_same_tenant and parent.mode != DISABLED:
+            with _reporting(entry, "cannot disable the databases, which needs feature level 2"):
+                parent = await store.disable(parent)
+                event = Event(EventReason.TENANT_DISABLED, f"disabled {parent.name}: {state}")
+                await self._emit(writer, event)
         with _reporting(entry, "cannot revoke the keys"):
             if count := await store.revoke_keys(parent):
                 message = f"revoked the keys of {parent.name}, {count} in all: {state}"
                 await self._emit(writer, Event(EventReason.TENANT_KEYS_REVOKED, message))
             entry["keysRevoked"] = True
-        if state == TenantState.APPROVED and entry.get("keysRevoked"):
+        if is_approved and entry.get("keysRevoked"):
             with _reporting(entry, "cannot transfer the databases"):
-                await store.set_owner(parent, parent.owner.transferred_to(uid))
-                message = f"transferred {parent.name} to the namespace with the UID {uid}"
-                await self._emit(writer, Event(EventReason.TENANT_TRANSFERRED, message))
-        return entry
+                if is_same_tenant or await self._purge(writer.resource, store, parent, entry):
+                    parent = await store.admit(parent, parent.owner.transferred_to(uid))
+                    message = f"transferred {parent.name} to the namespace with the UID {uid}"
+                    await self._emit(writer, Event(EventReason.TENANT_TRANSFERRED, message))
+        return parent
+
+    async def _purge(
+        self, cluster: Object, store: TenantStore, parent: Parent, entry: TenantStatus
+    ) -> bool:
+        """Continue to delete the access to a parent if it is disabled. Return True at the end."""
+        if parent.mode != DISABLED:
+            return False
+        version = _data_version(cluster), parent.mode_ts
+        purge = self._purges.get(parent.name)
+        if purge is None or purge.version != version:
+            purge = self._purges[parent.name] = Purge(parent.name, version)
+        is_complete = await purge.advance(store.client, store.root)
+        if is_complete:
+            del self._purges[parent.name]
+        else:
+            entry["message"] = "deleting the former tenant's keys, tokens and access providers"
+        self._poll_s = TRANSFER_POLL_S
+        return is_complete
 
     async def _state(self, sharing: Sharing, parent: Parent) -> tuple[TenantState, str]:
         """Return a tenant's state, and the UID of its namespace or "". Raises `OperatorError`."""
@@ -178,13 +239,24 @@ async def _set_tenants(writer: ResourceWriter, tenants: list[TenantStatus]) -> N
     await writer.set_status({**others, "tenants": tenants} if tenants else others)
 
 
+def _standby_uid(cluster: Object, parent: Parent) -> str:
+    """Return the stored `standbyUID` of a tenant, or ""."""
+    for entry in cluster_status(cluster).get("tenants", []):
+        if entry["database"] == parent.name:
+            return entry.get("standbyUID", "")
+    return ""
+
+
 def _unknown(entry: TenantStatus, message: str) -> TenantStatus:
-    return {
+    unknown: TenantStatus = {
         "namespace": entry["namespace"],
         "database": entry["database"],
         "state": TenantState.UNKNOWN,
         "message": message,
     }
+    if "standbyUID" in entry:
+        unknown["standbyUID"] = entry["standbyUID"]
+    return unknown
 
 
 def _data_version(cluster: Object) -> object:

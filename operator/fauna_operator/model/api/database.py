@@ -32,6 +32,8 @@ from fauna_operator.model.api.markers import (
 from fauna_operator.model.api.units import milliseconds, quantity
 from fauna_operator.model.objects import Key, Object
 
+# The `mode` of the `Database` document for each value of `spec.mode`.
+MODES = {"ReadWrite": None, "ReadOnly": "read_only", "Disabled": "disabled"}
 _LABEL = "[a-z0-9]([-a-z0-9]*[a-z0-9])?"
 
 
@@ -178,8 +180,9 @@ class DatabaseSpec(msgspec.Struct, frozen=True, rename="camel"):
     ways. If this field is absent, the operator does not change the schema."""
 
     confirm: Annotated[ConsentCode, OPTIONAL] = ""
-    """The code from `status.consent`, which allows one schema change that discards data. It
-    confirms no other change and is valid for no other object, so it can stay in the manifest."""
+    """The code from `status.consent`, which allows one schema change that discards data, or gives
+    up a database that is gone. It confirms nothing else and is valid for no other object, so it can
+    stay in the manifest."""
 
     keys: Annotated[tuple[KeySpec, ...], Length(max=32), KeyedBy("name"), OPTIONAL] = ()
     """The keys of the database's applications. Removing an entry revokes the key at once and
@@ -198,6 +201,12 @@ class DatabaseSpec(msgspec.Struct, frozen=True, rename="camel"):
     """The limits of the database together with its child databases. No key of the database can
     change them. A limit that is omitted here is removed. If this field is absent, the operator does
     not change the limits."""
+
+    mode: Annotated[str, OneOf(*MODES), OPTIONAL] = ""
+    """Restricts the database and its child databases. `ReadOnly` refuses writes, logins and schema
+    changes. `Disabled` also rejects every key, token and JWT. Both need feature level 2, and no key
+    of the database can undo them. If this field is absent, the operator does not change the mode,
+    so set `ReadWrite` to end a restriction."""
 
     @property
     def settings(self) -> dict[str, object]:
@@ -243,6 +252,20 @@ class DatabaseStatus(TypedDict, total=False):
     observedGeneration: Int64
     """The `metadata.generation` that this status describes."""
 
+    databaseID: str
+    """The `global_id` of the database that this resource manages. The operator continues with
+    another database of the same name only after `spec.confirm`."""
+
+    mode: str
+    """The database's own mode: ReadWrite, ReadOnly or Disabled."""
+
+    modeChangeTime: Time
+    """The exact time of the transaction that last changed the mode."""
+
+    collections: list[str]
+    """Up to 256 collections of the last schema that was applied. If one of them disappears, the
+    operator creates it again only after `spec.confirm`."""
+
     keys: list[KeyStatus]
     """The keys that have been written to a Secret."""
 
@@ -255,7 +278,7 @@ class DatabaseStatus(TypedDict, total=False):
     the duplicates, the query `COLLECTION.definition.update({})` counts them again."""
 
     consent: Annotated[Object, DecodedAs(Consent)]
-    """The data that the schema would discard, and the code for `spec.confirm` that allows it."""
+    """The data that would be lost, and the code for `spec.confirm` that allows it."""
 
     conditions: Annotated[list[Condition], KeyedBy("type")]
     """The conditions Ready, Reconciling and Stalled. While the cluster is hibernated or a standby,
@@ -286,6 +309,7 @@ FAUNA_DATABASE = CustomResource(
         Column("Reason", ".status.conditions[0].reason"),  # of Ready, or else of Suspended
         Column("Age", ".metadata.creationTimestamp", "date"),
         Column("Database", ".spec.name", wide=True),
+        Column("Mode", ".status.mode", wide=True),
         Column("Message", ".status.conditions[0].message", wide=True),
     ),
 )

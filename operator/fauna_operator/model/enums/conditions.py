@@ -212,6 +212,8 @@ class Reason(StrEnum):
     CLUSTER_IS_STANDBY = "ClusterIsStandby"
     CLUSTER_NOT_FOUND = "ClusterNotFound"
     DATA_LOSS_NOT_CONFIRMED = "DataLossNotConfirmed"
+    DATABASE_MISSING = "DatabaseMissing"
+    DATABASE_NOT_WRITABLE = "DatabaseNotWritable"
     DATABASE_REFUSED = "DatabaseRefused"
     DUPLICATE_DATABASE = "DuplicateDatabase"
     INDEX_BUILD_FAILED = "IndexBuildFailed"

@@ -89,6 +89,8 @@ class EventReason(StrEnum):
     BACKUP_DATA_RETAINED = "BackupDataRetained"
 
     # Shared clusters
+    TENANT_DISABLED = "TenantDisabled"
+    TENANT_ENABLED = "TenantEnabled"
     TENANT_KEYS_REVOKED = "TenantKeysRevoked"
     TENANT_TRANSFERRED = "TenantTransferred"
 
@@ -104,6 +106,8 @@ class EventReason(StrEnum):
     CHANGE_REFUSED = "ChangeRefused"
     CREATE_REFUSED = "CreateRefused"
     DATA_LOSS_NOT_CONFIRMED = "DataLossNotConfirmed"
+    DATABASE_MISSING = "DatabaseMissing"
+    DATABASE_NOT_WRITABLE = "DatabaseNotWritable"
     DATABASE_REFUSED = "DatabaseRefused"
     DUPLICATE_DATABASE = "DuplicateDatabase"
     INDEX_BUILD_FAILED = "IndexBuildFailed"

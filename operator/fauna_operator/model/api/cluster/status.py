@@ -541,6 +541,13 @@ class TenantStatus(TypedDict, total=False):
     state: Annotated[TenantState, UNVALIDATED]
     """Active, Approved, NotApproved, NotAllowed, NamespaceDeleted, Detached or Unknown."""
 
+    disabled: bool
+    """True if the namespace's databases accept no key, token or JWT."""
+
+    standbyUID: str
+    """The UID of the namespace, if it was approved while this cluster was a standby. After a
+    promotion, it continues as the same tenant, with its own keys, tokens and access providers."""
+
     keysRevoked: bool
     """True if the operator has verified that none of the keys that it issued remains."""
 
