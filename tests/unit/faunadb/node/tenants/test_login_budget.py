@@ -1,6 +1,5 @@
 """The budget for the work that the caller of a login controls (safety rule 46)."""
 
-import json
 from itertools import count
 from typing import Any
 
@@ -12,7 +11,7 @@ from faunadb.node.requests import Caller, Fql, Query
 from faunadb.node.tenants import logins
 from faunadb.node.tenants.tenant import LOGINS, group_of
 from support.node.cluster import Host
-from support.node.costly_requests import clear_caches
+from support.node.costly_requests import body_of, clear_caches
 from support.node.helpers import statuses
 from support.node.logins import Site
 
@@ -46,7 +45,7 @@ def site(monkeypatch: pytest.MonkeyPatch) -> Site:
 def keeps_its_place(site: Site, host: Host, text: object, caller: Caller) -> bool:
     """Run a query that must succeed, and return whether it was a login until its end."""
     outcomes: list[Any] = []
-    call = Call(Query(Fql(json.dumps({"query": text}).encode()), caller), outcomes.append)
+    call = Call(Query(Fql(body_of(text), typecheck=True), caller), outcomes.append)
     host.member.router.submit(call)
     site.finish()
     assert [200] == statuses(outcomes), outcomes
@@ -62,6 +61,19 @@ def test_honest_login_needs_a_third_of_the_budget_with_cold_caches(
         clear_caches()
 
         assert keeps_its_place(site, host, HONEST[form], site.visitor)
+
+
+def test_login_is_not_charged_for_parsing_a_stored_type(site: Site) -> None:
+    countries = " | ".join(f'"C{number}"' for number in range(249)) + " | Null"
+    site.change(
+        f"Collection.create({{ name: 'Home', fields: {{ land: {{ signature: '{countries}' }} }} }})"
+    )
+    site.add_functions({"home": "word => { logIn(word); Home.create({}) }"})
+    site.change("home.definition.update({ signature: '(word: String) => Home' })")
+    caller = site.key("server")
+    clear_caches()
+
+    assert keeps_its_place(site, site.follower, "home('sesame') { id, land }", caller)
 
 
 def test_login_keeps_its_place_while_its_functions_are_searched_in_steps(
@@ -89,6 +101,7 @@ def test_login_keeps_its_place_while_its_functions_are_searched_in_steps(
         ("visitor", "enter('sesame', {}).slow", 1),
         ("visitor", "peek('sesame') { slow }", 0),
         ("visitor", f"enter('sesame', {{ a: [{'0,' * 800}] }}).id", 1),
+        ("visitor", f"let a = [{'[],' * 100}]; enter('sesame', {{ a: [{'a,' * 100}] }}).id", 1),
         ("server", f"{LONG}\nenter('sesame', {{}}).id", 1),
         ("server", "enter('sesame', {})\nslowLogIn('sesame')", 1),
         ("server", f"Credential(1)!.verify('sesame')\n{LONG}", 0),
