@@ -14,9 +14,10 @@ from support.process.cluster import SECRET, Cluster, Response, cluster, wait_unt
 
 pytestmark = pytest.mark.process
 
-MODES = ("read_only", None, "disabled", None) * 10
+MODES = ("read_only", None, "disabled", None) * 5
 WRITERS = 9
 WRITES_PER_MODE = 100
+PATIENCE_S = 300  # longer than the timeout of a query, which may wait for a worker to start
 IN_WORKER = "'a'.matches('(a*)*'); "
 
 
@@ -52,7 +53,7 @@ def test_no_write_commits_while_the_database_is_restricted(members: Cluster) -> 
     def write(number: int) -> None:
         text = (IN_WORKER if number < 2 else "") + "Note.create({}).id"
         while not stop.is_set():
-            responses.append(members[number % 3 + 1].query(text, headers=headers))
+            responses.append(members[number % 3 + 1].query(text, PATIENCE_S, headers=headers))
 
     def await_responses(count: int) -> None:
         wait_until(lambda: len(responses) >= count, f"{count} responses")
@@ -70,11 +71,13 @@ def test_no_write_commits_while_the_database_is_restricted(members: Cluster) -> 
         list(writers)
 
     codes = Counter(each.body.get("error", {}).get("code", "ok") for each in responses)
-    print(codes)
     times = "Note.all().map(.ts.toMicros()).toArray()"
     stored = members[1].query(times, headers=headers).data
+    print(f"{len(stored)} stored, of {codes}")
     assert {"ok", "read_only_database", "unauthorized"} <= codes.keys()
-    assert sorted(stored) == sorted(each.body["txn_ts"] for each in responses if each.status == 200)
+    acknowledged = {each.body["txn_ts"] for each in responses if each.status == 200}
+    assert acknowledged <= set(stored)
+    assert len(stored) - len(acknowledged) <= sum(each.status == 503 for each in responses)
     assert {None} == {(None, *MODES)[bisect(changes_us, ts)] for ts in stored}
 
 

@@ -2,30 +2,34 @@
 
 import time
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
-from faunadb.model.codec import FEATURE_LEVEL
+from released_versions import released_versions
 from support import upgrade
 from support.process.cluster import Cluster, MemberProcess, cluster, wait_until
 
 pytestmark = pytest.mark.process
 
-NEXT_LEVEL = FEATURE_LEVEL + 1
 OBSERVATION_S = 3.0  # covers several of the leader's once-per-second checks
 
 
-@pytest.fixture(scope="module")
-def next_version(tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
-    """The environment variables that make `faunadb` run the patched next version."""
-    return upgrade.next_version(tmp_path_factory.mktemp("next")).environment
+@pytest.fixture(params=["0.3.0", upgrade.REHEARSAL])
+def versions(request: pytest.FixtureRequest, tmp_path: Path) -> tuple[upgrade.Tree, upgrade.Tree]:
+    """An old version, and a new one with a higher feature level."""
+    for release in released_versions():
+        if release.version == request.param:
+            return upgrade.committed_version(release.commit, tmp_path), upgrade.WORKING_TREE
+    return upgrade.upgrade_trees(request.param, tmp_path)
 
 
 @pytest.fixture
-def mixed_cluster(next_version: dict[str, str]) -> Iterator[Cluster]:
-    """A leader on the next version and two followers on the current one."""
-    with cluster(3) as members:
-        restart_as(members, members[1], next_version)
+def mixed_cluster(versions: tuple[upgrade.Tree, upgrade.Tree]) -> Iterator[Cluster]:
+    """A leader on the new version and two followers on the old one."""
+    old, new = versions
+    with cluster(3, environments=dict.fromkeys((1, 2, 3), old.environment)) as members:
+        restart_as(members, members[1], new.environment)
         members.move_leadership(members[1])
         yield members
 
@@ -44,18 +48,19 @@ def level(member: MemberProcess) -> int:
 
 
 def test_feature_level_rises_only_after_all_members_upgrade(
-    mixed_cluster: Cluster, next_version: dict[str, str]
+    mixed_cluster: Cluster, versions: tuple[upgrade.Tree, upgrade.Tree]
 ) -> None:
     """After the level has risen, the old version refuses to start."""
+    old, new = versions
     until_s = time.monotonic() + OBSERVATION_S
     while time.monotonic() < until_s:
         assert 2 == mixed_cluster[1].query("1 + 1").data
-    assert [FEATURE_LEVEL] * 3 == [level(member) for member in mixed_cluster.members]
+    assert [old.feature_level] * 3 == [level(member) for member in mixed_cluster.members]
 
     for member in (mixed_cluster[2], mixed_cluster[3]):
-        restart_as(mixed_cluster, member, next_version)
+        restart_as(mixed_cluster, member, new.environment)
     wait_until(
-        lambda: {NEXT_LEVEL} == {level(member) for member in mixed_cluster.members},
+        lambda: {new.feature_level} == {level(member) for member in mixed_cluster.members},
         "the level rises",
     )
 
@@ -65,7 +70,7 @@ def test_feature_level_rises_only_after_all_members_upgrade(
         "the level is in the checkpoint, to which a start returns",
     )
     mixed_cluster[3].kill()
-    mixed_cluster[3].environment = {}
+    mixed_cluster[3].environment = old.environment
     mixed_cluster[3].start()
     assert 78 == mixed_cluster[3].exit_code()
     assert "too-new" == mixed_cluster[3].last_line()["reason"]
