@@ -15,6 +15,7 @@ import msgspec
 
 from faunadb.errors import Contended, DeadlineExceeded, FaunaError, InvalidRequest, TooManyPending
 from faunadb.model.codec import QueryResponse, RequestId
+from faunadb.model.limits import DISABLED, READ_ONLY
 from faunadb.node.call import Call
 from faunadb.node.requests import Caller, Fql, Outcome, Query
 from faunadb.raft.entries import MemberId
@@ -53,6 +54,21 @@ INSERT = "Unique.create({ key: key, value: value })\ntrue"
 READ_BY_INDEX = "Register.byNumber(number).first()!.value"  # the index may not exist
 NO_INDEX = b'"invalid_query"', b'"invalid_function_invocation"', b'"invalid_index_invocation"'
 FIND = "Unique.where(.key == key).first()?.value"
+NOTE_WRITERS = 3
+PAUSE_US_MAX = 40 * US_PER_MS
+CHILD = ("tenant", "shop")
+MODE_SETUP = (
+    ((), 'Database.byName("tenant") ?? Database.create({ name: "tenant" })'),
+    (CHILD[:1], 'Database.byName("shop") ?? Database.create({ name: "shop" })'),
+    (CHILD, 'Collection.byName("Note") ?? Collection.create({ name: "Note" })'),
+)
+CHANGE_MODE = """
+let database = Database.byName("tenant")!
+let before = [database.mode != null, database.mode_ts?.toMicros() ?? 0]
+database.update({ mode: MODE })
+before
+"""
+WRITE_NOTE = "Note.create({}).id"
 _NEVER_APPLIED = (TooManyPending, DeadlineExceeded, Contended, InvalidRequest)
 
 
@@ -318,6 +334,70 @@ class Client:
                 ts=ts,
             )
         )
+
+
+class ModeChanges:
+    """Writes to a database that race with changes of its parent's mode (safety rule 47).
+
+    Each change returns the mode that it replaces and the `mode_ts` of that mode, so it describes a
+    whole period even if other responses were lost.
+    """
+
+    def __init__(self, scheduler: Scheduler, hosts: dict[MemberId, Host]) -> None:
+        self._scheduler = scheduler
+        self._hosts = hosts
+        self._periods: list[tuple[bool, int, int]] = []  # whether restricted, the start and the end
+        self._writes: list[tuple[bool, int]] = []  # whether refused, and the timestamp
+        self._is_stopped = False
+        self._change()
+        for _ in range(NOTE_WRITERS):
+            self._write()
+
+    def check(self) -> None:
+        """Stop, and raise `Violation` unless exactly the writes under a mode were refused."""
+        self._is_stopped = True
+        for is_restricted, start_us, end_us in self._periods:
+            for is_refused, ts in self._writes:
+                if start_us < ts < end_us:
+                    verdict = "refused" if is_refused else "accepted"
+                    self._scheduler.coverage[f"write {verdict} between changes of the mode"] += 1
+                    if is_refused != is_restricted:
+                        raise Violation(f"the write at {ts} was {verdict} contrary to the mode")
+
+    def _change(self) -> None:
+        mode = self._scheduler.rng.choice([None, None, READ_ONLY, DISABLED])
+        text = CHANGE_MODE.replace("MODE", msgspec.json.encode(mode).decode())
+        self._send(text, (), self._record_change, self._change)
+
+    def _record_change(self, response: QueryResponse) -> None:
+        if response.http_status == 200:
+            is_restricted, since_us = msgspec.json.decode(response.data)
+            self._periods.append((is_restricted, since_us, response.txn_ts))
+        elif b'"constraint_failure"' not in response.data:  # The feature level may be too low.
+            raise Violation(f"a change of the mode failed with {response.data!r}")
+
+    def _write(self) -> None:
+        text = SLOW + WRITE_NOTE if self._scheduler.occurs(0.3) else WRITE_NOTE
+        self._send(text, CHILD, self._record_write, self._write)
+
+    def _record_write(self, response: QueryResponse) -> None:
+        self._writes.append((response.http_status != 200, response.txn_ts))
+
+    def _send(
+        self,
+        text: str,
+        path: tuple[str, ...],
+        record: Callable[[QueryResponse], None],
+        repeat: Callable[[], None],
+    ) -> None:
+        def done(*_: object, **__: object) -> None:
+            scheduler.after(scheduler.uniform_us(0, PAUSE_US_MAX), "client", repeat)
+
+        scheduler = self._scheduler
+        if not self._is_stopped:
+            request = RequestId(EPOCH_US + scheduler.now_us, scheduler.rng.randbytes(16))
+            query = make_query(text, {}, request=request, path=path)
+            ClientRequest(scheduler, self._hosts, query, done=done, on_response=record)
 
 
 def make_query(

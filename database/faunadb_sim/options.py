@@ -80,7 +80,7 @@ class Options(msgspec.Struct, frozen=True):
     slow_sync_ms: float  # of a random subset of the disks
     slow_link_ms: float  # added to the latency of every link
 
-    mode_changes_s: float  # the duration of the phase in `modes.py`, or 0
+    mode_changes_s: float  # the duration of the phase with `ModeChanges`, or 0
     role_changes_s: float  # the duration of the last phase (`fencing/role_changes.py`), or 0
 
     def feature_level_at(self, now_us: int) -> int:

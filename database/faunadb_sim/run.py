@@ -38,15 +38,17 @@ from faunadb.node.query.engine import QueryEngine
 from faunadb.node.requests import Outcome
 from faunadb.raft.entries import NO_ENTRY, Configuration, Index, MemberId
 from faunadb.raft.events import Role
-from faunadb_sim import disaster_recovery, history, modes
+from faunadb_sim import disaster_recovery, history
 from faunadb_sim.clients import (
     IS_ITEM_INDEX_RIGHT,
     ITEM_INDEX_STATUS,
     ITEM_SETUP,
+    MODE_SETUP,
     REGISTERS,
     SETUP,
     UNIQUE_PERIOD_US,
     Client,
+    ModeChanges,
     make_query,
 )
 from faunadb_sim.faults import FaultInjector, SlowHardware
@@ -252,9 +254,9 @@ class Simulation:
 
     def _change_modes(self) -> None:
         self.scheduler.record("=== mode changes")
-        for path, text in modes.SETUP:
+        for path, text in MODE_SETUP:
             self._query_until_success(text, path)
-        changes = modes.ModeChanges(self.scheduler, self.hosts)
+        changes = ModeChanges(self.scheduler, self.hosts)
         self._run_with_faults(self.options, self.options.mode_changes_s)
         changes.check()
         self._recover()

@@ -6,10 +6,10 @@ from typing import Literal
 
 from fauna_operator.model.api.backup import BackupStatus
 from fauna_operator.model.api.cluster.data import Standby
+from fauna_operator.model.api.cluster.sharing import TenantStatus
 from fauna_operator.model.api.cluster.status import (
     CaRotationStatus,
     MemberStatus,
-    TenantStatus,
     cluster_status,
     stored_role,
 )

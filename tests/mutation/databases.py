@@ -17,14 +17,14 @@ MUTATIONS = (
     ),
     Mutation(
         name="mode is not inherited",
-        file="model/modes.py",
-        old="in databases:",
-        new="in databases[-1:]:",
+        file="model/limits.py",
+        old="definition in databases:",
+        new="definition in databases[-1:]:",
         test=f"{MODES}::test_every_write_is_refused",
     ),
     Mutation(
         name="read-only database accepts new secrets",
-        file="node/query/read_only.py",
+        file="node/query/engine.py",
         old=" and (raw == mvcc.DELETED or caller.ignores_limits)",
         new="",
         test=f"{MODES}::test_every_write_is_refused",
@@ -38,7 +38,7 @@ MUTATIONS = (
     ),
     Mutation(
         name="mode is accepted below its feature level",
-        file="model/modes.py",
+        file="model/limits.py",
         old="LEVEL = 2",
         new="LEVEL = 1",
         test=f"{MODES}::test_mode_is_refused_until_every_member_supports_it",

@@ -1,4 +1,4 @@
-"""The limit on names, and the `limits` of a `Database` document.
+"""The limit on names, and the `limits` and the `mode` of a `Database` document.
 
 Those apply to the database and all its descendants. The document is stored in the parent, so no
 secret of the database itself can change them.
@@ -13,6 +13,9 @@ REQUESTS_PER_SECOND = "requests_per_second"
 STORAGE_BYTES = "storage_bytes"
 QUERY_TIMEOUT_MS = "query_timeout_ms"
 DATABASE_COUNT = "databases"  # of the descendants, at any depth
+READ_ONLY = "read_only"
+DISABLED = "disabled"
+MODES_FEATURE_LEVEL = 2
 
 
 def limits_on_path(databases: Sequence[Document], name: str) -> tuple[tuple[int, int], ...]:
@@ -23,3 +26,15 @@ def limits_on_path(databases: Sequence[Document], name: str) -> tuple[tuple[int,
         if isinstance(limits, dict) and isinstance(value := limits.get(name), int):
             found.append((database.id, int(value)))
     return tuple(found)
+
+
+def mode_on_path(databases: Sequence[Document]) -> str | None:
+    """Return the strictest mode of these definitions, or None if none has a mode."""
+    strictest = None
+    for definition in databases:
+        mode = definition.data.get("mode")
+        if mode == DISABLED:
+            return DISABLED
+        if mode is not None:
+            strictest = READ_ONLY
+    return strictest

@@ -28,7 +28,7 @@ from faunadb.fql.auth.access_providers import authenticate_jwt
 from faunadb.fql.auth.credentials import SecretClaim
 from faunadb.fql.runtime.state import Context
 from faunadb.fql.runtime.view import View
-from faunadb.model.modes import DISABLED, mode_on_path
+from faunadb.model.limits import DISABLED, mode_on_path
 from faunadb.model.schema import Document, SystemCollection
 
 DATABASE_DEPTH_MAX = 10  # Each level adds two lookups to every request below it.

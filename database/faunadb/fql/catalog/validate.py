@@ -29,8 +29,7 @@ from faunadb.fql.runtime.view import Document
 from faunadb.fql.syntax.diagnostics import Diagnostic, InvalidQuery
 from faunadb.fql.syntax.nodes import ShortLambda
 from faunadb.fql.syntax.parser import parse_type
-from faunadb.model.limits import DATABASE_COUNT, limits_on_path
-from faunadb.model.modes import MODES_FEATURE_LEVEL
+from faunadb.model.limits import DATABASE_COUNT, MODES_FEATURE_LEVEL, limits_on_path
 from faunadb.model.schema import USER_COLLECTION_MIN, SystemCollection
 from faunadb.model.values import Ref
 

@@ -29,8 +29,8 @@ from faunadb.fql.runtime.budget import STEPS_ON_LOOP, Budget, OverBudget
 from faunadb.fql.runtime.compile_budget import within_budget
 from faunadb.fql.runtime.state import SERVER_ROLES, Context
 from faunadb.model.codec import HashResult, PasswordCheck, QueryResponse
-from faunadb.model.modes import mode_on_path
-from faunadb.model.schema import ROOT, CollectionDefinition, Schema
+from faunadb.model.limits import DISABLED, mode_on_path
+from faunadb.model.schema import ROOT, CollectionDefinition, Schema, SystemCollection
 from faunadb.node.activity.models import Shape
 from faunadb.node.activity.totals import ShapeTotals
 from faunadb.node.call import Call
@@ -43,11 +43,15 @@ from faunadb.node.query.internal_error import INTERNAL_ERROR_RESPONSE, INTERNAL_
 from faunadb.node.query.metered_reader import MeteredReader
 from faunadb.node.query.past_roles import with_role_times
 from faunadb.node.query.program_cache import ProgramCache
-from faunadb.node.query.read_only import mode_allows, read_only_response
-from faunadb.node.query.responses import forbidden_response, unauthorized_response
-from faunadb.node.requests import Access, Fql, NotReadOnly, Query
+from faunadb.node.query.responses import (
+    forbidden_response,
+    read_only_response,
+    unauthorized_response,
+)
+from faunadb.node.requests import Access, Caller, Fql, NotReadOnly, Query
 from faunadb.node.tenants.logins import handles_passwords, parse_request, plain_call
 from faunadb.store.indexes.entries import Compute
+from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.keyspace.ports import Reader
 from faunadb.store.transaction import QueryView, SchemaOf
 from faunadb.store.writes.buffer import Buffer
@@ -55,6 +59,10 @@ from faunadb.store.writes.dead_ranges import DeadRanges
 from faunadb.store.writes.effects import Effects, ReadSet
 
 CONTEXTS_CACHED_MAX = 64
+# The index of each of these collections has the collection's ID.
+_SECRETS = frozenset(
+    coll.to_bytes(4, "big") for coll in (SystemCollection.KEY, SystemCollection.TOKEN)
+)
 T = TypeVar("T")
 Arguments = TypeVarTuple("Arguments")
 
@@ -296,7 +304,7 @@ class QueryEngine:
             if (
                 mode
                 and response.http_status == 200
-                and not mode_allows(mode, query.caller, effects)
+                and not _mode_allows(mode, query.caller, effects)
             ):
                 response = read_only_response(mode, response)
             if used.is_audited and response.http_status == 200:
@@ -352,6 +360,16 @@ class QueryEngine:
         if kind.denied_action and response.http_status == Forbidden.http_status:
             response = with_denial(response, query, view, kind.denied_action)
         return response, view
+
+
+def _mode_allows(mode: str, caller: Caller, effects: Effects) -> bool:
+    """Return whether `caller` may commit `effects` under a database's mode (safety rule 47)."""
+    if caller.ignores_limits and mode == DISABLED:
+        return True
+    return not effects.deferred and all(
+        prefix[keys.OWNER] in _SECRETS and (raw == mvcc.DELETED or caller.ignores_limits)
+        for prefix, raw in effects.writes
+    )
 
 
 def _reservable(query: Query, context: Context, schema: Schema) -> frozenset[int] | None:

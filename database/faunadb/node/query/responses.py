@@ -2,7 +2,7 @@
 
 import msgspec
 
-from faunadb.errors import Forbidden, QueryError, Unauthorized
+from faunadb.errors import Forbidden, QueryError, ReadOnlyDatabase, Unauthorized
 from faunadb.fql import evaluate
 from faunadb.fql.wire.plans import Access
 from faunadb.fql.wire.tagged import CheckText, Format, encode_error, fill_transaction_time
@@ -71,6 +71,22 @@ def forbidden_response(message: str, schema_version: int) -> QueryResponse:
     """Return the response to a caller whose role does not allow its kind of request."""
     data = msgspec.json.encode({"code": Forbidden.code, "message": message})
     return QueryResponse(Forbidden.http_status, data, "", 0, schema_version)
+
+
+def read_only_response(mode: str, discarded: QueryResponse) -> QueryResponse:
+    """Return the refusal that replaces the response of a write."""
+    message = (
+        f"The write was not applied, because the database or an ancestor has the mode `{mode}`. "
+        "Ask an administrator of its parent database to remove the mode."
+    )
+    return QueryResponse(
+        ReadOnlyDatabase.http_status,
+        msgspec.json.encode({"code": ReadOnlyDatabase.code, "message": message}),
+        "",
+        0,
+        discarded.schema_version,
+        password_checks=discarded.password_checks,
+    )
 
 
 def fill_txn_time(response: QueryResponse, ts: int) -> QueryResponse:

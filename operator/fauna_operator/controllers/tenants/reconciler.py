@@ -23,8 +23,8 @@ from fauna_operator.controllers.tenants.store import Parent, TenantStore
 from fauna_operator.errors import OperatorError, TooLarge, Unreachable
 from fauna_operator.model import Blocked, Desired, names
 from fauna_operator.model.actions import Event
-from fauna_operator.model.api.cluster.sharing import Sharing
-from fauna_operator.model.api.cluster.status import TenantStatus, cluster_status, internal
+from fauna_operator.model.api.cluster.sharing import Sharing, TenantStatus
+from fauna_operator.model.api.cluster.status import cluster_status, internal
 from fauna_operator.model.conditions import has_quorum
 from fauna_operator.model.enums import EventReason, TenantState
 from fauna_operator.model.objects import Key, Object

@@ -1,7 +1,7 @@
 """The part of a FaunaCluster's spec that lets other namespaces declare databases in it."""
 
 from collections.abc import Mapping
-from typing import Annotated
+from typing import Annotated, TypedDict
 
 import msgspec
 
@@ -10,6 +10,7 @@ from fauna_operator.model.api.database import LimitsSpec
 from fauna_operator.model.api.markers import (
     OPTIONAL,
     UNIQUE,
+    UNVALIDATED,
     Length,
     OneOf,
     Pattern,
@@ -17,6 +18,7 @@ from fauna_operator.model.api.markers import (
     Rule,
     marked,
 )
+from fauna_operator.model.enums import TenantState
 
 NamespaceUid = Annotated[
     str, Length(max=36), Pattern("^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$")
@@ -108,3 +110,29 @@ class Sharing(msgspec.Struct, frozen=True, rename="camel"):
         """Return whether a namespace with these labels is listed or selected."""
         selector = self.namespace_selector
         return namespace in self.namespaces or (selector is not None and selector.matches(labels))
+
+
+class TenantStatus(TypedDict, total=False):
+    """An entry of `status.tenants`, which the tenants controller writes."""
+
+    namespace: str
+    """The name of the namespace."""
+
+    database: str
+    """The top-level database that contains the namespace's databases."""
+
+    state: Annotated[TenantState, UNVALIDATED]
+    """Active, Approved, NotApproved, NotAllowed, NamespaceDeleted, Detached or Unknown."""
+
+    disabled: bool
+    """True if the namespace's databases accept no key, token or JWT."""
+
+    standbyUID: str
+    """The UID of the namespace, if it was approved while this cluster was a standby. After a
+    promotion, it continues as the same tenant, with its own keys, tokens and access providers."""
+
+    keysRevoked: bool
+    """True if the operator has verified that none of the keys that it issued remains."""
+
+    message: str
+    """The cause of a failure, or what you can do next."""

@@ -9,6 +9,7 @@ from typing import Annotated, Any, Literal, TypedDict, cast
 
 import msgspec
 
+from fauna_operator.model.api.cluster.sharing import TenantStatus
 from fauna_operator.model.api.common import Condition, Int32, Int64, Time, as_json, decode_status
 from fauna_operator.model.api.consent import Consent
 from fauna_operator.model.api.markers import (
@@ -28,7 +29,6 @@ from fauna_operator.model.enums import (
     OperationStep,
     OperationType,
     RestorePhase,
-    TenantState,
 )
 from fauna_operator.model.objects import Object
 
@@ -527,32 +527,6 @@ class BackupSummary(TypedDict, total=False):
 
     lastVerifiedTime: Time
     """The time when a backup was last verified."""
-
-
-class TenantStatus(TypedDict, total=False):
-    """An entry of `status.tenants`, which the tenants controller writes."""
-
-    namespace: str
-    """The name of the namespace."""
-
-    database: str
-    """The top-level database that contains the namespace's databases."""
-
-    state: Annotated[TenantState, UNVALIDATED]
-    """Active, Approved, NotApproved, NotAllowed, NamespaceDeleted, Detached or Unknown."""
-
-    disabled: bool
-    """True if the namespace's databases accept no key, token or JWT."""
-
-    standbyUID: str
-    """The UID of the namespace, if it was approved while this cluster was a standby. After a
-    promotion, it continues as the same tenant, with its own keys, tokens and access providers."""
-
-    keysRevoked: bool
-    """True if the operator has verified that none of the keys that it issued remains."""
-
-    message: str
-    """The cause of a failure, or what you can do next."""
 
 
 class StoreRecord(TypedDict, total=False):
