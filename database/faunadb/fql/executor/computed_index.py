@@ -56,8 +56,8 @@ class _NoReadView:
         self._reject()
 
     get = put = delete = is_empty = _reject
-    new_id = free_id = _reject
-    secret = database = child = descendants = feature_level = inspect = at = with_schema_at = _reject
+    new_id = free_id = feature_level = _reject
+    secret = database = child = descendants = inspect = at = with_schema_at = _reject
 
     def scan(self, *_: Any, **__: Any) -> Iterator[Document]:
         self._reject()
