@@ -6,10 +6,10 @@ from typing import Literal
 
 from fauna_operator.model.api.backup import BackupStatus
 from fauna_operator.model.api.cluster.data import Standby
+from fauna_operator.model.api.cluster.sharing import TenantStatus
 from fauna_operator.model.api.cluster.status import (
     CaRotationStatus,
     MemberStatus,
-    TenantStatus,
     cluster_status,
     stored_role,
 )
@@ -93,7 +93,8 @@ def cluster_lines(cluster: Object, backups: Sequence[Object], now: float) -> Ite
 
 def _tenant(tenant: TenantStatus) -> str:
     revoked = "keys revoked" if tenant.get("keysRevoked") else ""
-    parts = tenant["namespace"], tenant["database"], tenant["state"], revoked, tenant.get("message")
+    access = "disabled" if tenant.get("disabled") else revoked
+    parts = tenant["namespace"], tenant["database"], tenant["state"], access, tenant.get("message")
     return "  ".join(filter(None, parts))
 
 

@@ -15,6 +15,7 @@ from fauna_operator.model.api.cluster.internal_records import (
     StoreRecord,
     WatermarkStatus,
 )
+from fauna_operator.model.api.cluster.sharing import TenantStatus
 from fauna_operator.model.api.common import Condition, Int32, Int64, Time, as_json, decode_status
 from fauna_operator.model.api.consent import Consent
 from fauna_operator.model.api.markers import (
@@ -34,7 +35,6 @@ from fauna_operator.model.enums import (
     OperationStep,
     OperationType,
     RestorePhase,
-    TenantState,
 )
 from fauna_operator.model.objects import Object
 
@@ -503,25 +503,6 @@ class BackupSummary(TypedDict, total=False):
 
     lastVerifiedTime: Time
     """The time when a backup was last verified."""
-
-
-class TenantStatus(TypedDict, total=False):
-    """An entry of `status.tenants`, which the tenants controller writes."""
-
-    namespace: str
-    """The name of the namespace."""
-
-    database: str
-    """The top-level database that contains the namespace's databases."""
-
-    state: Annotated[TenantState, UNVALIDATED]
-    """Active, Approved, NotApproved, NotAllowed, NamespaceDeleted, Detached or Unknown."""
-
-    keysRevoked: bool
-    """True if the operator has verified that none of the keys that it issued remains."""
-
-    message: str
-    """The cause of a failure, or what you can do next."""
 
 
 class Internal(TypedDict, total=False):
