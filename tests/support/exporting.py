@@ -22,7 +22,7 @@ from faunadb.cli.export import writer
 from faunadb.cli.export.source import ExportSource
 from faunadb.node.requests import Export, Query
 from support.fql.engine_store import EngineStore, caller_of
-from support.importing import InProcess
+from support.importing import InProcess, scoped
 
 Files = dict[str, Any]  # by path: the parsed lines of a data file, or the text of any other
 
@@ -31,7 +31,7 @@ class EngineHttp:
     """Answers each request as the caller `who`. `audit` collects the entries of the audit log."""
 
     def __init__(self, store: EngineStore, who: str = "admin") -> None:
-        self.store, self._caller = store, caller_of(who)
+        self.store, self._who = store, who
         self.audit: list[tuple[str, dict[str, object]]] = []
         self._exports = ExportEndpoints(lambda *entry: self.audit.append(entry))
 
@@ -39,13 +39,13 @@ class EngineHttp:
         return httpx.Client(base_url=ENDPOINT_DEFAULT, transport=httpx.MockTransport(self.handle))
 
     def handle(self, request: httpx.Request) -> httpx.Response:
-        response = self._respond(request.url.path, request.read())
+        response = self._respond(request.url.path, request.read(), scoped(self._who, request))
         return httpx.Response(response.status, headers=response.headers, content=response.body)
 
-    def _respond(self, path: str, body: bytes) -> Response:
+    def _respond(self, path: str, body: bytes, who: str) -> Response:
         if path in (START_PATH, PAGE_PATH):
             export = parse_export_request(path, body)
-            query = Query(Export(export), caller=self._caller)
+            query = Query(Export(export), caller=caller_of(who))
             return self._exports.response(export, self.store.respond(query, commit=False))
         return protocol_error(404, "not_found", "Not found")
 

@@ -11,7 +11,7 @@ import click
 import httpx
 from click.testing import CliRunner, Result
 
-from faunadb.cli.connection import Connection
+from faunadb.cli.connection import Connection, parse_database
 from faunadb.cli.importer.command import import_options, run
 from support.fql.engine_store import EngineStore
 
@@ -41,6 +41,13 @@ def write_export(folder: Path, collections: Mapping[str, Iterable[Any]], schema:
         (folder / "schema").mkdir(parents=True, exist_ok=True)
         (folder / "schema" / "main.fsl").write_text(schema)
     return folder
+
+
+def scoped(who: str, request: httpx.Request, depth: int = 0) -> str:
+    """Return the caller `who`, in the database that the request selects below `depth` levels."""
+    path = "".join(request.headers.get("authorization", "").split(":")[1:-1])
+    *above, role = who.split(":")
+    return ":".join([*above, *parse_database(path)[depth:], role])
 
 
 @dataclass(frozen=True)
@@ -91,14 +98,15 @@ class ImportHarness:
 
     def handle(self, request: httpx.Request) -> httpx.Response:
         """Answer a request as a member would."""
+        who = scoped(self.who, request, len(self.database))
         with self._lock:
             if request.url.path == "/cluster/1":
                 return httpx.Response(200, json={"members": []})
             if request.url.path == "/query/1":
                 body = json.loads(request.content)
-                data = self.store.data(body["query"], self.who, **body["arguments"])
+                data = self.store.data(body["query"], who, **body["arguments"])
                 return httpx.Response(200, json={"data": data, "txn_ts": self.store.now_us})
-            answer = self.store.import_request(request.content, self.who)
+            answer = self.store.import_request(request.content, who)
             content = answer["data"] if answer["status"] < 300 else {"error": answer["data"]}
             response = httpx.Response(answer["status"], json=content)
             if not request.content.startswith(b'{"action":"documents"'):

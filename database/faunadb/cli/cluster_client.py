@@ -7,10 +7,11 @@ import threading
 import time
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
+from copy import copy
 from dataclasses import replace
 from http import HTTPStatus
 from itertools import repeat
-from typing import TypeVar
+from typing import Any, Self, TypeVar
 
 import click
 import httpx
@@ -62,6 +63,16 @@ class ClusterClient:
         self._lock, self._stopped = threading.Lock(), threading.Event()
         self._has_responded = False
 
+    def in_database(self, database: tuple[str, ...]) -> Self:
+        """Return a client for another path, which shares this one's connections and members."""
+        client = copy(self)
+        client._connection = self._connection.in_database(database)  # noqa: SLF001
+        return client
+
+    def child(self, name: str) -> Self:
+        """Return the result of `in_database` for a child of this database."""
+        return self.in_database((*self._connection.database, name))
+
     def stop(self) -> None:
         """End all retries."""
         self._stopped.set()
@@ -82,6 +93,11 @@ class ClusterClient:
             if len(usable) > 1:  # A lone member in a container lists an address of this machine.
                 self._endpoints = list(dict.fromkeys([*self._endpoints, *usable]))
 
+    def query(self, text: str, arguments: dict[str, Any]) -> dict[str, Any]:
+        """Return the whole response to a query, with its data in the simple format."""
+        body = msgspec.json.encode({"query": text, "arguments": arguments})
+        return self.post_json("/query/1", body, dict[str, Any])
+
     def post_json(self, path: str, body: Body, result: type[_Result]) -> _Result:
         """Return the decoded response of `post`."""
         return decode_response(self.post(path, body), result)
@@ -96,8 +112,9 @@ class ClusterClient:
         """Return a successful response. Raises `RequestFailed`."""
         give_up_s, backoff_s = None, BACKOFF_S
         bodies = repeat(body) if isinstance(body, bytes) else body
+        headers = {"authorization": f"Bearer {self._connection.scoped_secret}", **headers}
         while True:
-            connection = self._connection
+            connection = replace(self._connection, endpoint=self._endpoints[0])
             try:
                 response = self._http.request(
                     method, connection.endpoint + path, content=next(bodies), headers=headers
@@ -144,6 +161,5 @@ class ClusterClient:
 
     def _fail_over(self, failed: Connection) -> None:
         with self._lock:
-            if self._connection is failed:
-                self._endpoints.append(self._endpoints.pop(0))
-                self._connection = replace(failed, endpoint=self._endpoints[0])
+            if self._endpoints[0] == failed.endpoint:
+                self._endpoints[:] = [*self._endpoints[1:], failed.endpoint]

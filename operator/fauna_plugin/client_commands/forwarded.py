@@ -58,7 +58,7 @@ def delete(connection: Connection, **options: Any) -> None:
 @click.command()
 @_forwarded(export_options)
 def export(connection: Connection, **options: Any) -> None:
-    """Write one database of cluster NAME, with its schema and credentials, as of one point in time.
+    """Write a database of cluster NAME, with its schema, credentials and children, as of one time.
 
     DESTINATION is an empty or new folder or an object store URL, and is written from this machine.
     """

@@ -49,6 +49,25 @@ def test_export_continues_after_its_member_which_is_the_leader_is_killed(tmp_pat
     assert killed[0] < DOCUMENTS
 
 
+def test_child_databases_are_copied_or_named_as_omitted(tmp_path: Path) -> None:
+    with dev_server(tmp_path) as server:
+        server.query('["shop", "copy"].forEach(name => Database.create({ name: name }))')
+        server.query('Database.create({ name: "eu" })', secret=f"{SECRET}:shop:admin")
+        for text in ('Collection.create({ name: "Note" })', "Note.create({})"):
+            server.query(text, secret=f"{SECRET}:shop/eu:admin")
+        key = server.query('Key.create({ role: "admin", database: "shop" }).secret')
+        source = "--endpoint", server.endpoint, "--secret", key
+        target = "--endpoint", server.endpoint, "--secret", SECRET, "--database", "copy"
+        alone, whole = str(tmp_path / "alone"), str(tmp_path / "whole")
+
+        assert "left out: eu." in run_program("export", alone, "--no-children", *source).stdout
+        assert "child databases: eu." in run_program("import", alone, *target).stdout
+        run_program("export", whole, *source)
+        run_program("import", whole, *target)
+
+        assert 1 == server.query("Note.all().count()", secret=f"{SECRET}:copy/eu:admin")
+
+
 @pytest.mark.extended
 def test_child_database_is_exported_to_an_object_store(tmp_path: Path) -> None:
     with dev_server(tmp_path) as server, s3_server(tmp_path / "s3") as s3:

@@ -344,6 +344,7 @@ def test_import_guide(tmp_path: Path) -> None:
     assert '{"data":true' in output
     assert '{"name":"saw","price":19.5,"zip":"01234"}' in output
     assert "pass --type 'comments.movie=Ref<movies>'" in output
+    assert "Imported 2 documents and 0 schema items" in output
     assert '"year": 1927' in output
     assert "Metropolis: Grand" in output
     assert "Grand, says Ada" in output

@@ -1,6 +1,6 @@
 """The endpoints that `faunadb export` uses.
 
-    POST /export/1/start    fixes a snapshot, and returns its schema and its collections
+    POST /export/1/start    fixes a snapshot, and returns its schema, collections and children
     POST /export/1/page     returns documents of one collection as JSON Lines
 
 The header `x-export-after` of a page is the `after` of the next request. The last page has none.
@@ -50,14 +50,16 @@ def encode_export_refusal(_request: Request, outcome: Outcome) -> Response:
 
 def parse_export_request(path: str, body: bytes) -> ExportRequest:
     """Parse the body of a request to either endpoint. Raises `InvalidRequest`."""
-    if path == START_PATH:
-        return ExportRequest()
     try:
-        request = msgspec.json.decode(body[:_BODY_BYTES_MAX], type=ExportRequest)
+        request = msgspec.json.decode(body[:_BODY_BYTES_MAX] or b"{}", type=ExportRequest)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
         raise InvalidRequest(f"Invalid export request: {error}") from None
+    if path == START_PATH:
+        return ExportRequest(request.snapshot)
     if request.snapshot is None:
         raise InvalidRequest(f"Invalid export request: `snapshot` from {START_PATH} is missing")
+    if request.collection is None:
+        raise InvalidRequest("Invalid export request: `collection` is missing")
     return request
 
 
@@ -95,7 +97,7 @@ class ExportEndpoints:
             self.audit_budget.spend(charge, monotonic())
         if details.audit_action:
             self._audit(details.audit_action, details.audit_fields)
-        if request.snapshot is None:
+        if request.collection is None:
             return Response(200, outcome.data)
         self.documents_total += details.documents
         after = () if details.after is None else ((AFTER_HEADER, str(details.after)),)

@@ -6,7 +6,7 @@ Note: `faunadb serve` imports this module, so the implementation is imported onl
 import signal
 from contextlib import closing
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -14,10 +14,14 @@ from faunadb.cli.connection import Connection, connection_options
 from faunadb.cli.options import option_group, store_access_options
 from faunadb.cli.output import ProgressLine, output_option, show_result
 
+if TYPE_CHECKING:
+    from faunadb.cli.export.writer import Manifest
+
 RETRY_S_MAX = 120.0  # for each request
 export_options = option_group(
     click.argument("destination"),
     click.option("--gzip", "compress", is_flag=True, help="Compress the files of documents."),
+    click.option("--no-children", is_flag=True, help="Leave out the child databases."),
     store_access_options,
     output_option,
 )
@@ -27,7 +31,7 @@ export_options = option_group(
 @export_options
 @connection_options
 def export(**options: Any) -> None:
-    """Write one database, with its schema and credentials, as of one point in time.
+    """Write a database, with its schema, credentials and children, as of one point in time.
 
     DESTINATION is an empty or new folder, or a URL such as s3://bucket/prefix, gs://bucket/prefix
     or az://container/prefix?account=name. `faunadb import` reads the result. The database stays
@@ -41,6 +45,7 @@ def run_export(
     destination: str,
     *,
     compress: bool,
+    no_children: bool,
     credentials_dir: Path | None,
     store_ca_file: Path | None,
 ) -> None:
@@ -63,7 +68,9 @@ def run_export(
         store = object_store.open_store(url, credentials_dir, store_ca_file)
         with closing(ExportSource(connection, RETRY_S_MAX)) as source:
             source.discover_members()
-            manifest = write_export(source, store, compress=compress, on_progress=show)
+            manifests = write_export(
+                source, store, compress=compress, with_children=not no_children, on_progress=show
+            )
     except object_store.InvalidStoreConfig as error:
         raise click.UsageError(f"DESTINATION {error}") from None
     except OSError as error:
@@ -71,13 +78,42 @@ def run_export(
     finally:
         signal.signal(signal.SIGTERM, previous)
         progress.close()
+    _show_summary(destination, manifests)
+
+
+def _contents(manifest: "Manifest") -> dict[str, Any]:
     counts = dict(manifest.document_counts)
     credentials = counts.pop("Credential")
-    result = {"destination": destination, "snapshot_ts": manifest.snapshot_ts}
-    show_result(
-        {**result, "documents": counts, "credentials": credentials},
-        f"Exported to {destination} as of {manifest.snapshot_ts}. Collections: {len(counts):,}, "
-        f"documents: {sum(counts.values()):,}, credentials: {credentials:,}.",
-    )
-    if credentials:
+    return {"snapshot_ts": manifest.snapshot_ts, "documents": counts, "credentials": credentials}
+
+
+def _show_summary(destination: str, manifests: dict[str, "Manifest"]) -> None:
+    contents = {path: _contents(manifest) for path, manifest in manifests.items()}
+    lines = []
+    for path, each in contents.items():
+        subject = f"the child database {path}" if path else f"to {destination}"
+        counts = each["documents"]
+        lines.append(
+            f"Exported {subject} as of {each['snapshot_ts']}. Collections: {len(counts):,}, "
+            f"documents: {sum(counts.values()):,}, credentials: {each['credentials']:,}."
+        )
+    top = contents[""]
+    omitted = manifests[""].omitted_databases
+    result = {
+        "destination": destination,
+        "snapshot_ts": top["snapshot_ts"],
+        "documents": top["documents"],
+        "credentials": top["credentials"],
+        "databases": {path: each for path, each in contents.items() if path},
+        "omitted_databases": omitted,
+    }
+    show_result(result, *lines)
+    if omitted:
+        click.echo(f"These child databases were left out: {', '.join(omitted)}.")
+    if len({each.snapshot_ts for each in manifests.values()}) > 1:
+        click.echo(
+            "Warning: The databases were exported as of different times. For a common time, "
+            "upgrade all members."
+        )
+    if any(each["credentials"] for each in contents.values()):
         click.echo("The export contains password hashes. Keep it private.")

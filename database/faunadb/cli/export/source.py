@@ -7,15 +7,35 @@ import msgspec
 
 from faunadb.api.endpoints.exports import AFTER_HEADER, PAGE_PATH, START_PATH
 from faunadb.cli.cluster_client import ClusterClient
-from faunadb.fql.wire.exports import LAST_ID, ExportRequest, ExportSnapshot, ExportStart
+from faunadb.fql.wire.exports import (
+    LAST_ID,
+    ExportedChild,
+    ExportRequest,
+    ExportSnapshot,
+    ExportStart,
+)
+
+_CHILDREN = """Database.all().toArray().map(each => {
+  definition: each { name, typechecked, protected, priority, limits }
+})"""
 
 
 class ExportSource(ClusterClient):
     """The database that is exported. Methods raise `RequestFailed`."""
 
-    def start(self) -> ExportStart:
-        """Fix the point in time, and return the schema and the collections at that time."""
-        return self.post_json(START_PATH, b"", ExportStart)
+    def start(self, snapshot: ExportSnapshot | None) -> ExportStart:
+        """Return the schema and the collections at `snapshot`, or fix a new point in time.
+
+        A member of version 0.3.0 always fixes a new one.
+        """
+        request = msgspec.json.encode({"snapshot": snapshot})
+        return self.post_json(START_PATH, request, ExportStart)
+
+    def children(self, start: ExportStart) -> tuple[ExportedChild, ...]:
+        """Return the child databases of `start`, or the current ones if it has no such list."""
+        if start.children is not None:
+            return start.children
+        return msgspec.convert(self.query(_CHILDREN, {})["data"], tuple[ExportedChild, ...])
 
     def pages(self, snapshot: ExportSnapshot, collection: int) -> Iterator[bytes]:
         """Yield the documents of a collection as blocks of complete lines, in ID order."""

@@ -3,6 +3,7 @@
     INCOMPLETE                                  exists from the first write to the last
     schema/**/*.fsl
     collections/{name}/{name}_00_{number}.jsonl[.gz]
+    databases/{name}.{number}/                  a child database, in the same layout
     manifest.json
 
 Invariant: a destination without INCOMPLETE holds a whole export or none of it. A failed export
@@ -13,6 +14,7 @@ import gzip
 import re
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
+from dataclasses import dataclass, field
 
 import click
 import msgspec
@@ -23,15 +25,20 @@ from faunadb.cli.export.source import ExportSource
 from faunadb.fql.wire.exports import (
     FORMAT_VERSION,
     INCOMPLETE_FILE,
+    SINGLE_DATABASE_VERSION,
+    DatabaseDefinition,
     ExportedCollection,
     ExportSnapshot,
+    ExportStart,
 )
+from faunadb.model.schema import CREDENTIALS
 from faunadb.model.times import format_nanos
 
 MANIFEST = "manifest.json"
 FILE_BYTES = 32 * 1024 * 1024  # before compression; a file is buffered in memory
 GZIP_LEVEL = 3
 NAME_CHARACTERS_MAX = 100  # a file name contains the name and a suffix, and is limited to 255
+DATABASE_CHARACTERS_MAX = 40  # an object key has up to ten such names, and is limited to 1,024
 _INCOMPLETE_TEXT = b"This export is still being written, or was interrupted. Do not import it.\n"
 _UNSAFE_CHARACTER = re.compile(r"[^A-Za-z0-9_-]")
 _SAFE_SCHEMA_PATH = re.compile(r"([\w-]{1,100}/){0,8}[\w-][\w.-]{0,100}\.fsl", re.ASCII)
@@ -42,12 +49,13 @@ class ExportFailed(click.ClickException):
 
 
 class Manifest(msgspec.Struct, frozen=True, kw_only=True):
-    """The content of `manifest.json`. `object_keys` lists all other files.
+    """The content of `manifest.json`. `object_keys` lists the other files of its database.
 
     `collection_folders` maps each folder that is not named like its collection to that name.
+    `databases` has the exported children by folder, and `omitted_databases` names the others.
     """
 
-    format_version: int = FORMAT_VERSION
+    format_version: int = SINGLE_DATABASE_VERSION
     snapshot_ts: str
     document_format: str = "tagged"
     datafile_format: str = "jsonl"
@@ -57,6 +65,24 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     typechecked: bool
     object_count: int
     object_keys: list[str]
+    databases: dict[str, DatabaseDefinition] = {}
+    omitted_databases: list[str] = []
+    audience: str = ""
+
+
+@dataclass
+class _Database:
+    """A database whose export has started. `path` and `folder` are empty or end in a slash."""
+
+    source: ExportSource
+    start: ExportStart
+    path: str
+    folder: str
+    keys: list[str] = field(default_factory=list)  # relative to `folder`
+    counts: dict[str, int] = field(default_factory=dict)
+    renamed: dict[str, str] = field(default_factory=dict)  # names of collections by folder
+    children: dict[str, DatabaseDefinition] = field(default_factory=dict)
+    omitted: list[str] = field(default_factory=list)
 
 
 def write_export(
@@ -64,80 +90,122 @@ def write_export(
     store: ObjectStore,
     *,
     compress: bool,
+    with_children: bool = True,
     on_progress: Callable[[str, int, bool], None],
-) -> Manifest:
+) -> dict[str, Manifest]:
     """Export a database to an empty store. Raises `click.ClickException` and `StoreFailed`.
 
-    `on_progress` receives a collection's name, its documents so far, and whether it is finished.
+    Return the manifests by the path of their database, which is "" for that of `source`.
+    `on_progress` receives a collection's path, its documents so far, and whether it is finished.
     """
     if (found := next(iter(store.list("")), None)) is not None:
         raise ExportFailed(
             f"the destination is not empty (it contains {found.key}); choose a new folder or prefix"
         )
-    start = source.start()
-    store.put_new(INCOMPLETE_FILE, _INCOMPLETE_TEXT)  # fails if another export has begun
-    keys: list[str] = []
-
-    def put(key: str, data: bytes | bytearray) -> None:
-        keys.append(key)  # a failed upload may have succeeded
-        store.put(key, data)
-
+    writer = _Writer(store, compress, with_children, on_progress)
     try:
-        for path, text in zip(
-            schema_paths(start.schema_files), start.schema_files.values(), strict=True
-        ):
-            put(f"schema/{path}", text.encode())
-        counts = dict.fromkeys(sorted(each.name for each in start.collections), 0)
-        folders = folder_names(start.collections)
-        for collection, folder in zip(start.collections, folders, strict=True):
-            pages = _counted_pages(source, start.snapshot, collection, counts, on_progress)
-            for number, lines in enumerate(_files(pages)):
-                key = f"collections/{folder}/{folder}_00_{number:06}.jsonl"
-                if compress:
-                    put(f"{key}.gz", gzip.compress(lines, GZIP_LEVEL, mtime=0))
-                else:
-                    put(key, lines)
-            on_progress(collection.name, counts[collection.name], True)  # noqa: FBT003
-        manifest = Manifest(
-            snapshot_ts=format_nanos(start.snapshot.ts * 1000),
-            datafile_compression=compress,
-            document_counts=counts,
-            collection_folders={
-                folder: each.name
-                for each, folder in zip(start.collections, folders, strict=True)
-                if folder != each.name
-            },
-            typechecked=start.typechecked,
-            object_count=len(keys),
-            object_keys=sorted(keys),
-        )
-        put(MANIFEST, msgspec.json.format(msgspec.json.encode(manifest)) + b"\n")
+        writer.start(source, None, "", "")
+        writer.write_collections()
+        manifests = {each.path[:-1]: writer.write_manifest(each) for each in writer.databases}
     except BaseException:
         with suppress(StoreFailed):
-            for key in (*reversed(keys), INCOMPLETE_FILE):
-                store.delete(key)
+            writer.remove_files()
         raise
-    store.delete(INCOMPLETE_FILE)
-    return manifest
+    for database in reversed(writer.databases):
+        store.delete(database.folder + INCOMPLETE_FILE)
+    return manifests
 
 
-def _counted_pages(
-    source: ExportSource,
-    snapshot: ExportSnapshot,
-    collection: ExportedCollection,
-    counts: dict[str, int],
-    on_progress: Callable[[str, int, bool], None],
-) -> Iterator[bytes]:
-    try:
-        for page in source.pages(snapshot, collection.id):
-            counts[collection.name] += page.count(b"\n")
-            on_progress(collection.name, counts[collection.name], False)  # noqa: FBT003
-            yield page
-    except RequestFailed as error:
-        done = counts[collection.name]
-        raise ExportFailed(
-            f"cannot export {collection.name} after {done:,} documents: {error}"
-        ) from None
+@dataclass
+class _Writer:
+    """Writes the files of one export. In `databases`, a parent precedes its children."""
+
+    store: ObjectStore
+    compress: bool
+    with_children: bool
+    on_progress: Callable[[str, int, bool], None]
+    databases: list[_Database] = field(default_factory=list)
+
+    def start(
+        self, source: ExportSource, snapshot: ExportSnapshot | None, path: str, folder: str
+    ) -> None:
+        """Start the export of a database and its descendants, and write their schemas."""
+        start = source.start(snapshot)
+        # This fails if another export has begun.
+        self.store.put_new(folder + INCOMPLETE_FILE, _INCOMPLETE_TEXT)
+        database = _Database(source, msgspec.structs.replace(start, schema_files={}), path, folder)
+        self.databases.append(database)
+        files = start.schema_files
+        for name, text in zip(schema_paths(files), files.values(), strict=True):
+            self._put(database, f"schema/{name}", text.encode())
+        children = source.children(start)
+        if not self.with_children:
+            database.omitted = [child.definition.name for child in children]
+            return
+        for number, child in enumerate(children, 1):
+            name = child.definition.name
+            below = f"databases/{name[:DATABASE_CHARACTERS_MAX]}.{number}"
+            database.children[below] = child.definition
+            self.start(source.child(name), child.snapshot, f"{path}{name}/", f"{folder}{below}/")
+
+    def write_collections(self) -> None:
+        """Write all credentials, whose history cannot be extended, and then the shortest first."""
+        pending = []
+        for database in self.databases:
+            collections = database.start.collections
+            for collection, folder in zip(collections, folder_names(collections), strict=True):
+                pending.append((collection, database, folder))
+        pending.sort(key=lambda each: (each[0].id != CREDENTIALS.id, -each[0].horizon_us))
+        for collection, database, folder in pending:
+            if folder != collection.name:
+                database.renamed[folder] = collection.name
+            for number, lines in enumerate(_files(self._counted_pages(database, collection))):
+                key = f"collections/{folder}/{folder}_00_{number:06}.jsonl"
+                if self.compress:
+                    self._put(database, f"{key}.gz", gzip.compress(lines, GZIP_LEVEL, mtime=0))
+                else:
+                    self._put(database, key, lines)
+
+    def write_manifest(self, database: _Database) -> Manifest:
+        manifest = Manifest(
+            format_version=FORMAT_VERSION if len(self.databases) > 1 else SINGLE_DATABASE_VERSION,
+            snapshot_ts=format_nanos(database.start.snapshot.ts * 1000),
+            datafile_compression=self.compress,
+            document_counts=dict(sorted(database.counts.items())),
+            collection_folders=database.renamed,
+            typechecked=database.start.typechecked,
+            object_count=len(database.keys),
+            object_keys=sorted(database.keys),
+            databases=database.children,
+            omitted_databases=database.omitted,
+            audience=database.start.audience,
+        )
+        self._put(database, MANIFEST, msgspec.json.format(msgspec.json.encode(manifest)) + b"\n")
+        return manifest
+
+    def remove_files(self) -> None:
+        for database in reversed(self.databases):
+            for key in (*reversed(database.keys), INCOMPLETE_FILE):
+                self.store.delete(database.folder + key)
+
+    def _put(self, database: _Database, key: str, data: bytes | bytearray) -> None:
+        database.keys.append(key)  # a failed upload may have succeeded
+        self.store.put(database.folder + key, data)
+
+    def _counted_pages(
+        self, database: _Database, collection: ExportedCollection
+    ) -> Iterator[bytes]:
+        path = database.path + collection.name
+        count = 0
+        try:
+            for page in database.source.pages(database.start.snapshot, collection.id):
+                count += page.count(b"\n")
+                self.on_progress(path, count, False)  # noqa: FBT003
+                yield page
+        except RequestFailed as error:
+            raise ExportFailed(f"cannot export {path} after {count:,} documents: {error}") from None
+        database.counts[collection.name] = count
+        self.on_progress(path, count, True)  # noqa: FBT003
 
 
 def _files(pages: Iterable[bytes]) -> Iterator[bytearray]:

@@ -18,7 +18,7 @@ import click
 
 from faunadb.cli.importer.errors import ImportFailed
 from faunadb.cli.importer.fields import FieldSurvey
-from faunadb.cli.importer.sources.contents import DataFile
+from faunadb.cli.importer.sources.contents import DataFile, Source
 from faunadb.cli.importer.sources.splitting import Line
 from faunadb.cli.output import aligned
 from faunadb.fql.importing.messages import EXAMPLES_MAX, BatchResult, Note, NoteKind
@@ -26,6 +26,7 @@ from faunadb.fql.importing.messages import EXAMPLES_MAX, BatchResult, Note, Note
 REJECTS_SHOWN_MAX = 20
 SUBJECTS_MAX = 1000  # Further notes are merged by collection and kind.
 LOG_INTERVAL_S = 5.0  # between progress lines, if standard error is not a terminal
+_WARNINGS = (NoteKind.ROUNDED_NUMBER, NoteKind.DEFINITION_KEPT)
 _NOTES = {
     NoteKind.COLLECTION_CREATED: "The collection {subject} has no schema and starts without one.",
     NoteKind.DEFINITION_KEPT: "The {subject} exists with another definition, which is kept.",
@@ -65,6 +66,8 @@ class Counts:
     existing: int = 0
     expired: int = 0
     rejected: int = 0
+    deleted: int = 0
+    dangling: int = 0
     expiring: int = 0
     first_expiry_us: int = 2**63
     stored: int | None = None  # the number of documents after the import
@@ -76,24 +79,58 @@ class _Occurrences:
     places: list[tuple[str, int]] = field(default_factory=list)  # file names and lines
 
 
-class Report:
-    """Collects the results of an import. `resources` closes the rejects file and the display."""
+class RejectsFile:
+    """The rejected records of all databases. `resources` closes the file, if there is one."""
 
-    def __init__(self, rejects_path: Path, resources: ExitStack, *, is_dry_run: bool) -> None:
-        self._rejects_path, self._resources, self._is_dry_run = rejects_path, resources, is_dry_run
-        self._rejects: TextIO | None = None
+    def __init__(self, path: Path, resources: ExitStack) -> None:
+        self.path = path
+        self.count = 0
+        self._resources = resources
+        self._file: TextIO | None = None
+
+    def add(self, data: DataFile, line: Line, reason: str) -> None:
+        self.count += 1
+        if self.count <= REJECTS_SHOWN_MAX:
+            start = "\r\x1b[K" if sys.stderr.isatty() else ""  # over the progress bar
+            text = _printable(f"{data.file.name}:{line.number}: rejected: {reason}")
+            click.echo(start + text, err=True)
+        entry = {"file": data.file.name, "line": line.number, "reason": reason}
+        entry["text"] = (line.original or line.text).decode(errors="backslashreplace")
+        try:
+            if self._file is None:
+                opener = partial(os.open, mode=0o600)  # It can hold password hashes.
+                self._file = self._resources.enter_context(
+                    open(self.path, "w", buffering=1, opener=opener)  # noqa: SIM115
+                )
+            self._file.write(json.dumps(entry) + "\n")
+        except OSError as error:
+            raise ImportFailed(
+                f"cannot write the rejects file {self.path}: {error.strerror}. "
+                "Choose another with --rejects."
+            ) from None
+
+
+class Report:
+    """The results for one database. That of the topmost has all others in `databases`, by path."""
+
+    def __init__(self, rejects: RejectsFile, source: Source, *, is_dry_run: bool) -> None:
+        self.rejects = rejects
+        self._is_dry_run = is_dry_run
         self._notes = defaultdict[tuple[str, NoteKind, str], _Occurrences](_Occurrences)
         self._began_s = time.monotonic()
         self.counts = defaultdict[str, Counts](Counts)
         self.definitions_count = 0
-        self.ignored: Sequence[str] = ()
-        self.problems: list[str] = []
-        self.warnings: list[str] = []
+        self.ignored = source.ignored
+        self.problems = list(source.problems)
+        self.warnings = list(source.warnings)
+        self.databases: dict[str, Report] = {}
         self.surveys: dict[str, FieldSurvey] = {}
 
     @property
-    def rejected_count(self) -> int:
-        return sum(counts.rejected for counts in self.counts.values())
+    def is_complete(self) -> bool:
+        """Whether no database has a rejected record or another problem."""
+        reports = self, *self.databases.values()
+        return not self.rejects.count and not any(each.problems for each in reports)
 
     def rate_text(self) -> str:
         count = sum(counts.read for counts in self.counts.values())
@@ -112,6 +149,8 @@ class Report:
         counts.repeated += result.repeated
         counts.existing += result.existing
         counts.expired += result.expired
+        counts.deleted += result.deleted
+        counts.dangling += result.dangling
         counts.expiring += result.expiring
         counts.first_expiry_us = min(counts.first_expiry_us, result.first_expiry_us or 2**63)
         for position, reason in sorted(result.rejects.items()):
@@ -126,31 +165,13 @@ class Report:
             found.places = [*dict.fromkeys([*found.places, *places])][:EXAMPLES_MAX]
 
     def reject(self, data: DataFile, line: Line, reason: str) -> None:
-        """Save a record in the rejects file, which is created for the first one."""
         self.counts[data.collection].read += 1
         self.counts[data.collection].rejected += 1
-        if self.rejected_count <= REJECTS_SHOWN_MAX:
-            start = "\r\x1b[K" if sys.stderr.isatty() else ""  # over the progress bar
-            text = _printable(f"{data.file.name}:{line.number}: rejected: {reason}")
-            click.echo(start + text, err=True)
-        entry = {"file": data.file.name, "line": line.number, "reason": reason}
-        entry["text"] = (line.original or line.text).decode(errors="backslashreplace")
-        try:
-            if self._rejects is None:
-                opener = partial(os.open, mode=0o600)  # It can hold password hashes.
-                self._rejects = self._resources.enter_context(
-                    open(self._rejects_path, "w", buffering=1, opener=opener)  # noqa: SIM115
-                )
-            self._rejects.write(json.dumps(entry) + "\n")
-        except OSError as error:
-            raise ImportFailed(
-                f"cannot write the rejects file {self._rejects_path}: {error.strerror}. "
-                "Choose another with --rejects."
-            ) from None
+        self.rejects.add(data, line, reason)
 
     def result(self) -> dict[str, Any]:
         """Return the facts of the summary for JSON output."""
-        notes, warnings = self._notes_and_warnings()
+        notes, warnings = self.notes_and_warnings()
         collections = {name: asdict(each) for name, each in sorted(self.counts.items())}
         for counts in collections.values():
             del counts["expiring"], counts["first_expiry_us"]  # Only the verification needs them.
@@ -159,13 +180,14 @@ class Report:
             "collections": collections,
             "schema_items": self.definitions_count,
             "ignored_files": list(self.ignored),
-            "rejects_file": str(self._rejects_path) if self.rejected_count else None,
+            "rejects_file": str(self.rejects.path) if self.rejects.count else None,
             "notes": notes,
             "warnings": warnings,
             "problems": self.problems,
+            "databases": {path: each.result() for path, each in self.databases.items()},
         }
 
-    def _notes_and_warnings(self) -> tuple[list[str], list[str]]:
+    def notes_and_warnings(self) -> tuple[list[str], list[str]]:
         notes: list[str] = []
         warnings = [*self.warnings]
         for (collection, kind, subject), found in sorted(self._notes.items()):
@@ -173,40 +195,50 @@ class Report:
             more = ", ..." if found.count > len(found.places) else ""
             place = f" ({_places_text(found.places)}{more})" if found.places else ""
             text = f"{collection}{': ' if collection else ''}{text}{place}"
-            (warnings if kind == NoteKind.ROUNDED_NUMBER else notes).append(text)
+            (warnings if kind in _WARNINGS else notes).append(text)
         return notes, warnings
 
-    def summary(self) -> Iterator[str]:
-        """Yield the lines of the summary."""
+    def details(self) -> Iterator[str]:
+        """Yield the lines of the summary that concern only this database."""
         yield from self._table()
         yield from self._fields()
-        notes, warnings = self._notes_and_warnings()
+        notes, warnings = self.notes_and_warnings()
         yield from (_printable(f"Note: {note}") for note in notes)
         yield from self._advice()
         for name in self.ignored:
             yield _printable(f"Note: The file {name} is not part of the import and was ignored.")
-        if not self.rejected_count and self._rejects_path.is_file():
-            yield f"Note: Nothing was rejected. {self._rejects_path} is from an earlier import."
         for warning in warnings:
             yield _printable(f"Warning: {warning}")
         for problem in self.problems:
             yield _printable(f"Problem: {problem}")
-        if self.rejected_count:
-            yield f"Problem: {self.rejected_count:,} rejected; see {self._rejects_path}"
-        imported = sum(counts.imported for counts in self.counts.values())
-        repeated = sum(counts.repeated for counts in self.counts.values())
+
+    def summary(self) -> Iterator[str]:
+        """Yield the lines of the summary."""
+        yield from self.details()
+        for path, report in self.databases.items():
+            yield f"\nChild database {path}:"
+            yield from report.details()
+        if self.rejects.count:
+            yield f"Problem: {self.rejects.count:,} rejected; see {self.rejects.path}"
+        elif self.rejects.path.is_file():
+            yield f"Note: Nothing was rejected. {self.rejects.path} is from an earlier import."
+        reports = self, *self.databases.values()
+        imported = sum(counts.imported for each in reports for counts in each.counts.values())
+        repeated = sum(counts.repeated for each in reports for counts in each.counts.values())
+        definitions = sum(each.definitions_count for each in reports)
+        has_warnings = any(each.notes_and_warnings()[1] for each in reports)
         what = " and ".join(
             f"{count:,} {noun}{'' if count == 1 else 's'}"
-            for count, noun in ((imported, "document"), (self.definitions_count, "schema item"))
+            for count, noun in ((imported, "document"), (definitions, "schema item"))
         )
-        advice = " Read the warnings before you use the data." if warnings else ""
+        advice = " Read the warnings before you use the data." if has_warnings else ""
         if self._is_dry_run:
             yield f"Dry run: would import {what}. Nothing was written.{advice}"
             return
         earlier = f" An earlier attempt had written {repeated:,} of them." if repeated else ""
-        verified = "" if self.problems else " The counts were verified."
+        verdict = "The counts were verified." if self.is_complete else "The import is incomplete."
         elapsed_s = time.monotonic() - self._began_s
-        yield f"Imported {what} in {elapsed_s:.1f} s.{earlier}{verified}{advice}"
+        yield f"Imported {what} in {elapsed_s:.1f} s.{earlier} {verdict}{advice}"
 
     def _advice(self) -> Iterator[str]:
         kinds = {kind for _, kind, _ in self._notes}

@@ -1,5 +1,7 @@
 """The sequence of an import: the schema, the batches of every file, and the verification.
 
+Each child database of an export is then created and imported in the same way.
+
 Invariant: the batches of a file depend only on its content. Every run therefore sends the same
 batches, which is how the server recognizes those that it has already applied.
 """
@@ -23,20 +25,21 @@ from faunadb.cli.importer.dry_run import check_batch
 from faunadb.cli.importer.errors import ImportFailed
 from faunadb.cli.importer.fields import FieldSurvey
 from faunadb.cli.importer.references import field_warnings
-from faunadb.cli.importer.report import Progress, Report
+from faunadb.cli.importer.report import Progress, RejectsFile, Report
 from faunadb.cli.importer.sources.archives import unpacked
 from faunadb.cli.importer.sources.contents import (
     DataFile,
     Source,
-    read_export,
     read_plain,
     read_schema,
 )
+from faunadb.cli.importer.sources.databases import read_databases
 from faunadb.cli.importer.sources.files import list_files
 from faunadb.cli.importer.sources.formats import RecordReader
 from faunadb.cli.importer.sources.splitting import Line
 from faunadb.cli.importer.target import Target
 from faunadb.cli.output import show_result
+from faunadb.fql.fsl.files import parse_files
 from faunadb.fql.importing.messages import (
     CREDENTIALS,
     FILE_CHANGED,
@@ -49,6 +52,7 @@ from faunadb.fql.importing.messages import (
 )
 from faunadb.fql.importing.records import RecordDecoder, exported_id
 from faunadb.fql.importing.values import decode_json
+from faunadb.model.schema import SystemCollection
 
 BATCH_BYTES_MAX = 1024 * 1024  # A larger record is a batch of its own.
 LINE_BYTES_MAX = 8 * 1024 * 1024 - 64 * 1024  # The limit of a request, less room for the header.
@@ -94,23 +98,77 @@ def run_import(connection: Connection, options: Options) -> int:
     with ExitStack() as resources:
         source = _read_source(options, resources)
         target = resources.enter_context(closing(Target(connection, options.retry_s)))
-        report = Report(options.rejects, resources, is_dry_run=options.dry_run)
-        report.ignored, report.problems = source.ignored, list(source.problems)
-        report.warnings += source.warnings
-        loader = _Loader(target, options, source, report)
+        report = Report(RejectsFile(options.rejects, resources), source, is_dry_run=options.dry_run)
         target.discover_members()
-        if source.typechecked is not None:
-            report.warnings += target.keep_typechecked(
-                wanted=source.typechecked, is_dry_run=options.dry_run
-            )
-        loader.load()
-        report.problems += options.choices.unused_types(report.surveys)
-        report.warnings += field_warnings(report.surveys, target)
-        _verify(None if options.dry_run else target, source, report)
+        _import_database(target, options, source, report)
+        for_children = replace(options, choices=replace(options.choices, types=()))
+        report.databases = dict(_import_children(target, for_children, source, report.rejects, ""))
     show_result(report.result(), *report.summary())
     if options.write_schema is not None:
         _write_schema(options.write_schema, report)
-    return INCOMPLETE if report.problems or report.rejected_count else 0
+    return 0 if report.is_complete else INCOMPLETE
+
+
+def _import_database(target: Target, options: Options, source: Source, report: Report) -> None:
+    loader = _Loader(target, options, source, report)
+    if source.typechecked is not None:
+        report.warnings += target.keep_typechecked(
+            wanted=source.typechecked, is_dry_run=options.dry_run
+        )
+    loader.load()
+    report.problems += options.choices.unused_types(report.surveys)
+    report.warnings += field_warnings(report.surveys, target)
+    report.warnings += _audience_warnings(target, source)
+    _verify(None if options.dry_run else target, source, report)
+
+
+def _import_children(
+    parent: Target | None, options: Options, source: Source, rejects: RejectsFile, prefix: str
+) -> Iterator[tuple[str, Report]]:
+    """Import the descendants of a database, and yield the path and the report of each.
+
+    `parent` is None in a dry run if that database does not exist.
+    """
+    for definition, child in source.children:
+        path = prefix + definition.name
+        report = Report(rejects, child, is_dry_run=options.dry_run)
+        try:
+            if parent is None or (options.dry_run and not parent.has_child(definition.name)):
+                target = None
+                report.warnings.append(
+                    f"The database {path} would be created. A dry run can check and count its "
+                    f"schema and its {sum(child.document_counts.values()):,} records only if it "
+                    "exists."
+                )
+            else:
+                if not options.dry_run:
+                    parent.create_child(definition)
+                target = parent.child(definition.name)
+                _import_database(target, options, child, report)
+        except click.ClickException as error:
+            raise ImportFailed(
+                f"the import stopped at the child database {path}. There, {error.message}"
+            ) from None
+        yield path, report
+        yield from _import_children(target, options, child, rejects, f"{path}/")
+
+
+def _audience_warnings(target: Target, source: Source) -> Iterator[str]:
+    """Yield a warning for each access provider, unless it is known to keep its audience."""
+    definitions = parse_files(source.schema).definitions
+    names = [name for coll, name in definitions if coll == SystemCollection.ACCESS_PROVIDER]
+    if not names:
+        return
+    audience = target.audience()
+    if audience and audience == source.audience:
+        return
+    new = f"has the audience {audience}" if audience else "would get the audience of this database"
+    for name in names:
+        yield (
+            f"The access provider {name} {new}. Its exported audience is "
+            f"{source.audience or 'unknown'}. JWTs for another audience are rejected, so check "
+            "the settings of their issuer."
+        )
 
 
 def _write_schema(path: Path, report: Report) -> None:
@@ -137,7 +195,12 @@ def _read_source(options: Options, resources: ExitStack) -> Source:
     if choices.collection:
         source = read_plain(files, choices.collection, choices.times(), choices.missing)
     else:
-        source = read_export(files, with_schema=with_schema)
+        source = read_databases(files, with_schema=with_schema)
+    if options.schema and source.children:
+        raise ImportFailed(
+            "--schema cannot be used for an export with child databases, because each has its own "
+            "schema. Change the .fsl files in a copy of the export instead."
+        )
     if options.schema:
         source.schema = read_schema(list_files(options.schema, *access))
         if not source.schema:
@@ -354,9 +417,20 @@ def _verify(target: Target | None, source: Source, report: Report) -> None:
             continue
         counts.stored, read_us = target.count(name)
         expected = counts.imported - (counts.expiring if counts.first_expiry_us <= read_us else 0)
+        if counts.dangling:
+            report.problems.append(
+                f"{name}: {counts.dangling:,} existing documents still refer to a deleted "
+                "collection instead of the imported one. An import changes no document. Repair "
+                'them with `bulk update`, as in "Bring back a deleted collection" in the manual.'
+            )
         if counts.stored < expected:
             report.problems.append(
                 f"{name}: {counts.imported:,} documents were imported, but the collection has "
                 f"{counts.stored:,}. Documents that were deleted since stay deleted. To load them "
                 "again, pass a new --import-id."
+            )
+        elif counts.deleted:
+            report.problems.append(
+                f"{name}: {counts.deleted:,} documents were deleted after an earlier import of "
+                "these files, and stay deleted. To load them again, pass a new --import-id."
             )

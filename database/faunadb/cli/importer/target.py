@@ -5,8 +5,7 @@ recognizes a batch that it has already applied.
 """
 
 from collections.abc import Sequence
-from contextlib import closing, suppress
-from typing import Any
+from contextlib import suppress
 
 import msgspec
 
@@ -20,6 +19,7 @@ from faunadb.fql.importing.messages import (
     SchemaImport,
     SchemaResult,
 )
+from faunadb.fql.wire.exports import DatabaseDefinition
 
 COUNTED_PER_QUERY = 100_000
 _COUNT = """let rest = (if (name == null) Credential else Collection(name)).all({ from: ID(from) })
@@ -29,6 +29,7 @@ _SET_IF_UNSET = """let database = Database.byName(name)!
 let setting = database.typechecked ?? database.update({ typechecked: wanted }).typechecked
 setting == wanted"""
 
+_CREATE_CHILD = "if (!Database.byName(fields.name).exists()) Database.create(fields).name"
 _COUNT_MISSING = """let coll: Any = if (Collection.byName(name).exists()) Collection(name) else null
 ids.where(id => coll == null || !coll.byId(id).exists()).length"""
 
@@ -44,10 +45,21 @@ class Target(ClusterClient):
     def import_batch(self, batch: BatchImport, lines: Sequence[bytes]) -> BatchResult:
         return self.post_json(PATH, b"\n".join([msgspec.json.encode(batch), *lines]), BatchResult)
 
+    def has_child(self, name: str) -> bool:
+        return bool(self.query("Database.byName(name).exists()", {"name": name})["data"])
+
+    def create_child(self, definition: DatabaseDefinition) -> None:
+        """Create a child database, unless one has its name."""
+        self.query(_CREATE_CHILD, {"fields": definition})
+
+    def audience(self) -> str:
+        """Return the audience that all access providers have, or "" if there are none."""
+        return str(self.query("AccessProvider.all().first()?.audience ?? ''", {})["data"])
+
     def count_missing(self, collection: str, ids: set[int]) -> int:
         """Return how many of `ids` have no document. The collection need not exist."""
         arguments = {"name": collection, "ids": [*map(str, ids)]}
-        return int(self._query(_COUNT_MISSING, arguments)["data"])
+        return int(self.query(_COUNT_MISSING, arguments)["data"])
 
     def count(self, collection: str) -> tuple[int, int]:
         """Return the number of documents, and the time of the last read in microseconds."""
@@ -55,7 +67,7 @@ class Target(ClusterClient):
         total, start, read_us = 0, "0", 0
         while start is not None:
             arguments = {"name": name, "from": start, "size": COUNTED_PER_QUERY}
-            response = self._query(_COUNT, arguments)
+            response = self.query(_COUNT, arguments)
             (count, start), read_us = response["data"], response["txn_ts"]
             total += count
         return total, read_us
@@ -65,17 +77,13 @@ class Target(ClusterClient):
 
         A setting in the database's own definition was chosen for it, and is left as it is.
         """
-        if self._query("Query.isEnvTypechecked()", {})["data"] == wanted:
+        if self.query("Query.isEnvTypechecked()", {})["data"] == wanted:
             return []
         text = f"Type checking was {'on' if wanted else 'off'} in the exported database, "
         path = self._connection.database
         if path and not is_dry_run:
-            parent = Target(self._connection.in_database(path[:-1]), self._patience_s)
-            with closing(parent), suppress(RequestRefused):
-                if parent._query(_SET_IF_UNSET, {"name": path[-1], "wanted": wanted})["data"]:
+            parent = self.in_database(path[:-1])
+            with suppress(RequestRefused):
+                if parent.query(_SET_IF_UNSET, {"name": path[-1], "wanted": wanted})["data"]:
                     return [f"{text}and now is in this one too."]
         return [f"{text}but is not in this one. {typechecked_advice(wanted=wanted)}"]
-
-    def _query(self, text: str, arguments: dict[str, Any]) -> dict[str, Any]:
-        body = msgspec.json.encode({"query": text, "arguments": arguments})
-        return self.post_json("/query/1", body, dict[str, Any])

@@ -7,6 +7,10 @@ passes the same checks as in `create`. An existing document is never overwritten
 The transaction also stores a receipt with the outcome, under a hash of the batch. If the batch is
 sent again, only its rejected records are tried again. An import can therefore resume without state
 of its own, and neither duplicates documents nor undoes what an application has done to them since.
+The other records are compared with the database, so that the response reports what is now missing.
+
+Note: a deleted collection leaves its credentials stored. Its ID is never used again, so they can
+never become valid, and an imported credential replaces such an orphan.
 """
 
 import hashlib
@@ -37,7 +41,7 @@ from faunadb.fql.runtime.view import View
 from faunadb.model import schema
 from faunadb.model.codec import encode_value
 from faunadb.model.schema import CollectionDefinition, Document, SystemCollection
-from faunadb.model.values import Fields, Ref, Time
+from faunadb.model.values import Fields, Ref, Time, nested_values
 from faunadb.text import MESSAGE
 
 RECEIPT_DAYS = 30
@@ -83,6 +87,9 @@ def import_batch(
     result = BatchResult() if receipt is None else _stored_result(receipt)
     rejected = list(result.rejects)
     writer = _BatchWriter(rt, view, definition, batch, result)
+    for position in range(result.consumed):
+        if position not in result.rejects:
+            writer.recheck(position, lines[position])
     for position in range(len(lines)) if receipt is None else rejected:
         writer.add(position, lines[position])
         result.consumed = max(result.consumed, position + 1)
@@ -93,7 +100,7 @@ def import_batch(
     result.notes = writer.notes.all()
     if batch.file and writer.has_generated_ids:
         _require_unchanged_file(view, definition, batch)
-    if receipt is None or len(result.rejects) < len(rejected):
+    if receipt is None or list(result.rejects) != rejected:
         _put_receipt(view, definition, receipt_id, {"result": msgspec.msgpack.encode(result)})
     return result
 
@@ -124,6 +131,7 @@ def _stored_result(receipt: Document) -> BatchResult:
     assert isinstance(stored, bytes)
     result = msgspec.msgpack.decode(stored, type=BatchResult)
     result.repeated = result.imported
+    result.deleted = result.dangling = 0
     return result
 
 
@@ -156,14 +164,62 @@ class _BatchWriter:
         else:
             self._result.rejects.pop(position, None)
 
+    def recheck(self, position: int, line: bytes) -> None:
+        """Compare the database with a record that an earlier request has accepted."""
+        try:
+            record = self.decoder.decode(line)
+        except InvalidRecord:
+            return  # The schema has changed, or a credential's document is reported as rejected.
+        if record.id is None or not record.is_exported or self._has_expired(record):
+            return
+        result = self._result
+        existing = self._find(record.id)
+        if existing is None:
+            result.deleted += 1
+        elif not self._is_credential:
+            result.dangling += self._has_lost_reference(existing, record)
+        elif existing.data["document"] != record.fields["document"]:
+            # The record is counted again. A receipt has only the sums of the earlier outcomes.
+            if result.repeated:
+                result.repeated -= 1
+                result.imported -= 1
+            else:
+                result.existing -= 1
+            self.add(position, line)
+
+    def _has_expired(self, record: Record) -> bool:
+        return record.ttl is not None and record.ttl.nanos <= self._view.snapshot_ts * 1000
+
+    def _has_lost_reference(self, existing: Document, record: Record) -> bool:
+        """Return whether `existing` names a deleted collection for an ID that `record` can reach.
+
+        For a credential, only the reference to its identity document counts.
+        """
+        collections = self._rt.schema.collections
+        stored = self._references(existing.data)
+        lost = {ref.id for ref in stored if ref.coll not in collections}
+        return bool(lost) and any(
+            ref.id in lost and ref.coll in collections
+            for ref in self._references(record.fields) - stored
+        )
+
+    def _references(self, fields: Fields) -> set[Ref]:
+        values = nested_values([fields["document"] if self._is_credential else fields])
+        return {
+            each for each in values if type(each) is Ref and each.coll >= schema.USER_COLLECTION_MIN
+        }
+
     def _add(self, record: Record) -> None:
         view, coll, result = self._view, self._definition.id, self._result
         # An expired record is compared too, because its credential must not apply to another one.
         if record.id is not None and (existing := self._find(record.id)) is not None:
-            _require_same(existing, record)
-            result.existing += 1
-            return
-        if record.ttl is not None and record.ttl.nanos <= view.snapshot_ts * 1000:
+            has_lost_reference = self._has_lost_reference(existing, record)
+            if not (has_lost_reference and self._is_credential):
+                result.dangling += has_lost_reference
+                _require_same(existing, record)
+                result.existing += 1
+                return
+        if self._has_expired(record):
             result.expired += 1
             self.notes.add(NoteKind.EXPIRED)
             return

@@ -145,6 +145,8 @@ class BatchResult(msgspec.Struct):
     - `rejects` has the reason for each rejected position.
     - `missing_collections` are named by references. If there are any, nothing was consumed, and the
       client must create them and send the batch again.
+    - `deleted` exported documents existed after an earlier request with this batch, and are gone.
+    - `dangling` documents exist, but refer to a deleted collection where their record does not.
     """
 
     consumed: int = 0
@@ -157,6 +159,8 @@ class BatchResult(msgspec.Struct):
     rejects: dict[int, str] = {}
     notes: list[Note] = []
     missing_collections: list[str] = []
+    deleted: int = 0
+    dangling: int = 0
 
 
 class InvalidRecord(Exception):

@@ -10,7 +10,9 @@ import msgspec
 from faunadb.model.audit import AuditCharge
 from faunadb.model.values import LONG_MAX
 
-FORMAT_VERSION = 1  # of the files of an export; the manifest records it
+FORMAT_VERSION = 2  # of the files of an export; the manifest records it
+# An export without child databases has this version. Its readers would merge them into the parent.
+SINGLE_DATABASE_VERSION = 1
 INCOMPLETE_FILE = "INCOMPLETE"  # marks a destination until its export is complete
 LAST_ID = LONG_MAX
 _Natural = Annotated[int, msgspec.Meta(ge=0, le=LONG_MAX)]
@@ -28,25 +30,48 @@ class ExportSnapshot(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class ExportRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A request for the documents that follow the ID `after`. Without `snapshot`, a start."""
+    """A request for the documents that follow the ID `after`. A start has no `collection`."""
 
     snapshot: ExportSnapshot | None = None
-    collection: _Natural = 0
+    collection: _Natural | None = None
     after: _Natural | None = None
 
 
 class ExportedCollection(msgspec.Struct, frozen=True):
     id: int
     name: str
+    horizon_us: int = 0  # the earliest time that its history covers
+
+
+class DatabaseDefinition(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The fields with which an import creates a child database."""
+
+    name: Annotated[str, msgspec.Meta(pattern=r"\A[A-Za-z0-9_-]+\Z")]
+    typechecked: bool | None = None
+    protected: bool | None = None
+    priority: int | None = None
+    limits: dict[str, int] | None = None
+
+
+class ExportedChild(msgspec.Struct, frozen=True):
+    """A child database. A start in it with `snapshot` has the time of its parent's export."""
+
+    definition: DatabaseDefinition
+    snapshot: ExportSnapshot | None = None
 
 
 class ExportStart(msgspec.Struct, frozen=True):
-    """The content of a snapshot. `collections` begins with those whose history ends first."""
+    """The content of a snapshot. `collections` begins with those whose history ends first.
+
+    A member of version 0.3.0 reports neither `children` nor the `audience` of the access providers.
+    """
 
     snapshot: ExportSnapshot
     schema_files: dict[str, str]
     collections: tuple[ExportedCollection, ...]
     typechecked: bool
+    children: tuple[ExportedChild, ...] | None = None
+    audience: str = ""
 
 
 class ExportDetails(msgspec.Struct, frozen=True):

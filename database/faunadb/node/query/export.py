@@ -2,7 +2,7 @@
 
 A start fixes the time. Each page is then read with the schema of that time, so later migrations,
 renames and deletions do not affect it. The documents are lines in the tagged format of Fauna's
-snapshot exports.
+snapshot exports. A start also returns a snapshot of the same time for each child database.
 
 Nothing holds the snapshot. A page is refused once the history of its collection no longer reaches
 back to it, because garbage collection may then have removed a version.
@@ -19,6 +19,7 @@ from typing import Any
 import msgspec
 
 from faunadb.errors import QueryError
+from faunadb.fql.auth.access_providers import audience
 from faunadb.fql.compile import compiler_of
 from faunadb.fql.documents.identities import identity_exists
 from faunadb.fql.fsl.files import current_files
@@ -33,7 +34,9 @@ from faunadb.fql.runtime.documents import (
 from faunadb.fql.runtime.state import NAMED_COLLECTIONS, Context, Runtime
 from faunadb.fql.wire.exports import (
     LAST_ID,
+    DatabaseDefinition,
     ExportDetails,
+    ExportedChild,
     ExportedCollection,
     ExportRequest,
     ExportSnapshot,
@@ -42,7 +45,7 @@ from faunadb.fql.wire.exports import (
 from faunadb.fql.wire.result import ModuleResult, ReferenceResult
 from faunadb.fql.wire.tagged import Format, encode_result
 from faunadb.model.codec import QueryResponse
-from faunadb.model.schema import CREDENTIALS, Bound, Document, database_path
+from faunadb.model.schema import CREDENTIALS, DATABASES, Bound, Document, database_path
 from faunadb.model.times import format_nanos
 from faunadb.model.values import Ref
 from faunadb.node.query.audit_record import actor_of, export_charge
@@ -61,8 +64,7 @@ def export_response(
 ) -> QueryResponse:
     """Return an `ExportStart`, the lines of a page, or an error. The caller must be an admin."""
     ts = view.snapshot_ts if request.snapshot is None else request.snapshot.ts
-    signed = b"export/%d/%d/%b" % (view.schema.scope, ts, context.incarnation)
-    origin = hmac.digest(context.cursor_key, signed, "sha256").hex()[:32]
+    origin = _snapshot(context, view.schema.scope, ts).origin
     snapshot = request.snapshot or ExportSnapshot(ts, origin)
     if (
         not hmac.compare_digest(snapshot.origin.encode(), origin.encode())
@@ -72,22 +74,23 @@ def export_response(
         return _error(QueryError.http_status, "snapshot_gone", message)
     past = view.with_schema_at(snapshot.ts)
     rt = Runtime(past, context, compiler_of(past.schema), steps_left=budget.steps_max)
+    read: dict[str, object] = {}
     try:
-        if request.snapshot is None:
+        if request.collection is None:
             data = _json(_start(rt, view, snapshot))
             details = ExportDetails()
             action = "export.start"
         else:
-            data, details = _page(rt, view, request)
+            data, details = _page(rt, view, request.collection, request.after)
+            read = {"name": collection_name(rt, request.collection), "count": details.documents}
             action = "export.credentials" if request.collection == CREDENTIALS.id else "export.page"
     except QueryError as error:
         return _error(error.http_status, error.code, error.message)
-    if request.snapshot is None or details.documents:
-        read = {"name": collection_name(rt, request.collection), "count": details.documents}
+    if request.collection is None or details.documents:
         fields: dict[str, object] = {
             "database": database_path(view.ancestors),
             "snapshot_ts": snapshot.ts,
-            **(read if details.documents else {}),
+            **read,
             "actor": actor_of(query.caller, view),
             "source": query.source,
         }
@@ -96,6 +99,11 @@ def export_response(
             details, audit_action=action, audit_fields=fields, audit_charge=charge
         )
     return QueryResponse(200, data, "", 0, view.schema.version, _json(details))
+
+
+def _snapshot(context: Context, database: int, ts: int) -> ExportSnapshot:
+    signed = b"export/%d/%d/%b" % (database, ts, context.incarnation)
+    return ExportSnapshot(ts, hmac.digest(context.cursor_key, signed, "sha256").hex()[:32])
 
 
 def _error(status: int, code: str, message: str) -> QueryResponse:
@@ -111,15 +119,38 @@ def _horizon(current: QueryView, coll: int) -> int:
 
 
 def _start(rt: Runtime, current: QueryView, snapshot: ExportSnapshot) -> ExportStart:
-    collections = [CREDENTIALS, *rt.schema.collections.values()]
-    collections.sort(key=lambda each: -_horizon(current, each.id))
-    listed = tuple(ExportedCollection(each.id, each.name) for each in collections)
-    return ExportStart(snapshot, current_files(rt), listed, rt.context.typechecked)
+    if snapshot.ts < system_horizon(DATABASES.id, current.snapshot_ts):
+        raise QueryError(
+            "snapshot_gone",
+            "The history of the child databases no longer reaches back to the beginning of the "
+            "export. Export them separately.",
+        )
+    collections = [
+        ExportedCollection(each.id, each.name, _horizon(current, each.id))
+        for each in (CREDENTIALS, *rt.schema.collections.values())
+    ]
+    collections.sort(key=lambda each: -each.horizon_us)
+    children = tuple(
+        ExportedChild(
+            msgspec.convert(child.data, DatabaseDefinition),
+            _snapshot(rt.context, child.id, snapshot.ts),
+        )
+        for child in rt.view.scan(DATABASES.id)
+    )
+    return ExportStart(
+        snapshot,
+        current_files(rt),
+        tuple(collections),
+        rt.context.typechecked,
+        children,
+        audience(current),
+    )
 
 
-def _page(rt: Runtime, current: QueryView, request: ExportRequest) -> tuple[bytes, ExportDetails]:
+def _page(
+    rt: Runtime, current: QueryView, coll: int, after: int | None
+) -> tuple[bytes, ExportDetails]:
     """Return the lines of one page. `rt` is in the snapshot, and `current` in the present."""
-    coll = request.collection
     ts = rt.view.snapshot_ts
     definition = CREDENTIALS if coll == CREDENTIALS.id else rt.schema.collections.get(coll)
     if definition is None:
@@ -131,9 +162,9 @@ def _page(rt: Runtime, current: QueryView, request: ExportRequest) -> tuple[byte
             f"{format_nanos(ts * 1000)}, when the export began. Set `history_days` to at least 1 "
             "on the large collections, and export again.",
         )
-    if request.after == LAST_ID:
+    if after == LAST_ID:
         return b"", ExportDetails()
-    lower = None if request.after is None else Bound((), request.after, exclusive=True)
+    lower = None if after is None else Bound((), after, exclusive=True)
     encode = _line_encoder(rt, coll, definition.name)
     lines = []
     size_bytes = 0

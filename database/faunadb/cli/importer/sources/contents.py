@@ -24,10 +24,11 @@ from faunadb.cli.importer.sources.splitting import split_records
 from faunadb.fql.importing.messages import CREDENTIALS, ColumnType, Origin
 from faunadb.fql.importing.notations import TimeReader
 from faunadb.fql.runtime.names import is_legacy_name
-from faunadb.fql.wire.exports import FORMAT_VERSION, INCOMPLETE_FILE
+from faunadb.fql.wire.exports import FORMAT_VERSION, INCOMPLETE_FILE, DatabaseDefinition
 
 SMALL_FILE_BYTES_MAX = 8 * 1024 * 1024  # of a schema file or manifest
 DESCRIBED_FILES_MAX = 3
+_SEVERAL_EXPORTS = "the source holds several exports; pass the folder of one of them"
 _JSON_SUFFIXES = frozenset({"json", "jsonl", "ndjson"})
 _CSV_SUFFIXES = frozenset({"csv", "tsv"})
 _MANIFEST = re.compile(r"manifest\.json|metadata_[0-9]+\.json")
@@ -65,6 +66,9 @@ class Source:
     problems: list[str] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
     typechecked: bool | None = None  # None if no manifest has the setting, as in Fauna's exports
+    audience: str = ""  # of the exported access providers, if the manifest has it
+    databases: dict[str, DatabaseDefinition] = field(default_factory=dict)  # listed, by folder
+    children: list[tuple[DatabaseDefinition, "Source"]] = field(default_factory=list)  # found
 
 
 def read_export(files: Sequence[SourceFile], *, with_schema: bool = True) -> Source:
@@ -95,6 +99,7 @@ def read_export(files: Sequence[SourceFile], *, with_schema: bool = True) -> Sou
     source.data.sort(key=lambda data: data.collection == CREDENTIALS)
     source.collections |= {data.collection for data in source.data}
     _check_manifests(source, manifests, with_schema=with_schema)
+    _read_own_manifest(source, [each for each in manifests if "format_version" in each])
     source.problems += _unread_data_files(files, source.data)
     if not has_folders:
         _warn_about_unread(source, files)
@@ -292,7 +297,7 @@ def _check_manifests(source: Source, manifests: list[dict[str, Any]], *, with_sc
     parts = [manifest for manifest in manifests if "part" in manifest]
     for group in (parts, [manifest for manifest in manifests if "part" not in manifest]):
         if len({str((each.get("export_id"), each.get("snapshot_ts"))) for each in group}) > 1:
-            raise ImportFailed("the source holds several exports; pass the folder of one of them")
+            raise ImportFailed(_SEVERAL_EXPORTS)
     names = {data.file.base_name for data in source.data}
     names |= {posixpath.basename(path) for path in source.schema}
     for manifest in manifests:
@@ -314,6 +319,28 @@ def _check_manifests(source: Source, manifests: list[dict[str, Any]], *, with_sc
     if len(source.data) < (files_count := sum(_integers(parts, "files_count"))):
         text = f"The export has {files_count} data files, but {len(source.data)} were found."
         source.problems.append(text)
+
+
+def _read_own_manifest(source: Source, manifests: list[dict[str, Any]]) -> None:
+    """Take the audience and the child databases from the manifest of `faunadb export`."""
+    if not manifests:
+        return
+    if len(manifests) > 1:  # The children of one database have the same time.
+        raise ImportFailed(_SEVERAL_EXPORTS)
+    (manifest,) = manifests
+    if "databases" not in manifest:
+        source.warnings.append(
+            "The version that wrote this export left out child databases. If the exported "
+            "database had any, import each from its own export."
+        )
+        return
+    source.audience = str(manifest.get("audience", ""))
+    try:
+        source.databases = msgspec.convert(manifest["databases"], dict[str, DatabaseDefinition])
+    except msgspec.ValidationError as error:
+        raise ImportFailed(f"`databases` in the manifest is invalid: {error}") from None
+    if omitted := _strings(manifest.get("omitted_databases")):
+        source.warnings.append(f"The export left out these child databases: {', '.join(omitted)}.")
 
 
 def _strings(value: object) -> list[str]:

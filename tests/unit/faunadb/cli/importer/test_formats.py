@@ -243,9 +243,9 @@ def test_folder_with_several_exports_is_refused(importer, folder):
 
 def test_export_in_a_later_format_is_refused(importer, folder):
     write_export(folder, {"A": [tagged("A", 1)]})
-    write(folder / "manifest.json", json.dumps({"format_version": 2}))
+    write(folder / "manifest.json", json.dumps({"format_version": 3}))
 
-    assert "the export has format version 2" in importer.run(folder, status=1).stderr
+    assert "the export has format version 3" in importer.run(folder, status=1).stderr
 
 
 def test_plain_file_needs_a_collection(importer, folder):

@@ -111,8 +111,9 @@ def test_resumed_import_neither_duplicates_nor_undoes_later_writes(importer, fol
     importer.store.data("A.firstWhere(.n == 0)!.update({n: 100}); A.create({n: 99})")
     importer.store.data("A.firstWhere(.n == 4)!.delete()")
 
-    result = importer.run(*source)
+    result = importer.run(*source, status=3 if has_ids else 0)
 
+    assert has_ids == ("1 documents were deleted" in result.stdout)
     assert [1, 2, 3, *range(5, 20), 99, 100] == numbers(importer)
     assert "Imported 20 documents" in result.stdout
     assert "An earlier attempt had written" in result.stdout
