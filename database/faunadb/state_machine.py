@@ -15,9 +15,9 @@ updated incrementally, so the scrub also recomputes it from the stored pairs (sa
 Note: members split the log into different batches, so no result may depend on batch boundaries.
 """
 
-import struct
+import hashlib
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
-from operator import itemgetter
+from operator import neg
 from typing import Protocol, assert_never
 
 import msgspec
@@ -77,8 +77,8 @@ _HASH_MODULUS = 2**128
 _VERSIONED = b"dis"
 _WITH_TRANSACTIONS = Transaction | TransactionBatch | Replay
 _NOT_A_VERSION = "a written key is not a version with the transaction's timestamp"
-_pack_length = struct.Struct(">H").pack
-_amount_of = itemgetter(1)  # of a `HashChange`
+# By the length of a key, which each has already consumed.
+_HASHERS = [hashlib.blake2b(size.to_bytes(2), digest_size=16) for size in range(KEY_BYTES_MAX + 1)]
 
 HashChange = tuple[bytes, int]  # a key, and the amount that its put or deletion adds to the hash
 HashListener = Callable[[Sequence[HashChange]], None]
@@ -308,10 +308,10 @@ class StateHash:
         self._total = int.from_bytes(digest, "big")
 
     def add(self, pairs: Iterable[tuple[bytes, bytes]]) -> None:
-        self._total += _sum_hashes(pairs)
+        self._total += sum(_pair_hashes(pairs))
 
     def remove(self, pairs: Iterable[tuple[bytes, bytes]]) -> None:
-        self._total -= _sum_hashes(pairs)
+        self._total -= sum(_pair_hashes(pairs))
 
     def digest(self) -> bytes:
         """Return the hash of all added pairs, in the format of `StateMetadata.state_hash`."""
@@ -323,15 +323,17 @@ def add_to_hash(digest: bytes, amount: int) -> bytes:
     return ((int.from_bytes(digest, "big") + amount) % _HASH_MODULUS).to_bytes(16, "big")
 
 
-def _sum_hashes(pairs: Iterable[tuple[bytes, bytes]]) -> int:
-    """Return the contribution of `pairs` to the state hash."""
-    return sum(map(_amount_of, _hash_pairs(pairs, 1)))
-
-
-def _hash_pairs(pairs: Iterable[tuple[bytes, bytes]], sign: int) -> list[HashChange]:
-    """Return each key with the pair's contribution to the state hash, multiplied by `sign`."""
-    digest, to_int = keys.digest, int.from_bytes
-    return [(key, sign * to_int(digest(_pack_length(len(key)) + key + raw))) for key, raw in pairs]
+def _pair_hashes(pairs: Iterable[tuple[bytes, bytes]]) -> Iterator[int]:
+    """Return the hash of each pair's key length, key and value. Raises `Malformed`."""
+    digests = []
+    for key, raw in pairs:
+        try:
+            hasher = _HASHERS[len(key)].copy()
+        except IndexError:
+            raise Malformed(f"a key of {len(key)} bytes exceeds {KEY_BYTES_MAX}") from None
+        hasher.update(key + raw)
+        digests.append(hasher.digest())
+    return map(int.from_bytes, digests)
 
 
 class _Batch:
@@ -525,11 +527,12 @@ class _Batch:
         self._writer.delete_many([key for key, _ in pairs])
 
     def _update_hash(self, pairs: Sequence[tuple[bytes, bytes]], sign: int) -> None:
-        changes = _hash_pairs(pairs, sign)
-        self.changes += changes
+        hashes = _pair_hashes(pairs)
+        amounts = list(hashes if sign > 0 else map(neg, hashes))
+        self.changes += zip(map(key_of, pairs), amounts, strict=True)
         self._record = self._record.with_sizes(pairs, sign)
         count_pairs(self._growth, pairs, sign)
-        self._hash += sum(map(_amount_of, changes))
+        self._hash += sum(amounts)
 
     def _state_hash(self) -> bytes:
         """Return the state hash. `_flush_usage` must come first."""

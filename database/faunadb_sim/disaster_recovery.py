@@ -16,9 +16,8 @@ from typing import NamedTuple
 import msgspec
 
 from faunadb.backup.manifest import Manifest
-from faunadb.backup.parts import Pair, PartWriter, iter_copy_pairs, read_part
+from faunadb.backup.parts import Pair, PartWriter, data_pairs, read_part
 from faunadb.backup.restore import RestoreOptions, Restorer, RestoreResult
-from faunadb.disk.state_dirs import state_path
 from faunadb.model.codec import FEATURE_LEVEL_BASE
 from faunadb.raft.entries import EntryId, HardState, Index, MemberId, Term
 from faunadb.state_machine import describe as describe_state
@@ -77,13 +76,11 @@ class Backup:
     def __init__(self, host: Host) -> None:
         assert host.process is not None
         host.member.state.flush()  # a real backup starts with a read, which flushes the state
-        directory, engines = host.process.directory, SimEngines(host.disk)
-        path = state_path(directory.state.number)
-        with engines.read_copy(path) as reader:
-            record = describe_state(reader)
         writer = PartWriter(1, "0" * 8)
-        for pairs in iter_copy_pairs(engines, path):
-            writer.add(pairs)
+        with host.process.directory.engine.read_in_bulk() as reader:
+            record = describe_state(reader)
+            for pairs in data_pairs(reader):
+                writer.add(pairs)
         self._part, self._block = writer.finish()
         self.at = EntryId(Term(record.applied[0]), Index(record.applied[1]))
         self._manifest = Manifest(

@@ -15,7 +15,8 @@ without writing them.
 import errno
 import os
 from bisect import bisect_left, insort
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from itertools import islice
 from random import Random
 from types import TracebackType
 from typing import Self
@@ -27,6 +28,7 @@ from faunadb.errors import Corrupt
 from faunadb.store.keyspace.ports import AFTER_ALL_KEYS
 
 SECTOR_BYTES = 512
+BLOCK_PAIRS = 7  # few, so that a small state has many blocks
 COMMIT_BYTES = 4096  # the pages that a commit writes besides its pairs
 DISK_BYTES = 1 << 40
 Names = list[str]
@@ -479,8 +481,10 @@ class SimReader:
         for key in reversed(found) if reverse else found:
             yield key, values[key]
 
-    def scan_disk(self, start: bytes) -> Iterator[tuple[bytes, bytes]]:
-        return self.scan(start, None)
+    def scan_file(self, start: bytes) -> Iterator[list[tuple[bytes, bytes]]]:
+        pairs = self.scan(start, None)
+        while block := list(islice(pairs, BLOCK_PAIRS)):
+            yield block
 
 
 class SimWriter(SimReader):
@@ -518,6 +522,10 @@ class SimWriter(SimReader):
         keys = self._pairs.keys
         position = bisect_left(keys, key) + 1
         return keys[position] if position < len(keys) else AFTER_ALL_KEYS
+
+    def put_sorted(self, pairs: Sequence[tuple[bytes, bytes]]) -> None:
+        stored = self.put_many(pairs)
+        assert list(stored) == [key for key, _ in pairs], "the keys are distinct and in order"
 
     def delete_many(self, keys: Iterable[bytes]) -> None:
         for key in keys:
@@ -638,9 +646,3 @@ class SimEngines:
         assert version in state.intact, f"{path} has lost its checkpoint and must not be opened"
         state.revert(version)
         return True
-
-    def read_copy(self, path: str) -> SimReader:
-        return SimEngine(self._disk, path, SimState(self._pairs(path))).read()
-
-    def _pairs(self, path: str) -> _Pairs:
-        return self._disk.states[path].pairs

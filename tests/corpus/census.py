@@ -26,7 +26,6 @@ from faunadb.backup.stores import encryption
 from faunadb.backup.stores.record_store import RecordObjects
 from faunadb.disk.files import DirectoryFiles
 from faunadb.disk.identity import read_identity
-from faunadb.disk.lmdb_engine import LmdbEngines
 from faunadb.disk.wal import format as wal
 from faunadb.errors import Malformed
 from faunadb.fql.executor import cursors
@@ -40,6 +39,7 @@ from faunadb.raft.records import decode_records
 from faunadb.store.horizon import INTERNAL
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.schema import load_schema
+from support.disk.streams import read_unlocked
 from support.store import MemoryKeyValue
 
 Pair = tuple[bytes, bytes]
@@ -108,7 +108,7 @@ def _backups(objects: dict[Path, bytes]) -> Iterator[list[Pair]]:
 
 def _states(data: Path) -> Iterator[list[Pair]]:
     for state in sorted(data.glob("directories/*/state-*")):
-        with LmdbEngines(state.parent).read_copy(state.name) as reader:
+        with read_unlocked(state) as reader:
             yield list(reader.scan(b"\0", b"\xff"))
 
 

@@ -357,8 +357,8 @@ MUTATIONS = (
     Mutation(
         name="write does not verify its position",
         file="disk/lmdb_engine.py",
-        old="return _put_verified(cursor, pairs)",
-        new="return cursor.putmulti(pairs)[1], {}",
+        old="= _put_verified(cursor, stored)",
+        new="= cursor.putmulti(stored)[1], {}",
         test=f"{TESTS}/test_damaged_keys.py::test_damaged_key_never_misplaces_a_write[put]",
     ),
     Mutation(
@@ -424,8 +424,8 @@ MUTATIONS = (
     Mutation(
         name="new pair is sent in its entry and in a block",
         file="disk/stream/sender.py",
-        old="if start_ts == last_ts or not",
-        new="if True or not",
+        old="if start_ts == last_ts:",
+        new="if True:",
         test="tests/unit/faunadb/disk/stream/test_transfer.py"
         "::test_receiver_ends_with_the_senders_state[20]",
     ),

@@ -69,8 +69,8 @@ MUTATIONS = (
     Mutation(
         name="state hash depends on Python's hash seed",
         file="state_machine.py",
-        old="to_int(digest(_pack_length(len(key)) + key + raw))",
-        new="hash((key, raw))",
+        old="hasher.update(key + raw)",
+        new="hasher.update(hash((key, raw)).to_bytes(8, signed=True))",
         test=f"{MACHINE}::test_state_is_independent_of_python_hash_seed",
     ),
     Mutation(

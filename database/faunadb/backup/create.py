@@ -43,7 +43,7 @@ from faunadb.backup.manifest import (
     encode_manifest,
     name_tag,
 )
-from faunadb.backup.parts import PartWriter, iter_copy_pairs
+from faunadb.backup.parts import PartWriter, data_pairs
 from faunadb.backup.progress import Progress
 from faunadb.backup.restore import RestoreOptions, Restorer
 from faunadb.backup.retention import set_kept
@@ -62,10 +62,11 @@ from faunadb.backup.verify import (
 )
 from faunadb.disk.files import DirectoryFiles
 from faunadb.disk.lmdb_engine import LmdbEngines
-from faunadb.disk.ports import DATA_NAME
+from faunadb.disk.ports import DATA_NAME, BulkReader
 from faunadb.errors import Corrupt
 from faunadb.state_machine import StateHash
 from faunadb.state_machine import describe as describe_state
+from faunadb.store.keyspace.pairs import pairs_bytes
 from faunadb.store.replicated.metadata import StateMetadata
 
 Verify = Literal["none", "checksum", "restore"]
@@ -161,7 +162,8 @@ def _prepare(options: BackupOptions, context: BackupContext) -> Manifest:
         (folder / "snapshot").mkdir()
         created = dt.datetime.fromtimestamp(time.time(), dt.UTC).isoformat(timespec="seconds")
         fetched = asyncio.run(options.source.fetch(folder / "snapshot", progress))
-        manifest = _upload(options, folder, fetched, created, context)
+        with closing(LmdbEngines(folder).open("snapshot")) as copy, copy.read_in_bulk() as reader:
+            manifest = _upload(options, reader, fetched, created, context)
         _remove_states(folder)
         if options.verify == "checksum":
             read_back(objects, manifest, progress)
@@ -175,16 +177,14 @@ def _prepare(options: BackupOptions, context: BackupContext) -> Manifest:
 
 def _upload(
     options: BackupOptions,
-    scratch: Path,
+    reader: BulkReader,
     fetched: FetchedSnapshot,
     created: str,
     context: BackupContext,
 ) -> Manifest:
     """Upload all parts and return their manifest, which is not written yet."""
-    engines, path = LmdbEngines(scratch), "snapshot"
-    with engines.read_copy(path) as reader:
-        record = describe_state(reader)
-        counts = DocumentCounts(reader, record.last_ts)
+    record = describe_state(reader)
+    counts = DocumentCounts(reader, record.last_ts)
     if record.applied != (fetched.term, fetched.index):
         raise Corrupt(
             "snapshot",
@@ -195,11 +195,11 @@ def _upload(
     progress.stage("upload", fetched.size_bytes, term=fetched.term, index=fetched.index)
     run = context.random_bytes(4).hex() + name_tag(options.cluster)
     state_hash, parts = StateHash(), _PartUploader(options, context.objects, run)
-    for pairs in iter_copy_pairs(engines, path):
+    for pairs in data_pairs(reader):
         state_hash.add(pairs)
         counts.add(pairs)
         parts.add(pairs)
-        progress.advance(sum(len(key) + len(value) for key, value in pairs))
+        progress.advance(pairs_bytes(pairs))
     parts.end()
     if state_hash.digest() != record.state_hash:
         raise Corrupt(

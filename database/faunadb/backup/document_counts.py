@@ -7,13 +7,18 @@ calls.
 """
 
 from collections import Counter
-from collections.abc import Iterable
+from operator import itemgetter, ne
 
 from faunadb.model.schema import USER_COLLECTION_MIN
 from faunadb.store.catalog.databases import all_databases
-from faunadb.store.keyspace import keys, mvcc
+from faunadb.store.keyspace import keys
+from faunadb.store.keyspace.blocks import Block, key_of, live_block, prefix_of
+from faunadb.store.keyspace.mvcc import Pair
+from faunadb.store.keyspace.pairs import value_of, with_prefix
 from faunadb.store.keyspace.ports import Reader
 from faunadb.store.schema import load_schema, schema_version
+
+_head_of = itemgetter(slice(keys.HEAD_BYTES))
 
 
 class DocumentCounts:
@@ -32,18 +37,17 @@ class DocumentCounts:
         self._counts: Counter[tuple[int, int]] = Counter()
         self._last_prefix = b""
 
-    def add(self, pairs: Iterable[tuple[bytes, bytes]]) -> None:
+    def add(self, pairs: list[Pair]) -> None:
         """Count a batch of key-value pairs. Batches must arrive in key order."""
-        for key, raw in pairs:
-            if key[:1] != keys.DOCUMENTS:
-                continue
-            prefix = key[: -keys.SUFFIX_BYTES]
-            if prefix == self._last_prefix:
-                continue
-            self._last_prefix = prefix
-            owner = keys.key_owner(key)
-            if owner[1] >= USER_COLLECTION_MIN and mvcc.is_live(raw, self._ts):
-                self._counts[owner] += 1
+        versions = with_prefix(pairs, keys.DOCUMENTS)
+        prefixes = [self._last_prefix, *map(prefix_of, map(key_of, versions))]
+        self._last_prefix = prefixes[-1]
+        block = Block(prefixes[1:], list(map(value_of, versions)))
+        newest = block.selected(list(map(ne, block.keys, prefixes)))
+        for head, count in Counter(map(_head_of, live_block(newest, self._ts).keys)).items():
+            owner = keys.key_owner(head)
+            if owner[1] >= USER_COLLECTION_MIN:
+                self._counts[owner] += count
 
     def documents(self) -> dict[str, int]:
         """Return the counts by collection name, or `database/collection` in child databases.

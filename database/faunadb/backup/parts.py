@@ -10,18 +10,23 @@ Note: a part may be decompressed only after its SHA-256 has been verified. `read
 
 import hashlib
 import struct
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+from functools import lru_cache
+from typing import Any
 
 import zstandard
 
 from faunadb.backup.manifest import PART_BYTES_MAX, Part, part_name
-from faunadb.disk.ports import Engines
+from faunadb.disk.ports import BulkReader
 from faunadb.errors import Corrupt
 from faunadb.store.keyspace import keys
+from faunadb.store.keyspace.blocks import key_of
+from faunadb.store.keyspace.pairs import is_ascending, without_prefixes
 
 Pair = tuple[bytes, bytes]
 LEVEL = 3
-SLICE_BYTES = 1024 * 1024  # read each time a copy is opened; may map 16 times as much
+_LAYOUTS_MAX = 4096
 _HEAD = struct.Struct("<II")
 _DECOMPRESS_BYTES = 1024 * 1024
 
@@ -98,7 +103,8 @@ def read_part(part: Part, block: memoryview, location: str) -> Iterator[list[Pai
         unpacked += len(chunk)
         pairs, rest = _split(rest + chunk)
         if pairs:
-            _check_order(last, pairs, location, part)
+            if not is_ascending([last, *map(key_of, pairs)]):
+                raise Corrupt("backup", f"{location}/{part.name}: keys are not in order")
             last = pairs[-1][0]
             count += len(pairs)
             yield pairs
@@ -126,48 +132,25 @@ def _decompress(part: Part, block: memoryview, location: str) -> Iterator[bytes]
 def _split(data: bytes) -> tuple[list[Pair], bytes]:
     """Return the complete pairs at the start of `data`, and the remaining bytes."""
     pairs: list[Pair] = []
-    at, end = 0, len(data)
-    while at + _HEAD.size <= end:
-        key_bytes, value_bytes = _HEAD.unpack_from(data, at)
-        key_at = at + _HEAD.size
-        value_at = key_at + key_bytes
-        after = value_at + value_bytes
-        if after > end:
-            break
-        pairs.append((data[key_at:value_at], data[value_at:after]))
-        at = after
+    head_bytes = _HEAD.size
+    at = 0
+    with suppress(struct.error):  # The data ends within the next pair.
+        while True:
+            split, size_bytes = _layout(data[at : at + head_bytes])
+            pairs.append(split(data, at))
+            at += size_bytes
     return pairs, data[at:]
 
 
-def _check_order(last: bytes, pairs: Sequence[Pair], location: str, part: Part) -> None:
-    for key, _ in pairs:
-        if key <= last:
-            raise Corrupt("backup", f"{location}/{part.name}: keys are not in order")
-        last = key
+@lru_cache(_LAYOUTS_MAX)
+def _layout(head: bytes) -> tuple[Callable[[bytes, int], Any], int]:
+    """Return the function that unpacks a pair with this head, and the size of that pair."""
+    key_bytes, value_bytes = _HEAD.unpack(head)
+    layout = struct.Struct(f"{_HEAD.size}x{key_bytes}s{value_bytes}s")
+    return layout.unpack_from, layout.size
 
 
-def iter_copy_pairs(engines: Engines, path: str) -> Iterator[list[Pair]]:
-    """Yield all pairs of a state copy except its metadata, in sorted batches. Raises `Corrupt`.
-
-    The copy is reopened for each batch, because mapped pages stay resident until they are unmapped.
-    """
-    for start, end in ((b"", keys.META), (keys.REQUESTS, None)):
-        after = start
-        while pairs := _slice(engines, path, after, end):
-            yield pairs
-            after = pairs[-1][0]
-
-
-def _slice(engines: Engines, path: str, after: bytes, end: bytes | None) -> list[Pair]:
-    """Return about `SLICE_BYTES` of pairs with keys after `after` and before `end`."""
-    pairs: list[Pair] = []
-    size = 0
-    with engines.read_copy(path) as reader:
-        for key, value in reader.scan(after, end):
-            if key == after:
-                continue
-            pairs.append((key, value))
-            size += len(key) + len(value)
-            if size >= SLICE_BYTES:
-                break
-    return pairs
+def data_pairs(reader: BulkReader) -> Iterator[list[Pair]]:
+    """Yield all pairs of a state except its metadata, in sorted batches. Raises `Corrupt`."""
+    for pairs in reader.scan_file(b""):
+        yield without_prefixes(pairs, keys.META)

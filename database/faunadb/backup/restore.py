@@ -342,6 +342,6 @@ def load_backup(engine: Engine, manifest: Manifest, base: Iterable[list[Pair]]) 
     for pairs in base:
         metadata = metadata.with_sizes(pairs)
         with synced_in_steps(engine), engine.write() as writer:
-            writer.put_many(pairs)
+            writer.put_sorted(pairs)
     with engine.write() as writer:
         writer.put_many([metadata_pair(metadata)])

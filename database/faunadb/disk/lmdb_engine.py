@@ -30,10 +30,10 @@ import errno
 import os
 import struct
 from bisect import bisect_left
-from collections.abc import Iterable, Iterator
-from contextlib import ExitStack, closing, contextmanager
-from itertools import chain, pairwise
-from operator import itemgetter, lt
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import ExitStack, closing
+from itertools import pairwise, starmap
+from operator import add, eq, itemgetter, lt
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
@@ -45,6 +45,7 @@ from crc32c import crc32c
 from faunadb import syscalls
 from faunadb.disk.files import DirectoryFile
 from faunadb.disk.lmdb_pages import (
+    CRC_BYTES,
     LMDB_MAJOR_VERSION,
     DirectPageScan,
     PageScan,
@@ -62,7 +63,9 @@ from faunadb.store.keyspace.blocks import (
     growing_blocks,
     key_of,
 )
-from faunadb.store.keyspace.ports import AFTER_ALL_KEYS, Reader
+from faunadb.store.keyspace.mvcc import Pair
+from faunadb.store.keyspace.pairs import value_of
+from faunadb.store.keyspace.ports import AFTER_ALL_KEYS
 
 READERS_MAX = 512
 CACHED_READERS = 16
@@ -72,7 +75,6 @@ LOCK_BYTES = 4096 + 64 * READERS_MAX  # a header, and a cache line for each read
 WRITE_OUT_STEPS_MAX = 32  # so that the cost of a sync does not grow with the file
 READ_AHEAD_FROM_PAIRS = 256  # a shorter scan in blocks reads only the pages that it needs
 LIMITED_FROM_PLACES = 512  # a transaction that changes fewer places modifies few pages
-CRC_BYTES = 4
 _CRC, _VALUE = slice(CRC_BYTES), slice(CRC_BYTES, None)  # the two parts of a stored value
 _crc_of, _value_of = itemgetter(_CRC), itemgetter(_VALUE)
 _NO_GAP = b"", b""
@@ -149,11 +151,11 @@ class LmdbEngine:
 
     def read_in_bulk(self) -> "LmdbBulkReader":
         self._check_size()
-        return LmdbBulkReader(self._env, self._file)
+        return LmdbBulkReader(self._env, self._file, direct=None)
 
-    def read_for_scrub(self) -> "LmdbScrubReader":
+    def read_for_scrub(self) -> "LmdbBulkReader":
         self._check_size()
-        return LmdbScrubReader(self._env, self._file, self._direct)
+        return LmdbBulkReader(self._env, self._file, self._direct)
 
     def write(self) -> "LmdbWriter":
         self._check_size()
@@ -332,29 +334,7 @@ class LmdbReader(BlockSource):
 
 
 class LmdbBulkReader(LmdbReader):
-    """A reader whose scans to the end of the state do not fill the page cache.
-
-    Such a scan verifies the checksums and the order of its pairs, but not that none is missing.
-    """
-
-    __slots__ = ("_pages",)
-
-    def __enter__(self) -> Self:
-        super().__enter__()
-        assert self._file is not None
-        self._pages = PageScan(self._file.fd, self._env.stat()["psize"], self._txn.id())
-        return self
-
-    def scan(
-        self, start: bytes, end: bytes | None, *, reverse: bool = False
-    ) -> Iterator[tuple[bytes, bytes]]:
-        if end is not None or reverse:
-            return super().scan(start, end, reverse=reverse)
-        return _verified_pairs(self._pages.pairs(start))
-
-
-class LmdbScrubReader(LmdbReader):
-    """Implements `ScrubReader`. `direct` is the file opened with `O_DIRECT`, if that works."""
+    """Implements `BulkReader`. `direct` is the file opened with `O_DIRECT`, or None."""
 
     __slots__ = ("_direct", "_pages")
 
@@ -370,18 +350,13 @@ class LmdbScrubReader(LmdbReader):
         self._pages = PageScan(*version) if direct is None else DirectPageScan(*version, direct.fd)
         return self
 
-    def scan_disk(self, start: bytes) -> Iterator[tuple[bytes, bytes]]:
-        return _verified_pairs(self._pages.pairs(start))
-
-
-def _verified_pairs(stored_pairs: Iterator[tuple[bytes, bytes]]) -> Iterator[tuple[bytes, bytes]]:
-    last = b""
-    for key, stored in stored_pairs:
-        value = _verified_value(key, stored)
-        if key <= last:
-            raise _misplaced(key)
-        yield key, value
-        last = key
+    def scan_file(self, start: bytes) -> Iterator[list[Pair]]:
+        last = b""
+        for fields in self._pages.blocks(start):
+            keys, crcs, values = fields[::3], fields[1::3], fields[2::3]
+            _verify_block(last, keys, crcs, values)
+            yield list(zip(keys, values, strict=True))
+            last = keys[-1]
 
 
 class LmdbWriter(LmdbReader):
@@ -418,16 +393,37 @@ class LmdbWriter(LmdbReader):
             raise _as_oserror(error) from error
         self._engine.count_written(self._byte_count, self._places)
 
-    def put_many(self, pairs: Iterable[tuple[bytes, bytes]]) -> dict[bytes, bytes]:
-        stored = [(key, _pack_crc(crc32c(key + value)) + value) for key, value in pairs]
+    def put_many(self, pairs: Iterable[Pair]) -> dict[bytes, bytes]:
+        ordered = sorted(dict(pairs).items())
+        return self._put(ordered) or dict(pairwise([*map(key_of, ordered), AFTER_ALL_KEYS]))
+
+    def put_sorted(self, pairs: Sequence[Pair]) -> None:
+        self._put(pairs)
+
+    def _put(self, pairs: Sequence[Pair]) -> dict[bytes, bytes]:
+        """Store sorted pairs, and return the key that follows each, unless they were appended.
+
+        Pairs after the last key are appended, which fills each page. Ordinary splits would make a
+        copy of a state up to twice as large as its `stored_bytes`, which predict its size.
+        """
+        keys = list(map(key_of, pairs))
+        values = list(map(add, _crcs(pairs), map(value_of, pairs)))
+        stored = zip(keys, values, strict=True)
         try:
-            places, next_keys = self._put_sorted(sorted(dict(stored).items()))
+            cursor = self._txn.cursor()
+            if not keys or cursor.set_range(keys[0]):
+                places, next_keys = _put_verified(cursor, stored)
+            else:
+                is_last = self.first(keys[0], AFTER_ALL_KEYS) is None
+                if not is_last or cursor.putmulti(stored, append=True) != (len(keys), len(keys)):
+                    raise _misplaced(keys[0])
+                places, next_keys = 1, {}
         except _CORRUPTION_ERRORS as error:
             raise _as_corrupt(error) from error
         except lmdb.Error as error:
             raise _as_oserror(error) from error
         self._changed(places)
-        self._byte_count += sum(map(len, chain.from_iterable(stored)))
+        self._byte_count += sum(map(len, keys)) + sum(map(len, values))
         return next_keys
 
     def _changed(self, count: int) -> None:
@@ -436,20 +432,6 @@ class LmdbWriter(LmdbReader):
         if self._places < LIMITED_FROM_PLACES <= self._places + count:
             limit_dirty_pages(self._txn)
         self._places += count
-
-    def _put_sorted(self, pairs: list[tuple[bytes, bytes]]) -> tuple[int, dict[bytes, bytes]]:
-        """Store pairs in key order, and return the same as `_put_verified`.
-
-        Pairs after the last key are appended, which fills each page. Ordinary splits would make a
-        copy of a state up to twice as large as its `stored_bytes`, which predict its size.
-        """
-        cursor = self._txn.cursor()
-        if not pairs or cursor.set_range(pairs[0][0]):
-            return _put_verified(cursor, pairs)
-        is_last = self.first(pairs[0][0], AFTER_ALL_KEYS) is None
-        if not is_last or cursor.putmulti(pairs, append=True) != (len(pairs), len(pairs)):
-            raise _misplaced(pairs[0][0])
-        return 1, dict(pairwise([*map(key_of, pairs), AFTER_ALL_KEYS]))
 
     def delete_many(self, keys: Iterable[bytes]) -> None:
         try:
@@ -490,15 +472,6 @@ class LmdbEngines:
         (self._root / path / LOCK_NAME).unlink(missing_ok=True)
         return status.st_ino == image.inode
 
-    @contextmanager
-    def read_copy(self, path: str) -> Iterator[Reader]:
-        with closing(_open_copy(self._root / path)) as env:
-            try:
-                with LmdbReader(env) as reader:
-                    yield reader
-            except lmdb.Error as error:
-                raise Corrupt("snapshot", f"{path}: {error}") from error
-
 
 def _create_lock_file(folder: Path) -> None:
     """Set the space of a new lock file aside. A write to its mapping would otherwise raise SIGBUS.
@@ -514,13 +487,6 @@ def _create_lock_file(folder: Path) -> None:
         if not file.reserve(LOCK_BYTES, 0):
             path.unlink()
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC), LOCK_NAME)
-
-
-def _open_copy(path: Path) -> Any:
-    try:
-        return lmdb.open(str(path), readonly=True, lock=False, create=False, readahead=True)
-    except lmdb.Error as error:
-        raise Corrupt("snapshot", f"{path.name} is not a valid LMDB database: {error}") from error
 
 
 def _scan_forward(txn: Any, start: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
@@ -562,14 +528,9 @@ def _scan_blocks(txn: Any, start: bytes, end: bytes, count: int, bytes_max: int)
             size = bisect_left(keys, end)
             del keys[size + 1 :], stored[size + 1 :]  # Only one pair beyond the range matters.
             values = list(map(_value_of, stored))
-            checked = [_RESTART] * (4 * len(keys) - 1)  # key, value, CRC, restart, key, ...
-            checked[::4], checked[1::4], checked[2::4] = keys, values, map(_crc_of, stored)
-            if crc32c(b"".join(checked)) != _RESIDUE:
-                raise _checksum_mismatch(_first_damaged_key(block))
-            if not all(map(lt, before := [last, *keys], keys)):
-                raise _misplaced(keys[list(map(lt, before, keys)).index(False)])
+            _verify_block(last, keys, map(_crc_of, stored), values)
             if size < len(keys):
-                _verify_gap(txn, before[size], keys[size])
+                _verify_gap(txn, keys[size - 1] if size else last, keys[size])
                 if size:
                     yield Block(keys[:size], values[:size])
                 return
@@ -579,8 +540,21 @@ def _scan_blocks(txn: Any, start: bytes, end: bytes, count: int, bytes_max: int)
         raise _as_corrupt(error) from error
 
 
-def _first_damaged_key(pairs: Iterable[tuple[bytes, bytes]]) -> bytes:
-    return next(key for key, raw in pairs if raw[_CRC] != _pack_crc(crc32c(key + raw[_VALUE])))
+def _verify_block(
+    last: bytes, keys: list[bytes], crcs: Iterable[bytes], values: list[bytes]
+) -> None:
+    """Raise `Corrupt` unless pairs match their checksums, and are in order after the key `last`."""
+    checked = [_RESTART] * (4 * len(keys) - 1)  # key, value, CRC, restart, key, ...
+    checked[::4], checked[1::4], checked[2::4] = keys, values, crcs
+    if crc32c(b"".join(checked)) != _RESIDUE:
+        is_intact = list(map(eq, _crcs(zip(keys, values, strict=True)), checked[2::4]))
+        raise _checksum_mismatch(keys[is_intact.index(False)])
+    if not all(map(lt, before := [last, *keys], keys)):
+        raise _misplaced(keys[list(map(lt, before, keys)).index(False)])
+
+
+def _crcs(pairs: Iterable[Pair]) -> Iterator[bytes]:
+    return map(_pack_crc, map(crc32c, starmap(add, pairs)))
 
 
 def _scan_backward(txn: Any, start: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
@@ -651,7 +625,7 @@ def _verify_gap(txn: Any, below: bytes, above: bytes) -> None:
             raise _misplaced(above)
 
 
-def _put_verified(cursor: Any, pairs: list[tuple[bytes, bytes]]) -> tuple[int, dict[bytes, bytes]]:
+def _put_verified(cursor: Any, pairs: Iterable[Pair]) -> tuple[int, dict[bytes, bytes]]:
     """Store pairs that are in key order, and verify the neighbours between which each one lands.
 
     Each is verified after it is stored, because an earlier search could take another path through

@@ -20,8 +20,9 @@ import resource
 import struct
 from bisect import bisect_left, bisect_right
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, suppress
+from functools import lru_cache
 from itertools import groupby
 from pathlib import Path
 from typing import Any
@@ -33,8 +34,11 @@ from faunadb.store.keyspace.ports import AFTER_ALL_KEYS
 
 LMDB_MAJOR_VERSION = 0  # the binding also has LMDB 1.0, whose pages differ
 BATCH_BYTES = 256 * 1024  # requested from the disk at once
+BLOCK_BYTES = 32 * 1024  # a block ends with the leaf or the large value that reaches this
 VALUE_BYTES_MAX = 64 * 1024 * 1024  # more than any transaction can write
 DEPTH_MAX = 32
+CRC_BYTES = 4  # at the beginning of each stored value
+LAYOUTS_MAX = 2048  # about 1 MiB, and enough for the documents of every size that a leaf can hold
 READ_AHEAD_PAGES_MIN, READ_AHEAD_PAGES_MAX = 256, 2048  # a block of a scan takes up to 128 leaves
 DIRTY_PAGES_MAX = 4096  # 16 MiB
 _BUILT_IN_DIRTY_PAGES_MAX = 131_071
@@ -49,6 +53,7 @@ _BRANCH, _LEAF, _OVERFLOW, _IN_OVERFLOW_PAGES, _NO_PAGE = 1, 2, 4, 1, 2**64 - 1
 
 _Extent = tuple[int, int]  # offset and length
 _Subtree = tuple[int, bytes, bytes]  # a page, and the bounds [low, high) of the keys below it
+Fields = list[bytes]  # the key, the checksum and the value of each pair in turn
 
 
 class PageScan:
@@ -65,21 +70,31 @@ class PageScan:
             raise Corrupt("state", f"the meta page is of transaction {found}, not {transaction}")
         self._end = (last_page + 1) * page_bytes
 
-    def pairs(self, start: bytes) -> Iterator[tuple[bytes, bytes]]:
+    def blocks(self, start: bytes) -> Iterator[Fields]:
         """Yield the stored pairs from `start` on. The caller must verify their checksums and order.
 
         Each leaf must lie within the keys of the branches above it, so that a search finds it too.
-        Raises `Corrupt` or OSError.
+        No block is empty. Raises `Corrupt` or OSError.
         """
         roots = [] if self._root == _NO_PAGE else [(self._root, b"", AFTER_ALL_KEYS)]
+        block: Fields = []
+        block_bytes = 0
         try:
-            yield from self._walk(roots, start, DEPTH_MAX)
+            for fields, size_bytes in self._walk(roots, start, DEPTH_MAX):
+                block += fields
+                block_bytes += size_bytes
+                if block_bytes >= BLOCK_BYTES:
+                    yield block
+                    block = []
+                    block_bytes = 0
         except (struct.error, OverflowError) as error:
             raise Corrupt("state", f"a page of the LMDB database is corrupt: {error}") from error
+        if block:
+            yield block
 
     def _walk(
         self, subtrees: list[_Subtree], start: bytes, depth: int
-    ) -> Iterator[tuple[bytes, bytes]]:
+    ) -> Iterator[tuple[Fields, int]]:
         extents = [(number * self._page_bytes, self._page_bytes) for number, _, _ in subtrees]
         pages = self._read(extents, self._page_bytes)
         for (number, low, high), page in zip(subtrees, pages, strict=True):
@@ -89,44 +104,35 @@ class PageScan:
             if _PAGE.unpack_from(page)[1] == _BRANCH:
                 yield from self._walk(_children(page, offsets, start, low, high), start, depth - 1)
             elif low <= _key(page, offsets[0]) and _key(page, offsets[-1]) < high:
-                yield from self._leaf_pairs(page, offsets, start)
+                if low < start:
+                    offsets = [offset for offset in offsets if _key(page, offset) >= start]
+                yield from self._leaf_parts(page, offsets)
             else:
                 raise Corrupt("state", f"the keys of page {number} are not reachable from the root")
 
-    def _leaf_pairs(
-        self, page: bytes, offsets: Sequence[int], start: bytes
-    ) -> Iterator[tuple[bytes, bytes]]:
-        pairs: list[tuple[bytes, bytes | None]] = []
-        extents: list[_Extent] = []
-        for offset in offsets:
-            size, flags, key_bytes = _NODE.unpack_from(page, offset)
-            at = offset + _NODE.size + key_bytes
-            key = page[at - key_bytes : at]
-            if key < start:
-                continue
-            if flags == _IN_OVERFLOW_PAGES:
-                number = int.from_bytes(page[at : at + 8], "little")
-                extents.append((number * self._page_bytes, _PAGE.size + min(size, VALUE_BYTES_MAX)))
-                pairs.append((key, None))
-            elif flags:
-                raise Corrupt("state", f"the pair of key {key.hex()} has the unknown flags {flags}")
-            elif at + size > self._page_bytes:
-                raise Corrupt("state", f"the value of key {key.hex()} extends beyond its page")
-            else:
-                pairs.append((key, page[at : at + size]))
-        large_values = map(_large_value, self._read(extents, BATCH_BYTES))
-        for key, value in pairs:
-            yield key, next(large_values) if value is None else value
+    def _leaf_parts(self, page: bytes, offsets: Sequence[int]) -> Iterator[tuple[Fields, int]]:
+        """Yield the pairs of a leaf in parts, with their sizes. Each large value ends a part."""
+        fields, extents = _leaf(page, offsets, self._page_bytes)
+        first = 0
+        if extents:
+            contents = self._read(list(extents.values()), BATCH_BYTES)
+            for end, pages in zip(extents, contents, strict=True):
+                yield fields[first:end] + _large_value(pages), len(pages)
+                first = end
+        if first < len(fields):
+            yield fields[first:], len(page)
 
     def _read(self, extents: list[_Extent], batch_bytes: int) -> Iterator[bytes]:
         """Yield the contents of each extent, and read only one batch ahead.
 
         The batches grow from `batch_bytes`, because a short scan needs few pages of each branch.
+        Adjacent pages take one request, so they extend a batch up to `BATCH_BYTES`.
         """
         first = size = 0
-        for last, (_, length) in enumerate(extents, 1):
+        for last, (offset, length) in enumerate(extents, 1):
             size += length
-            if size >= batch_bytes or last == len(extents):
+            is_in_run = last < len(extents) and extents[last][0] == offset + length
+            if size >= (BATCH_BYTES if is_in_run else batch_bytes) or last == len(extents):
                 yield from self._read_batch(extents[first:last])
                 first, size, batch_bytes = last, 0, min(2 * batch_bytes, BATCH_BYTES)
 
@@ -171,7 +177,7 @@ class DirectPageScan(PageScan):
     def __init__(self, fd: int, page_bytes: int, transaction: int, direct_fd: int) -> None:
         super().__init__(fd, page_bytes, transaction)
         self._direct_fd = direct_fd
-        self._buffer = mmap.mmap(-1, mmap.PAGESIZE)  # direct reads need aligned memory
+        self._buffer = mmap.mmap(-1, BATCH_BYTES)  # direct reads need aligned memory
 
     def _read_spans(self, extents: list[_Extent]) -> list[bytes]:
         return [self._read_direct(*extent) for extent in extents]
@@ -308,11 +314,45 @@ def _has_valid_header(page: bytes, number: int) -> bool:
     return found == number and flags in {_BRANCH, _LEAF} and is_in_bounds
 
 
-def _large_value(pages: bytes) -> bytes:
-    """Return the value in a run of overflow pages."""
-    if _PAGE.unpack_from(pages)[1] != _OVERFLOW:
+def _leaf(
+    page: bytes, offsets: Sequence[int], page_bytes: int
+) -> tuple[Fields, dict[int, _Extent]]:
+    """Return the fields in a leaf, and the overflow pages that belong after so many of them."""
+    fields: Fields = []
+    extents: dict[int, _Extent] = {}
+    node_bytes = _NODE.size
+    for offset in offsets:
+        if split := _splitter(page[offset : offset + node_bytes]):
+            fields += split(page, offset)
+        else:
+            size, _, key_bytes = _NODE.unpack_from(page, offset)
+            at = offset + node_bytes + key_bytes
+            number = int.from_bytes(page[at : at + 8], "little")
+            fields.append(page[at - key_bytes : at])
+            extents[len(fields)] = number * page_bytes, _PAGE.size + min(size, VALUE_BYTES_MAX)
+    return fields, extents
+
+
+@lru_cache(LAYOUTS_MAX)
+def _splitter(header: bytes) -> Callable[[bytes, int], tuple[bytes, ...]] | None:
+    """Return the function that unpacks a node with this header, or None if its value is large.
+
+    Both raise `struct.error` for impossible sizes, such as a value that extends beyond its page.
+    """
+    size, flags, key_bytes = _NODE.unpack(header)
+    if flags == _IN_OVERFLOW_PAGES:
+        return None
+    if flags:
+        raise Corrupt("state", f"a pair of the LMDB database has the unknown flags {flags}")
+    return struct.Struct(f"{_NODE.size}x{key_bytes}s{CRC_BYTES}s{size - CRC_BYTES}s").unpack_from
+
+
+def _large_value(pages: bytes) -> Fields:
+    """Return the checksum and the value in a run of overflow pages."""
+    value_at = _PAGE.size + CRC_BYTES
+    if _PAGE.unpack_from(pages)[1] != _OVERFLOW or len(pages) < value_at:
         raise Corrupt("state", "an overflow page of the LMDB database is corrupt")
-    return pages[_PAGE.size :]
+    return [pages[_PAGE.size : value_at], pages[value_at:]]
 
 
 def _offsets(page: bytes) -> Sequence[int]:

@@ -14,6 +14,7 @@ from typing import Protocol
 import msgspec
 
 from faunadb.raft.entries import NO_ENTRY, Configuration, EntryId
+from faunadb.store.keyspace.mvcc import Pair
 from faunadb.store.keyspace.ports import KeyValue, Reader
 
 DATA_NAME = "data.mdb"
@@ -61,11 +62,14 @@ class Pin(Protocol):
 Describe = Callable[[Reader], Description]
 
 
-class ScrubReader(Reader, Protocol):
-    """A reader that can also return its version of the state as the disk has it."""
+class BulkReader(Reader, Protocol):
+    """A reader that can also read its version from the file, without filling the page cache."""
 
-    def scan_disk(self, start: bytes) -> Iterator[tuple[bytes, bytes]]:
-        """Yield the pairs from `start` on. Only a hash proves that none is missing or stale."""
+    def scan_file(self, start: bytes) -> Iterator[list[Pair]]:
+        """Yield the pairs from `start` on, in small blocks that are not empty. Raises `Corrupt`.
+
+        Their checksums and order are verified. Only a hash proves that none is missing or stale.
+        """
         ...
 
 
@@ -74,18 +78,15 @@ class Engine(KeyValue, Protocol):
 
     @property
     def has_direct_reads(self) -> bool:
-        """False if the file system makes `ScrubReader.scan_disk` use the page cache."""
+        """False if the file system makes `read_for_scrub` use the page cache."""
         ...
 
-    def read_for_scrub(self) -> AbstractContextManager[ScrubReader]:
-        """Return a reader for the scrub. Enter it on the thread that commits."""
+    def read_for_scrub(self) -> AbstractContextManager[BulkReader]:
+        """Return a reader that bypasses the page cache. Enter it on the thread that commits."""
         ...
 
-    def read_in_bulk(self) -> AbstractContextManager[Reader]:
-        """Return a reader for a copy of the whole state, which spares the pages that queries need.
-
-        Enter it on the thread that commits. Only the state hash proves that it has missed no pair.
-        """
+    def read_in_bulk(self) -> AbstractContextManager[BulkReader]:
+        """Return a reader that uses cached pages. Enter it on the thread that commits."""
         ...
 
     def data_bytes(self) -> int:
@@ -148,12 +149,5 @@ class Engines(Protocol):
 
         Returns False if the data file is a copy of the one that was pinned. Raises `Corrupt` if it
         is missing or too short.
-        """
-        ...
-
-    def read_copy(self, path: str) -> AbstractContextManager[Reader]:
-        """Read a state that is not open, without its lock file. Raises `Corrupt`.
-
-        It reads ahead, which suits a state that was written mostly in key order.
         """
         ...

@@ -10,6 +10,7 @@ from faunadb.disk.lmdb_engine import LmdbEngine, is_failed_state_write
 from faunadb.errors import Corrupt
 from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.ports import Reader
+from support.disk.streams import file_pairs
 
 DOCUMENTS = 150
 NEARBY = 12  # most operations are at most this many pairs away from the damage
@@ -93,7 +94,7 @@ class Workload:
     def is_found_by_scrub(self) -> bool:
         """Return whether a scrub fails, or sees other pairs than those of the state hash."""
         with suppress(Corrupt), self._engine.read_for_scrub() as reader:
-            return list(reader.scan_disk(b"")) != self._model.pairs(b"", b"\xff")
+            return list(file_pairs(reader)) != self._model.pairs(b"", b"\xff")
         return True
 
     def _attempt(self, operation: Callable[..., None], *arguments: object) -> None:

@@ -1,12 +1,17 @@
 """States and logs for the tests of streamed snapshots."""
 
 from collections.abc import Iterator
-from itertools import accumulate, takewhile
+from contextlib import contextmanager
+from itertools import accumulate, chain, takewhile
+from pathlib import Path
 from unittest.mock import Mock
 
+import lmdb
 import msgspec
 
 from faunadb.disk.live_state import LiveState
+from faunadb.disk.lmdb_engine import LmdbReader
+from faunadb.disk.ports import BulkReader
 from faunadb.disk.stream.blocks import Block, Position
 from faunadb.disk.stream.outgoing import OutgoingTransfers, Purpose, Transfer
 from faunadb.disk.stream.sender import SenderLimits
@@ -52,6 +57,17 @@ def write_metadata(writer: Writer, applied: tuple[int, int]) -> None:
 def pairs_of(state: KeyValue) -> dict[bytes, bytes]:
     with state.read() as reader:
         return dict(reader.scan(b"", None))
+
+
+def file_pairs(reader: BulkReader, start: bytes = b"") -> Iterator[tuple[bytes, bytes]]:
+    return chain.from_iterable(reader.scan_file(start))
+
+
+@contextmanager
+def read_unlocked(state: Path) -> Iterator[LmdbReader]:
+    """Read a state without creating or using its lock file."""
+    with lmdb.open(str(state), readonly=True, lock=False) as env, LmdbReader(env) as reader:
+        yield reader
 
 
 def next_block(transfer: Transfer) -> Block:

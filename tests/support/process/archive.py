@@ -13,9 +13,9 @@ from pathlib import Path
 from typing import Any
 
 from faunadb.backup.archive_format import ArchiveListing, parse_listing
-from faunadb.disk.lmdb_engine import LmdbEngines
 from faunadb.server.process.memory import anonymous_bytes
 from faunadb.state_machine import describe
+from support.disk.streams import read_unlocked
 from support.process.cluster import (
     DIE_WITH_PARENT,
     LOGS,
@@ -150,7 +150,7 @@ def list_archive(store: Path, source: Cluster) -> ArchiveListing:
 def applied_state(member: MemberProcess) -> tuple[int, str]:
     """Return the applied index and the state hash of a cleanly stopped member."""
     number = max(path.name for path in member.data_dir.glob("state-*"))
-    with LmdbEngines(member.data_dir).read_copy(number) as reader:
+    with read_unlocked(member.data_dir / number) as reader:
         record = describe(reader)
     return record.applied[1], record.state_hash.hex()
 

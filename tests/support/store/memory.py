@@ -1,6 +1,6 @@
 """An in-memory implementation of the `KeyValue` port, with atomic commits and injected crashes."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 
 from sortedcontainers import SortedDict
@@ -41,6 +41,10 @@ class MemoryTransaction:
             key: next(self.pairs.irange(key, None, (False, False)), AFTER_ALL_KEYS)
             for key in sorted(written)
         }
+
+    def put_sorted(self, pairs: Sequence[tuple[bytes, bytes]]) -> None:
+        stored = self.put_many(pairs)
+        assert list(stored) == [key for key, _ in pairs], "the keys are distinct and in order"
 
     def delete_many(self, keys: Iterable[bytes]) -> None:
         for key in keys:

@@ -22,11 +22,13 @@ from itertools import zip_longest
 from typing import NamedTuple, Protocol
 
 from faunadb.disk.live_state import LiveState
-from faunadb.disk.ports import Engine, ScrubReader
+from faunadb.disk.ports import BulkReader, Engine
 from faunadb.disk.scrub.range_hashes import RANGES_MAX, HashRange, RangeHashes, Urgency
 from faunadb.errors import Corrupt
 from faunadb.state_machine import StateHash, add_to_hash
 from faunadb.store.keyspace import keys
+from faunadb.store.keyspace.mvcc import Pair
+from faunadb.store.keyspace.pairs import before, take_pairs, without_prefixes
 from faunadb.store.replicated.metadata import read_metadata
 
 BATCH_BYTES = 256 * 1024  # a batch holds a read transaction, and competes for the GIL
@@ -36,7 +38,6 @@ WRITTEN_INTERVAL_S = 60.0
 _PAIR_OVERHEAD_BYTES = 15
 
 _Callback = Callable[[], None]
-_Pair = tuple[bytes, bytes]
 _Span = tuple[bytes, bytes | None]  # the first key, and the key after the last one or None
 
 
@@ -196,9 +197,9 @@ def hash_state(engine: Engine, on_percent: Callable[[int], None] = lambda _: Non
     engine.drop_cache()  # A cached page can be damaged although the disk is intact.
     found, count, expected, percent = StateHash(), 0, engine.usage().pairs, 10
     with engine.read_for_scrub() as reader:
-        for count, pair in enumerate(reader.scan_disk(b""), 1):
-            if not pair[0].startswith(keys.META):
-                found.add([pair])
+        for pairs in reader.scan_file(b""):
+            found.add(without_prefixes(pairs, keys.META))
+            count += len(pairs)
             while percent < 100 and 100 * count >= percent * expected:
                 on_percent(percent)
                 percent += 10
@@ -235,24 +236,26 @@ def _queue_heads(ranges: Sequence[HashRange], now_s: float) -> dict[Queue, int]:
     return heads
 
 
-def _read(reader: ScrubReader, span: _Span, *, is_cache_verified: bool) -> _Found:
+def _read(reader: BulkReader, span: _Span, *, is_cache_verified: bool) -> _Found:
     """Hash the first `BATCH_BYTES` of a span, as the disk has them."""
-    (start, end), size_bytes, rest_start = span, 0, None
-    pairs: list[_Pair] = []
-    for pair in reader.scan_disk(start):
-        key = pair[0]
-        if end is not None and key >= end:
-            break
-        if size_bytes >= BATCH_BYTES:
-            rest_start = _separator(pairs[-1][0], key)
-            break
-        pairs.append(pair)
-        size_bytes += len(key) + len(pair[1]) + _PAIR_OVERHEAD_BYTES
+    start, end = span
+    blocks = _blocks_in(reader, span)
+    pairs, size_bytes, next_key = take_pairs(blocks, BATCH_BYTES, _PAIR_OVERHEAD_BYTES)
+    rest_start = None if next_key is None else _separator(pairs[-1][0], next_key)
     if is_cache_verified:
         _verify_cache(reader, (start, rest_start or end), pairs)
     found = StateHash()
-    found.add(_data_pairs(pairs))
+    found.add(without_prefixes(pairs, keys.META))
     return _Found(found.digest(), size_bytes, rest_start)
+
+
+def _blocks_in(reader: BulkReader, span: _Span) -> Iterator[list[Pair]]:
+    start, end = span
+    for pairs in reader.scan_file(start):
+        if end is not None and pairs[-1][0] >= end:
+            yield before(pairs, end)
+            return
+        yield pairs
 
 
 def _separator(below: bytes, key: bytes) -> bytes:
@@ -260,16 +263,12 @@ def _separator(below: bytes, key: bytes) -> bytes:
     return next(key[:size] for size in range(1, len(key) + 1) if key[:size] > below)
 
 
-def _verify_cache(reader: ScrubReader, span: _Span, on_disk: Sequence[_Pair]) -> None:
+def _verify_cache(reader: BulkReader, span: _Span, on_disk: Sequence[Pair]) -> None:
     """Raise `Corrupt` unless queries, which read the page cache, find the pairs of the disk."""
     for cached, pair in zip_longest(reader.scan(*span), on_disk):
         if cached != pair or reader.get(pair[0]) is None:
             key = (pair or cached)[0]
             raise Corrupt("state", f"the page cache differs from the disk at key {key.hex()}")
-
-
-def _data_pairs(pairs: Iterable[_Pair]) -> Iterator[_Pair]:
-    return (pair for pair in pairs if not pair[0].startswith(keys.META))
 
 
 def _contains(span: _Span, key: bytes) -> bool:

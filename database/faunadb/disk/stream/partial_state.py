@@ -58,7 +58,7 @@ class PartialState:
         """Append `pairs` and the parked pairs up to `cursor`, which becomes the new cursor."""
         parked = list(self._parked_pairs(self._cursor, cursor))
         self._writer.delete_many([_parked(key) for key, _ in parked])
-        self._writer.put_many([*pairs, *parked])
+        self._writer.put_sorted(sorted(dict([*pairs, *parked]).items()) if parked else pairs)
         self._cursor, self.parked_bytes = cursor, self.parked_bytes - stored_bytes(parked)
         self._count(pairs, 1)
 

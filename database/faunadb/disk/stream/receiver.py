@@ -4,8 +4,6 @@ Note: a block is never trusted. The hash and the sizes are computed from what is
 state, and the metadata record is stored only after it has been compared with them.
 """
 
-from itertools import pairwise
-
 import msgspec
 
 from faunadb.disk.stream.blocks import END, Block, Position
@@ -15,6 +13,8 @@ from faunadb.model.codec import FEATURE_LEVEL
 from faunadb.raft.records import decode_records
 from faunadb.state_machine import check_feature_level
 from faunadb.store.keyspace import keys
+from faunadb.store.keyspace.blocks import key_of
+from faunadb.store.keyspace.pairs import is_ascending, with_prefix
 from faunadb.store.keyspace.ports import KeyValue, Writer
 from faunadb.store.replicated.metadata import StateMetadata, decode_metadata, metadata_pair
 
@@ -94,11 +94,10 @@ def _write(writer: Writer, block: Block, last: Received) -> Received:
     after, position, entries = block.after, block.position, decode_records(block.entries)
     if entries and (entries[0].index, entries[-1].index) != (after.applied + 1, position.applied):
         raise Malformed(f"the entries of a snapshot block do not continue index {after.applied}")
-    new_keys = [key for key, _ in block.pairs]
-    is_sorted = all(lower < higher for lower, higher in pairwise([*new_keys, position.cursor]))
-    if not is_sorted or (new_keys[0] if new_keys else position.cursor) < after.cursor:
+    bounds = [*map(key_of, block.pairs), position.cursor]
+    if not is_ascending(bounds) or bounds[0] < after.cursor:
         raise Malformed("the pairs of a snapshot block are not in key order")
-    is_misplaced = any(key[:1] in (keys.META, keys.USAGE) for key in new_keys)
+    is_misplaced = with_prefix(block.pairs, keys.META) or with_prefix(block.pairs, keys.USAGE)
     if is_misplaced or any(key[:1] != keys.USAGE for key, _ in block.counters):
         raise Malformed("a snapshot block has a key among the wrong kind of pairs")
     state = PartialState(writer, after.cursor, last.totals)

@@ -10,7 +10,7 @@ Invariants: a block has pairs only if its entries reach the version from which t
 A pair that was written after the start is never sent as a pair, because its entry carries it.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from contextlib import ExitStack
 from typing import NamedTuple, Protocol
 
@@ -23,12 +23,15 @@ from faunadb.raft.entries import Entry, EntryId, Index, MemberId
 from faunadb.raft.events import ReadLog
 from faunadb.raft.records import encode_records
 from faunadb.store.keyspace import keys
+from faunadb.store.keyspace.mvcc import Pair
+from faunadb.store.keyspace.pairs import take_pairs, with_prefix, without_prefixes
 from faunadb.store.keyspace.ports import stored_bytes
 from faunadb.store.replicated.idempotency import records_in
 from faunadb.store.replicated.metadata import metadata_pair, read_metadata
 
 PAIR_OVERHEAD_BYTES = 100  # the work for a pair of any size, in the limit of a block
 BLOCK_ENTRIES_MAX = 4096
+_SUFFIX = slice(-keys.SUFFIX_BYTES, None)
 
 
 class SenderLimits(msgspec.Struct, frozen=True):
@@ -155,32 +158,37 @@ class BlockRead:
             block, counters=counters, metadata=raw, metadata_digest=keys.digest(raw)
         )
 
-    def _read_pairs(self) -> tuple[list[tuple[bytes, bytes]], bytes]:
+    def _read_pairs(self) -> tuple[list[Pair], bytes]:
         """Pass the next pairs. Return those that existed at the start, and the new cursor."""
-        pairs: list[tuple[bytes, bytes]] = []
-        start_ts, last_ts, work_bytes = self.position.start_ts, self._record.last_ts, 0
-        for pair in self._unpassed_pairs():
-            if start_ts == last_ts or not start_ts < _written_ts(pair) <= last_ts:
-                pairs.append(pair)
-            size_bytes = len(pair[0]) + len(pair[1])
-            self.passed_bytes += size_bytes
-            work_bytes += size_bytes + PAIR_OVERHEAD_BYTES
-            if work_bytes >= self._limits.pairs_bytes:
-                return pairs, pair[0] + b"\0"
-        return pairs, END
-
-    def _unpassed_pairs(self) -> Iterator[tuple[bytes, bytes]]:
-        if (cursor := self.position.cursor) != END:
-            for pair in self._reader.scan(cursor, None):
-                if pair[0][:1] not in (keys.META, keys.USAGE):
-                    yield pair
+        if self.position.cursor == END:
+            return [], END
+        blocks = self._reader.scan_file(self.position.cursor)
+        pairs, work_bytes, next_key = take_pairs(
+            (without_prefixes(block, keys.META, keys.USAGE) for block in blocks),
+            self._limits.pairs_bytes,
+            PAIR_OVERHEAD_BYTES,
+        )
+        self.passed_bytes = work_bytes - PAIR_OVERHEAD_BYTES * len(pairs)
+        cursor = END if next_key is None else pairs[-1][0] + b"\0"
+        return _not_written_in(pairs, self.position.start_ts, self._record.last_ts), cursor
 
 
-def _written_ts(pair: tuple[bytes, bytes]) -> int:
-    """Return the timestamp of the transaction whose entry stored a pair."""
-    if pair[0][:1] == keys.REQUESTS:
-        return next(record.ts for _, record in records_in(pair))
-    return keys.key_ts(pair[0])
+def _not_written_in(pairs: list[Pair], start_ts: int, last_ts: int) -> list[Pair]:
+    """Return the sorted `pairs` without those that a transaction in (start_ts, last_ts] stored."""
+    if start_ts == last_ts:
+        return pairs
+    newest = keys.suffix(last_ts)
+    oldest = keys.suffix(start_ts)
+    versions = without_prefixes(pairs, keys.REQUESTS)
+    kept = [pair for pair in versions if not newest <= pair[0][_SUFFIX] < oldest]
+    requests = with_prefix(pairs, keys.REQUESTS)
+    kept += [pair for pair in requests if not start_ts < _request_ts(pair) <= last_ts]
+    return sorted(kept) if requests else kept
+
+
+def _request_ts(pair: Pair) -> int:
+    """Return the timestamp of the first transaction in a pair of the idempotency table."""
+    return next(record.ts for _, record in records_in(pair))
 
 
 def _size_bytes(entries: Sequence[Entry]) -> int:

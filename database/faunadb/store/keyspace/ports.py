@@ -9,7 +9,7 @@ rule 19 in `docs/internals/safety.md`). Split long work into slices, and open a 
 slice with the same snapshot timestamp.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager
 from typing import Protocol
 
@@ -69,6 +69,10 @@ class Writer(Reader, Protocol):
 
     def put_many(self, pairs: Iterable[tuple[bytes, bytes]]) -> dict[bytes, bytes]:
         """Store pairs, and return for each key the one that now follows it, or `AFTER_ALL_KEYS`."""
+        ...
+
+    def put_sorted(self, pairs: Sequence[tuple[bytes, bytes]]) -> None:
+        """Store pairs whose keys are distinct and in order. This is faster than `put_many`."""
         ...
 
     def delete_many(self, keys: Iterable[bytes]) -> None: ...

@@ -107,11 +107,13 @@ class StateMetadata(msgspec.Struct, frozen=True, array_like=True):
 
     def with_sizes(self, pairs: Sequence[tuple[bytes, bytes]], sign: int = 1) -> "StateMetadata":
         """Return this record with the sizes of `pairs` added, or subtracted if `sign` is -1."""
-        requests = [pair for pair in pairs if pair[0][:1] == REQUESTS]
+        keys = list(map(key_of, pairs))
+        may_have_requests = max(keys, default=b"") >= REQUESTS  # They follow documents and indexes.
+        requests = [pair for pair in pairs if pair[0][:1] == REQUESTS] if may_have_requests else []
         return msgspec.structs.replace(
             self,
             stored_bytes=self.stored_bytes + sign * stored_bytes(pairs),
-            key_bytes=self.key_bytes + sign * sum(map(len, map(key_of, pairs))),
+            key_bytes=self.key_bytes + sign * sum(map(len, keys)),
             request_bytes=self.request_bytes + sign * stored_bytes(requests),
         )
 

@@ -2,7 +2,6 @@
 
 from faunadb.backup.document_counts import DocumentCounts
 from faunadb.model.schema import SystemCollection
-from faunadb.store.keyspace import keys
 from faunadb.store.transaction import QueryView
 from support.store import LEADER_TERM, StoreHarness
 
@@ -41,5 +40,5 @@ def test_documents_are_counted_by_database() -> None:
     run(lambda view: view.catalog.delete_definition(1, 1024))
     with world.kv.read() as reader:
         counts = DocumentCounts(reader, world.now_us)
-        counts.add(reader.scan(keys.DOCUMENTS, keys.successor(keys.DOCUMENTS)))
+        counts.add(list(reader.scan(b"", None)))
     assert {"1024": 1, "a/Thing": 2, "a/b/Thing": 3} == counts.documents()

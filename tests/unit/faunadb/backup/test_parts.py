@@ -1,6 +1,8 @@
 """Tests of the encoding of backup parts and the detection of corrupt ones."""
 
 import hashlib
+from contextlib import closing
+from pathlib import Path
 from random import Random
 
 import msgspec
@@ -10,9 +12,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from faunadb.backup.manifest import Part
-from faunadb.backup.parts import Pair, PartWriter, iter_copy_pairs, read_part
+from faunadb.backup.parts import Pair, PartWriter, data_pairs, read_part
+from faunadb.disk.lmdb_engine import LmdbEngine
 from faunadb.errors import Corrupt
-from faunadb_sim.disk import SimDisk, SimEngines
 from support.backup import make_part
 
 PAIRS: list[Pair] = [(b"d%04d" % number, b"value %d" % number * 30) for number in range(300)]
@@ -134,10 +136,8 @@ def test_random_part_with_valid_digest_raises_only_corrupt() -> None:
             unpack(part, block)
 
 
-def test_copy_is_read_in_batches_without_state_metadata() -> None:
+def test_copy_is_read_in_batches_without_state_metadata(tmp_path: Path) -> None:
     """Values larger than a batch and the keys next to the metadata are each returned once."""
-    disk = SimDisk(Random(1))
-    engines = SimEngines(disk)
     pairs = [(b"d%02d" % n, b"x" * (3_000_000 if n % 3 else 6_000_000)) for n in range(6)]
     pairs += [
         (b"i1", b"y"),
@@ -146,11 +146,11 @@ def test_copy_is_read_in_batches_without_state_metadata() -> None:
         (b"r1", b"z"),
         (b"s", b""),
     ]
-    disk.make_directory("copy")
-    engine = engines.open("copy")
+    engine = LmdbEngine(tmp_path, "copy")
     with engine.write() as writer:
         writer.put_many(pairs)
-    batches = list(iter_copy_pairs(engines, "copy"))
+    with closing(engine), engine.read_in_bulk() as reader:
+        batches = list(data_pairs(reader))
 
     assert [pair for pair in pairs if not pair[0].startswith(b"m")] == [
         p for s in batches for p in s

@@ -11,13 +11,13 @@ from faunadb.backup.encrypted_store import EncryptedStore
 from faunadb.backup.role_records import UNREADABLE, record_role
 from faunadb.backup.stores.object_store import FolderObjectStore
 from faunadb.cli.main import commands
-from faunadb.disk.lmdb_engine import LmdbEngines
 from faunadb.disk.state_dirs import state_path
 from faunadb.model.role import Role
 from faunadb.model.times import format_micros
 from faunadb.store.replicated.metadata import StateMetadata, read_metadata
 from support.backup import CLUSTER_ID
 from support.backup.history import History, minute
+from support.disk.streams import read_unlocked
 
 NEW_ID, OTHER_ID, NAME = "ab" * 16, "cd" * 16, "--cluster-name=shop/orders"
 DEMOTED = Role("demoted", is_primary=False, changed_us=minute(4))
@@ -61,7 +61,7 @@ def run(folder: Path, *arguments: str) -> str:
 
 def restore(folder: Path, *arguments: str) -> StateMetadata:
     run(folder, "restore", f"--data-dir={folder}/data", "--member-id=9", "--name=m", *arguments)
-    with LmdbEngines(folder / "data").read_copy(state_path(1)) as reader:
+    with read_unlocked(folder / "data" / state_path(1)) as reader:
         record = read_metadata(reader)
     assert record.role.is_primary == (record.standby is None)
     return record

@@ -29,6 +29,7 @@ from faunadb.errors import Corrupt
 from faunadb.store.keyspace import blocks as pair_blocks
 from faunadb.store.keyspace.blocks import BLOCK_BYTES_MAX
 from faunadb_sim.disk import SimDisk, SimEngine, SimEngines
+from support.disk.streams import file_pairs
 
 MAP_BYTES = 1 << 30
 KILLS = int(os.environ.get("LMDB_KILLS", "8"))
@@ -243,7 +244,7 @@ def test_corrupt_value_is_never_returned(engine: LmdbEngine, tmp_path: Path) -> 
             lambda: reader.first(b"b", b"c"),
             lambda: list(reader.scan(b"", None)),
             lambda: list(reader.scan_blocks(b"", None, 1)),
-            lambda: list(reader.scan_disk(b"")),
+            lambda: list(file_pairs(reader)),
         ):
             with pytest.raises(Corrupt):
                 read()
@@ -291,7 +292,7 @@ def test_scan_of_the_disk_detects_unreachable_keys(engine: LmdbEngine, tmp_path:
             os.pwrite(file.fileno(), bytes([original[at] ^ 1]), at)
             with engine.read_for_scrub() as reader:
                 try:
-                    found = [key for key, _ in reader.scan_disk(b"")]
+                    found = [key for key, _ in file_pairs(reader)]
                 except Corrupt:
                     found = []
                 assert all(reader._txn.get(key) is not None for key in found), at
@@ -308,8 +309,6 @@ def test_garbage_data_file_raises_corrupt(tmp_path: Path) -> None:
 
     with pytest.raises(Corrupt):
         LmdbEngines(tmp_path).open("state-1")
-    with pytest.raises(Corrupt), LmdbEngines(tmp_path).read_copy("state-1"):
-        pass
     with pytest.raises(OSError, match="No such file"):
         LmdbEngines(tmp_path).open("state-2/nowhere")
 

@@ -10,11 +10,13 @@ from pathlib import Path
 from random import Random
 
 import pytest
+from crc32c import crc32c
 
 from faunadb.disk.lmdb_engine import META_PAGES, LmdbEngine
+from faunadb.disk.lmdb_pages import BLOCK_BYTES, CRC_BYTES
 from faunadb.disk.ports import DATA_NAME
 from faunadb.errors import Corrupt
-from support.disk.streams import pairs_of
+from support.disk.streams import file_pairs, pairs_of
 
 PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
 
@@ -41,8 +43,8 @@ def test_direct_scan_returns_unsynced_pairs_of_all_sizes(engine: LmdbEngine) -> 
     expected = list(pairs_of(engine).items())
     with engine.read_for_scrub() as reader:
         change(engine, Random(2), 100)
-        assert expected == list(reader.scan_disk(b""))
-        assert expected[100:] == list(reader.scan_disk(expected[100][0]))
+        assert expected == list(file_pairs(reader))
+        assert expected[100:] == list(file_pairs(reader, expected[100][0]))
 
 
 def test_scan_returns_the_pairs_of_its_transaction_from_any_key(engine: LmdbEngine) -> None:
@@ -52,10 +54,10 @@ def test_scan_returns_the_pairs_of_its_transaction_from_any_key(engine: LmdbEngi
         with engine.read_in_bulk() as reader:
             for _ in range(3):
                 change(engine, rng, count // 3 + 1)
-            assert expected == list(reader.scan(b"", None))
+            assert expected == list(file_pairs(reader))
             for number, (key, _) in list(enumerate(expected))[::3]:
-                assert expected[number] == next(reader.scan(key, None))
-                following = list(islice(reader.scan(key + b"\0", None), 2))
+                assert expected[number] == next(file_pairs(reader, key))
+                following = list(islice(file_pairs(reader, key + b"\0"), 2))
                 assert expected[number + 1 : number + 3] == following
     assert engine._env.stat()["depth"] >= 3
 
@@ -72,7 +74,7 @@ def test_damaged_page_yields_no_wrong_pair(engine: LmdbEngine, tmp_path: Path) -
             byte = os.pread(fd, 1, at) or b"\0"
             os.pwrite(fd, bytes([byte[0] ^ 1 << rng.randrange(8)]), at)
             with suppress(Corrupt), engine.read_in_bulk() as reader:
-                assert all(pair in expected for pair in reader.scan(b"", None))
+                assert all(pair in expected for pair in file_pairs(reader))
             os.pwrite(fd, byte, at)
 
 
@@ -98,7 +100,7 @@ def test_scan_drops_only_the_pages_that_were_not_in_memory(
     monkeypatch.setattr(os, "preadv", read_cached)
     monkeypatch.setattr(os, "posix_fadvise", advise)
     with engine.read_in_bulk() as reader:
-        assert pairs_of(engine) == dict(reader.scan(b"", None))
+        assert pairs_of(engine) == dict(file_pairs(reader))
 
     pages = engine.usage().used_bytes // PAGE_BYTES - META_PAGES
     assert (0 if is_cached else pages) == len(set(dropped))
@@ -131,7 +133,7 @@ def test_short_scan_of_large_values_needs_few_requests(
     monkeypatch.setattr(os, "RWF_NOWAIT", 8, raising=False)
     monkeypatch.setattr(os, "preadv", read_cached)
     with engine.read_in_bulk() as reader:
-        assert 32 == len(list(islice(reader.scan(b"%0200d" % 500, None), 32)))
+        assert 32 == len(list(islice(file_pairs(reader, b"%0200d" % 500), 32)))
 
     assert len(offsets) < 16
 
@@ -143,4 +145,32 @@ def test_scan_works_in_an_interpreter_without_nonblocking_reads(
     change(engine, Random(1), 30)
 
     with engine.read_in_bulk() as reader:
-        assert list(pairs_of(engine).items()) == list(reader.scan(b"", None))
+        assert list(pairs_of(engine).items()) == list(file_pairs(reader))
+
+
+def test_block_of_a_scan_ends_with_its_first_large_value(engine: LmdbEngine) -> None:
+    with engine.write() as writer:
+        writer.put_many((b"%03d" % number, bytes(BLOCK_BYTES)) for number in range(50))
+
+    with engine.read_in_bulk() as reader:
+        assert [1] * 50 == list(map(len, reader.scan_file(b"")))
+
+
+def test_scan_detects_a_flipped_bit_in_any_pair_of_a_block(
+    engine: LmdbEngine, tmp_path: Path
+) -> None:
+    """One checksum covers the whole block, and the error still names the pair."""
+    pairs = [(b"key%04d" % n, b"v" * (5000 if n % 50 == 7 else n + 1)) for n in range(300)]
+    with engine.write() as writer:
+        writer.put_sorted(pairs)
+    path = tmp_path / "state" / DATA_NAME
+    original = path.read_bytes()
+    with path.open("r+b", buffering=0) as file:
+        for key, value in pairs:
+            stored = crc32c(key + value).to_bytes(CRC_BYTES, "little") + value
+            first = original.index(stored)
+            for at in (first, first + len(stored) - 1):
+                os.pwrite(file.fileno(), bytes([original[at] ^ 1]), at)
+                with pytest.raises(Corrupt, match=key.hex()), engine.read_in_bulk() as reader:
+                    list(reader.scan_file(b""))
+                os.pwrite(file.fileno(), original[at : at + 1], at)

@@ -1,0 +1,75 @@
+"""Operations on lists of key-value pairs, for the work that passes over a whole state.
+
+A Python loop costs more for each small pair than copying it does. These loops therefore run inside
+`map`, and a list that is in key order is divided by bisection.
+"""
+
+from bisect import bisect_left
+from collections.abc import Iterable, Sequence
+from itertools import chain
+from operator import itemgetter, lt
+
+from faunadb.store.keyspace.blocks import key_of
+from faunadb.store.keyspace.keys import successor
+from faunadb.store.keyspace.mvcc import Pair
+
+value_of = itemgetter(1)
+
+
+def pairs_bytes(pairs: Iterable[Pair]) -> int:
+    """Return the total length of the keys and values."""
+    return sum(map(len, chain.from_iterable(pairs)))
+
+
+def is_ascending(keys: Sequence[bytes]) -> bool:
+    """Return whether each key is greater than the one before it."""
+    return all(map(lt, keys, keys[1:]))
+
+
+def before(pairs: list[Pair], end: bytes) -> list[Pair]:
+    """Return those of the sorted `pairs` whose keys are less than `end`."""
+    return pairs[: bisect_left(pairs, end, key=key_of)]
+
+
+def with_prefix(pairs: list[Pair], prefix: bytes) -> list[Pair]:
+    """Return those of the sorted `pairs` whose keys begin with `prefix`."""
+    return pairs[_positions(pairs, prefix)]
+
+
+def without_prefixes(pairs: list[Pair], *prefixes: bytes) -> list[Pair]:
+    """Return those of the sorted `pairs` whose keys begin with none of the `prefixes`."""
+    rest = pairs.copy()
+    for prefix in prefixes:
+        del rest[_positions(rest, prefix)]
+    return rest
+
+
+def take_pairs(
+    blocks: Iterable[list[Pair]], bytes_max: int, overhead_bytes: int
+) -> tuple[list[Pair], int, bytes | None]:
+    """Return the pairs up to the one that reaches `bytes_max`, their size, and the next key.
+
+    Each pair counts `overhead_bytes` more than its length. The key is None if no pair is left.
+
+    >>> take_pairs([[(b"a", b"1")], [(b"b", b"2"), (b"c", b"3")]], 20, 10)
+    ([(b'a', b'1'), (b'b', b'2')], 24, b'c')
+    """
+    taken: list[Pair] = []
+    taken_bytes = 0
+    for pairs in blocks:
+        size_bytes = pairs_bytes(pairs) + overhead_bytes * len(pairs)
+        if taken_bytes + size_bytes < bytes_max:
+            taken += pairs
+            taken_bytes += size_bytes
+            continue
+        for key, value in pairs:
+            if taken_bytes >= bytes_max:
+                return taken, taken_bytes, key
+            taken.append((key, value))
+            taken_bytes += len(key) + len(value) + overhead_bytes
+    return taken, taken_bytes, None
+
+
+def _positions(pairs: list[Pair], prefix: bytes) -> slice:
+    first = bisect_left(pairs, prefix, key=key_of)
+    return slice(first, bisect_left(pairs, successor(prefix), first, key=key_of))
