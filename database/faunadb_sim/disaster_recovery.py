@@ -16,7 +16,8 @@ from typing import NamedTuple
 import msgspec
 
 from faunadb.backup.manifest import Manifest
-from faunadb.backup.parts import Pair, PartWriter, data_pairs, read_part
+from faunadb.backup.parts import Pair, PartWriter, read_part
+from faunadb.backup.scratch_copy import data_pairs
 from faunadb.backup.restore import RestoreOptions, Restorer, RestoreResult
 from faunadb.model.codec import FEATURE_LEVEL_BASE
 from faunadb.raft.entries import EntryId, HardState, Index, MemberId, Term

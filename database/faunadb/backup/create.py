@@ -1,6 +1,6 @@
 """Creation of a full backup from a member's snapshot.
 
-1. Download a fresh snapshot to a scratch directory (`snapshot_source.py`).
+1. Download a fresh snapshot to a scratch directory (`snapshot_source.py`, `scratch_copy.py`).
 2. Encode its key-value pairs into 64 MiB parts and upload each one when it is full (`parts.py`).
 3. Compare the hash of the encoded data with the state hash recorded in the snapshot.
 4. Verify the upload as requested, by reading every part back or by a trial restore.
@@ -43,7 +43,8 @@ from faunadb.backup.manifest import (
     encode_manifest,
     name_tag,
 )
-from faunadb.backup.parts import PartWriter, data_pairs
+from faunadb.backup.parts import PartWriter
+from faunadb.backup.scratch_copy import ScratchReader, data_pairs
 from faunadb.backup.progress import Progress
 from faunadb.backup.restore import RestoreOptions, Restorer
 from faunadb.backup.retention import set_kept
@@ -184,7 +185,7 @@ def _upload(
 ) -> Manifest:
     """Upload all parts and return their manifest, which is not written yet."""
     record = describe_state(reader)
-    counts = DocumentCounts(reader, record.last_ts)
+    counts = DocumentCounts(ScratchReader(reader), record.last_ts)
     if record.applied != (fetched.term, fetched.index):
         raise Corrupt(
             "snapshot",

@@ -148,9 +148,3 @@ def _layout(head: bytes) -> tuple[Callable[[bytes, int], Any], int]:
     key_bytes, value_bytes = _HEAD.unpack(head)
     layout = struct.Struct(f"{_HEAD.size}x{key_bytes}s{value_bytes}s")
     return layout.unpack_from, layout.size
-
-
-def data_pairs(reader: BulkReader) -> Iterator[list[Pair]]:
-    """Yield all pairs of a state except its metadata, in sorted batches. Raises `Corrupt`."""
-    for pairs in reader.scan_file(b""):
-        yield without_prefixes(pairs, keys.META)

@@ -3,7 +3,7 @@
 The client sends `GET /cluster` to all members concurrently, ranks them by role and applied index,
 and downloads `GET /snapshot?fresh=true` from the first that succeeds. The member first applies the
 log up to a read point, so the snapshot contains every write that was acknowledged before the
-request. The blocks are written to a new state and verified as on a member (`disk/stream/`).
+request. The blocks are written to a scratch copy and verified as on a member (`disk/stream/`).
 
 Note: an interrupted download resumes after its last block, on the same member or on the next one. A
 member that no longer has the log after that block sends the first block of a new snapshot. Once the
@@ -27,6 +27,7 @@ from typing import Any, Literal
 import aiohttp
 
 from faunadb.backup.progress import Progress
+from faunadb.backup.scratch_copy import ScratchCopy
 from faunadb.disk.lmdb_engine import LmdbEngine
 from faunadb.disk.ports import synced_in_steps
 from faunadb.disk.stream.blocks import BLOCK_BYTES_MAX, LENGTH, Block, Position, decode, encode
@@ -68,7 +69,7 @@ class Candidate:
 
 @dataclass(frozen=True)
 class FetchedSnapshot:
-    """A snapshot that has been downloaded to `{folder}/data.mdb`."""
+    """A snapshot that has been downloaded to a `ScratchCopy` in a folder."""
 
     candidate: Candidate
     term: int
@@ -261,7 +262,7 @@ class _Download:
         for path in self._folder.iterdir():
             path.unlink()
         engine = LmdbEngine(self._folder.parent, self._folder.name)
-        return engine, Receiver(engine)
+        return engine, Receiver(ScratchCopy(engine))
 
     def _write(self, source: Candidate, block: Block) -> None:
         self._senders.add(source.address)

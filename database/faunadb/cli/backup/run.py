@@ -86,6 +86,7 @@ from faunadb.model.role import Role, newest
 from faunadb.model.times import format_micros
 from faunadb.server.process.exit_codes import IDENTITY_OR_CORRUPTION, IO_ERROR, USAGE, fail, finish
 from faunadb.server.process.log import Logger
+from faunadb.server.process.memory import configure_collector, configure_malloc
 from faunadb.server.process.system import SystemRandom
 
 Result = TypeVar("Result", bound=Struct | dict[str, Any])
@@ -651,6 +652,8 @@ def _run(
     signal.signal(signal.SIGTERM, _on_sigterm)  # PID 1 in a container has no default handler
     logger = Logger(options["log_format"], command)
     objects = _open_store(options, logger.event)
+    configure_collector()
+    configure_malloc()
     try:
         with Progress(logger.event, mib_s=options.get("bandwidth_mib_s", 0)) as progress:
             result = work(BackupContext(objects, progress, SystemRandom().bytes))

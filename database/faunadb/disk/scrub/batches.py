@@ -28,7 +28,8 @@ from faunadb.errors import Corrupt
 from faunadb.state_machine import StateHash, add_to_hash
 from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.mvcc import Pair
-from faunadb.store.keyspace.pairs import before, take_pairs, without_prefixes
+from faunadb.store.keyspace.pairs import blocks_before, take_pairs, without_prefixes
+from faunadb.store.keyspace.ports import AFTER_ALL_KEYS
 from faunadb.store.replicated.metadata import read_metadata
 
 BATCH_BYTES = 256 * 1024  # a batch holds a read transaction, and competes for the GIL
@@ -239,7 +240,7 @@ def _queue_heads(ranges: Sequence[HashRange], now_s: float) -> dict[Queue, int]:
 def _read(reader: BulkReader, span: _Span, *, is_cache_verified: bool) -> _Found:
     """Hash the first `BATCH_BYTES` of a span, as the disk has them."""
     start, end = span
-    blocks = _blocks_in(reader, span)
+    blocks = blocks_before(reader.scan_file(start), end or AFTER_ALL_KEYS)
     pairs, size_bytes, next_key = take_pairs(blocks, BATCH_BYTES, _PAIR_OVERHEAD_BYTES)
     rest_start = None if next_key is None else _separator(pairs[-1][0], next_key)
     if is_cache_verified:
@@ -247,15 +248,6 @@ def _read(reader: BulkReader, span: _Span, *, is_cache_verified: bool) -> _Found
     found = StateHash()
     found.add(without_prefixes(pairs, keys.META))
     return _Found(found.digest(), size_bytes, rest_start)
-
-
-def _blocks_in(reader: BulkReader, span: _Span) -> Iterator[list[Pair]]:
-    start, end = span
-    for pairs in reader.scan_file(start):
-        if end is not None and pairs[-1][0] >= end:
-            yield before(pairs, end)
-            return
-        yield pairs
 
 
 def _separator(below: bytes, key: bytes) -> bytes:

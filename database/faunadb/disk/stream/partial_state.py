@@ -12,6 +12,7 @@ cursor or were written after the start. The hash and the sizes always count the 
 """
 
 from collections.abc import Iterable, Iterator, Sequence
+from typing import Protocol
 
 import msgspec
 
@@ -28,12 +29,22 @@ from faunadb.raft.entries import Entry, EntryKind
 from faunadb.state_machine import StateHash
 from faunadb.store.history.mvcc_gc import removed_spans
 from faunadb.store.keyspace import keys
-from faunadb.store.keyspace.ports import KEY_BYTES_MAX, Writer, stored_bytes
+from faunadb.store.keyspace.ports import KEY_BYTES_MAX, Reader, stored_bytes
 from faunadb.store.replicated.idempotency import evicted_span, request_pairs
 from faunadb.store.replicated.metadata import StateMetadata
 
 Pair = tuple[bytes, bytes]
 _WRITTEN_TYPES = (keys.DOCUMENTS, keys.INDEXES, keys.REQUESTS, keys.SCHEMA)  # in key order
+
+
+class PairWriter(Reader, Protocol):
+    """The part of a `Writer` that a copy needs. `put_sorted` gets only keys beyond the cursor."""
+
+    def put_many(self, pairs: Iterable[Pair]) -> object: ...
+
+    def put_sorted(self, pairs: Sequence[Pair]) -> None: ...
+
+    def delete_many(self, keys: Iterable[bytes]) -> None: ...
 
 
 class PartialState:
@@ -42,7 +53,7 @@ class PartialState:
     `parked_bytes` is the change in the stored size of the parked pairs.
     """
 
-    def __init__(self, writer: Writer, cursor: bytes, totals: StateMetadata) -> None:
+    def __init__(self, writer: PairWriter, cursor: bytes, totals: StateMetadata) -> None:
         self._writer, self._cursor, self.totals = writer, cursor, totals
         self.parked_bytes = 0
         self._puts: dict[bytes, bytes] = {}
@@ -60,7 +71,7 @@ class PartialState:
         self._writer.delete_many([_parked(key) for key, _ in parked])
         self._writer.put_sorted(sorted(dict([*pairs, *parked]).items()) if parked else pairs)
         self._cursor, self.parked_bytes = cursor, self.parked_bytes - stored_bytes(parked)
-        self._count(pairs, 1)
+        self._add_to_totals(pairs, 1)
 
     def replace_counters(self, counters: Sequence[Pair]) -> None:
         """Store the usage counters. An earlier last block may have stored others."""
@@ -123,10 +134,13 @@ class PartialState:
         if pairs:
             parked = [pair for pair in pairs if pair[0] >= self._cursor]
             self.parked_bytes += sign * stored_bytes(parked)
-            state_hash = StateHash(self.totals.state_hash)
-            (state_hash.add if sign > 0 else state_hash.remove)(pairs)
-            totals = self.totals.with_sizes(pairs, sign)
-            self.totals = msgspec.structs.replace(totals, state_hash=state_hash.digest())
+            self._add_to_totals(pairs, sign)
+
+    def _add_to_totals(self, pairs: Sequence[Pair], sign: int) -> None:
+        state_hash = StateHash(self.totals.state_hash)
+        (state_hash.add if sign > 0 else state_hash.remove)(pairs)
+        totals = self.totals.with_sizes(pairs, sign)
+        self.totals = msgspec.structs.replace(totals, state_hash=state_hash.digest())
 
 
 def _parked(key: bytes) -> bytes:

@@ -4,10 +4,13 @@ Note: a block is never trusted. The hash and the sizes are computed from what is
 state, and the metadata record is stored only after it has been compared with them.
 """
 
+from contextlib import AbstractContextManager
+from typing import Protocol
+
 import msgspec
 
 from faunadb.disk.stream.blocks import END, Block, Position
-from faunadb.disk.stream.partial_state import PartialState
+from faunadb.disk.stream.partial_state import PairWriter, PartialState
 from faunadb.errors import Corrupt, Malformed, UnsupportedFormat
 from faunadb.model.codec import FEATURE_LEVEL
 from faunadb.raft.records import decode_records
@@ -17,6 +20,12 @@ from faunadb.store.keyspace.blocks import key_of
 from faunadb.store.keyspace.pairs import is_ascending, with_prefix
 from faunadb.store.keyspace.ports import KeyValue, Writer
 from faunadb.store.replicated.metadata import StateMetadata, decode_metadata, metadata_pair
+
+
+class Target(Protocol):
+    """The store of a copy, which is a `KeyValue` or the scratch copy of a backup."""
+
+    def write(self) -> AbstractContextManager[PairWriter]: ...
 
 
 class Received(msgspec.Struct, frozen=True, array_like=True):
@@ -38,7 +47,7 @@ class Receiver:
 
     def __init__(
         self,
-        target: KeyValue,
+        target: Target,
         received: Received = Received(),  # noqa: B008 - frozen
         *,
         index_min: int = 0,
@@ -89,7 +98,7 @@ class Receiver:
         return record
 
 
-def _write(writer: Writer, block: Block, last: Received) -> Received:
+def _write(writer: PairWriter, block: Block, last: Received) -> Received:
     """Apply the entries of a block, and then add its pairs."""
     after, position, entries = block.after, block.position, decode_records(block.entries)
     if entries and (entries[0].index, entries[-1].index) != (after.applied + 1, position.applied):

@@ -5,7 +5,7 @@ A Python loop costs more for each small pair than copying it does. These loops t
 """
 
 from bisect import bisect_left
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain
 from operator import itemgetter, lt
 
@@ -31,16 +31,30 @@ def before(pairs: list[Pair], end: bytes) -> list[Pair]:
     return pairs[: bisect_left(pairs, end, key=key_of)]
 
 
+def between(pairs: list[Pair], start: bytes, end: bytes) -> list[Pair]:
+    """Return those of the sorted `pairs` whose keys are in [start, end)."""
+    return pairs[_positions(pairs, start, end)]
+
+
+def blocks_before(blocks: Iterable[list[Pair]], end: bytes) -> Iterator[list[Pair]]:
+    """Yield sorted blocks as far as their keys are less than `end`. The last one may be empty."""
+    for pairs in blocks:
+        if pairs[-1][0] >= end:
+            yield before(pairs, end)
+            return
+        yield pairs
+
+
 def with_prefix(pairs: list[Pair], prefix: bytes) -> list[Pair]:
     """Return those of the sorted `pairs` whose keys begin with `prefix`."""
-    return pairs[_positions(pairs, prefix)]
+    return between(pairs, prefix, successor(prefix))
 
 
 def without_prefixes(pairs: list[Pair], *prefixes: bytes) -> list[Pair]:
     """Return those of the sorted `pairs` whose keys begin with none of the `prefixes`."""
     rest = pairs.copy()
     for prefix in prefixes:
-        del rest[_positions(rest, prefix)]
+        del rest[_positions(rest, prefix, successor(prefix))]
     return rest
 
 
@@ -70,6 +84,6 @@ def take_pairs(
     return taken, taken_bytes, None
 
 
-def _positions(pairs: list[Pair], prefix: bytes) -> slice:
-    first = bisect_left(pairs, prefix, key=key_of)
-    return slice(first, bisect_left(pairs, successor(prefix), first, key=key_of))
+def _positions(pairs: list[Pair], start: bytes, end: bytes) -> slice:
+    first = bisect_left(pairs, start, key=key_of)
+    return slice(first, bisect_left(pairs, end, first, key=key_of))

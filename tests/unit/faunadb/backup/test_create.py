@@ -50,7 +50,7 @@ LOG = make_log(400, value_bytes=1000)
 STATE = MemoryKeyValue()
 RECORD = apply_log(STATE, LOG)
 PAIRS = state_pairs(STATE)
-PART_BYTES = 1  # one part per batch of pairs
+PART_BYTES = 300_000  # more than half of the state
 REQUESTS_MAX = 100  # more than any run sends to the store
 FOLDER = f"{CLUSTER_ID}/b1"
 
@@ -139,7 +139,7 @@ def test_backup_records_its_policy_and_its_keep_marker(copy: Path, tmp_path: Pat
 def test_backup_is_split_into_parts(copy: Path, tmp_path: Path) -> None:
     objects = FolderObjectStore(tmp_path / "store")
     result = back_up(options(copy, tmp_path), context(objects))
-    assert 2 == result.parts  # documents, requests
+    assert 2 == result.parts
 
 
 def test_backup_killed_at_any_write_is_completed_by_retry(copy: Path, tmp_path: Path) -> None:

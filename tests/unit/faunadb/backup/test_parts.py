@@ -12,7 +12,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from faunadb.backup.manifest import Part
-from faunadb.backup.parts import Pair, PartWriter, data_pairs, read_part
+from faunadb.backup.parts import Pair, PartWriter, read_part
+from faunadb.backup.scratch_copy import data_pairs
 from faunadb.disk.lmdb_engine import LmdbEngine
 from faunadb.errors import Corrupt
 from support.backup import make_part

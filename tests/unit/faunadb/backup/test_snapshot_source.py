@@ -17,6 +17,7 @@ from faunadb.api.admin import AdminServer
 from faunadb.api.ports import Administration, SnapshotStream
 from faunadb.backup import snapshot_source
 from faunadb.backup.progress import Progress
+from faunadb.backup.scratch_copy import ScratchReader
 from faunadb.backup.snapshot_source import (
     Candidate,
     MemberRefused,
@@ -168,8 +169,8 @@ def progress() -> Iterator[Progress]:
 
 
 def downloaded(folder: Path) -> dict[bytes, bytes]:
-    with closing(LmdbEngine(folder.parent, folder.name)) as engine:
-        return pairs_of(engine)
+    with closing(LmdbEngine(folder.parent, folder.name)) as engine, engine.read() as stored:
+        return dict(ScratchReader(stored).scan(b"", None))
 
 
 async def test_interrupted_download_resumes_after_its_last_block(
