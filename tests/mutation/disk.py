@@ -364,8 +364,8 @@ MUTATIONS = (
     Mutation(
         name="scrub of a large state takes longer than a day",
         file="server/storage/scrubber.py",
-        old="min(period_s, period_s_max, POLL_S + work_s)",
-        new="min(period_s, POLL_S + work_s)",
+        old="min(pause_s, period_s_max - work_s, POLL_S)",
+        new="min(pause_s, POLL_S)",
         test="tests/unit/faunadb/server/storage/test_scrubber.py"
         "::test_large_state_is_scrubbed_within_a_day",
     ),

@@ -21,6 +21,7 @@ from faunadb.node.overload.utilization import Utilization
 from faunadb.node.workers.pool import WorkerPool
 from faunadb.ports import Peers
 from faunadb.raft.entries import MemberId
+from faunadb.server.storage.pacer import Pacer
 from faunadb.syscalls import runnable_time_s
 
 LOAD_MESSAGE_KIND = 5
@@ -51,6 +52,7 @@ class LoadSharing:
         http_state: ServerState,
         intakes: Callable[[], Iterable[Intake]],
         *,
+        pacer: Pacer,
         name: str,
         is_enabled: bool,
     ) -> None:
@@ -59,6 +61,7 @@ class LoadSharing:
         self._peers = peers
         self._http_state = http_state
         self._intakes = intakes
+        self._pacer = pacer
         self._name = name
         self._is_enabled = is_enabled
         self._now_s = http_state.now_s
@@ -99,6 +102,7 @@ class LoadSharing:
                 rates[intake] = intake.recent_requests * (1 - DECAY) / elapsed_s
             intake.recent_requests *= DECAY
         utilization = max(self._utilization.sample(), min(1.0, workers_utilization))
+        self._pacer.utilization = utilization
         self._load = Load(utilization, sum(rates.values(), 0.0))
         self._http_state.loop_busy_s_total = self._utilization.busy_s_total
         return {

@@ -256,6 +256,7 @@ class MemberServer:
             network,
             self._http_server.state,
             self._http_server.intakes,
+            pacer=running.snapshots.pacer,
             name=self._settings.name,
             is_enabled=not self._settings.tuning.no_load_balancing,
         )

@@ -1,8 +1,11 @@
 """The thread that reads the blocks of outgoing snapshots, and their throttle.
 
 The thread keeps disk reads off the event loop, but it shares the GIL with the loop. After each
-block with pairs, a transfer therefore pauses for as long as the thread computed. Delaying a block
-of entries would make the transfer longer without making it cheaper.
+block with pairs, a transfer therefore pauses as the `Pacer` decides. Delaying a block of entries
+would make the transfer longer without making it cheaper.
+
+A snapshot for a member restores redundancy, so it does not yield to queries. A backup does, but
+only while its cursor passes two bytes for each one written, so that yielding cannot make it fail.
 """
 
 import asyncio
@@ -16,8 +19,10 @@ from faunadb.disk.stream.outgoing import Purpose, StreamAborted, Transfer
 from faunadb.disk.stream.sender import BlockRead
 from faunadb.failures import Boundary
 from faunadb.server.storage.backoff import Backoff
+from faunadb.server.storage.pacer import BACKUP_SHARE_MIN, FULL_SHARE, Pacer
 
 EMPTY_BLOCK_PAUSE_S = 0.02  # while the state has not reached the index that the receiver needs
+PASSED_PER_WRITTEN_MIN = 2
 
 
 class BlockReader:
@@ -26,7 +31,8 @@ class BlockReader:
     `sent_bytes` is the total size of the blocks that it has yielded.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, pacer: Pacer) -> None:
+        self._pacer = pacer
         self.sent_bytes = 0
         self.backoffs = {
             Purpose.BACKUP: Backoff(Boundary.BACKUP, time.monotonic),
@@ -37,6 +43,7 @@ class BlockReader:
     async def blocks(self, transfer: Transfer) -> AsyncGenerator[bytes, None]:
         """Yield the remaining blocks, encoded. Raises ConnectionError if the transfer fails."""
         loop = asyncio.get_running_loop()
+        behind_bytes = 0
         try:
             while transfer.end_index is None:
                 read = transfer.begin_block()
@@ -45,8 +52,12 @@ class BlockReader:
                 transfer.end_block(read)
                 self.sent_bytes += len(data)
                 yield data
+                behind_bytes += PASSED_PER_WRITTEN_MIN * read.entries_bytes
+                behind_bytes = max(0, behind_bytes - read.passed_bytes)
                 if read.passed_bytes:
-                    await asyncio.sleep(cpu_s)
+                    may_yield = transfer.purpose is Purpose.BACKUP and not behind_bytes
+                    share_min = BACKUP_SHARE_MIN if may_yield else FULL_SHARE
+                    await asyncio.sleep(self._pacer.pause_s(cpu_s, share_min))
                 elif not (read.entries_bytes or read.is_last):
                     await asyncio.sleep(EMPTY_BLOCK_PAUSE_S)
         except StreamAborted as error:

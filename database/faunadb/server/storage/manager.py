@@ -31,6 +31,7 @@ from faunadb.raft.entries import Index, MemberId, SnapshotMeta
 from faunadb.raft.events import SendSnapshot
 from faunadb.server.storage.block_reader import BlockReader
 from faunadb.server.storage.compactor import Pause
+from faunadb.server.storage.pacer import Pacer
 from faunadb.server.storage.policy import SENDS_QUEUED_MAX, StoragePolicy
 from faunadb.server.storage.scrubber import Scrubber
 from faunadb.store.keyspace.ports import KeyValue, Reader
@@ -83,8 +84,10 @@ class StorageManager:
         self._act = act
         self._on_fatal = on_fatal
         self._executor = ThreadPoolExecutor(1, "snapshots")
-        self.block_reader = BlockReader()
-        self.scrubber = Scrubber(Scrub(directory.state, directory.checkpoints, time.time), act)
+        self.pacer = Pacer()
+        self.block_reader = BlockReader(self.pacer)
+        scrub = Scrub(directory.state, directory.checkpoints, time.time)
+        self.scrubber = Scrubber(scrub, act, self.pacer)
         self._may_compact = asyncio.Event()
         self._sends = asyncio.Queue[tuple[SendSnapshot, Callable[[bool], None]]](SENDS_QUEUED_MAX)
         # Installs and discards, in order. Raft limits their number.

@@ -37,8 +37,8 @@ from faunadb.errors import Corrupt
 from faunadb.net.tls import server_context
 from faunadb.node.admin.models import AdminError, ClusterReport, DiskReport
 from faunadb.server.storage.block_reader import BlockReader
+from faunadb.server.storage.pacer import Pacer
 from support.disk.history import History, in_memory
-from support.disk.streams import pairs_of
 
 pytestmark = pytest.mark.anyio
 CLUSTER = "6f1c2b0e9a7d4f53b8e1d2c3a4f5e607"
@@ -111,7 +111,7 @@ class FakeMember:
         self.requests: list[tuple[Position, bool]] = []
         self.history = History(in_memory(), Random(1))
         self._outgoing = self.history.outgoing(SenderLimits(pairs_bytes=3000))
-        self.reader, self.report_mismatch = BlockReader(), Mock()
+        self.reader, self.report_mismatch = BlockReader(Pacer()), Mock()
 
     async def cluster(self) -> ClusterReport:
         return self.cluster_report

@@ -14,6 +14,7 @@ import pytest
 from faunadb.node.overload.balancing import MOVES_MAX
 from faunadb.node.overload.utilization import Utilization
 from faunadb.server.load_sharing import LoadSharing
+from faunadb.server.storage.pacer import Pacer
 from support.recoverability.fakes import VirtualLoop
 
 LEADER = 1
@@ -79,6 +80,7 @@ class Model:
             Fake(send_node=send_node),
             own,
             intakes,
+            pacer=Pacer(),
             name="m:7500",
             is_enabled=is_enabled,
         )

@@ -8,10 +8,11 @@ from typing import Any
 import pytest
 
 from faunadb.disk.scrub.batches import BATCH_BYTES, Queue
+from faunadb.server.storage.pacer import Pacer
 from faunadb.server.storage.scrubber import Scrubber
 
 BATCHES = 2000
-IDLE, BUSY = 0.01, 0.5
+IDLE, BUSY = 0.01, 0.9
 
 
 class VirtualLoop(asyncio.SelectorEventLoop):
@@ -58,8 +59,9 @@ def count_batches(
     """Run for `seconds` beside an event loop that uses the share `load` of a core."""
 
     async def run() -> None:
-        loop = asyncio.get_running_loop()
-        scrubber = Scrubber(scrub, lambda event: event(), lambda: load * loop.time())
+        pacer = Pacer()
+        pacer.utilization = load
+        scrubber = Scrubber(scrub, lambda event: event(), pacer)
         task = asyncio.create_task(scrubber.run())
         for _ in range(round(seconds / (hurry_s or seconds))):
             await asyncio.sleep(hurry_s or seconds)
@@ -75,6 +77,7 @@ def count_batches(
     ("queue", "load", "share"),
     [
         (Queue.DUE, IDLE, 0.5),
+        (Queue.DUE, 0.6, 0.2),
         (Queue.DUE, BUSY, 0.02),
         (Queue.WRITTEN, IDLE, 0.02),
         (Queue.URGENT, BUSY, 0.5),
