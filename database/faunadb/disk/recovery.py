@@ -29,7 +29,7 @@ from faunadb.disk.crash_marker import clear_crash_marker, has_crashed, has_found
 from faunadb.disk.incarnation import BeginIncarnation, begin_incarnation, needs_new_incarnation
 from faunadb.disk.live_state import LiveState
 from faunadb.disk.ports import Describe, Description, Engines
-from faunadb.disk.scrub.batches import verify_state
+from faunadb.disk.scrub.batches import LARGE_STATE_BYTES, verify_state
 from faunadb.disk.scrub.range_hashes import RangeHashes, Urgency
 from faunadb.disk.space import checkpoint_bytes, last_reserve_bytes
 from faunadb.disk.state_dirs import StateDirs, state_path
@@ -121,6 +121,8 @@ def recover(
         ranges=_range_hashes(files, checkpoint) if is_resumed else None,
         log_start=None if is_rebuilt else checkpoint.log_start,
     )
+    if not _continues_scrub(checkpoint, checkpoints.durable):
+        checkpoints.ranges.mark(b"", None, Urgency.DUE)
     states.remove(lambda other: other not in {state.number, checkpoints.durable.state})
     description = checkpoints.durable.description
     if is_recovering:
@@ -195,6 +197,17 @@ def _range_hashes(files: Files, checkpoint: Checkpoint) -> RangeHashes:
     if has_crashed(files) or checkpoint.is_damaged:
         ranges.join_all(Urgency.SUSPECT)
     return ranges
+
+
+def _continues_scrub(stopped: Checkpoint, started: Checkpoint) -> bool:
+    """Return whether a start gives no reason to read the whole of a large state again.
+
+    Disks lose writes when the power fails, and a file can be damaged when it is copied.
+    """
+    is_clean = stopped.log_end is not None and not stopped.is_suspect
+    is_same_file = (stopped.state, stopped.image.inode) == (started.state, started.image.inode)
+    size_bytes = sum(each.size_bytes for each in stopped.ranges)
+    return is_clean and is_same_file and size_bytes >= LARGE_STATE_BYTES
 
 
 def _snapshot_meta(state: Description) -> SnapshotMeta | None:

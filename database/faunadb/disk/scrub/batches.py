@@ -7,13 +7,14 @@ and records its result. It has no threads, and its driver sets the pace.
 The batches take turns between three queues. In each, the range that was read longest ago is first.
 
 - Urgent ranges, for which there is a sign of damage. They get every second batch.
-- Due ranges: all of them after a start, and each one an hour after it was read.
+- Due ranges: all of them after a start or in a new file, and each one an hour after it was read.
+  A large state that was shut down cleanly only continues its pass (`disk/recovery.py`).
 - Written ranges, a minute after they were read.
 
 Invariants: one batch is open at a time. Only `Batch.read` may run off the thread that commits.
 """
 
-from collections.abc import Callable, Container, Iterable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterable, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, field
 from enum import Enum, auto
@@ -34,6 +35,7 @@ from faunadb.store.replicated.metadata import read_metadata
 
 BATCH_BYTES = 256 * 1024  # a batch holds a read transaction, and competes for the GIL
 RANGE_BYTES_MIN = 4 * 1024 * 1024
+LARGE_STATE_BYTES = 256 * 1024 * 1024  # a pass over a smaller state takes only seconds
 INTERVAL_S = 3600.0
 WRITTEN_INTERVAL_S = 60.0
 _PAIR_OVERHEAD_BYTES = 15
@@ -74,6 +76,7 @@ class Batch:
     span: _Span
     began_s: float
     waiting: frozenset[Queue]  # the queues that were not empty
+    is_routine: bool  # all waiting ranges are due only because of their age
     state_bytes: int
     _read: Callable[[], _Found]
     _transaction: ExitStack
@@ -100,7 +103,6 @@ class Scrub:
         self._state_number = 0  # of the state that the last batch read
         self._marks: list[tuple[_Span, Urgency]] = []  # set since the last batch began
         self._waiters: list[tuple[list[_Span], _Callback]] = []
-        self._table.mark(b"", None, Urgency.DUE)  # a power loss is when disks lose writes
 
     @property
     def age_s(self) -> float:
@@ -138,7 +140,10 @@ class Scrub:
             read = partial(_read, reader, span, is_cache_verified=is_urgent)
             table.recent = []
             waiting = frozenset(heads)
-            return Batch(number, span, now_s, waiting, record.stored_bytes, read, stack.pop_all())
+            is_routine = waiting == {Queue.DUE} and not any(each.urgency for each in ranges)
+            return Batch(
+                number, span, now_s, waiting, is_routine, record.stored_bytes, read, stack.pop_all()
+            )
 
     def end_batch(self, batch: Batch) -> None:
         """Record a batch that has been read. Raises `Corrupt` if its range has another hash."""
@@ -166,6 +171,8 @@ class Scrub:
             if self._state.number == self._state_number:
                 raise Corrupt("state", "the recorded state hash is not that of the last commit")
             self._table.start_again(state_hash)
+        elif self._state_number not in {0, self._state.number}:  # A compaction wrote every page.
+            self._table.mark(b"", None, Urgency.DUE)
         self._state_number = self._state.number
 
     def _take_turn(self, waiting: Container[Queue]) -> Queue:

@@ -31,7 +31,7 @@ class Urgency(IntEnum):
     """The reason to read a range before its regular turn."""
 
     NONE = 0
-    DUE = 1  # it has not been read since the process started or the state was replaced
+    DUE = 1  # it has not been read since a start that may have lost writes, or in a new file
     SUSPECT = 2  # there is a sign of damage somewhere in the state
     NAMED = 3  # there is a sign of damage in this range
 

@@ -1,8 +1,9 @@
 """The thread of the scrub, and its pace. `disk/scrub/batches.py` chooses and verifies the batches.
 
-The scrub does not yield while there is a sign of damage. It uses the member's idle time while ranges
-are due, and its minimum share for written ranges. In any case, it works as much as a pass needs to
-end within `PASS_S_MAX`. Two passes and the hour between them take less than a day.
+The scrub does not yield while there is a sign of damage. It uses the member's idle time while
+ranges are due, and its minimum share for written ranges. In any case, it works as much as a pass
+needs to end within `PASS_S_MAX`. The routine pass of a large state is spread over that time. Two
+passes and the hour between them take less than a day.
 """
 
 import asyncio
@@ -12,7 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
 from faunadb.disk.checkpoint import Callback
-from faunadb.disk.scrub.batches import BATCH_BYTES, Batch, Queue, Scrub
+from faunadb.disk.scrub.batches import BATCH_BYTES, LARGE_STATE_BYTES, Batch, Queue, Scrub
 from faunadb.server.storage.pacer import FULL_SHARE, SCRUB_SHARE_MIN, Pacer
 
 PASS_S_MAX = 10 * 3600.0
@@ -75,6 +76,9 @@ class Scrubber:
         share_min = FULL_SHARE if Queue.URGENT in batch.waiting else SCRUB_SHARE_MIN
         share_max = FULL_SHARE if Queue.DUE in batch.waiting else share_min
         pause_s = self._pacer.pause_s(work_s, share_min, share_max)
-        # The due ranges may get only every second batch.
-        period_s_max = PASS_S_MAX / 2 * BATCH_BYTES / max(BATCH_BYTES, batch.state_bytes)
+        period_s_max = PASS_S_MAX * BATCH_BYTES / max(BATCH_BYTES, batch.state_bytes)
+        if batch.is_routine and batch.state_bytes >= LARGE_STATE_BYTES:
+            pause_s = POLL_S
+        else:
+            period_s_max /= 2  # The due ranges may get only every second batch.
         return min(pause_s, period_s_max - work_s, POLL_S)

@@ -220,6 +220,45 @@ def test_restart_verifies_every_range_again(member: Member) -> None:
     member.batches_until_found()
 
 
+@pytest.mark.parametrize("is_large", [False, True])
+@pytest.mark.parametrize("is_clean", [False, True])
+def test_only_a_large_state_continues_its_pass_and_only_after_a_clean_shutdown(
+    member: Member, monkeypatch: pytest.MonkeyPatch, is_large: bool, is_clean: bool
+) -> None:
+    if is_large:
+        monkeypatch.setattr("faunadb.disk.recovery.LARGE_STATE_BYTES", PAIRS * VALUE_BYTES)
+    member.now_s += INTERVAL_S
+    for _ in range(BATCHES // 2):
+        member.step()
+    member.storage.checkpoint()
+    if is_clean:
+        member.directory.close_cleanly()
+    member.restart()
+
+    assert (is_large and is_clean) == (len(member.finish()) < BATCHES)
+    assert member.scrub.age_s < 1
+
+
+@pytest.mark.parametrize("event", ["none", "write", "power loss", "new file", "sign of damage"])
+def test_pass_is_routine_only_if_age_is_the_only_reason(member: Member, event: str) -> None:
+    member.storage.checkpoint()
+    member.now_s += INTERVAL_S
+    match event:
+        case "write":
+            member.write({key_of(300): b"new"})
+        case "power loss":
+            member.restart()
+        case "new file":
+            member.directory.state.number += 1
+        case "sign of damage":
+            member.scrub.verify_all()
+
+    batch = member.scrub.begin_batch()
+    assert batch is not None
+    batch.read()
+    assert (event == "none") == batch.is_routine
+
+
 def test_clock_that_was_set_back_does_not_stop_the_scrub(member: Member) -> None:
     member.now_s -= 100 * INTERVAL_S
     assert len(member.finish()) >= BATCHES

@@ -39,10 +39,15 @@ class ImaginaryScrub:
 
     def __init__(self, *waiting: Queue) -> None:
         self.waiting, self.batches = frozenset(waiting), 0
+        self.is_routine = False
+        self.state_bytes = BATCHES * BATCH_BYTES
 
     def begin_batch(self) -> Any:
         batch = SimpleNamespace(
-            read=lambda: None, waiting=self.waiting, state_bytes=BATCHES * BATCH_BYTES
+            read=lambda: None,
+            waiting=self.waiting,
+            is_routine=self.is_routine,
+            state_bytes=self.state_bytes,
         )
         return batch if self.waiting else None
 
@@ -94,6 +99,21 @@ def test_large_state_is_scrubbed_within_a_day() -> None:
     """The written ranges take every second batch."""
     batches = count_batches(ImaginaryScrub(Queue.DUE, Queue.WRITTEN), 11 * 3600, 1.0, BUSY)
     assert batches / 2 >= BATCHES
+
+
+@pytest.mark.parametrize("load", [IDLE, BUSY])
+def test_routine_pass_of_a_large_state_is_spread_over_ten_hours(load: float) -> None:
+    scrub = ImaginaryScrub(Queue.DUE)
+    scrub.is_routine = True
+    scrub.state_bytes = 4000 * BATCH_BYTES
+    assert 400 == pytest.approx(count_batches(scrub, 3600, 0.01, load), abs=2)
+
+
+def test_routine_pass_of_a_small_state_uses_the_idle_time() -> None:
+    scrub = ImaginaryScrub(Queue.DUE)
+    scrub.is_routine = True
+    scrub.state_bytes = 100 * BATCH_BYTES
+    assert count_batches(scrub, 3, 0.01, IDLE) >= 100
 
 
 def test_sign_of_damage_ends_a_pause_but_leaves_half_of_the_time_free() -> None:
