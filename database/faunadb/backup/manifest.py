@@ -30,6 +30,7 @@ STORED_BYTES_MAX = PART_BYTES_MAX
 MANIFEST_BYTES_MAX = 64 * MIB  # 100,000 parts, 6 TiB
 MANIFEST = "manifest.json"
 KEEP, EXPIRED = "keep", "expired"  # markers in a backup's folder; see `retention.py`
+COMPARED = "compared"  # a marker: a replay of the archive has reached the backup's state hash
 LOG = "log"  # folder of the log archive, next to the cluster's backups
 _ZEROS = "0" * 64
 _CLUSTER_ID = re.compile(r"[0-9a-f]{32}")

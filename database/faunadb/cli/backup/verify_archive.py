@@ -4,20 +4,31 @@ That backup is loaded into a scratch directory, and the archive is replayed on t
 the index of each later backup, the state hash must equal the one that a live member reported for
 that backup. After a gap or damage, the replay starts again from the next backup.
 
+The check after a new backup marks each backup whose hash it has compared. The next one verifies the
+objects before such a backup only by their checksums, so an entry is usually replayed once.
+
 Note: entries after the newest backup are replayed, but there is no hash to compare them with.
 """
 
 import tempfile
+import time
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 from faunadb.backup import replay
 from faunadb.backup.catalog import Backup, Catalog, read_catalog
 from faunadb.backup.create import BackupContext
-from faunadb.backup.manifest import Manifest
+from faunadb.backup.manifest import COMPARED, Manifest, backup_folder
 from faunadb.backup.restore import load_backup
 from faunadb.backup.stores.object_store import record_damage
-from faunadb.backup.verify import base_pairs, find_damaged_part, find_manifest, segment_damage
+from faunadb.backup.verify import (
+    base_pairs,
+    find_damaged_part,
+    find_manifest,
+    object_names,
+    segment_damage,
+)
 from faunadb.cli.results import ArchiveVerdict
 from faunadb.disk.lmdb_engine import LmdbEngines
 from faunadb.disk.ports import Engine
@@ -26,21 +37,25 @@ from faunadb.model.times import format_micros
 from faunadb.state_machine import describe
 
 PROBLEMS_LISTED_MAX = 4  # the result must fit in a container's termination message
-# The archive often reaches a backup only after its check has ended. Starting two backups earlier
-# lets the next check compare that backup's hash.
+# The archive may reach a backup only after its check has ended. Starting two backups earlier lets
+# the next check compare that backup's hash.
 EARLIER_BACKUPS = 2
+ARCHIVER_WAITS_S = (2, 4, 8)  # By default, the archiver uploads a transaction within 5 s.
 
 
 class _DamageRecorded(Exception):
     """A damage record was written, so the catalog must be read again."""
 
 
-def verify_archive(context: BackupContext, start: Manifest, scratch: Path | None) -> dict[str, Any]:
+def verify_archive(
+    context: BackupContext, start: Manifest, scratch: Path | None, *, uses_markers: bool = False
+) -> dict[str, Any]:
     """Verify the objects from `start` on, record damage, and return counts and `problems`.
 
+    With `uses_markers`, this reads and writes the marker `COMPARED`.
     Raises `StoreFailed`, or `Corrupt` if an object needs another key or version.
     """
-    verification = _Verification(context, scratch)
+    verification = _Verification(context, scratch, uses_markers=uses_markers)
     while True:  # each repetition follows a new damage record, which removes an object
         catalog = read_catalog(context.objects, start.cluster_id)
         backups = tuple(
@@ -78,17 +93,26 @@ def check_recent(
     try:
         new = find_manifest(context.objects, cluster_id, backup_id)
         assert new is not None, "the backup was just committed"
-        backups = _same_timeline(read_catalog(context.objects, cluster_id), new)
-        earlier = [each.manifest for each in backups if each.manifest.backup_id != backup_id]
-        start = [*earlier[-EARLIER_BACKUPS:], new][0]
-        found = verify_archive(context, start, scratch)
+        earlier = _earlier_backups(context, new)
+        for wait_s in ARCHIVER_WAITS_S:
+            if not earlier or earlier[-1].limit or earlier[-1].last_ts >= new.last_ts:
+                break
+            time.sleep(wait_s)
+            earlier = _earlier_backups(context, new)
+        start = earlier[0].manifest if earlier else new
+        found = verify_archive(context, start, scratch, uses_markers=True)
     except Exception as error:  # noqa: BLE001 - no failure of this check may fail the backup
         detail = error.detail if isinstance(error, Corrupt) else repr(error)
         return "Incomplete", f"the check stopped early: {detail}"
     if found["problems"]:
         return "Damaged", "; ".join(found["problems"])
     compared = f"state hashes compared: {found['hashes_compared']}"
-    return "Intact", f"replayed the archive after backup {start.backup_id} ({compared})"
+    return "Intact", f"verified the archive after backup {start.backup_id} ({compared})"
+
+
+def _earlier_backups(context: BackupContext, new: Manifest) -> list[Backup]:
+    backups = _same_timeline(read_catalog(context.objects, new.cluster_id), new)
+    return [each for each in backups if each.manifest.backup_id != new.backup_id][-EARLIER_BACKUPS:]
 
 
 def _same_timeline(catalog: Catalog, manifest: Manifest) -> tuple[Backup, ...]:
@@ -97,8 +121,9 @@ def _same_timeline(catalog: Catalog, manifest: Manifest) -> tuple[Backup, ...]:
 
 
 class _Verification:
-    def __init__(self, context: BackupContext, scratch: Path | None) -> None:
+    def __init__(self, context: BackupContext, scratch: Path | None, *, uses_markers: bool) -> None:
         self._objects, self._progress, self._scratch = context.objects, context.progress, scratch
+        self._uses_markers = uses_markers
         self._recorded: set[str] = set()
         self.done: set[str] = set()  # backups whose parts and following entries were checked
         self.hashes_compared = 0
@@ -114,6 +139,12 @@ class _Verification:
     def _check_chain(self, chain: list[Manifest], last_index: int) -> None:
         """Replay from the first backup of `chain`, through the others, to `last_index`."""
         self._check_parts(chain[0])
+        while len(chain) > 1 and self._is_compared(chain[1]):
+            first, *chain = chain
+            target = replay.Target(index=chain[0].index)
+            self._check_segments(replay.make_plan(self._objects, first, target))
+            self.done.add(first.backup_id)
+            self._check_parts(chain[0])
         if self._scratch is not None:
             self._scratch.mkdir(parents=True, exist_ok=True)
         with tempfile.TemporaryDirectory(prefix="faunadb-", dir=self._scratch) as folder:
@@ -135,9 +166,7 @@ class _Verification:
         try:
             replay.apply(plan, self._objects, engine, self._progress)
         except Corrupt:
-            for segment in plan.path:
-                if why := segment_damage(self._objects, segment):
-                    self._record(segment.key, why)
+            self._check_segments(plan)
             raise
         if end is None or not plan.path:
             return
@@ -147,6 +176,19 @@ class _Verification:
         if found != end.state_hash:
             why = f"the replay has state hash {found}, but backup {end.backup_id} has another"
             self._record(plan.path[0].key, why)  # any of the segments may be the cause
+        elif self._uses_markers:
+            folder = backup_folder(end.cluster_id, end.backup_id)
+            with suppress(OSError):  # Without the marker, the next check repeats the replay.
+                self._objects.put(f"{folder}/{COMPARED}", b"\n")
+
+    def _is_compared(self, backup: Manifest) -> bool:
+        ids = backup.cluster_id, backup.backup_id
+        return self._uses_markers and COMPARED in object_names(self._objects, *ids)
+
+    def _check_segments(self, plan: replay.Plan) -> None:
+        for segment in plan.path:
+            if why := segment_damage(self._objects, segment):
+                self._record(segment.key, why)
 
     def _check_parts(self, listed: Manifest) -> None:
         # Without a key, the catalog lists a summary, and this read fails with the key's ID.

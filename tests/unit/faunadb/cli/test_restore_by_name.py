@@ -12,11 +12,15 @@ import msgspec
 import pytest
 from click.testing import CliRunner, Result
 
+from faunadb.backup import replay
 from faunadb.backup.archive_format import Range, gap_key
+from faunadb.backup.create import BackupContext
 from faunadb.backup.manifest import Manifest
+from faunadb.backup.progress import Progress
 from faunadb.backup.stores.object_store import FolderObjectStore, StoreFailed, Subfolder
 from faunadb.backup.verify import find_manifest
 from faunadb.cli.backup.run import _check_archive
+from faunadb.cli.backup.verify_archive import check_recent
 from faunadb.cli.main import commands
 from faunadb.cli.results import BackupResult
 from support.backup import CLUSTER_ID
@@ -266,6 +270,52 @@ def test_backup_checks_the_archive_since_two_backups_and_succeeds(
 
     assert verdict == result(back_up(tmp_path, orders, monkeypatch))["archive"]
     assert "Incomplete" == result(back_up(tmp_path, orders, monkeypatch))["archive"]  # a retry
+
+
+def check(orders: History, backup_id: str) -> str:
+    context = BackupContext(orders.objects, Progress(Mock()), bytes)
+    return check_recent(context, CLUSTER_ID, backup_id, None)[0]
+
+
+@pytest.mark.parametrize(
+    ("archived", "replayed"), [("before", [6]), ("during", [6]), ("after", [5, 6])]
+)
+def test_check_replays_only_the_entries_after_the_last_compared_backup(
+    orders: History, monkeypatch: pytest.MonkeyPatch, archived: str, replayed: list[int]
+) -> None:
+    def archive(moment: str) -> None:
+        if moment == archived:
+            orders.archive(5, 5)
+
+    clock = SimpleNamespace(sleep=lambda _: archive("during"))
+    monkeypatch.setattr("faunadb.cli.backup.verify_archive.time", clock)
+    orders.write(5).backup("b5", 5.5)
+    archive("before")
+    assert "Intact" == check(orders, "b5")
+    archive("after")
+    orders.write(6).archive(6, 6)
+    orders.backup("b6", 6.5)
+    monkeypatch.setattr(replay, "apply", apply := Mock(wraps=replay.apply))
+
+    assert "Intact" == check(orders, "b6")
+    indexes = [each.last for call in apply.call_args_list for each in call.args[0].path]
+    assert replayed == [index for index in indexes if index >= 5]
+
+
+@pytest.mark.parametrize("damaged", range(1, 4))
+def test_check_finds_later_damage_to_objects_that_it_does_not_replay(
+    orders: History, damaged: int
+) -> None:
+    keys = []
+    for index in (5, 6):
+        keys.append(orders.write(index).archive(index, index))
+        keys.append(orders.backup(f"b{index}", index + 0.5))
+        assert "Intact" == check(orders, f"b{index}")
+    orders.write(7).archive(7, 7)
+    orders.backup("b7", 7.5)
+    damage(orders, keys[damaged], "flipped")
+
+    assert "Damaged" == check(orders, "b7")
 
 
 @pytest.mark.parametrize("error", [StoreFailed("down"), OSError("disk full"), MemoryError()])
