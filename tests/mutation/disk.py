@@ -456,7 +456,7 @@ MUTATIONS = (
     Mutation(
         name="snapshot is not compared with its metadata record",
         file="disk/stream/receiver.py",
-        old="if _summary(totals) != _summary(record):",
+        old="if found != self._summary(record):",
         new="if False:",
         test="tests/unit/faunadb/disk/stream/test_transfer.py"
         "::test_altered_block_never_yields_another_state",

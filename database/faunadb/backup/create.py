@@ -2,7 +2,8 @@
 
 1. Download a fresh snapshot to a scratch directory (`snapshot_source.py`, `scratch_copy.py`).
 2. Encode its key-value pairs into 64 MiB parts and upload each one when it is full (`parts.py`).
-3. Compare the hash of the encoded data with the state hash recorded in the snapshot.
+3. Compare the hash of the encoded data with the state hash recorded in the snapshot. If they
+   differ, begin again with another member.
 4. Verify the upload as requested, by reading every part back or by a trial restore.
 5. Write manifest.json, which is the commit point.
 
@@ -16,7 +17,6 @@ replacement. Each names its parts differently, and all write the manifest that w
 run deletes the parts of another only after that, because until then any run may still win.
 """
 
-import asyncio
 import datetime as dt
 import hashlib
 import tempfile
@@ -27,6 +27,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal, Protocol
 
+import uvloop
 from msgspec import UNSET
 
 from faunadb.backup.document_counts import DocumentCounts
@@ -44,12 +45,12 @@ from faunadb.backup.manifest import (
     name_tag,
 )
 from faunadb.backup.parts import PartWriter
-from faunadb.backup.scratch_copy import ScratchReader, data_pairs
 from faunadb.backup.progress import Progress
 from faunadb.backup.restore import RestoreOptions, Restorer
 from faunadb.backup.retention import set_kept
 from faunadb.backup.role_records import record_role
-from faunadb.backup.snapshot_source import FetchedSnapshot
+from faunadb.backup.scratch_copy import ScratchReader, data_pairs
+from faunadb.backup.snapshot_source import FetchedSnapshot, Rejection
 from faunadb.backup.stores.object_store import ObjectExists, ObjectMissing, ObjectStore, StoreFailed
 from faunadb.backup.verify import (
     base_pairs,
@@ -76,10 +77,13 @@ Verify = Literal["none", "checksum", "restore"]
 class SnapshotSource(Protocol):
     """A provider of cluster snapshots. Implemented by `snapshot_source.MemberSnapshotSource`."""
 
-    async def fetch(self, folder: Path, progress: Progress) -> FetchedSnapshot:
-        """Download a fresh snapshot into `folder`.
+    async def fetch(
+        self, folder: Path, progress: Progress, rejection: Rejection | None
+    ) -> FetchedSnapshot:
+        """Download a fresh snapshot into `folder`, where it replaces that of `rejection`.
 
-        Raises `NoMemberAvailable`, `MemberRefused`, `CopyOutrun` or OSError.
+        Raises `NoMemberAvailable`, `MemberRefused`, `CopyOutrun` or OSError. Raises `Corrupt` if
+        only damaged members are left.
         """
         ...
 
@@ -160,11 +164,7 @@ def _prepare(options: BackupOptions, context: BackupContext) -> Manifest:
     if EXPIRED in object_names(objects, options.cluster_id, options.backup_id):
         objects.delete(f"{backup_folder(options.cluster_id, options.backup_id)}/{EXPIRED}")
     with _scratch(options.scratch_dir) as folder:
-        (folder / "snapshot").mkdir()
-        created = dt.datetime.fromtimestamp(time.time(), dt.UTC).isoformat(timespec="seconds")
-        fetched = asyncio.run(options.source.fetch(folder / "snapshot", progress))
-        with closing(LmdbEngines(folder).open("snapshot")) as copy, copy.read_in_bulk() as reader:
-            manifest = _upload(options, reader, fetched, created, context)
+        manifest = _copy(options, folder, context)
         _remove_states(folder)
         if options.verify == "checksum":
             read_back(objects, manifest, progress)
@@ -174,6 +174,23 @@ def _prepare(options: BackupOptions, context: BackupContext) -> Manifest:
     if options.keep:
         set_kept(objects, options.cluster_id, options.backup_id, kept=True)
     return manifest
+
+
+def _copy(options: BackupOptions, scratch: Path, context: BackupContext) -> Manifest:
+    """Download and upload snapshots until one matches its state hash, and return its manifest."""
+    folder = scratch / "snapshot"
+    folder.mkdir()
+    created = dt.datetime.fromtimestamp(time.time(), dt.UTC).isoformat(timespec="seconds")
+    rejection = None
+    while True:
+        fetched = uvloop.run(options.source.fetch(folder, context.progress, rejection))
+        with closing(LmdbEngines(scratch).open(folder.name)) as copy, copy.read_in_bulk() as reader:
+            try:
+                return _upload(options, reader, fetched, created, context)
+            except Corrupt as error:
+                if error.reason != "state_hash":
+                    raise
+                rejection = Rejection(fetched, error)
 
 
 def _upload(

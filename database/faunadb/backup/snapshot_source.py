@@ -3,12 +3,13 @@
 The client sends `GET /cluster` to all members concurrently, ranks them by role and applied index,
 and downloads `GET /snapshot?fresh=true` from the first that succeeds. The member first applies the
 log up to a read point, so the snapshot contains every write that was acknowledged before the
-request. The blocks are written to a scratch copy and verified as on a member (`disk/stream/`).
+request. The blocks are written to a scratch copy and verified as on a member (`disk/stream/`),
+except that the caller computes the state hash, from the pairs that it uploads.
 
 Note: an interrupted download resumes after its last block, on the same member or on the next one. A
 member that no longer has the log after that block sends the first block of a new snapshot. Once the
 download has begun, the members are surveyed and tried again, so it outlasts a rolling restart.
-If the pairs do not match the state hash, the download begins again at another member.
+If the pairs do not match the sizes or the state hash, the download begins again at another member.
 """
 
 import asyncio
@@ -19,7 +20,7 @@ import shutil
 import time
 from collections.abc import Iterable, Mapping
 from contextlib import aclosing, closing, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from http import HTTPStatus
 from pathlib import Path
 from typing import Any, Literal
@@ -75,6 +76,16 @@ class FetchedSnapshot:
     term: int
     index: int
     size_bytes: int
+    senders: frozenset[str] = frozenset()  # the addresses from which it has blocks
+    damaged: Mapping[str, str] = field(default_factory=dict)  # see `_Download.damaged`
+
+
+@dataclass(frozen=True)
+class Rejection:
+    """A snapshot whose pairs did not match its state hash."""
+
+    snapshot: FetchedSnapshot
+    error: Corrupt
 
 
 def admin_address(text: str) -> str:
@@ -114,8 +125,10 @@ class MemberSnapshotSource:
     prefer: Prefer
     idle_timeout_s: float = IDLE_TIMEOUT_S
 
-    async def fetch(self, folder: Path, progress: Progress) -> FetchedSnapshot:
-        """Download a fresh snapshot into `folder`.
+    async def fetch(
+        self, folder: Path, progress: Progress, rejection: Rejection | None = None
+    ) -> FetchedSnapshot:
+        """Download a fresh snapshot into `folder`, where it replaces that of `rejection`.
 
         Raises `NoMemberAvailable`, `MemberRefused`, `CopyOutrun` or OSError. Raises `Corrupt` if
         a member's pairs do not match its state hash, and no other member provides a snapshot.
@@ -123,6 +136,8 @@ class MemberSnapshotSource:
         tls = RenewingContext(self.tls_dir)  # a download can outlast a rotation of the CA
         async with aclosing(AdminClient(tls.current, connect_timeout_s=SURVEY_TIMEOUT_S)) as client:
             with closing(_Download(client, folder, progress, self.idle_timeout_s)) as download:
+                if rejection is not None:
+                    await download.take_over(rejection)
                 while True:
                     candidates, failures = await self._survey(client)
                     for candidate in candidates:
@@ -198,6 +213,12 @@ class _Download:
             await asyncio.sleep(RETRY_S)
         raise NoMemberAvailable(refusal or reason)  # A broken download carries no reason.
 
+    async def take_over(self, rejection: Rejection) -> None:
+        """Continue after the download of a rejected snapshot, with its findings."""
+        self.damaged.update(rejection.snapshot.damaged)
+        self._senders.update(rejection.snapshot.senders)
+        await self.discard(rejection.snapshot.candidate, rejection.error)
+
     async def discard(self, source: Candidate, error: Corrupt) -> None:
         """Discard a state that failed its check, and blame `source` if it sent every block."""
         senders = ", ".join(sorted(self._senders))
@@ -236,7 +257,9 @@ class _Download:
                 self._write(source, block)
                 if self._receiver.record is None:
                     watch.observe(block, self._receiver.received.parked_bytes, time.monotonic())
-        return FetchedSnapshot(source, *record.applied, self._engine.data_bytes())
+        size_bytes = self._engine.data_bytes()
+        senders = frozenset(self._senders)
+        return FetchedSnapshot(source, *record.applied, size_bytes, senders, self.damaged)
 
     def _begin(self, source: Candidate, first: Position) -> None:
         """Prepare for the first block of a snapshot, and discard the blocks of an earlier one."""
@@ -262,7 +285,7 @@ class _Download:
         for path in self._folder.iterdir():
             path.unlink()
         engine = LmdbEngine(self._folder.parent, self._folder.name)
-        return engine, Receiver(ScratchCopy(engine))
+        return engine, Receiver(ScratchCopy(engine), is_hashed=False)
 
     def _write(self, source: Candidate, block: Block) -> None:
         self._senders.add(source.address)

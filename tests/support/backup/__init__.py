@@ -6,7 +6,7 @@ from pathlib import Path
 from faunadb.backup.manifest import Manifest, Part
 from faunadb.backup.parts import Pair, PartWriter
 from faunadb.backup.progress import Progress
-from faunadb.backup.snapshot_source import Candidate, FetchedSnapshot
+from faunadb.backup.snapshot_source import Candidate, FetchedSnapshot, Rejection
 from faunadb.backup.stores.object_store import FolderObjectStore, ObjectStore, StoredObject
 from faunadb.disk.files import DirectoryFile, DirectoryFiles
 from faunadb.disk.ports import DATA_NAME
@@ -119,7 +119,11 @@ class FileSnapshotSource:
         self._copy, self._record = copy, record
         self.fetches = 0
 
-    async def fetch(self, folder: Path, progress: Progress) -> FetchedSnapshot:
+    async def fetch(
+        self, folder: Path, progress: Progress, rejection: Rejection | None
+    ) -> FetchedSnapshot:
+        if rejection is not None:
+            raise rejection.error
         self.fetches += 1
         data = self._copy.read_bytes()
         (folder / DATA_NAME).write_bytes(data)

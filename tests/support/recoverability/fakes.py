@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from faunadb.backup.archive.log_source import LogBatch, LogGone, MemberLogStatus, Survey
 from faunadb.backup.archive_format import Incarnation
 from faunadb.backup.progress import Progress
-from faunadb.backup.snapshot_source import Candidate, FetchedSnapshot
+from faunadb.backup.snapshot_source import Candidate, FetchedSnapshot, Rejection
 from faunadb.backup.stores.object_store import (
     ObjectExists,
     ObjectMissing,
@@ -154,7 +154,10 @@ class Members:
     async def read_point(self, _address: str) -> ReadPointReport:
         return ReadPointReport(*self.incarnation, len(self.log), self.timestamp())
 
-    async def fetch(self, folder: Path, _progress: Progress) -> FetchedSnapshot:
+    async def fetch(
+        self, folder: Path, _progress: Progress, rejection: Rejection | None
+    ) -> FetchedSnapshot:
+        assert rejection is None
         record = replace(self._machine.record, open_for_clients=self._is_open)
         engine = LmdbEngine(folder, ".", map_bytes=1 << 24)
         with self._kv.read() as reader, engine.write() as writer:

@@ -50,10 +50,14 @@ class PairWriter(Reader, Protocol):
 class PartialState:
     """One write transaction. `totals` has the hash and the sizes of the state's pairs.
 
-    `parked_bytes` is the change in the stored size of the parked pairs.
+    `parked_bytes` is the change in the stored size of the parked pairs. Unless `is_hashed`, the
+    hash in `totals` does not change.
     """
 
-    def __init__(self, writer: PairWriter, cursor: bytes, totals: StateMetadata) -> None:
+    def __init__(
+        self, writer: PairWriter, cursor: bytes, totals: StateMetadata, *, is_hashed: bool
+    ) -> None:
+        self._is_hashed = is_hashed
         self._writer, self._cursor, self.totals = writer, cursor, totals
         self.parked_bytes = 0
         self._puts: dict[bytes, bytes] = {}
@@ -137,10 +141,11 @@ class PartialState:
             self._add_to_totals(pairs, sign)
 
     def _add_to_totals(self, pairs: Sequence[Pair], sign: int) -> None:
-        state_hash = StateHash(self.totals.state_hash)
-        (state_hash.add if sign > 0 else state_hash.remove)(pairs)
-        totals = self.totals.with_sizes(pairs, sign)
-        self.totals = msgspec.structs.replace(totals, state_hash=state_hash.digest())
+        self.totals = self.totals.with_sizes(pairs, sign)
+        if self._is_hashed:
+            state_hash = StateHash(self.totals.state_hash)
+            (state_hash.add if sign > 0 else state_hash.remove)(pairs)
+            self.totals = msgspec.structs.replace(self.totals, state_hash=state_hash.digest())
 
 
 def _parked(key: bytes) -> bytes:

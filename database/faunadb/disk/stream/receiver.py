@@ -18,7 +18,6 @@ from faunadb.state_machine import check_feature_level
 from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.blocks import key_of
 from faunadb.store.keyspace.pairs import is_ascending, with_prefix
-from faunadb.store.keyspace.ports import KeyValue, Writer
 from faunadb.store.replicated.metadata import StateMetadata, decode_metadata, metadata_pair
 
 
@@ -43,6 +42,7 @@ class Receiver:
     """Writes blocks to `target`, which is empty or holds exactly what `received` describes.
 
     `record` is None unless the latest block has completed the snapshot, which is then verified.
+    Unless `is_hashed`, only its sizes are, and the caller must compare its pairs with the hash.
     """
 
     def __init__(
@@ -52,7 +52,9 @@ class Receiver:
         *,
         index_min: int = 0,
         supported_level: int = FEATURE_LEVEL,
+        is_hashed: bool = True,
     ) -> None:
+        self._is_hashed = is_hashed
         self._target, self.received = target, received
         self.index_min, self._supported_level = index_min, supported_level
         self.record: StateMetadata | None = None
@@ -69,7 +71,7 @@ class Receiver:
             raise Malformed(f"the snapshot block at {block.position} does not follow {last}")
         record = None
         with self._target.write() as writer:
-            received = _write(writer, block, self.received)
+            received = _write(writer, block, self.received, is_hashed=self._is_hashed)
             if block.metadata:
                 record = self._verified_record(block, received.totals)
                 writer.put_many([metadata_pair(record)])
@@ -89,16 +91,21 @@ class Receiver:
             raise Malformed(
                 f"the snapshot ends at index {record.applied_index}, before {self.index_min}"
             )
-        if _summary(totals) != _summary(record):
+        found = self._summary(totals)
+        if found != self._summary(record):
             raise Corrupt(
                 "snapshot",
                 f"the pairs of the snapshot at index {record.applied_index} have"
-                f" {_summary(totals)}, but its metadata record has {_summary(record)}",
+                f" {found}, but its metadata record has {self._summary(record)}",
             )
         return record
 
+    def _summary(self, record: StateMetadata) -> str:
+        sizes = f"the sizes {(record.stored_bytes, record.key_bytes, record.request_bytes)}"
+        return f"the state hash {record.state_hash.hex()} and {sizes}" if self._is_hashed else sizes
 
-def _write(writer: PairWriter, block: Block, last: Received) -> Received:
+
+def _write(writer: PairWriter, block: Block, last: Received, *, is_hashed: bool) -> Received:
     """Apply the entries of a block, and then add its pairs."""
     after, position, entries = block.after, block.position, decode_records(block.entries)
     if entries and (entries[0].index, entries[-1].index) != (after.applied + 1, position.applied):
@@ -109,14 +116,9 @@ def _write(writer: PairWriter, block: Block, last: Received) -> Received:
     is_misplaced = with_prefix(block.pairs, keys.META) or with_prefix(block.pairs, keys.USAGE)
     if is_misplaced or any(key[:1] != keys.USAGE for key, _ in block.counters):
         raise Malformed("a snapshot block has a key among the wrong kind of pairs")
-    state = PartialState(writer, after.cursor, last.totals)
+    state = PartialState(writer, after.cursor, last.totals, is_hashed=is_hashed)
     state.apply(entries)
     state.advance(position.cursor, block.pairs)
     if block.metadata:
         state.replace_counters(block.counters)
     return Received(position, state.totals, last.parked_bytes + state.parked_bytes)
-
-
-def _summary(record: StateMetadata) -> str:
-    sizes = (record.stored_bytes, record.key_bytes, record.request_bytes)
-    return f"the state hash {record.state_hash.hex()} and the sizes {sizes}"

@@ -16,6 +16,7 @@ import pytest
 from faunadb.api.admin import AdminServer
 from faunadb.api.ports import Administration, SnapshotStream
 from faunadb.backup import snapshot_source
+from faunadb.backup.create import BackupContext, BackupOptions, make_backup
 from faunadb.backup.progress import Progress
 from faunadb.backup.scratch_copy import ScratchReader
 from faunadb.backup.snapshot_source import (
@@ -27,6 +28,8 @@ from faunadb.backup.snapshot_source import (
     admin_address,
     rank_candidates,
 )
+from faunadb.backup.stores.object_store import FolderObjectStore
+from faunadb.backup.verify import find_manifest, object_names
 from faunadb.cli.dev_ca import write_dev_ca
 from faunadb.disk.lmdb_engine import LmdbEngine
 from faunadb.disk.stream.blocks import Position
@@ -288,6 +291,35 @@ async def test_damaged_member_is_abandoned_for_an_intact_one(
     assert intact.history.pairs[fetched.index] == downloaded(tmp_path)
     assert (1 if blocks < 0 else 2) == events.count("snapshot_damaged")
     assert [1, 0] == [each.report_mismatch.call_count for each in (damaged, intact)]
+
+
+@pytest.mark.parametrize("damaged_count", [1, 2, 3])
+async def test_backup_abandons_each_member_whose_damage_only_the_hash_shows(
+    tls: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, damaged_count: int
+) -> None:
+    members = [FakeMember(report(number, applied=9 - number)) for number in range(3)]
+    for member in members[:damaged_count]:
+        monkeypatch.setattr(member.history, "commit", lambda _: None)
+        with member.history.state.write() as writer:
+            key, value = next(pair for pair in writer.scan(b"d", None) if any(pair[1]))
+            writer.put_many([(key, bytes(len(value)))])
+    # The values of this history are not documents.
+    monkeypatch.setattr("faunadb.backup.create.DocumentCounts", lambda *_: Mock(documents=dict))
+    objects = FolderObjectStore(tmp_path / "store")
+    context = BackupContext(objects, Progress(Mock()), Random(1).randbytes)
+    async with serving(tls, *members) as source:
+        options = BackupOptions(CLUSTER, "b1", "restore", tmp_path, source)
+        if damaged_count == len(members):
+            with pytest.raises(Corrupt, match="hashes to"):
+                await asyncio.to_thread(make_backup, options, context)
+            assert find_manifest(objects, CLUSTER, "b1") is None
+        else:
+            manifest = await asyncio.to_thread(make_backup, options, context)
+            assert f"m-{damaged_count}" == manifest.member
+            assert {"manifest.json", manifest.parts[0].name} == object_names(objects, CLUSTER, "b1")
+
+    reports = [each.report_mismatch.call_count for each in members]
+    assert [int(number < damaged_count) for number in range(3)] == reports
 
 
 async def test_snapshot_of_another_incarnation_is_rejected(
