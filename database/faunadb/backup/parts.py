@@ -12,23 +12,20 @@ import hashlib
 import struct
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
-from functools import lru_cache
 from typing import Any
 
 import zstandard
 
 from faunadb.backup.manifest import PART_BYTES_MAX, Part, part_name
-from faunadb.disk.ports import BulkReader
+from faunadb.disk.layouts import Layouts
 from faunadb.errors import Corrupt
-from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.blocks import key_of
-from faunadb.store.keyspace.pairs import is_ascending, without_prefixes
+from faunadb.store.keyspace.pairs import is_ascending
 
 Pair = tuple[bytes, bytes]
-LEVEL = 3
-_LAYOUTS_MAX = 4096
+LEVEL = 2  # Level 3 takes half as long again, for parts of about the same size.
 _HEAD = struct.Struct("<II")
-_DECOMPRESS_BYTES = 1024 * 1024
+_DECOMPRESS_BYTES = 256 * 1024  # so that a batch stays in the processor's cache
 
 
 class PartWriter:
@@ -59,10 +56,8 @@ class PartWriter:
         assert self._last_key < pairs[0][0], "keys are sorted"
         self._first_key = self._first_key or pairs[0][0]
         self._last_key = pairs[-1][0]
-        fields: list[bytes] = []
-        for key, value in pairs:
-            fields += (_HEAD.pack(len(key), len(value)), key, value)
-        block = b"".join(fields)
+        head = _HEAD.pack
+        block = b"".join([head(len(key), len(value)) + key + value for key, value in pairs])
         self._bytes += len(block)
         self._pairs += len(pairs)
         self._compressed += self._compressor.compress(block)
@@ -136,15 +131,17 @@ def _split(data: bytes) -> tuple[list[Pair], bytes]:
     at = 0
     with suppress(struct.error):  # The data ends within the next pair.
         while True:
-            split, size_bytes = _layout(data[at : at + head_bytes])
+            split, size_bytes = _LAYOUTS[data[at : at + head_bytes]]
             pairs.append(split(data, at))
             at += size_bytes
     return pairs, data[at:]
 
 
-@lru_cache(_LAYOUTS_MAX)
 def _layout(head: bytes) -> tuple[Callable[[bytes, int], Any], int]:
     """Return the function that unpacks a pair with this head, and the size of that pair."""
     key_bytes, value_bytes = _HEAD.unpack(head)
     layout = struct.Struct(f"{_HEAD.size}x{key_bytes}s{value_bytes}s")
     return layout.unpack_from, layout.size
+
+
+_LAYOUTS = Layouts(_layout)

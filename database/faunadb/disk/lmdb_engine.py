@@ -32,8 +32,8 @@ import struct
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import ExitStack, closing
-from itertools import pairwise, starmap
-from operator import add, eq, itemgetter, lt
+from itertools import pairwise
+from operator import itemgetter, lt
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
@@ -64,7 +64,6 @@ from faunadb.store.keyspace.blocks import (
     key_of,
 )
 from faunadb.store.keyspace.mvcc import Pair
-from faunadb.store.keyspace.pairs import value_of
 from faunadb.store.keyspace.ports import AFTER_ALL_KEYS
 
 READERS_MAX = 512
@@ -407,7 +406,7 @@ class LmdbWriter(LmdbReader):
         copy of a state up to twice as large as its `stored_bytes`, which predict its size.
         """
         keys = list(map(key_of, pairs))
-        values = list(map(add, _crcs(pairs), map(value_of, pairs)))
+        values = _stored_values(pairs)
         stored = zip(keys, values, strict=True)
         try:
             cursor = self._txn.cursor()
@@ -547,14 +546,15 @@ def _verify_block(
     checked = [_RESTART] * (4 * len(keys) - 1)  # key, value, CRC, restart, key, ...
     checked[::4], checked[1::4], checked[2::4] = keys, values, crcs
     if crc32c(b"".join(checked)) != _RESIDUE:
-        is_intact = list(map(eq, _crcs(zip(keys, values, strict=True)), checked[2::4]))
-        raise _checksum_mismatch(keys[is_intact.index(False)])
+        for key, crc, value in zip(keys, checked[2::4], values, strict=True):
+            _verified_value(key, crc + value)
+        raise _checksum_mismatch(keys[0])
     if not all(map(lt, before := [last, *keys], keys)):
         raise _misplaced(keys[list(map(lt, before, keys)).index(False)])
 
 
-def _crcs(pairs: Iterable[Pair]) -> Iterator[bytes]:
-    return map(_pack_crc, map(crc32c, starmap(add, pairs)))
+def _stored_values(pairs: Iterable[Pair]) -> list[bytes]:
+    return [_pack_crc(crc32c(key + value)) + value for key, value in pairs]
 
 
 def _scan_backward(txn: Any, start: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:

@@ -22,13 +22,13 @@ from bisect import bisect_left, bisect_right
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, suppress
-from functools import lru_cache
 from itertools import groupby
 from pathlib import Path
 from typing import Any
 
 from faunadb import syscalls
 from faunadb.disk.files import DirectoryFile
+from faunadb.disk.layouts import Layouts
 from faunadb.errors import Corrupt
 from faunadb.store.keyspace.ports import AFTER_ALL_KEYS
 
@@ -38,7 +38,6 @@ BLOCK_BYTES = 32 * 1024  # a block ends with the leaf or the large value that re
 VALUE_BYTES_MAX = 64 * 1024 * 1024  # more than any transaction can write
 DEPTH_MAX = 32
 CRC_BYTES = 4  # at the beginning of each stored value
-LAYOUTS_MAX = 2048  # about 1 MiB, and enough for the documents of every size that a leaf can hold
 READ_AHEAD_PAGES_MIN, READ_AHEAD_PAGES_MAX = 256, 2048  # a block of a scan takes up to 128 leaves
 DIRTY_PAGES_MAX = 4096  # 16 MiB
 _BUILT_IN_DIRTY_PAGES_MAX = 131_071
@@ -322,7 +321,7 @@ def _leaf(
     extents: dict[int, _Extent] = {}
     node_bytes = _NODE.size
     for offset in offsets:
-        if split := _splitter(page[offset : offset + node_bytes]):
+        if split := _SPLITTERS[page[offset : offset + node_bytes]]:
             fields += split(page, offset)
         else:
             size, _, key_bytes = _NODE.unpack_from(page, offset)
@@ -333,7 +332,6 @@ def _leaf(
     return fields, extents
 
 
-@lru_cache(LAYOUTS_MAX)
 def _splitter(header: bytes) -> Callable[[bytes, int], tuple[bytes, ...]] | None:
     """Return the function that unpacks a node with this header, or None if its value is large.
 
@@ -345,6 +343,9 @@ def _splitter(header: bytes) -> Callable[[bytes, int], tuple[bytes, ...]] | None
     if flags:
         raise Corrupt("state", f"a pair of the LMDB database has the unknown flags {flags}")
     return struct.Struct(f"{_NODE.size}x{key_bytes}s{CRC_BYTES}s{size - CRC_BYTES}s").unpack_from
+
+
+_SPLITTERS = Layouts(_splitter)
 
 
 def _large_value(pages: bytes) -> Fields:

@@ -1,12 +1,11 @@
 """Operations on lists of key-value pairs, for the work that passes over a whole state.
 
-A Python loop costs more for each small pair than copying it does. These loops therefore run inside
-`map`, and a list that is in key order is divided by bisection.
+A call of a Python function costs more than copying a small pair does. These operations therefore
+take whole lists, and divide a list that is in key order by bisection.
 """
 
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import chain
 from operator import itemgetter, lt
 
 from faunadb.store.keyspace.blocks import key_of
@@ -18,7 +17,7 @@ value_of = itemgetter(1)
 
 def pairs_bytes(pairs: Iterable[Pair]) -> int:
     """Return the total length of the keys and values."""
-    return sum(map(len, chain.from_iterable(pairs)))
+    return sum([len(key) + len(value) for key, value in pairs])
 
 
 def is_ascending(keys: Sequence[bytes]) -> bool:
