@@ -73,6 +73,7 @@ NOOP, DATA, CONFIGURATION = 0, 1, 2  # The values of `raft.entries.EntryKind`.
 STEP_PAIRS_MAX = 32  # Pairs written in one step. Each may need a page that is not in memory.
 # Pairs that are sorted together. Adjacent keys share the check of their neighbours.
 BUFFERED_PAIRS_MAX = 512
+OFFLINE_PAIRS_MAX = 16_384  # likewise, when nothing waits for a step
 _HASH_MODULUS = 2**128
 _VERSIONED = b"dis"
 _WITH_TRANSACTIONS = Transaction | TransactionBatch | Replay
@@ -196,6 +197,9 @@ class StateMachine:
     `supported_level` is the highest feature level that this program supports. Raises `Corrupt`
     ("too-new") if the stored state requires a higher one. `on_hash_changes` is called directly
     before each commit.
+
+    With `is_offline`, the steps are long, and a write checks neither its neighbours nor the version
+    that it replaces. The caller must verify the whole state before a member serves it.
     """
 
     def __init__(
@@ -203,7 +207,10 @@ class StateMachine:
         kv: KeyValue,
         supported_level: int = FEATURE_LEVEL,
         on_hash_changes: HashListener = lambda _: None,
+        *,
+        is_offline: bool = False,
     ) -> None:
+        self._new_batch = _OfflineBatch if is_offline else _Batch
         self._kv, self._supported_level = kv, supported_level
         self._on_hash_changes = on_hash_changes
         with kv.read() as reader:
@@ -242,7 +249,7 @@ class StateMachine:
             return ()
         outcomes = []
         with self._kv.write() as writer:
-            batch = _Batch(writer, self._record, self._supported_level)
+            batch = self._new_batch(writer, self._record, self._supported_level)
             for entry in entries:
                 outcomes.append((yield from batch.apply(entry)))
                 yield
@@ -345,6 +352,7 @@ class _Batch:
     def __init__(self, writer: Writer, record: StateMetadata, supported_level: int) -> None:
         self._writer, self._supported_level = writer, supported_level
         self._record = record
+        self._buffered_pairs_max = BUFFERED_PAIRS_MAX
         self._duplicates: list[Mismatch] = []
         self._versions = VersionCheck(writer)
         self._puts: list[tuple[bytes, bytes]] = []
@@ -489,7 +497,7 @@ class _Batch:
                 if not pair[0].endswith(suffix) or pair[0][0] not in _VERSIONED:
                     raise Malformed(_NOT_A_VERSION)
                 self._puts.append(pair)
-                if len(self._puts) >= BUFFERED_PAIRS_MAX:
+                if len(self._puts) >= self._buffered_pairs_max:
                     yield from self._flush()
         yield from self._record_requests(transactions)
         for transaction in transactions:
@@ -560,3 +568,18 @@ class _Batch:
             next_keys |= self._writer.put_many(step)
             yield
         self._versions.stored(next_keys)
+
+
+class _OfflineBatch(_Batch):
+    """A write transaction that stores many pairs with each call of its writer."""
+
+    def __init__(self, writer: Writer, record: StateMetadata, supported_level: int) -> None:
+        super().__init__(writer, record, supported_level)
+        self._buffered_pairs_max = OFFLINE_PAIRS_MAX
+
+    def _flush(self) -> Iterator[None]:
+        pairs = sorted(self._puts, key=key_of)
+        self._puts = []
+        self._update_hash(pairs, 1)
+        self._writer.put_unverified(pairs)
+        yield

@@ -527,6 +527,9 @@ class SimWriter(SimReader):
         stored = self.put_many(pairs)
         assert list(stored) == [key for key, _ in pairs], "the keys are distinct and in order"
 
+    def put_unverified(self, pairs: Sequence[tuple[bytes, bytes]]) -> None:
+        self.put_many(pairs)
+
     def delete_many(self, keys: Iterable[bytes]) -> None:
         for key in keys:
             self._undo.setdefault(key, self._pairs.values.get(key))

@@ -141,7 +141,7 @@ def apply(plan: Plan, objects: ObjectStore, kv: KeyValue, progress: Progress) ->
 
     Raises `StoreFailed`, or `Corrupt` if the entries are damaged or do not follow the backup.
     """
-    machine = StateMachine(kv)
+    machine = StateMachine(kv, is_offline=True)
     for entries in _entries(plan, objects, progress):
         term, index = machine.record.applied
         if entries[0].index != index + 1 or entries[0].term < term:

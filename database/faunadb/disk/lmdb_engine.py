@@ -12,7 +12,8 @@ that position is then the right one, whichever leaf or branch keys the search co
 
 Invariants:
 - The pairs are stored in the order of their undamaged keys. A write verifies its position like a
-  search, and never overwrites or deletes a pair that it has not verified.
+  search, and never overwrites or deletes a pair that it has not verified. The exception is
+  `put_unverified`, after which a state is verified as a whole or discarded.
 - Only the `disk` package imports lmdb.
 - A reader is opened for one unit of work. LMDB caches read transactions, so opening one costs about
   a microsecond. The exception is the pin of a checkpoint.
@@ -64,6 +65,7 @@ from faunadb.store.keyspace.blocks import (
     key_of,
 )
 from faunadb.store.keyspace.mvcc import Pair
+from faunadb.store.keyspace.pairs import pairs_bytes
 from faunadb.store.keyspace.ports import AFTER_ALL_KEYS
 
 READERS_MAX = 512
@@ -398,6 +400,16 @@ class LmdbWriter(LmdbReader):
 
     def put_sorted(self, pairs: Sequence[Pair]) -> None:
         self._put(pairs)
+
+    def put_unverified(self, pairs: Sequence[Pair]) -> None:
+        self._changed(len(pairs))  # first, because it limits the memory of the modified pages
+        try:
+            self._txn.cursor().putmulti(zip(map(key_of, pairs), _stored_values(pairs), strict=True))
+        except _CORRUPTION_ERRORS as error:
+            raise _as_corrupt(error) from error
+        except lmdb.Error as error:
+            raise _as_oserror(error) from error
+        self._byte_count += pairs_bytes(pairs) + CRC_BYTES * len(pairs)
 
     def _put(self, pairs: Sequence[Pair]) -> dict[bytes, bytes]:
         """Store sorted pairs, and return the key that follows each, unless they were appended.

@@ -46,6 +46,9 @@ class MemoryTransaction:
         stored = self.put_many(pairs)
         assert list(stored) == [key for key, _ in pairs], "the keys are distinct and in order"
 
+    def put_unverified(self, pairs: Sequence[tuple[bytes, bytes]]) -> None:
+        self.put_many(pairs)
+
     def delete_many(self, keys: Iterable[bytes]) -> None:
         for key in keys:
             self.pairs.pop(key, None)

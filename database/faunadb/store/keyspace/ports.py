@@ -75,6 +75,10 @@ class Writer(Reader, Protocol):
         """Store pairs whose keys are distinct and in order. This is faster than `put_many`."""
         ...
 
+    def put_unverified(self, pairs: Sequence[tuple[bytes, bytes]]) -> None:
+        """Store pairs without verifying their neighbours, in a state that no member serves yet."""
+        ...
+
     def delete_many(self, keys: Iterable[bytes]) -> None: ...
 
 

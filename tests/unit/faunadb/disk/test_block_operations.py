@@ -12,12 +12,13 @@ from faunadb.backup.document_counts import DocumentCounts
 from faunadb.disk.lmdb_engine import LmdbEngine
 from faunadb.model.schema import USER_COLLECTION_MIN
 from faunadb.model.values import Time
-from faunadb.state_machine import StateHash
+from faunadb.state_machine import StateHash, StateMachine
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.keyspace.mvcc import Pair
 from faunadb.store.keyspace.pairs import take_pairs, with_prefix, without_prefixes
 from faunadb.store.keyspace.ports import KEY_BYTES_MAX, stored_bytes
 from faunadb.store.replicated.metadata import StateMetadata
+from support.disk.history import History, in_memory
 from support.disk.streams import pairs_of
 from support.store import MemoryKeyValue
 
@@ -95,6 +96,19 @@ def test_sorted_blocks_are_stored_in_any_order(
                 writer.put_sorted(block)
 
         assert dict(pairs) == pairs_of(engine)
+
+
+def test_offline_replay_ends_with_the_state_of_a_member(rng: Random, tmp_path: Path) -> None:
+    history = History(in_memory(), rng)
+    history.commit(30)
+    entries = history.log.entries
+    middle = rng.randrange(len(entries))
+    with closing(LmdbEngine(tmp_path, "state")) as engine:
+        machine = StateMachine(engine, is_offline=True)
+        machine.apply(entries[:middle])
+        machine.apply(entries[middle:])
+
+        assert pairs_of(history.state) == pairs_of(engine)
 
 
 def test_documents_are_counted_by_their_newest_version(rng: Random) -> None:
