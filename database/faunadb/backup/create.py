@@ -17,6 +17,7 @@ replacement. Each names its parts differently, and all write the manifest that w
 run deletes the parts of another only after that, because until then any run may still win.
 """
 
+import asyncio
 import datetime as dt
 import hashlib
 import tempfile
@@ -27,7 +28,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal, Protocol
 
-import uvloop
 from msgspec import UNSET
 
 from faunadb.backup.document_counts import DocumentCounts
@@ -183,7 +183,7 @@ def _copy(options: BackupOptions, scratch: Path, context: BackupContext) -> Mani
     created = dt.datetime.fromtimestamp(time.time(), dt.UTC).isoformat(timespec="seconds")
     rejection = None
     while True:
-        fetched = uvloop.run(options.source.fetch(folder, context.progress, rejection))
+        fetched = asyncio.run(options.source.fetch(folder, context.progress, rejection))
         with closing(LmdbEngines(scratch).open(folder.name)) as copy, copy.read_in_bulk() as reader:
             try:
                 return _upload(options, reader, fetched, created, context)
