@@ -75,6 +75,7 @@ STEP_PAIRS_MAX = 32  # Pairs written in one step. Each may need a page that is n
 BUFFERED_PAIRS_MAX = 512
 OFFLINE_PAIRS_MAX = 16_384  # likewise, when nothing waits for a step
 _HASH_MODULUS = 2**128
+_CARRY_BYTES = 4  # enough for the sum of 2^32 digests
 _VERSIONED = b"dis"
 _WITH_TRANSACTIONS = Transaction | TransactionBatch | Replay
 _NOT_A_VERSION = "a written key is not a version with the transaction's timestamp"
@@ -199,7 +200,8 @@ class StateMachine:
     before each commit.
 
     With `is_offline`, the steps are long, and a write checks neither its neighbours nor the version
-    that it replaces. The caller must verify the whole state before a member serves it.
+    that it replaces. The caller must verify the whole state before a member serves it, and cannot
+    use `on_hash_changes`.
     """
 
     def __init__(
@@ -315,10 +317,10 @@ class StateHash:
         self._total = int.from_bytes(digest, "big")
 
     def add(self, pairs: Iterable[tuple[bytes, bytes]]) -> None:
-        self._total += sum(_pair_hashes(pairs))
+        self._total += _sum_of(_pair_digests(pairs))
 
     def remove(self, pairs: Iterable[tuple[bytes, bytes]]) -> None:
-        self._total -= sum(_pair_hashes(pairs))
+        self._total -= _sum_of(_pair_digests(pairs))
 
     def digest(self) -> bytes:
         """Return the hash of all added pairs, in the format of `StateMetadata.state_hash`."""
@@ -330,17 +332,28 @@ def add_to_hash(digest: bytes, amount: int) -> bytes:
     return ((int.from_bytes(digest, "big") + amount) % _HASH_MODULUS).to_bytes(16, "big")
 
 
-def _pair_hashes(pairs: Iterable[tuple[bytes, bytes]]) -> Iterator[int]:
+def _pair_digests(pairs: Iterable[tuple[bytes, bytes]]) -> list[bytes]:
     """Return the hash of each pair's key length, key and value. Raises `Malformed`."""
     digests = []
-    for key, raw in pairs:
-        try:
+    try:
+        for key, raw in pairs:
             hasher = _HASHERS[len(key)].copy()
-        except IndexError:
-            raise Malformed(f"a key of {len(key)} bytes exceeds {KEY_BYTES_MAX}") from None
-        hasher.update(key + raw)
-        digests.append(hasher.digest())
-    return map(int.from_bytes, digests)
+            hasher.update(key + raw)
+            digests.append(hasher.digest())
+    except IndexError:
+        raise Malformed(f"a key exceeds {KEY_BYTES_MAX} bytes") from None
+    return digests
+
+
+def _sum_of(digests: list[bytes]) -> int:
+    """Add digests as the lanes of one integer, which is cheaper than converting each of them."""
+    lanes = int.from_bytes(bytes(_CARRY_BYTES).join(digests))
+    count = len(digests)
+    while count > 1:
+        count -= count // 2
+        bits = 8 * (16 + _CARRY_BYTES) * count
+        lanes = (lanes >> bits) + (lanes & ((1 << bits) - 1))
+    return lanes
 
 
 class _Batch:
@@ -535,12 +548,15 @@ class _Batch:
         self._writer.delete_many([key for key, _ in pairs])
 
     def _update_hash(self, pairs: Sequence[tuple[bytes, bytes]], sign: int) -> None:
-        hashes = _pair_hashes(pairs)
+        hashes = map(int.from_bytes, _pair_digests(pairs))
         amounts = list(hashes if sign > 0 else map(neg, hashes))
         self.changes += zip(map(key_of, pairs), amounts, strict=True)
+        self._hash += sum(amounts)
+        self._count_sizes(pairs, sign)
+
+    def _count_sizes(self, pairs: Sequence[tuple[bytes, bytes]], sign: int) -> None:
         self._record = self._record.with_sizes(pairs, sign)
         count_pairs(self._growth, pairs, sign)
-        self._hash += sum(amounts)
 
     def _state_hash(self) -> bytes:
         """Return the state hash. `_flush_usage` must come first."""
@@ -580,6 +596,7 @@ class _OfflineBatch(_Batch):
     def _flush(self) -> Iterator[None]:
         pairs = sorted(self._puts, key=key_of)
         self._puts = []
-        self._update_hash(pairs, 1)
+        self._hash += _sum_of(_pair_digests(pairs))
+        self._count_sizes(pairs, 1)
         self._writer.put_unverified(pairs)
         yield

@@ -68,7 +68,6 @@ from faunadb.disk.ports import DATA_NAME, BulkReader
 from faunadb.errors import Corrupt
 from faunadb.state_machine import StateHash
 from faunadb.state_machine import describe as describe_state
-from faunadb.store.keyspace.pairs import pairs_bytes
 from faunadb.store.replicated.metadata import StateMetadata
 
 Verify = Literal["none", "checksum", "restore"]
@@ -216,8 +215,7 @@ def _upload(
     for pairs in data_pairs(reader):
         state_hash.add(pairs)
         counts.add(pairs)
-        parts.add(pairs)
-        progress.advance(pairs_bytes(pairs))
+        progress.advance(parts.add(pairs))
     parts.end()
     if state_hash.digest() != record.state_hash:
         raise Corrupt(
@@ -275,10 +273,12 @@ class _PartUploader:
         self._writer = PartWriter(1, run)
         self.done: list[Part] = []
 
-    def add(self, pairs: list[tuple[bytes, bytes]]) -> None:
-        self._writer.add(pairs)
+    def add(self, pairs: list[tuple[bytes, bytes]]) -> int:
+        """Add pairs, and return their encoded size."""
+        size_bytes = self._writer.add(pairs)
         if self._writer.bytes_held >= self._part_bytes:
             self.end()
+        return size_bytes
 
     def end(self) -> None:
         """Upload the current part unless it is empty."""

@@ -49,10 +49,10 @@ class PartWriter:
     def is_empty(self) -> bool:
         return not self._pairs
 
-    def add(self, pairs: Sequence[Pair]) -> None:
-        """Append sorted key-value pairs whose keys are greater than all earlier ones."""
+    def add(self, pairs: Sequence[Pair]) -> int:
+        """Append sorted pairs that follow all earlier ones, and return their encoded size."""
         if not pairs:
-            return
+            return 0
         assert self._last_key < pairs[0][0], "keys are sorted"
         self._first_key = self._first_key or pairs[0][0]
         self._last_key = pairs[-1][0]
@@ -61,6 +61,7 @@ class PartWriter:
         self._bytes += len(block)
         self._pairs += len(pairs)
         self._compressed += self._compressor.compress(block)
+        return len(block)
 
     def finish(self) -> tuple[Part, bytearray]:
         """Return the part's manifest entry and its compressed contents."""

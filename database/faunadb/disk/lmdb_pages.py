@@ -22,6 +22,7 @@ from bisect import bisect_left, bisect_right
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, suppress
+from functools import lru_cache
 from itertools import groupby
 from pathlib import Path
 from typing import Any
@@ -48,6 +49,7 @@ _META_DEPTH = struct.Struct("<94xH32xQ8xQ")  # the levels of the tree, root page
 _BINDING = struct.Struct("<88xQ")  # the address of the transaction
 _TRANSACTION = struct.Struct("<24xQ40xQ48xI")  # number, list of dirty pages, room for more of them
 _LIST_LENGTH = struct.Struct("<Q")
+_FLAGS_AT = 10  # the low byte of the flags of a page
 _BRANCH, _LEAF, _OVERFLOW, _IN_OVERFLOW_PAGES, _NO_PAGE = 1, 2, 4, 1, 2**64 - 1
 
 _Extent = tuple[int, int]  # offset and length
@@ -100,26 +102,31 @@ class PageScan:
             if not depth or not _has_valid_header(page, number):
                 raise Corrupt("state", f"page {number} of the LMDB database is corrupt")
             offsets = _offsets(page)
-            if _PAGE.unpack_from(page)[1] == _BRANCH:
+            if page[_FLAGS_AT] == _BRANCH:
                 yield from self._walk(_children(page, offsets, start, low, high), start, depth - 1)
-            elif low <= _key(page, offsets[0]) and _key(page, offsets[-1]) < high:
-                if low < start:
-                    offsets = [offset for offset in offsets if _key(page, offset) >= start]
-                yield from self._leaf_parts(page, offsets)
-            else:
+                continue
+            fields, overflows = _leaf(page, offsets, self._page_bytes)
+            if fields[0] < low or high <= fields[-3]:
                 raise Corrupt("state", f"the keys of page {number} are not reachable from the root")
+            if low < start:
+                offsets = [offset for offset in offsets if _key(page, offset) >= start]
+                fields, overflows = _leaf(page, offsets, self._page_bytes)
+            if overflows:
+                yield from self._leaf_parts(fields, overflows)
+            elif fields:
+                yield fields, self._page_bytes
 
-    def _leaf_parts(self, page: bytes, offsets: Sequence[int]) -> Iterator[tuple[Fields, int]]:
-        """Yield the pairs of a leaf in parts, with their sizes. Each large value ends a part."""
-        fields, extents = _leaf(page, offsets, self._page_bytes)
+    def _leaf_parts(
+        self, fields: Fields, overflows: dict[int, _Extent]
+    ) -> Iterator[tuple[Fields, int]]:
+        """Yield the result of `_leaf` in parts, with their sizes. Each large value ends a part."""
         first = 0
-        if extents:
-            contents = self._read(list(extents.values()), BATCH_BYTES)
-            for end, pages in zip(extents, contents, strict=True):
-                yield fields[first:end] + _large_value(pages), len(pages)
-                first = end
+        contents = self._read(list(overflows.values()), BATCH_BYTES)
+        for end, pages in zip(overflows, contents, strict=True):
+            yield fields[first : end - 2] + _large_value(pages), len(pages)
+            first = end
         if first < len(fields):
-            yield fields[first:], len(page)
+            yield fields[first:], self._page_bytes
 
     def _read(self, extents: list[_Extent], batch_bytes: int) -> Iterator[bytes]:
         """Yield the contents of each extent, and read only one batch ahead.
@@ -316,7 +323,10 @@ def _has_valid_header(page: bytes, number: int) -> bool:
 def _leaf(
     page: bytes, offsets: Sequence[int], page_bytes: int
 ) -> tuple[Fields, dict[int, _Extent]]:
-    """Return the fields in a leaf, and the overflow pages that belong after so many of them."""
+    """Return the fields in a leaf, and the overflow pages of each large value.
+
+    Such a value and its checksum are left empty. Its pages are listed by the position after it.
+    """
     fields: Fields = []
     extents: dict[int, _Extent] = {}
     node_bytes = _NODE.size
@@ -327,7 +337,7 @@ def _leaf(
             size, _, key_bytes = _NODE.unpack_from(page, offset)
             at = offset + node_bytes + key_bytes
             number = int.from_bytes(page[at : at + 8], "little")
-            fields.append(page[at - key_bytes : at])
+            fields += page[at - key_bytes : at], b"", b""
             extents[len(fields)] = number * page_bytes, _PAGE.size + min(size, VALUE_BYTES_MAX)
     return fields, extents
 
@@ -359,7 +369,12 @@ def _large_value(pages: bytes) -> Fields:
 def _offsets(page: bytes) -> Sequence[int]:
     """Return the positions of the nodes in a page."""
     end = _PAGE.unpack_from(page)[2]
-    return struct.unpack_from(f"<{(end - _PAGE.size) // 2}H", page, _PAGE.size)
+    return _offsets_layout(end).unpack_from(page, _PAGE.size)
+
+
+@lru_cache(1024)
+def _offsets_layout(end: int) -> struct.Struct:
+    return struct.Struct(f"<{(end - _PAGE.size) // 2}H")
 
 
 def _branch(page: bytes, offsets: Sequence[int]) -> tuple[list[int], list[bytes]]:

@@ -31,7 +31,6 @@ from faunadb.errors import Corrupt, Malformed
 from faunadb.model.codec import FEATURE_LEVEL
 from faunadb.ports import Files, Identity
 from faunadb.raft.entries import SnapshotMeta
-from faunadb.store.keyspace.pairs import value_of
 
 INCOMING, PARTIAL = "incoming", "PARTIAL"
 _MAGIC = b"FaunaPRT"
@@ -129,7 +128,7 @@ class IncomingState:
                 self._open(Received())
             if self._engine is None or self._receiver is None:
                 raise Malformed("a snapshot does not begin with its first block")
-            self._require_space(len(block.entries) + sum(map(len, map(value_of, block.pairs))))
+            self._require_space(len(block.entries) + sum([len(value) for _, value in block.pairs]))
             self._receiver.add(block)
             self.received_bytes = self._engine.data_bytes()
             if self._engine.page_bytes() - self._synced_bytes >= self.checkpoint_bytes:

@@ -15,7 +15,6 @@ import msgspec
 from faunadb.errors import Malformed, check_format
 from faunadb.model.codec import FEATURE_LEVEL_BASE, Standby
 from faunadb.model.role import Role, Tenure
-from faunadb.store.keyspace.blocks import key_of
 from faunadb.store.keyspace.ids import WORKERS_MAX
 from faunadb.store.keyspace.keys import META, REQUESTS
 from faunadb.store.keyspace.ports import Reader, stored_bytes
@@ -23,6 +22,7 @@ from faunadb.store.keyspace.ports import Reader, stored_bytes
 _KEY = META + b"state"
 _FORMAT = 3
 LEASES_MAX = 512  # Half of the worker numbers always stay free.
+_REQUEST_TYPE = REQUESTS[0]
 
 
 class Lease(msgspec.Struct, frozen=True, array_like=True):
@@ -107,13 +107,16 @@ class StateMetadata(msgspec.Struct, frozen=True, array_like=True):
 
     def with_sizes(self, pairs: Sequence[tuple[bytes, bytes]], sign: int = 1) -> "StateMetadata":
         """Return this record with the sizes of `pairs` added, or subtracted if `sign` is -1."""
-        keys = list(map(key_of, pairs))
-        may_have_requests = max(keys, default=b"") >= REQUESTS  # They follow documents and indexes.
-        requests = [pair for pair in pairs if pair[0][:1] == REQUESTS] if may_have_requests else []
+        key_bytes = 0
+        requests = []
+        for key, value in pairs:
+            key_bytes += len(key)
+            if key[0] == _REQUEST_TYPE:
+                requests.append((key, value))
         return msgspec.structs.replace(
             self,
             stored_bytes=self.stored_bytes + sign * stored_bytes(pairs),
-            key_bytes=self.key_bytes + sign * sum(map(len, keys)),
+            key_bytes=self.key_bytes + sign * key_bytes,
             request_bytes=self.request_bytes + sign * stored_bytes(requests),
         )
 
