@@ -4,7 +4,7 @@
 
     mongodb       small operations and scans, beside linearizable and majority reads of MongoDB
     large         CPU time of a bulk load, count(), a filtered scan, a page and an index build
-    catch-up      the rate at which a new member receives the data
+    catch-up      a new member's rate, and a backup, a restore and a replica beside PostgreSQL
     replicas      the leader's CPU time for each read that a read replica serves
     write-costs   the CPU time that an index and a declared aggregate add to a create
     orders        order entry with low and high contention, beside MongoDB and PostgreSQL
@@ -12,7 +12,7 @@
     applications  YCSB A, B, C and E, and a shop checkout
     basic         create and read by ID with 1, 64 and 512 clients, and latency at a fixed rate
 
-The last four parts also measure the baseline, which is another checkout of this database.
+`catch-up` and the last four parts also measure the baseline, which is another checkout.
 
 The result file is saved after each session, in which one system is measured. A session that fails
 is recorded, and the next one starts. A run of all parts replaces the file, and a run of named parts

@@ -7,7 +7,13 @@ from bench.compare.parts import PAGE_CLIENTS
 from bench.compare.results import Results
 from bench.compare.workloads import BLOG_PAGES
 
+RECOVERY_TITLES = {
+    f"{operation}-{size}": f"{title}, {size} documents"
+    for size in ("small", "large")
+    for operation, title in {"backup": "Backup", "restore": "Restore", "replica": "Replica"}.items()
+}
 TITLES = {
+    **RECOVERY_TITLES,
     "create": "Create",
     "create-with-index": "Create with a second index",
     "create-with-aggregate": "Create with a declared sum",
@@ -85,6 +91,7 @@ MONGODB = [
     *cases("mongodb", "page-20", "covered-page", "index-count", "distinct-terms", "array-filter"),
 ]
 WRITE_COSTS = cases("write-costs", "create", "create-with-aggregate", "create-with-index")
+RECOVERY = cases("catch-up", *RECOVERY_TITLES)
 CATCH_UP = Case("catch-up", "catch-up")
 
 

@@ -16,7 +16,7 @@ from itertools import product
 from pathlib import Path
 
 from bench import calibrate, preload
-from bench.compare import blog, systems, workloads
+from bench.compare import blog, recovery, systems, workloads
 from bench.compare.measure import Meter, Observer, Row, cpu_s
 from bench.compare.mongodb import MongoDB, mongodb
 from bench.compare.orders.measure import CONTENTION, order_entry
@@ -24,7 +24,7 @@ from bench.compare.other_load import recording_other_load
 from bench.compare.systems import Fauna, System, add_learner, members_of
 
 from faunadb.disk.wal.writer import LOG_MEMORY_BYTES
-from support.process.cluster import DIE_WITH_PARENT, MemberProcess, wait_until
+from support.process.cluster import DIE_WITH_PARENT, MemberProcess
 
 BASELINE = "baseline"  # another checkout of this database
 CLIENTS = (1, 64, 512)
@@ -47,7 +47,6 @@ PAGE_CLIENTS = (1, 8)
 REPLICA_CLIENTS = (1, 32)
 STALENESS = "x-max-staleness-ms"
 MB = 1_000_000
-CATCH_UP_S_MAX = 600.0
 
 
 @dataclass
@@ -277,7 +276,7 @@ def _replicas(settings: Settings) -> Iterator[Row]:
         time.sleep(settings.seconds)
         idle_share = (cpu_s(system.leader.pid) - before_s) / settings.seconds
         add_learner(members, learner)
-        _wait_until_applied(learner, system.leader.status()["commit"])
+        systems.wait_until_applied(learner, system.leader.status()["commit"])
         system.targets, system.pids = [learner], [system.leader.pid, learner.pid]
         meter.settle()
         for mode in ("linearizable", "stale"):
@@ -288,20 +287,21 @@ def _replicas(settings: Settings) -> Iterator[Row]:
                 yield meter.run("read", clients) | extra
 
 
-def _wait_until_applied(member: MemberProcess, index: int) -> None:
-    def has_applied() -> bool:
-        time.sleep(0.1)  # each poll costs a TLS handshake
-        return bool(member.status().get("applied", 0) >= index)
-
-    wait_until(has_applied, "the new member has caught up", CATCH_UP_S_MAX)
-
-
 # ---------------------------------------------------------------- a new member
 
 
 def catch_up(settings: Settings) -> list[Session]:
     fixed_s = 10 + 105 * settings.catch_up_mib / 1024
-    return [Session("faunadb", partial(new_member, settings), 0, fixed_s)]
+    copy = Session("faunadb", partial(new_member, settings), 0, fixed_s)
+    return [copy, *_recovery_sessions(settings)]
+
+
+def _recovery_sessions(settings: Settings) -> Iterator[Session]:
+    count = settings.large_documents
+    for data in recovery.Dataset("small", 2 * count), recovery.Dataset("large", count // 5):
+        for name, checkout in settings.checkouts.items():
+            yield Session(name, partial(recovery.of_faunadb, checkout, data), 0, 15 + count / 2000)
+        yield Session("postgresql", partial(recovery.of_postgresql, data), 0, 10 + count / 10_000)
 
 
 def new_member(settings: Settings) -> Iterator[Row]:
@@ -320,7 +320,7 @@ def new_member(settings: Settings) -> Iterator[Row]:
         with settings.observer([leader.pid, learner.pid]), recording_other_load(row):
             start_s = time.monotonic()
             add_learner(members, learner)
-            _wait_until_applied(learner, commit)
+            systems.wait_until_applied(learner, commit)
             seconds = time.monotonic() - start_s
         assert learner.query(f'Bench.byId("{count}")!.text').data == preload.distinct_text(count)
         yield row | {

@@ -18,6 +18,7 @@ from bench.compare.figures import (
     MONGODB,
     ORDERS,
     PAGES,
+    RECOVERY,
     WRITE_COSTS,
     Case,
     Figures,
@@ -27,11 +28,11 @@ from bench.compare.parts import BASELINE
 
 KEYS = {"cpu_us": "Server CPU time", "leader_cpu_us": "Leader CPU time", "per_second": "Throughput"}
 COMPARISONS = (
-    ("cpu_us", BASELINE, BASIC + APPLICATIONS),
+    ("cpu_us", BASELINE, BASIC + APPLICATIONS + RECOVERY),
     ("per_second", "etcd", BASIC + APPLICATIONS),
     ("cpu_us", "MongoDB", MONGODB),
     ("cpu_us", "MongoDB, majority reads", MONGODB + PAGES),
-    ("cpu_us", "PostgreSQL", LARGE),
+    ("cpu_us", "PostgreSQL", LARGE + RECOVERY),
     *(
         (key, other, ORDERS + PAGES)
         for other in (BASELINE, "MongoDB", "PostgreSQL")

@@ -25,6 +25,7 @@ from bench.compare.figures import (
     MONGODB,
     ORDERS,
     PAGES,
+    RECOVERY,
     SERIES,
     WRITE_COSTS,
     Case,
@@ -128,6 +129,8 @@ class Report:
             "write-costs": self._table(f"{cpu} per operation", WRITE_COSTS, "cpu_us"),
             "replicas": self._replicas(),
             "catch-up": self._catch_up(),
+            "recovery": self._table("Elapsed time, s", RECOVERY, "seconds"),
+            "recovery-cpu": self._table("CPU time, µs per document", RECOVERY, "cpu_us"),
             "runs": self._runs(),
         }
 

@@ -35,6 +35,7 @@ from support.process.cluster import (
 )
 
 TIMEOUT_S = 60.0
+CATCH_UP_S_MAX = 600.0
 LOAD_BATCH = 1000
 ETCD_OPERATIONS_MAX = 128  # in one transaction
 STREAMS = 64  # clients that share one HTTP/2 connection
@@ -200,6 +201,14 @@ def add_learner(members: Cluster, learner: MemberProcess) -> None:
     members.change_membership("add_learner", lambda _: added)
 
 
+def wait_until_applied(member: MemberProcess, index: int) -> None:
+    def has_applied() -> bool:
+        time.sleep(0.1)  # each poll costs a TLS handshake
+        return bool(member.status().get("applied", 0) >= index)
+
+    wait_until(has_applied, "the new member has caught up", CATCH_UP_S_MAX)
+
+
 @contextmanager
 def faunadb(checkout: Path, count: int) -> Iterator[System]:
     with members_of(checkout, count) as (members, _):
@@ -333,20 +342,20 @@ class Postgres(System):
         }
 
 
-def _postgres_command(program: str, *arguments: object) -> list[str]:
+def postgres_command(program: str, *arguments: object) -> list[str]:
     # PostgreSQL refuses to run as root. In a user namespace, it still owns root's files.
     user = ("unshare", "--map-user=1000", "--map-group=1000") if os.geteuid() == 0 else ()
     path = install(POSTGRES).with_name(program)
     return [*user, *DIE_WITH_PARENT, str(path), *map(str, arguments)]
 
 
-def _start_postgres(stack: ExitStack, folder: Path, address: MemberAddress) -> int:
+def start_postgres(stack: ExitStack, folder: Path, address: MemberAddress) -> int:
     place = ("-h", address.host, "-p", address.client_port)
     server = stack.enter_context(
-        subprocess.Popen(_postgres_command("postgres", "-D", folder, *place))
+        subprocess.Popen(postgres_command("postgres", "-D", folder, *place))
     )
     stack.callback(server.send_signal, signal.SIGQUIT)  # also ends its child processes
-    is_ready = _postgres_command("pg_isready", "--quiet", "--username=bench", *place)
+    is_ready = postgres_command("pg_isready", "--quiet", "--username=bench", *place)
     wait_until(lambda: subprocess.call(is_ready) == 0, "PostgreSQL accepts connections")
     return server.pid
 
@@ -366,18 +375,18 @@ def postgres(count: int) -> Iterator[System]:
             "--encoding=UTF8",
             "--no-sync",
         )
-        subprocess.check_output(_postgres_command("initdb", *options, data))
+        subprocess.check_output(postgres_command("initdb", *options, data))
         with (data / "postgresql.conf").open("a") as settings:
             settings.write(POSTGRES_SETTINGS)
             settings.write("synchronous_standby_names = 'ANY 1 (*)'\n" if standbys else "")
         (data / "pg_hba.conf").write_text("host all,replication all 127.0.0.0/8 trust\n")
-        pids = [_start_postgres(stack, data, primary)]
+        pids = [start_postgres(stack, data, primary)]
         for standby in standbys:
             copy = folder / f"standby-{standby.id}"
             options = ("-d", url, "--write-recovery-conf", "--checkpoint=fast", "--no-sync")
-            subprocess.check_output(_postgres_command("pg_basebackup", *options, "-D", copy))
-            pids.append(_start_postgres(stack, copy, standby))
-        command = _postgres_command("psql", "-XqAt", "--set=ON_ERROR_STOP=1", url)
+            subprocess.check_output(postgres_command("pg_basebackup", *options, "-D", copy))
+            pids.append(start_postgres(stack, copy, standby))
+        command = postgres_command("psql", "-XqAt", "--set=ON_ERROR_STOP=1", url)
         psql = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         stack.callback(stack.enter_context(psql).kill)
         system = Postgres(url, psql, pids)
