@@ -20,7 +20,14 @@ from faunadb.disk.ports import BulkReader
 from faunadb.errors import Corrupt
 from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.mvcc import Pair
-from faunadb.store.keyspace.pairs import before, between, blocks_before, pairs_bytes, with_prefix, without_prefixes
+from faunadb.store.keyspace.pairs import (
+    before,
+    between,
+    blocks_before,
+    pairs_bytes,
+    with_prefix,
+    without_prefixes,
+)
 from faunadb.store.keyspace.ports import AFTER_ALL_KEYS, KeyValue, Reader, Writer
 
 PACK_BYTES = 64 * 1024  # on average; a removal of a single pair decodes its whole pack
@@ -138,7 +145,8 @@ def _not_removed(pairs: list[Pair]) -> list[Pair]:
 
 def _packed(pairs: list[Pair]) -> list[Pair]:
     """Return the keys and values of the packs for sorted pairs of one type."""
-    count = 1 + len(pairs) * PACK_BYTES // pairs_bytes(pairs)
+    sample = pairs[::16]
+    count = 1 + len(sample) * PACK_BYTES // pairs_bytes(sample)
     packs = (pairs[first : first + count] for first in range(0, len(pairs), count))
     return [(_pack_key(pack[-1][0]), msgspec.msgpack.encode(pack)) for pack in packs]
 

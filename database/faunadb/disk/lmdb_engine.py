@@ -434,7 +434,7 @@ class LmdbWriter(LmdbReader):
         except lmdb.Error as error:
             raise _as_oserror(error) from error
         self._changed(places)
-        self._byte_count += sum(map(len, keys)) + sum(map(len, values))
+        self._byte_count += len(b"".join(keys)) + sum(map(len, values))
         return next_keys
 
     def _changed(self, count: int) -> None:

@@ -51,9 +51,11 @@ def with_prefix(pairs: list[Pair], prefix: bytes) -> list[Pair]:
 
 def without_prefixes(pairs: list[Pair], *prefixes: bytes) -> list[Pair]:
     """Return those of the sorted `pairs` whose keys begin with none of the `prefixes`."""
-    rest = pairs.copy()
+    rest = pairs
     for prefix in prefixes:
-        del rest[_positions(rest, prefix, successor(prefix))]
+        if rest and rest[0][0][: len(prefix)] <= prefix <= rest[-1][0]:
+            found = _positions(rest, prefix, successor(prefix))
+            rest = rest[: found.start] + rest[found.stop :]
     return rest
 
 
