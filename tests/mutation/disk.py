@@ -370,6 +370,22 @@ MUTATIONS = (
         "::test_large_state_is_scrubbed_within_a_day",
     ),
     Mutation(
+        name="scrub of a large state only continues after a power loss",
+        file="disk/recovery.py",
+        old="return is_clean and is_same_file",
+        new="return is_same_file",
+        test=f"{TESTS}/test_scrub.py"
+        "::test_only_a_large_state_continues_its_pass_and_only_after_a_clean_shutdown",
+    ),
+    Mutation(
+        name="scratch copy keeps a removed pair",
+        file="backup/scratch_copy.py",
+        old="if key[:1] in _PACK_TYPES:",
+        new="if False:",
+        test="tests/unit/faunadb/backup/test_scratch_copy.py"
+        "::test_copy_equals_a_state_under_writes_and_removals[500]",
+    ),
+    Mutation(
         name="scrub does not compare the state hash",
         file="disk/scrub/batches.py",
         old="if found.rest_start is None and part.hash != ranges[batch.number].hash:",

@@ -305,6 +305,10 @@ async def test_backup_abandons_each_member_whose_damage_only_the_hash_shows(
             writer.put_many([(key, bytes(len(value)))])
     # The values of this history are not documents.
     monkeypatch.setattr("faunadb.backup.create.DocumentCounts", lambda *_: Mock(documents=dict))
+    # The downloads run on this loop, which lasts until their TLS connections have shut down.
+    loop = asyncio.get_running_loop()
+    runner = Mock(run=lambda fetch: asyncio.run_coroutine_threadsafe(fetch, loop).result())
+    monkeypatch.setattr("faunadb.backup.create.asyncio", runner)
     objects = FolderObjectStore(tmp_path / "store")
     context = BackupContext(objects, Progress(Mock()), Random(1).randbytes)
     async with serving(tls, *members) as source:
