@@ -17,8 +17,8 @@ import msgspec
 
 from faunadb.backup.manifest import Manifest
 from faunadb.backup.parts import Pair, PartWriter, read_part
-from faunadb.backup.scratch_copy import data_pairs
 from faunadb.backup.restore import RestoreOptions, Restorer, RestoreResult
+from faunadb.backup.scratch_copy import data_pairs
 from faunadb.model.codec import FEATURE_LEVEL_BASE
 from faunadb.raft.entries import EntryId, HardState, Index, MemberId, Term
 from faunadb.state_machine import describe as describe_state
