@@ -15,9 +15,9 @@ updated incrementally, so the scrub also recomputes it from the stored pairs (sa
 Note: members split the log into different batches, so no result may depend on batch boundaries.
 """
 
-import struct
+import hashlib
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
-from operator import itemgetter
+from operator import neg
 from typing import Protocol, assert_never
 
 import msgspec
@@ -73,12 +73,14 @@ NOOP, DATA, CONFIGURATION = 0, 1, 2  # The values of `raft.entries.EntryKind`.
 STEP_PAIRS_MAX = 32  # Pairs written in one step. Each may need a page that is not in memory.
 # Pairs that are sorted together. Adjacent keys share the check of their neighbours.
 BUFFERED_PAIRS_MAX = 512
+OFFLINE_PAIRS_MAX = 16_384  # likewise, when nothing waits for a step
 _HASH_MODULUS = 2**128
+_CARRY_BYTES = 4  # enough for the sum of 2^32 digests
 _VERSIONED = b"dis"
 _WITH_TRANSACTIONS = Transaction | TransactionBatch | Replay
 _NOT_A_VERSION = "a written key is not a version with the transaction's timestamp"
-_pack_length = struct.Struct(">H").pack
-_amount_of = itemgetter(1)  # of a `HashChange`
+# By the length of a key, which each has already consumed.
+_HASHERS = [hashlib.blake2b(size.to_bytes(2), digest_size=16) for size in range(KEY_BYTES_MAX + 1)]
 
 HashChange = tuple[bytes, int]  # a key, and the amount that its put or deletion adds to the hash
 HashListener = Callable[[Sequence[HashChange]], None]
@@ -196,6 +198,10 @@ class StateMachine:
     `supported_level` is the highest feature level that this program supports. Raises `Corrupt`
     ("too-new") if the stored state requires a higher one. `on_hash_changes` is called directly
     before each commit.
+
+    With `is_offline`, the steps are long, and a write checks neither its neighbours nor the version
+    that it replaces. The caller must verify the whole state before a member serves it, and cannot
+    use `on_hash_changes`.
     """
 
     def __init__(
@@ -203,7 +209,10 @@ class StateMachine:
         kv: KeyValue,
         supported_level: int = FEATURE_LEVEL,
         on_hash_changes: HashListener = lambda _: None,
+        *,
+        is_offline: bool = False,
     ) -> None:
+        self._new_batch = _OfflineBatch if is_offline else _Batch
         self._kv, self._supported_level = kv, supported_level
         self._on_hash_changes = on_hash_changes
         with kv.read() as reader:
@@ -242,7 +251,7 @@ class StateMachine:
             return ()
         outcomes = []
         with self._kv.write() as writer:
-            batch = _Batch(writer, self._record, self._supported_level)
+            batch = self._new_batch(writer, self._record, self._supported_level)
             for entry in entries:
                 outcomes.append((yield from batch.apply(entry)))
                 yield
@@ -308,10 +317,10 @@ class StateHash:
         self._total = int.from_bytes(digest, "big")
 
     def add(self, pairs: Iterable[tuple[bytes, bytes]]) -> None:
-        self._total += _sum_hashes(pairs)
+        self._total += _sum_of(_pair_digests(pairs))
 
     def remove(self, pairs: Iterable[tuple[bytes, bytes]]) -> None:
-        self._total -= _sum_hashes(pairs)
+        self._total -= _sum_of(_pair_digests(pairs))
 
     def digest(self) -> bytes:
         """Return the hash of all added pairs, in the format of `StateMetadata.state_hash`."""
@@ -323,15 +332,28 @@ def add_to_hash(digest: bytes, amount: int) -> bytes:
     return ((int.from_bytes(digest, "big") + amount) % _HASH_MODULUS).to_bytes(16, "big")
 
 
-def _sum_hashes(pairs: Iterable[tuple[bytes, bytes]]) -> int:
-    """Return the contribution of `pairs` to the state hash."""
-    return sum(map(_amount_of, _hash_pairs(pairs, 1)))
+def _pair_digests(pairs: Iterable[tuple[bytes, bytes]]) -> list[bytes]:
+    """Return the hash of each pair's key length, key and value. Raises `Malformed`."""
+    digests = []
+    try:
+        for key, raw in pairs:
+            hasher = _HASHERS[len(key)].copy()
+            hasher.update(key + raw)
+            digests.append(hasher.digest())
+    except IndexError:
+        raise Malformed(f"a key exceeds {KEY_BYTES_MAX} bytes") from None
+    return digests
 
 
-def _hash_pairs(pairs: Iterable[tuple[bytes, bytes]], sign: int) -> list[HashChange]:
-    """Return each key with the pair's contribution to the state hash, multiplied by `sign`."""
-    digest, to_int = keys.digest, int.from_bytes
-    return [(key, sign * to_int(digest(_pack_length(len(key)) + key + raw))) for key, raw in pairs]
+def _sum_of(digests: list[bytes]) -> int:
+    """Add digests as the lanes of one integer, which is cheaper than converting each of them."""
+    lanes = int.from_bytes(bytes(_CARRY_BYTES).join(digests))
+    count = len(digests)
+    while count > 1:
+        count -= count // 2
+        bits = 8 * (16 + _CARRY_BYTES) * count
+        lanes = (lanes >> bits) + (lanes & ((1 << bits) - 1))
+    return lanes
 
 
 class _Batch:
@@ -343,6 +365,7 @@ class _Batch:
     def __init__(self, writer: Writer, record: StateMetadata, supported_level: int) -> None:
         self._writer, self._supported_level = writer, supported_level
         self._record = record
+        self._buffered_pairs_max = BUFFERED_PAIRS_MAX
         self._duplicates: list[Mismatch] = []
         self._versions = VersionCheck(writer)
         self._puts: list[tuple[bytes, bytes]] = []
@@ -487,7 +510,7 @@ class _Batch:
                 if not pair[0].endswith(suffix) or pair[0][0] not in _VERSIONED:
                     raise Malformed(_NOT_A_VERSION)
                 self._puts.append(pair)
-                if len(self._puts) >= BUFFERED_PAIRS_MAX:
+                if len(self._puts) >= self._buffered_pairs_max:
                     yield from self._flush()
         yield from self._record_requests(transactions)
         for transaction in transactions:
@@ -525,11 +548,15 @@ class _Batch:
         self._writer.delete_many([key for key, _ in pairs])
 
     def _update_hash(self, pairs: Sequence[tuple[bytes, bytes]], sign: int) -> None:
-        changes = _hash_pairs(pairs, sign)
-        self.changes += changes
+        hashes = map(int.from_bytes, _pair_digests(pairs))
+        amounts = list(hashes if sign > 0 else map(neg, hashes))
+        self.changes += zip(map(key_of, pairs), amounts, strict=True)
+        self._hash += sum(amounts)
+        self._count_sizes(pairs, sign)
+
+    def _count_sizes(self, pairs: Sequence[tuple[bytes, bytes]], sign: int) -> None:
         self._record = self._record.with_sizes(pairs, sign)
         count_pairs(self._growth, pairs, sign)
-        self._hash += sum(map(_amount_of, changes))
 
     def _state_hash(self) -> bytes:
         """Return the state hash. `_flush_usage` must come first."""
@@ -557,3 +584,19 @@ class _Batch:
             next_keys |= self._writer.put_many(step)
             yield
         self._versions.stored(next_keys)
+
+
+class _OfflineBatch(_Batch):
+    """A write transaction that stores many pairs with each call of its writer."""
+
+    def __init__(self, writer: Writer, record: StateMetadata, supported_level: int) -> None:
+        super().__init__(writer, record, supported_level)
+        self._buffered_pairs_max = OFFLINE_PAIRS_MAX
+
+    def _flush(self) -> Iterator[None]:
+        pairs = sorted(self._puts, key=key_of)
+        self._puts = []
+        self._hash += _sum_of(_pair_digests(pairs))
+        self._count_sizes(pairs, 1)
+        self._writer.put_unverified(pairs)
+        yield

@@ -357,17 +357,33 @@ MUTATIONS = (
     Mutation(
         name="write does not verify its position",
         file="disk/lmdb_engine.py",
-        old="return _put_verified(cursor, pairs)",
-        new="return cursor.putmulti(pairs)[1], {}",
+        old="= _put_verified(cursor, stored)",
+        new="= cursor.putmulti(stored)[1], {}",
         test=f"{TESTS}/test_damaged_keys.py::test_damaged_key_never_misplaces_a_write[put]",
     ),
     Mutation(
         name="scrub of a large state takes longer than a day",
         file="server/storage/scrubber.py",
-        old="min(period_s, period_s_max, POLL_S + work_s)",
-        new="min(period_s, POLL_S + work_s)",
+        old="min(pause_s, period_s_max - work_s, POLL_S)",
+        new="min(pause_s, POLL_S)",
         test="tests/unit/faunadb/server/storage/test_scrubber.py"
         "::test_large_state_is_scrubbed_within_a_day",
+    ),
+    Mutation(
+        name="scrub of a large state only continues after a power loss",
+        file="disk/recovery.py",
+        old="return is_clean and is_same_file",
+        new="return is_same_file",
+        test=f"{TESTS}/test_scrub.py"
+        "::test_only_a_large_state_continues_its_pass_and_only_after_a_clean_shutdown",
+    ),
+    Mutation(
+        name="scratch copy keeps a removed pair",
+        file="backup/scratch_copy.py",
+        old="if key[:1] in _PACK_TYPES:",
+        new="if False:",
+        test="tests/unit/faunadb/backup/test_scratch_copy.py"
+        "::test_copy_equals_a_state_under_writes_and_removals[500]",
     ),
     Mutation(
         name="scrub does not compare the state hash",
@@ -424,8 +440,8 @@ MUTATIONS = (
     Mutation(
         name="new pair is sent in its entry and in a block",
         file="disk/stream/sender.py",
-        old="if start_ts == last_ts or not",
-        new="if True or not",
+        old="if start_ts == last_ts:",
+        new="if True:",
         test="tests/unit/faunadb/disk/stream/test_transfer.py"
         "::test_receiver_ends_with_the_senders_state",
     ),
@@ -456,7 +472,7 @@ MUTATIONS = (
     Mutation(
         name="snapshot is not compared with its metadata record",
         file="disk/stream/receiver.py",
-        old="if _summary(totals) != _summary(record):",
+        old="if found != self._summary(record):",
         new="if False:",
         test="tests/unit/faunadb/disk/stream/test_transfer.py"
         "::test_altered_block_never_yields_another_state",

@@ -1,8 +1,9 @@
 """Creation of a full backup from a member's snapshot.
 
-1. Download a fresh snapshot to a scratch directory (`snapshot_source.py`).
+1. Download a fresh snapshot to a scratch directory (`snapshot_source.py`, `scratch_copy.py`).
 2. Encode its key-value pairs into 64 MiB parts and upload each one when it is full (`parts.py`).
-3. Compare the hash of the encoded data with the state hash recorded in the snapshot.
+3. Compare the hash of the encoded data with the state hash recorded in the snapshot. If they
+   differ, begin again with another member.
 4. Verify the upload as requested, by reading every part back or by a trial restore.
 5. Write manifest.json, which is the commit point.
 
@@ -43,12 +44,13 @@ from faunadb.backup.manifest import (
     encode_manifest,
     name_tag,
 )
-from faunadb.backup.parts import PartWriter, iter_copy_pairs
+from faunadb.backup.parts import PartWriter
 from faunadb.backup.progress import Progress
 from faunadb.backup.restore import RestoreOptions, Restorer
 from faunadb.backup.retention import set_kept
 from faunadb.backup.role_records import record_role
-from faunadb.backup.snapshot_source import FetchedSnapshot
+from faunadb.backup.scratch_copy import ScratchReader, data_pairs
+from faunadb.backup.snapshot_source import FetchedSnapshot, Rejection
 from faunadb.backup.stores.object_store import ObjectExists, ObjectMissing, ObjectStore, StoreFailed
 from faunadb.backup.verify import (
     base_pairs,
@@ -62,7 +64,7 @@ from faunadb.backup.verify import (
 )
 from faunadb.disk.files import DirectoryFiles
 from faunadb.disk.lmdb_engine import LmdbEngines
-from faunadb.disk.ports import DATA_NAME
+from faunadb.disk.ports import DATA_NAME, BulkReader
 from faunadb.errors import Corrupt
 from faunadb.state_machine import StateHash
 from faunadb.state_machine import describe as describe_state
@@ -74,10 +76,13 @@ Verify = Literal["none", "checksum", "restore"]
 class SnapshotSource(Protocol):
     """A provider of cluster snapshots. Implemented by `snapshot_source.MemberSnapshotSource`."""
 
-    async def fetch(self, folder: Path, progress: Progress) -> FetchedSnapshot:
-        """Download a fresh snapshot into `folder`.
+    async def fetch(
+        self, folder: Path, progress: Progress, rejection: Rejection | None
+    ) -> FetchedSnapshot:
+        """Download a fresh snapshot into `folder`, where it replaces that of `rejection`.
 
-        Raises `NoMemberAvailable`, `MemberRefused`, `CopyOutrun` or OSError.
+        Raises `NoMemberAvailable`, `MemberRefused`, `CopyOutrun` or OSError. Raises `Corrupt` if
+        only damaged members are left.
         """
         ...
 
@@ -158,10 +163,7 @@ def _prepare(options: BackupOptions, context: BackupContext) -> Manifest:
     if EXPIRED in object_names(objects, options.cluster_id, options.backup_id):
         objects.delete(f"{backup_folder(options.cluster_id, options.backup_id)}/{EXPIRED}")
     with _scratch(options.scratch_dir) as folder:
-        (folder / "snapshot").mkdir()
-        created = dt.datetime.fromtimestamp(time.time(), dt.UTC).isoformat(timespec="seconds")
-        fetched = asyncio.run(options.source.fetch(folder / "snapshot", progress))
-        manifest = _upload(options, folder, fetched, created, context)
+        manifest = _copy(options, folder, context)
         _remove_states(folder)
         if options.verify == "checksum":
             read_back(objects, manifest, progress)
@@ -173,18 +175,33 @@ def _prepare(options: BackupOptions, context: BackupContext) -> Manifest:
     return manifest
 
 
+def _copy(options: BackupOptions, scratch: Path, context: BackupContext) -> Manifest:
+    """Download and upload snapshots until one matches its state hash, and return its manifest."""
+    folder = scratch / "snapshot"
+    folder.mkdir()
+    created = dt.datetime.fromtimestamp(time.time(), dt.UTC).isoformat(timespec="seconds")
+    rejection = None
+    while True:
+        fetched = asyncio.run(options.source.fetch(folder, context.progress, rejection))
+        with closing(LmdbEngines(scratch).open(folder.name)) as copy, copy.read_in_bulk() as reader:
+            try:
+                return _upload(options, reader, fetched, created, context)
+            except Corrupt as error:
+                if error.reason != "state_hash":
+                    raise
+                rejection = Rejection(fetched, error)
+
+
 def _upload(
     options: BackupOptions,
-    scratch: Path,
+    reader: BulkReader,
     fetched: FetchedSnapshot,
     created: str,
     context: BackupContext,
 ) -> Manifest:
     """Upload all parts and return their manifest, which is not written yet."""
-    engines, path = LmdbEngines(scratch), "snapshot"
-    with engines.read_copy(path) as reader:
-        record = describe_state(reader)
-        counts = DocumentCounts(reader, record.last_ts)
+    record = describe_state(reader)
+    counts = DocumentCounts(ScratchReader(reader), record.last_ts)
     if record.applied != (fetched.term, fetched.index):
         raise Corrupt(
             "snapshot",
@@ -195,11 +212,10 @@ def _upload(
     progress.stage("upload", fetched.size_bytes, term=fetched.term, index=fetched.index)
     run = context.random_bytes(4).hex() + name_tag(options.cluster)
     state_hash, parts = StateHash(), _PartUploader(options, context.objects, run)
-    for pairs in iter_copy_pairs(engines, path):
+    for pairs in data_pairs(reader):
         state_hash.add(pairs)
         counts.add(pairs)
-        parts.add(pairs)
-        progress.advance(sum(len(key) + len(value) for key, value in pairs))
+        progress.advance(parts.add(pairs))
     parts.end()
     if state_hash.digest() != record.state_hash:
         raise Corrupt(
@@ -257,10 +273,12 @@ class _PartUploader:
         self._writer = PartWriter(1, run)
         self.done: list[Part] = []
 
-    def add(self, pairs: list[tuple[bytes, bytes]]) -> None:
-        self._writer.add(pairs)
+    def add(self, pairs: list[tuple[bytes, bytes]]) -> int:
+        """Add pairs, and return their encoded size."""
+        size_bytes = self._writer.add(pairs)
         if self._writer.bytes_held >= self._part_bytes:
             self.end()
+        return size_bytes
 
     def end(self) -> None:
         """Upload the current part unless it is empty."""

@@ -7,13 +7,14 @@ and records its result. It has no threads, and its driver sets the pace.
 The batches take turns between three queues. In each, the range that was read longest ago is first.
 
 - Urgent ranges, for which there is a sign of damage. They get every second batch.
-- Due ranges: all of them after a start, and each one an hour after it was read.
+- Due ranges: all of them after a start or in a new file, and each one an hour after it was read.
+  A large state that was shut down cleanly only continues its pass (`disk/recovery.py`).
 - Written ranges, a minute after they were read.
 
 Invariants: one batch is open at a time. Only `Batch.read` may run off the thread that commits.
 """
 
-from collections.abc import Callable, Container, Iterable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterable, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, field
 from enum import Enum, auto
@@ -22,21 +23,24 @@ from itertools import zip_longest
 from typing import NamedTuple, Protocol
 
 from faunadb.disk.live_state import LiveState
-from faunadb.disk.ports import Engine, ScrubReader
+from faunadb.disk.ports import BulkReader, Engine
 from faunadb.disk.scrub.range_hashes import RANGES_MAX, HashRange, RangeHashes, Urgency
 from faunadb.errors import Corrupt
 from faunadb.state_machine import StateHash, add_to_hash
 from faunadb.store.keyspace import keys
+from faunadb.store.keyspace.mvcc import Pair
+from faunadb.store.keyspace.pairs import blocks_before, take_pairs, without_prefixes
+from faunadb.store.keyspace.ports import AFTER_ALL_KEYS
 from faunadb.store.replicated.metadata import read_metadata
 
 BATCH_BYTES = 256 * 1024  # a batch holds a read transaction, and competes for the GIL
 RANGE_BYTES_MIN = 4 * 1024 * 1024
+LARGE_STATE_BYTES = 256 * 1024 * 1024  # a pass over a smaller state takes only seconds
 INTERVAL_S = 3600.0
 WRITTEN_INTERVAL_S = 60.0
 _PAIR_OVERHEAD_BYTES = 15
 
 _Callback = Callable[[], None]
-_Pair = tuple[bytes, bytes]
 _Span = tuple[bytes, bytes | None]  # the first key, and the key after the last one or None
 
 
@@ -72,6 +76,7 @@ class Batch:
     span: _Span
     began_s: float
     waiting: frozenset[Queue]  # the queues that were not empty
+    is_routine: bool  # all waiting ranges are due only because of their age
     state_bytes: int
     _read: Callable[[], _Found]
     _transaction: ExitStack
@@ -98,7 +103,6 @@ class Scrub:
         self._state_number = 0  # of the state that the last batch read
         self._marks: list[tuple[_Span, Urgency]] = []  # set since the last batch began
         self._waiters: list[tuple[list[_Span], _Callback]] = []
-        self._table.mark(b"", None, Urgency.DUE)  # a power loss is when disks lose writes
 
     @property
     def age_s(self) -> float:
@@ -136,7 +140,10 @@ class Scrub:
             read = partial(_read, reader, span, is_cache_verified=is_urgent)
             table.recent = []
             waiting = frozenset(heads)
-            return Batch(number, span, now_s, waiting, record.stored_bytes, read, stack.pop_all())
+            is_routine = waiting == {Queue.DUE} and not any(each.urgency for each in ranges)
+            return Batch(
+                number, span, now_s, waiting, is_routine, record.stored_bytes, read, stack.pop_all()
+            )
 
     def end_batch(self, batch: Batch) -> None:
         """Record a batch that has been read. Raises `Corrupt` if its range has another hash."""
@@ -164,6 +171,8 @@ class Scrub:
             if self._state.number == self._state_number:
                 raise Corrupt("state", "the recorded state hash is not that of the last commit")
             self._table.start_again(state_hash)
+        elif self._state_number not in {0, self._state.number}:  # A compaction wrote every page.
+            self._table.mark(b"", None, Urgency.DUE)
         self._state_number = self._state.number
 
     def _take_turn(self, waiting: Container[Queue]) -> Queue:
@@ -196,9 +205,9 @@ def hash_state(engine: Engine, on_percent: Callable[[int], None] = lambda _: Non
     engine.drop_cache()  # A cached page can be damaged although the disk is intact.
     found, count, expected, percent = StateHash(), 0, engine.usage().pairs, 10
     with engine.read_for_scrub() as reader:
-        for count, pair in enumerate(reader.scan_disk(b""), 1):
-            if not pair[0].startswith(keys.META):
-                found.add([pair])
+        for pairs in reader.scan_file(b""):
+            found.add(without_prefixes(pairs, keys.META))
+            count += len(pairs)
             while percent < 100 and 100 * count >= percent * expected:
                 on_percent(percent)
                 percent += 10
@@ -235,23 +244,16 @@ def _queue_heads(ranges: Sequence[HashRange], now_s: float) -> dict[Queue, int]:
     return heads
 
 
-def _read(reader: ScrubReader, span: _Span, *, is_cache_verified: bool) -> _Found:
+def _read(reader: BulkReader, span: _Span, *, is_cache_verified: bool) -> _Found:
     """Hash the first `BATCH_BYTES` of a span, as the disk has them."""
-    (start, end), size_bytes, rest_start = span, 0, None
-    pairs: list[_Pair] = []
-    for pair in reader.scan_disk(start):
-        key = pair[0]
-        if end is not None and key >= end:
-            break
-        if size_bytes >= BATCH_BYTES:
-            rest_start = _separator(pairs[-1][0], key)
-            break
-        pairs.append(pair)
-        size_bytes += len(key) + len(pair[1]) + _PAIR_OVERHEAD_BYTES
+    start, end = span
+    blocks = blocks_before(reader.scan_file(start), end or AFTER_ALL_KEYS)
+    pairs, size_bytes, next_key = take_pairs(blocks, BATCH_BYTES, _PAIR_OVERHEAD_BYTES)
+    rest_start = None if next_key is None else _separator(pairs[-1][0], next_key)
     if is_cache_verified:
         _verify_cache(reader, (start, rest_start or end), pairs)
     found = StateHash()
-    found.add(_data_pairs(pairs))
+    found.add(without_prefixes(pairs, keys.META))
     return _Found(found.digest(), size_bytes, rest_start)
 
 
@@ -260,16 +262,12 @@ def _separator(below: bytes, key: bytes) -> bytes:
     return next(key[:size] for size in range(1, len(key) + 1) if key[:size] > below)
 
 
-def _verify_cache(reader: ScrubReader, span: _Span, on_disk: Sequence[_Pair]) -> None:
+def _verify_cache(reader: BulkReader, span: _Span, on_disk: Sequence[Pair]) -> None:
     """Raise `Corrupt` unless queries, which read the page cache, find the pairs of the disk."""
     for cached, pair in zip_longest(reader.scan(*span), on_disk):
         if cached != pair or reader.get(pair[0]) is None:
             key = (pair or cached)[0]
             raise Corrupt("state", f"the page cache differs from the disk at key {key.hex()}")
-
-
-def _data_pairs(pairs: Iterable[_Pair]) -> Iterator[_Pair]:
-    return (pair for pair in pairs if not pair[0].startswith(keys.META))
 
 
 def _contains(span: _Span, key: bytes) -> bool:

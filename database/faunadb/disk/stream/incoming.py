@@ -128,7 +128,7 @@ class IncomingState:
                 self._open(Received())
             if self._engine is None or self._receiver is None:
                 raise Malformed("a snapshot does not begin with its first block")
-            self._require_space(len(block.entries) + sum(len(value) for _, value in block.pairs))
+            self._require_space(len(block.entries) + sum([len(value) for _, value in block.pairs]))
             self._receiver.add(block)
             self.received_bytes = self._engine.data_bytes()
             if self._engine.page_bytes() - self._synced_bytes >= self.checkpoint_bytes:

@@ -8,10 +8,11 @@ from typing import Any
 import pytest
 
 from faunadb.disk.scrub.batches import BATCH_BYTES, Queue
+from faunadb.server.storage.pacer import Pacer
 from faunadb.server.storage.scrubber import Scrubber
 
 BATCHES = 2000
-IDLE, BUSY = 0.01, 0.5
+IDLE, BUSY = 0.01, 0.9
 
 
 class VirtualLoop(asyncio.SelectorEventLoop):
@@ -38,10 +39,15 @@ class ImaginaryScrub:
 
     def __init__(self, *waiting: Queue) -> None:
         self.waiting, self.batches = frozenset(waiting), 0
+        self.is_routine = False
+        self.state_bytes = BATCHES * BATCH_BYTES
 
     def begin_batch(self) -> Any:
         batch = SimpleNamespace(
-            read=lambda: None, waiting=self.waiting, state_bytes=BATCHES * BATCH_BYTES
+            read=lambda: None,
+            waiting=self.waiting,
+            is_routine=self.is_routine,
+            state_bytes=self.state_bytes,
         )
         return batch if self.waiting else None
 
@@ -58,8 +64,9 @@ def count_batches(
     """Run for `seconds` beside an event loop that uses the share `load` of a core."""
 
     async def run() -> None:
-        loop = asyncio.get_running_loop()
-        scrubber = Scrubber(scrub, lambda event: event(), lambda: load * loop.time())
+        pacer = Pacer()
+        pacer.utilization = load
+        scrubber = Scrubber(scrub, lambda event: event(), pacer)
         task = asyncio.create_task(scrubber.run())
         for _ in range(round(seconds / (hurry_s or seconds))):
             await asyncio.sleep(hurry_s or seconds)
@@ -75,6 +82,7 @@ def count_batches(
     ("queue", "load", "share"),
     [
         (Queue.DUE, IDLE, 0.5),
+        (Queue.DUE, 0.6, 0.2),
         (Queue.DUE, BUSY, 0.02),
         (Queue.WRITTEN, IDLE, 0.02),
         (Queue.URGENT, BUSY, 0.5),
@@ -91,6 +99,21 @@ def test_large_state_is_scrubbed_within_a_day() -> None:
     """The written ranges take every second batch."""
     batches = count_batches(ImaginaryScrub(Queue.DUE, Queue.WRITTEN), 11 * 3600, 1.0, BUSY)
     assert batches / 2 >= BATCHES
+
+
+@pytest.mark.parametrize("load", [IDLE, BUSY])
+def test_routine_pass_of_a_large_state_is_spread_over_ten_hours(load: float) -> None:
+    scrub = ImaginaryScrub(Queue.DUE)
+    scrub.is_routine = True
+    scrub.state_bytes = 4000 * BATCH_BYTES
+    assert 400 == pytest.approx(count_batches(scrub, 3600, 0.01, load), abs=2)
+
+
+def test_routine_pass_of_a_small_state_uses_the_idle_time() -> None:
+    scrub = ImaginaryScrub(Queue.DUE)
+    scrub.is_routine = True
+    scrub.state_bytes = 100 * BATCH_BYTES
+    assert count_batches(scrub, 3, 0.01, IDLE) >= 100
 
 
 def test_sign_of_damage_ends_a_pause_but_leaves_half_of_the_time_free() -> None:
