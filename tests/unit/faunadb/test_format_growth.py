@@ -147,7 +147,7 @@ def test_added_reason_of_a_rejection_keeps_its_explanation() -> None:
 
 @pytest.mark.parametrize(("name", "kind"), [("pending", TooManyPending), ("later", OutcomeUnknown)])
 def test_added_refusal_is_an_unknown_outcome(name: str, kind: type) -> None:
-    error = decode_refusal(msgspec.msgpack.encode([name, "why", "later"]))
+    error = decode_refusal(msgspec.msgpack.encode([name, "why", None, "later"]))
 
     assert (kind, "why") == (type(error), str(error))
 

@@ -58,6 +58,8 @@ def test_shape_becomes_a_login_with_the_schema(follower: Host) -> None:
     for body in ("x => 2", "x => Credential.byId(1)!.login(x)"):
         follower.data(f'f.definition.update({{body: "{body}"}}).name')
         follower.cluster.tick(20)
+        follower.submit(sent)  # The first request finds out what the function does.
+        follower.cluster.pump()
         groups.append(group_of(identified(follower, sent).query.tenant.path))
 
     assert [0, LOGINS] == groups
