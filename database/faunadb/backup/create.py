@@ -32,6 +32,7 @@ from msgspec import UNSET
 
 from faunadb.backup.document_counts import DocumentCounts
 from faunadb.backup.manifest import (
+    COMPARED,
     EXPIRED,
     MANIFEST,
     MANIFEST_BYTES_MAX,
@@ -159,9 +160,9 @@ def _find_or_make(options: BackupOptions, context: BackupContext) -> tuple[Manif
 def _prepare(options: BackupOptions, context: BackupContext) -> Manifest:
     """Store and verify everything but the manifest, and return that."""
     objects, progress = context.objects, context.progress
-    # A deletion that was interrupted leaves this marker, which would hide the new backup.
-    if EXPIRED in object_names(objects, options.cluster_id, options.backup_id):
-        objects.delete(f"{backup_folder(options.cluster_id, options.backup_id)}/{EXPIRED}")
+    # A deletion that was interrupted leaves markers, which do not apply to the new backup.
+    for name in {COMPARED, EXPIRED} & object_names(objects, options.cluster_id, options.backup_id):
+        objects.delete(f"{backup_folder(options.cluster_id, options.backup_id)}/{name}")
     with _scratch(options.scratch_dir) as folder:
         manifest = _copy(options, folder, context)
         _remove_states(folder)
@@ -185,11 +186,36 @@ def _copy(options: BackupOptions, scratch: Path, context: BackupContext) -> Mani
         fetched = asyncio.run(options.source.fetch(folder, context.progress, rejection))
         with closing(LmdbEngines(scratch).open(folder.name)) as copy, copy.read_in_bulk() as reader:
             try:
-                return _upload(options, reader, fetched, created, context)
+                with _blaming_damage(reader, fetched):
+                    return _upload(options, reader, fetched, created, context)
             except Corrupt as error:
                 if error.reason != "state_hash":
                     raise
                 rejection = Rejection(fetched, error)
+
+
+@contextmanager
+def _blaming_damage(reader: BulkReader, fetched: FetchedSnapshot) -> Iterator[None]:
+    """Check the state hash after an unexpected error, which decoding a damaged pair can cause."""
+    try:
+        yield
+    except (Corrupt, OSError):
+        raise
+    except Exception:
+        state_hash = StateHash()
+        for pairs in data_pairs(reader):
+            state_hash.add(pairs)
+        _check_hash(state_hash, describe_state(reader), fetched)
+        raise
+
+
+def _check_hash(state_hash: StateHash, record: StateMetadata, fetched: FetchedSnapshot) -> None:
+    if state_hash.digest() != record.state_hash:
+        raise Corrupt(
+            "state_hash",
+            f"the state of {fetched.candidate.address} hashes to {state_hash.digest().hex()},"
+            f" but its recorded hash is {record.state_hash.hex()}",
+        )
 
 
 def _upload(
@@ -217,12 +243,7 @@ def _upload(
         counts.add(pairs)
         progress.advance(parts.add(pairs))
     parts.end()
-    if state_hash.digest() != record.state_hash:
-        raise Corrupt(
-            "state_hash",
-            f"the state of {fetched.candidate.address} hashes to {state_hash.digest().hex()},"
-            f" but its recorded hash is {record.state_hash.hex()}",
-        )
+    _check_hash(state_hash, record, fetched)
     return _build_manifest(
         options, fetched, record, parts.done, counts.documents(), created=created
     )

@@ -17,7 +17,7 @@ import pytest
 
 from faunadb.backup.archive_format import TargetUnreachable
 from faunadb.backup.create import BackupContext, BackupOptions, Verify, make_backup
-from faunadb.backup.manifest import Manifest, Retention
+from faunadb.backup.manifest import COMPARED, Manifest, Retention
 from faunadb.backup.progress import Progress
 from faunadb.backup.restore_point import RestoreQuery, select
 from faunadb.backup.stores.object_store import (
@@ -32,6 +32,7 @@ from faunadb.cli.backup.namesakes import find_namesakes
 from faunadb.cli.results import BackupResult
 from faunadb.disk.lmdb_engine import LmdbEngine
 from faunadb.errors import Corrupt
+from faunadb.model.schema import USER_COLLECTION_MIN, SystemCollection
 from faunadb.store.keyspace import keys
 from faunadb.store.replicated.metadata import StateMetadata
 from support.backup import (
@@ -486,3 +487,34 @@ def test_trial_restore_is_synced_while_it_is_loaded(
     make_backup(options(copy, tmp_path, "restore"), context(FolderObjectStore(tmp_path / "store")))
 
     assert synced_bytes[0] < synced_bytes[-1]
+
+
+@pytest.mark.parametrize("collection", [SystemCollection.DATABASE, USER_COLLECTION_MIN])
+@pytest.mark.parametrize("value", [b"", b"\x01\xc1", b"\x02", b"\x7f" * 20])
+def test_unreadable_document_counts_as_a_mismatch_of_the_state_hash(
+    tmp_path: Path, collection: int, value: bytes
+) -> None:
+    """Only that reason makes a backup warn the member and turn to another one."""
+    engine = LmdbEngine(tmp_path, ".", map_bytes=1 << 30)
+    apply_log(engine, LOG)
+    with engine.write() as writer:
+        key = keys.document_prefix(0, collection, 7) + keys.suffix(RECORD.last_ts)
+        writer.put_many([(key, value)])
+    engine.close()
+    objects = FolderObjectStore(tmp_path / "store")
+
+    with pytest.raises(Corrupt) as caught:
+        make_backup(options(tmp_path / "data.mdb", tmp_path), context(objects))
+
+    assert "state_hash" == caught.value.reason
+
+
+def test_new_backup_does_not_inherit_the_comparison_of_a_deleted_one(
+    copy: Path, tmp_path: Path
+) -> None:
+    objects = FolderObjectStore(tmp_path / "store")
+    objects.put(f"{FOLDER}/{COMPARED}", b"\n")
+
+    make_backup(options(copy, tmp_path), context(objects))
+
+    assert f"{FOLDER}/{COMPARED}" not in stored_keys(objects)
