@@ -232,7 +232,7 @@ def _available(desired: Desired, observed: Observed) -> ConditionState:
                 f"the leader cannot reach {member_names(desired, down)}",
             )
         return "True", Reason.QUORUM_HEALTHY, f"all {voters} voters are in contact with the leader"
-    if downtime := restore_downtime(observed):
+    if not desired.spec.paused and (downtime := restore_downtime(observed)):
         return "False", Reason.RESTORING, downtime
     return _starting(desired, observed) or _available_without_leader(desired, observed)
 

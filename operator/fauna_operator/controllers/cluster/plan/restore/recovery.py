@@ -298,7 +298,12 @@ def _start_incarnation(
     inventory, identity = view.observed.inventory, view.identity
     starting = {restore_origin.member}
     if not restore_origin.from_survivor:
-        starting.update(view.joining_member_ids)
+        stale = {  # An old PVC with a high ID can reappear while the backup is being restored.
+            pvc.member_id
+            for pvc in inventory.pvcs
+            if pvc.identity is None or pvc.identity.incarnation != identity.incarnation
+        }
+        starting.update(set(view.joining_member_ids) - stale)
     old = [
         p
         for p in inventory.pods

@@ -303,3 +303,31 @@ def test_member_without_a_node_does_not_hold_up_the_next() -> None:
     run.until(lambda: voters(run.env) == [1, 2, 3, 5])
 
     assert "Degraded/VotersMissing" in run.env.reported
+
+
+def test_old_volume_that_appears_during_a_restore_is_quarantined() -> None:
+    run = restore(3)
+    kind = "PersistentVolumeClaim"
+    last_name = max(name for each, name in run.env.objects if each == kind)
+    prefix = last_name.removesuffix("3")
+    old = deep_copy(run.env.objects[kind, last_name])
+    old["metadata"].update(name=f"{prefix}5", uid="late")
+    old["metadata"]["labels"][names.MEMBER_ID] = "5"
+    old["metadata"]["annotations"][names.PVC_UID] = "late"
+    run.until(lambda: (kind, f"{prefix}4") in run.env.objects)
+
+    run.env.objects[kind, f"{prefix}5"] = old
+    list(run.steps())
+
+    assert names.QUARANTINED in run.env.objects[kind, f"{prefix}5"]["metadata"]["labels"]
+    assert [4, 6, 7] == voters(run.env)
+
+
+def test_restore_that_is_paused_without_members_is_an_outage() -> None:
+    run = restore(3)
+    run.until(lambda: run.env.current_incarnation() == 2)
+
+    run.env.objects[names.KIND, NAME]["spec"]["paused"] = True
+    run.wait(START_S_MAX)
+
+    assert "Available/Unreachable" in run.env.reported
