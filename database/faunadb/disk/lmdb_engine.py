@@ -403,8 +403,9 @@ class LmdbWriter(LmdbReader):
 
     def put_unverified(self, pairs: Sequence[Pair]) -> None:
         self._changed(len(pairs))  # first, because it limits the memory of the modified pages
+        stored = ((key, _pack_crc(crc32c(key + value)) + value) for key, value in pairs)
         try:
-            self._txn.cursor().putmulti(zip(map(key_of, pairs), _stored_values(pairs), strict=True))
+            self._txn.cursor().putmulti(stored)
         except _CORRUPTION_ERRORS as error:
             raise _as_corrupt(error) from error
         except lmdb.Error as error:
