@@ -38,6 +38,7 @@ RANGE_BYTES_MIN = 4 * 1024 * 1024
 LARGE_STATE_BYTES = 256 * 1024 * 1024  # a pass over a smaller state takes only seconds
 INTERVAL_S = 3600.0
 WRITTEN_INTERVAL_S = 60.0
+ROUTINE_AGE_S_MAX = 12 * 3600.0  # an older range is overdue, for example after a long stop
 _PAIR_OVERHEAD_BYTES = 15
 
 _Callback = Callable[[], None]
@@ -76,7 +77,7 @@ class Batch:
     span: _Span
     began_s: float
     waiting: frozenset[Queue]  # the queues that were not empty
-    is_routine: bool  # all waiting ranges are due only because of their age
+    is_routine: bool  # all waiting ranges are due only because of their age, and none is overdue
     state_bytes: int
     _read: Callable[[], _Found]
     _transaction: ExitStack
@@ -140,7 +141,8 @@ class Scrub:
             read = partial(_read, reader, span, is_cache_verified=is_urgent)
             table.recent = []
             waiting = frozenset(heads)
-            is_routine = waiting == {Queue.DUE} and not any(each.urgency for each in ranges)
+            is_pressing = self.age_s > ROUTINE_AGE_S_MAX or any(each.urgency for each in ranges)
+            is_routine = waiting == {Queue.DUE} and not is_pressing
             return Batch(
                 number, span, now_s, waiting, is_routine, record.stored_bytes, read, stack.pop_all()
             )

@@ -506,3 +506,18 @@ def test_scrub_works_without_direct_reads(tmp_path: Path, monkeypatch: pytest.Mo
         assert not member.directory.engine.has_direct_reads
         member.damage(key_of(200))
         member.batches_until_found()
+
+
+def test_pass_is_not_routine_after_a_long_stop(
+    member: Member, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("faunadb.disk.recovery.LARGE_STATE_BYTES", PAIRS * VALUE_BYTES)
+    member.storage.checkpoint()
+    member.directory.close_cleanly()
+    member.now_s += 48 * INTERVAL_S
+    member.restart()
+
+    batch = member.scrub.begin_batch()
+    assert batch is not None
+    batch.read()
+    assert not batch.is_routine
