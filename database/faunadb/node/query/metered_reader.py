@@ -35,7 +35,7 @@ class MeteredReader(Meter, BlockSource):
     `budget` is the step budget of the same evaluation. It shares the time limit. As a `Meter`, it
     also limits the memory for documents and index entries. A value to decode is charged with an
     upper bound, which is refined to an estimate only once the memory seems to have run out.
-    Without `limit`, the reader has a short time limit, `keys_max` and `bytes_max`.
+    Without `limit`, the reader has the short limits.
     """
 
     __slots__ = (
@@ -55,14 +55,12 @@ class MeteredReader(Meter, BlockSource):
         reader: Reader,
         now_s: Callable[[], float],
         limit: EvaluationLimit | None = None,
-        keys_max: int = KEYS_ON_LOOP,
-        bytes_max: int = MEMORY_ON_LOOP_BYTES,
     ) -> None:
         self._reader = reader
         self._now_s = now_s
         self._limit = limit or TimeLimit(now_s)
-        self._keys_max = EVALUATION_KEYS_MAX if limit else keys_max
-        self._bytes_max = EVALUATION_BYTES_MAX if limit else bytes_max
+        self._keys_max = EVALUATION_KEYS_MAX if limit else KEYS_ON_LOOP
+        self._bytes_max = EVALUATION_BYTES_MAX if limit else MEMORY_ON_LOOP_BYTES
         self._memory_left = self._bytes_max
         self._unestimated: list[bytes] = []
         self.keys_read = 0
@@ -136,6 +134,13 @@ class MeteredReader(Meter, BlockSource):
             self._limit.overrun(now_s)
 
 
-def admission_reader(reader: Reader) -> MeteredReader:
-    """Return a reader for the work before admission. Its limits do not depend on the load."""
-    return MeteredReader(reader, float, None, ADMISSION_KEYS_MAX, ADMISSION_BYTES_MAX)
+class AdmissionReader(MeteredReader):
+    """A reader for the work before admission. Its limits do not depend on the load."""
+
+    __slots__ = ()
+
+    def __init__(self, reader: Reader) -> None:
+        super().__init__(reader, lambda: 0.0)
+        self._keys_max = ADMISSION_KEYS_MAX
+        self._bytes_max = ADMISSION_BYTES_MAX
+        self._memory_left = ADMISSION_BYTES_MAX

@@ -22,7 +22,7 @@ from faunadb.node.call import Call
 from faunadb.node.cluster.clock import ClusterClock
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.query.internal_error import INTERNAL_ERRORS
-from faunadb.node.query.metered_reader import MeteredReader, admission_reader
+from faunadb.node.query.metered_reader import AdmissionReader, MeteredReader
 from faunadb.node.requests import Caller, Fql, NotReadOnly, Query
 from faunadb.node.state.applied import AppliedState
 from faunadb.node.tenants.logins import (
@@ -65,13 +65,13 @@ class Callers:
         """
         ts = max(self._state.last_ts, now_us)
         with _contained(), self._state.read() as stored:
-            reader = admission_reader(stored)
+            reader = AdmissionReader(stored)
             with suppress(OverBudget):
                 schema_of = partial(self._cached_schema, reader, ts)
                 root = self._engine.view(reader, schema_of, ts, defer_id_to_worker)
                 entered = self._engine.enter(Query(Fql(b""), caller=caller), root, Budget(0))
                 return not isinstance(entered, QueryResponse)
-            root = self._engine.view(admission_reader(stored), _no_schema, ts, defer_id_to_worker)
+            root = self._engine.view(AdmissionReader(stored), _no_schema, ts, defer_id_to_worker)
             try:
                 _, secret = select_database(root, caller.claim, caller.path)
             except OverBudget:

@@ -18,7 +18,7 @@ from faunadb.fql.runtime.state import SERVER_ROLES
 from faunadb.model.schema import Schema, SystemCollection
 from faunadb.model.values import Ref
 from faunadb.node.query.engine import QueryEngine
-from faunadb.node.query.metered_reader import admission_reader
+from faunadb.node.query.metered_reader import AdmissionReader
 from faunadb.node.requests import Caller, caller_bytes
 from faunadb.node.tenants.tenant import ROLE_KEYS, UNVERIFIED, USERS, Tenant, tenant_of
 from faunadb.store.keyspace import keys
@@ -68,7 +68,7 @@ class TenantDirectory:
     def _resolve(self, caller: Caller, ts: int) -> Tenant:
         with self._read() as reader:
             try:
-                return _tenant(admission_reader(reader), caller, caller.path, ts)
+                return _tenant(AdmissionReader(reader), caller, caller.path, ts)
             except OverBudget:
                 # The secret's own database has every limit that its holder cannot change.
                 return _tenant(reader, caller, (), ts)

@@ -62,6 +62,8 @@ EXAMPLES: dict[str, dict[str, Any]] = {
     "Database": {
         "name": "n",
         "global_id": "n",
+        "mode": "read_only",
+        "mode_ts": None,
         **dict.fromkeys(("typechecked", "protected", "priority")),
         "limits": dict.fromkeys(
             ("requests_per_second", "storage_bytes", "query_timeout_ms", "databases"), 1
