@@ -128,21 +128,25 @@ def _decompress(part: Part, block: memoryview, location: str) -> Iterator[bytes]
 def _split(data: bytes) -> tuple[list[Pair], bytes]:
     """Return the complete pairs at the start of `data`, and the remaining bytes."""
     pairs: list[Pair] = []
-    head_bytes = _HEAD.size
+    padded = data + bytes(_HEAD.size)  # Each pair is unpacked together with the next head.
+    next_head = padded[: _HEAD.size]
     at = 0
     with suppress(struct.error):  # The data ends within the next pair.
         while True:
-            split, size_bytes = _LAYOUTS[data[at : at + head_bytes]]
-            pairs.append(split(data, at))
-            at += size_bytes
+            head = next_head
+            split, size_bytes = _LAYOUTS[head]
+            while next_head == head:
+                key, value, next_head = split(padded, at)
+                pairs.append((key, value))
+                at += size_bytes
     return pairs, data[at:]
 
 
 def _layout(head: bytes) -> tuple[Callable[[bytes, int], Any], int]:
-    """Return the function that unpacks a pair with this head, and the size of that pair."""
+    """Return the function that unpacks such a pair and the next head, and the size of the pair."""
     key_bytes, value_bytes = _HEAD.unpack(head)
-    layout = struct.Struct(f"{_HEAD.size}x{key_bytes}s{value_bytes}s")
-    return layout.unpack_from, layout.size
+    layout = struct.Struct(f"{_HEAD.size}x{key_bytes}s{value_bytes}s{_HEAD.size}s")
+    return layout.unpack_from, layout.size - _HEAD.size
 
 
 _LAYOUTS = Layouts(_layout)

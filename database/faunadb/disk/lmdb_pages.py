@@ -88,7 +88,7 @@ class PageScan:
                     yield block
                     block = []
                     block_bytes = 0
-        except (struct.error, OverflowError) as error:
+        except (struct.error, IndexError, OverflowError) as error:
             raise Corrupt("state", f"a page of the LMDB database is corrupt: {error}") from error
         if block:
             yield block
@@ -329,17 +329,27 @@ def _leaf(
     """
     fields: Fields = []
     extents: dict[int, _Extent] = {}
-    node_bytes = _NODE.size
+    header_at = _header_slices(page_bytes)
+    last_header = None
     for offset in offsets:
-        if split := _SPLITTERS[page[offset : offset + node_bytes]]:
+        if (header := page[header_at[offset]]) != last_header:  # Neighbours often have one size.
+            split = _SPLITTERS[header]
+            last_header = header
+        if split:
             fields += split(page, offset)
         else:
             size, _, key_bytes = _NODE.unpack_from(page, offset)
-            at = offset + node_bytes + key_bytes
+            at = offset + _NODE.size + key_bytes
             number = int.from_bytes(page[at : at + 8], "little")
             fields += page[at - key_bytes : at], b"", b""
             extents[len(fields)] = number * page_bytes, _PAGE.size + min(size, VALUE_BYTES_MAX)
     return fields, extents
+
+
+@lru_cache(1)
+def _header_slices(page_bytes: int) -> list[slice]:
+    """Return the place of a node's header for each offset, which is faster than computing it."""
+    return [slice(offset, offset + _NODE.size) for offset in range(page_bytes)]
 
 
 def _splitter(header: bytes) -> Callable[[bytes, int], tuple[bytes, ...]] | None:
