@@ -88,13 +88,15 @@ class SteadyWrites:
                             start_s, due_s = due_s, due_s + CLIENTS / self._rate
                         else:
                             start_s = time.monotonic()
-                        await self._write(reader, writer, start_s)
+                        if not await self._write(reader, writer, start_s):
+                            break
             await asyncio.sleep(RETRY_S)
             member = random.choice(self._members.alive or [member])
 
     async def _write(
         self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, start_s: float
-    ) -> None:
+    ) -> bool:
+        """Send one write. Return False if the member closes the connection to balance its load."""
         number, is_acknowledged = next(self._numbers), False
         try:
             writer.write(load.request(self._template(number)))
@@ -106,3 +108,4 @@ class SteadyWrites:
             is_acknowledged = head.startswith(b"HTTP/1.1 200")
         finally:
             self.writes.append(Write(number, start_s, time.monotonic(), is_acknowledged))
+        return b"connection: close" not in head.lower()

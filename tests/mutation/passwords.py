@@ -91,6 +91,6 @@ MUTATIONS = (
         file="node/state/callers.py",
         old="root, Budget(0))",
         new="root, Budget(4000))",
-        test=f"{SEARCH}::test_work_before_admission_is_bounded[0-token]",
+        test=f"{SEARCH}::test_work_before_admission_is_bounded[0-document scope]",
     ),
 )

@@ -198,7 +198,7 @@ def test_access_control_guide(tmp_path: Path) -> None:
     values = printed_values(run_page("how-to/access-control.md", tmp_path))
 
     assert [[3, 7], [12]] == [value for value in values if isinstance(value, list)]
-    numbers = [value for value in values if isinstance(value, int)]
+    numbers = [value for value in values if type(value) is int]
     assert [3, 0, 7, 12, 3, 1] == [*numbers[:4], *numbers[-2:]]
     assert {400, 429} == set(numbers[4:-2])  # the statuses of the guesses
     assert "ada@example.com" in values
