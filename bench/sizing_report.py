@@ -145,7 +145,7 @@ def _measurements(sizing: dict[str, Any], large: dict[str, Any]) -> Iterator[Row
     yield "Disk writes for an update, with 1 GiB and 10 GiB", _figures("KiB", *written)
     for title, size, step, period in (
         ("a snapshot, 1 GiB, full rate", MEDIUM, "join", "writes_during_snapshot"),
-        ("a snapshot, 10 GiB, fixed rate", LARGE, "replace", "writes_during_snapshot"),
+        ("a snapshot, 1 GiB, fixed rate", MEDIUM, "replace", "writes_during_snapshot"),
         ("a backup, 1 GiB, half rate", MEDIUM, "backup-latency", "writes"),
     ):
         times = (_find(large, size, step, each, "p99_ms") for each in ("writes_before", period))
