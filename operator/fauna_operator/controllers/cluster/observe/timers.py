@@ -71,6 +71,7 @@ class Timers:
             since_leader_s=None if self._leader_seen_at is None else now_s - self._leader_seen_at,
             unconfirmed_s=self._unconfirmed_s(observed, now_s),
             leaderless_s=self._leaderless_s(observed, now_s),
+            podless_s=self._podless_s(observed, now_s),
             watermarks=self._advance_watermarks(observed),
             replay_gap_s=self._replay_gap_s(observed, now_s),
             call_response=self._call_response(now_s),
@@ -110,6 +111,11 @@ class Timers:
     def _leaderless_s(self, observed: Observed, now_s: float) -> float:
         has_leader = any(response.role == "leader" for response in observed.responses.values())
         return self._durations("leaderless", () if has_leader else ("",), now_s).get("", 0.0)
+
+    def _podless_s(self, observed: Observed, now_s: float) -> float:
+        has_pod = any(not pod.deleting for pod in observed.inventory.pods)
+        has_job = any(job.state == "Running" and job.problem is None for job in observed.jobs)
+        return self._durations("podless", () if has_pod or has_job else ("",), now_s).get("", 0.0)
 
     def _advance_watermarks(self, observed: Observed) -> dict[int, Watermark]:
         """Return each member's highest watermark, whether observed now or earlier."""

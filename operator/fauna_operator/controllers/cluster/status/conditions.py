@@ -131,7 +131,10 @@ def condition_states(
     if available[1] == Reason.QUORUM_LOST != ready[1]:  # another problem must not hide the remedy
         available = _advised(desired, available)
     is_suspended = desired.spec.paused or ready[1] == Reason.HIBERNATED
-    is_working = not (is_stalled or is_suspended or (ready[0] == "True" and plan.actions))
+    is_stuck = available[1] == Reason.UNREACHABLE and observed.podless_s >= START_S_MAX
+    is_working = not (
+        is_stalled or is_suspended or is_stuck or (ready[0] == "True" and plan.actions)
+    )
     activity = _activity(plan, blocked, observed, operation, routine) if is_working else None
     is_growing = (
         is_working
@@ -322,6 +325,8 @@ def _available_without_leader(desired: Desired, observed: Observed) -> Condition
         return "True", Reason.QUORUM_DEGRADED, message
     if not observed.responses:
         hint = policy_hint("the operator", ADMIN_PORT)
+        if observed.podless_s >= START_S_MAX:
+            hint = "none has a pod, and the condition Ready has the cause"
         return "False", Reason.UNREACHABLE, f"the operator cannot reach any member; {hint}"
     if damage := _damage_without_leader(desired, observed, members):
         return "False", Reason.QUORUM_LOST, damage

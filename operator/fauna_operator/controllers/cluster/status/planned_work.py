@@ -60,7 +60,12 @@ def restore_downtime(observed: Observed) -> str:
 
 
 def stopping_restore(observed: Observed) -> str:
-    """Return the name of the FaunaRestore that has deleted every member's pod, or ""."""
+    """Return the name of the FaunaRestore that has deleted every member's pod, or "".
+
+    A restore that has run nothing for `START_S_MAX` is stuck, and no longer explains anything.
+    """
+    if observed.podless_s >= START_S_MAX:
+        return ""
     if not all(pod.deleting for pod in observed.inventory.pods):
         return ""  # the members keep serving while the restore waits for an unreachable node
     for request in observed.restore_requests:
@@ -74,7 +79,8 @@ def _is_starting(observed: Observed, member_id: int) -> bool:
     """Return whether the first member of an incarnation can still become its leader in time."""
     pod = observed.pod(member_id)
     if pod is None:
-        return observed.pvc(member_id) is not None and not observed.refusals
+        can_start = observed.pvc(member_id) is not None and not observed.refusals
+        return can_start and observed.podless_s < START_S_MAX
     if pod.problem is not None and pod.problem.reason in PERSISTENT_REASONS:
         return False
     return (

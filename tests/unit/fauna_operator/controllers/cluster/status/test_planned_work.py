@@ -6,17 +6,21 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cache
 from itertools import permutations
+from typing import Any
 
+import msgspec
 import pytest
 
+from fauna_operator.controllers.cluster.observe import observe
 from fauna_operator.controllers.cluster.reconciler import IDLE_S, ClusterReconciler
 from fauna_operator.controllers.cluster.status.planned_work import ELECTION_S_MAX, START_S_MAX
 from fauna_operator.controllers.restore.reconciler import RestoreReconciler
 from fauna_operator.errors import OperatorError
-from fauna_operator.model import Blocked, names
+from fauna_operator.model import Blocked, Job, names
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.enums import Reason
 from fauna_operator.model.objects import Manifest
+from fauna_operator.model.problems import Problem
 from support.effort import by_effort
 from support.k8s.copies import deep_copy
 from support.k8s.fake_cluster import NAME, NAMESPACE
@@ -35,11 +39,16 @@ class Environment(RestoreEnvironment):
     reported: set[str] = field(default_factory=set)
     starts_pods: bool = True
     steps: int = 0
+    runs_jobs: bool = True
 
     async def create(self, manifest: Manifest) -> Manifest:
         if manifest["kind"] == "Event" and manifest["type"] == "Warning":
             self.reported.add(manifest["reason"])
         return await super().create(manifest)
+
+    def _run_job(self, job: Manifest) -> None:
+        if self.runs_jobs:
+            super()._run_job(job)
 
     def _run_pod(self, name: str, item: Manifest) -> None:
         if self.starts_pods:
@@ -321,6 +330,51 @@ def test_old_volume_that_appears_during_a_restore_is_quarantined() -> None:
 
     assert names.QUARANTINED in run.env.objects[kind, f"{prefix}5"]["metadata"]["labels"]
     assert [4, 6, 7] == voters(run.env)
+
+
+def test_restore_whose_job_works_for_a_long_time_reports_no_fault() -> None:
+    run = restore(3)
+    run.until(lambda: find_condition(run.status, "Available", "False"))
+    run.env.runs_jobs = False
+
+    run.wait(2 * START_S_MAX)
+
+    assert set() == run.env.reported
+
+
+def test_restore_whose_job_cannot_start_is_an_outage(monkeypatch: pytest.MonkeyPatch) -> None:
+    run = restore(3)
+    run.until(lambda: find_condition(run.status, "Available", "False"))
+    run.env.runs_jobs = False
+    problem = Problem("back-restore", Reason.UNSCHEDULABLE)
+    read_job = observe.read_job
+
+    async def read_stuck_job(*arguments: Any) -> Job | None:
+        job = await read_job(*arguments)
+        return job and msgspec.structs.replace(job, problem=problem)
+
+    monkeypatch.setattr(observe, "read_job", read_stuck_job)
+
+    run.wait(START_S_MAX / 2)
+    assert set() == run.env.reported
+
+    run.wait(START_S_MAX)
+    assert "Unavailable" in run.env.reported
+    assert "Restoring" not in [each["reason"] for each in run.status["conditions"]]  # for the alert
+    assert str(problem) in find_condition(run.status, "Ready")["message"]
+
+
+def test_restore_whose_members_never_stop_is_an_outage() -> None:
+    run = restore(3)
+    run.env.kubelet_down = {1, 2, 3}
+    run.until(lambda: "deletionTimestamp" in run.env.objects["Pod", f"{NAME}-3"]["metadata"])
+    miss_all_members(run)
+
+    run.wait(START_S_MAX / 2)
+    assert set() == run.env.reported
+
+    run.wait(START_S_MAX)
+    assert "Unavailable" in run.env.reported
 
 
 def test_restore_that_is_paused_without_members_is_an_outage() -> None:
