@@ -205,7 +205,7 @@ class SimSnapshots:
             self._scheduler.record(f"m{self._own} compacted its state")
             self._scheduler.coverage["state compacted"] += 1
             self._remove_old_state()
-        elif step is not Pause.YIELD:
+        elif not isinstance(step, Pause):
             step()  # at once, so that a shutdown finds no open transaction; its time passes below
         self._thread.submit("compaction step", delay_us, resume)
 

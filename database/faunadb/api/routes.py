@@ -52,6 +52,7 @@ from faunadb.api.responses import AnyResponse, Response, error_response, protoco
 from faunadb.errors import FaunaError
 from faunadb.fql.auth.database_scope import unauthorized
 from faunadb.model.codec import QueryResponse
+from faunadb.node.overload.pacer import Pacer
 from faunadb.node.pipeline import Pipeline
 from faunadb.node.requests import Bulk, Caller, Import, Outcome, Query
 from faunadb.node.tenants.budget import SMALL_BYTES, MemoryBudget
@@ -123,6 +124,7 @@ class Routes:
         self.failures = FailedAuthentications(audit)
         self._database = database
         self.pipeline = Pipeline()
+        self.pacer = Pacer()
         self._outcomes: list[tuple[Request, Endpoint, Outcome]] = []
         self._is_responding = False
         self.browsers = browsers or BrowserPolicy()
@@ -136,7 +138,7 @@ class Routes:
         timeout_ms_max = round(query_s * 1000)
         export = ExportEndpoints(audit, timeout_ms_max)
         self.exports = export
-        imports = BatchEndpoint(timeout_ms_max)
+        imports = BatchEndpoint(timeout_ms_max, self.pacer)
         self.imports = imports
 
         query = QueryEndpoint(self.queries, timeout_ms_max)
@@ -159,7 +161,7 @@ class Routes:
             PAGE_PATH: Endpoint(_POST, export.handle, export.encode),
             "/export/1*": Endpoint(_ANY_METHOD, refuse_export, encode_export_refusal),
             "/import/1": Endpoint(_POST, partial(imports.handle, Import), imports.encode),
-            "/bulk/1": Endpoint(_POST, partial(imports.handle, Bulk), imports.encode),
+            "/bulk/1": Endpoint(_POST, partial(imports.handle, Bulk), imports.encode_bulk),
             "/cluster/1": Endpoint(_GET, cluster.members, cluster.encode_members),
             "/cluster/1/status": Endpoint(_GET, cluster.status),
             "/activity/1": Endpoint(_POST, ActivityEndpoint(database, audit).handle),

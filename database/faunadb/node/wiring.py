@@ -15,6 +15,7 @@ from faunadb.node.fencing.enforcer import Enforcer
 from faunadb.node.leader.forwarded_writes import ForwardedWrites
 from faunadb.node.leader.leadership import Leadership
 from faunadb.node.member import Member
+from faunadb.node.overload.pacer import Pacer
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.routing.messenger import Messenger
 from faunadb.node.routing.password_approvals import PasswordApprovals
@@ -45,6 +46,7 @@ def create_member(
     random: Random,
     saved_time: SteadyTime | None = None,
     memory: MemoryBudget | None = None,
+    pacer: Pacer | None = None,
 ) -> Member:
     """Return a member that uses these ports.
 
@@ -76,6 +78,7 @@ def create_member(
         cluster_clock=cluster_clock,
         disk_admission=disk_admission,
         memory=memory,
+        pacer=pacer or Pacer(),
         verify=snapshots.verify_first,
         permit=WritePermit(identity.incarnation_salt.hex(), clock),
     )

@@ -133,6 +133,7 @@ async def run_dev(settings: MemberSettings, secret: str, on_ready: Callable[[str
         transfer=None,
         memory=memory,
         pipeline=http_server.pipeline,
+        pacer=http_server.state.routes.pacer,
     )
     running.logger.stop_blocking()
     log_failures(running.logger)

@@ -16,11 +16,11 @@ from faunadb.api.transport.server_state import ServerState
 from faunadb.net.tls import with_port
 from faunadb.node.driver import MemberDriver
 from faunadb.node.overload.balancing import Balancer, Load
+from faunadb.node.overload.pacer import Pacer
 from faunadb.node.overload.utilization import Utilization
 from faunadb.node.workers.pool import WorkerPool
 from faunadb.ports import Peers
 from faunadb.raft.entries import MemberId
-from faunadb.server.storage.pacer import Pacer
 from faunadb.syscalls import runnable_time_s
 
 LOAD_MESSAGE_KIND = 5
@@ -78,6 +78,7 @@ class LoadSharing:
             while (elapsed_s := self._now_s() - began_s) < ROUND_S:
                 await self._driver.next_poll()
                 busy_workers.append(self._workers.busy_count)
+            self._forget_old_reports()
             movable = self._measure(elapsed_s, fmean(busy_workers) / self._workers.workers_max)
             if self._is_enabled:
                 self._decide(movable)
@@ -101,7 +102,7 @@ class LoadSharing:
                 rates[intake] = intake.recent_requests * (1 - DECAY) / elapsed_s
             intake.recent_requests *= DECAY
         utilization = max(self._utilization.sample(), min(1.0, workers_utilization))
-        self._pacer.utilization = utilization
+        self._pacer.update(utilization, self._leader_utilization())
         self._load = Load(utilization, sum(rates.values(), 0.0))
         self._http_state.loop_busy_s_total = self._utilization.busy_s_total
         return {
@@ -110,9 +111,16 @@ class LoadSharing:
             if intake.can_move and is_balanced(intake.authority, intake.local_address, self._name)
         }
 
-    def _decide(self, movable: dict[Intake, float]) -> None:
+    def _forget_old_reports(self) -> None:
         oldest_s = self._now_s() - REPORT_AGE_S_MAX
         self._reports = {peer: each for peer, each in self._reports.items() if each[1] >= oldest_s}
+
+    def _leader_utilization(self) -> float:
+        """Return the utilization that the leader has reported, or 0. A busy leader reports it."""
+        report = self._reports.get(self._driver.member.leadership.leader_id)
+        return 0.0 if report is None else report[0].utilization
+
+    def _decide(self, movable: dict[Intake, float]) -> None:
         peers = {peer: load for peer, (load, _) in self._reports.items()}
         is_leader = self._driver.member.leadership.leader is not None
         state = self._http_state

@@ -26,6 +26,7 @@ from faunadb.node.admin.fencing import fencing_report
 from faunadb.node.admin.models import DiskReport, StandbyReport
 from faunadb.node.admin.standby import REPLAYER_SILENT_S
 from faunadb.node.member import TICK_S
+from faunadb.node.overload.pacer import BACKUP_SHARE_MIN
 from faunadb.node.state.recent_mismatches import RecentMismatches
 from faunadb.node.tenants.audit_budget import BURST_BYTES
 from faunadb.raft.events import Role
@@ -428,6 +429,13 @@ def _load_metrics(http_state: ServerState) -> Iterator[Metric]:
         "leader_weight",
         "Share of its clients that this member wants to keep. Below 1 only on a busy leader.",
         http_state.leader_weight,
+    )
+    pacer = http_state.routes.pacer
+    yield gauge_by(
+        "background_share",
+        "Share of the time that a backup, or an index build or a bulk update, may use now.",
+        "work",
+        {"backup": pacer.share(BACKUP_SHARE_MIN), "write": pacer.write_share},
     )
 
 

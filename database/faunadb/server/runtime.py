@@ -30,6 +30,7 @@ from faunadb.fql.executor.cursors import KEY_BYTES
 from faunadb.node.activity.totals import ShapeTotals
 from faunadb.node.driver import MemberDriver
 from faunadb.node.member import TICK_S, Member
+from faunadb.node.overload.pacer import Pacer
 from faunadb.node.pipeline import Pipeline
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.requests import Caller
@@ -92,6 +93,7 @@ class RunningMember:
         *,
         memory: MemoryBudget,
         pipeline: Pipeline,
+        pacer: Pacer,
     ) -> None:
         self._loop = asyncio.get_running_loop()
         self.files = opener.files
@@ -131,7 +133,7 @@ class RunningMember:
         )
         self._checkpoints = CheckpointThread(self.directory.checkpoints, self._act, self.fatal)
         core = Core(_core_config(settings), identity.member_id, identity.nonce, restored)
-        self.snapshots = self._create_storage_manager(core, transfer)
+        self.snapshots = self._create_storage_manager(core, transfer, pacer)
         self._time_keeper = TimeKeeper(opener.files, current_boot_id(), clock, logger)
         member = create_member(
             identity=identity,
@@ -147,6 +149,7 @@ class RunningMember:
             random=random,
             saved_time=self._time_keeper.load(),
             memory=memory,
+            pacer=pacer,
         )
         _apply_settings(member, settings)
         self.retention = self._create_retention(core)
@@ -174,12 +177,15 @@ class RunningMember:
             on_hash_changes=self.directory.checkpoints.ranges.add,
         )
 
-    def _create_storage_manager(self, core: Core, transfer: Transfer | None) -> StorageManager:
+    def _create_storage_manager(
+        self, core: Core, transfer: Transfer | None, pacer: Pacer
+    ) -> StorageManager:
         return StorageManager(
             self.directory,
             self.files,
             self.wal,
             recent_log=core,
+            pacer=pacer,
             transfer=transfer,
             swapped=self.state.reopen,
             act=self._act,

@@ -232,6 +232,7 @@ class MemberServer:
         memory = self._http_server.state.memory
         memory.watch(network.queued_node_bytes)
         await self._root_secrets.start_recording()
+        pacer = self._http_server.state.routes.pacer
         running = RunningMember(
             self._settings,
             self._context.opener,
@@ -240,6 +241,7 @@ class MemberServer:
             self._context.send_snapshot,
             memory=memory,
             pipeline=self._http_server.pipeline,
+            pacer=pacer,
         )
         self._context.running = running
         network.sink = IncomingSnapshots(
@@ -256,7 +258,7 @@ class MemberServer:
             network,
             self._http_server.state,
             self._http_server.intakes,
-            pacer=running.snapshots.pacer,
+            pacer=pacer,
             name=self._settings.name,
             is_enabled=not self._settings.tuning.no_load_balancing,
         )

@@ -21,6 +21,7 @@ from faunadb.model.codec import QueryResponse, RequestId
 from faunadb.node.call import Call
 from faunadb.node.cluster.compaction_scheduler import CompactionStage
 from faunadb.node.member import TICK_S
+from faunadb.node.overload.pacer import Pacer
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.requests import CANCELLED, Caller, IndexBuild, Outcome, Query
 from faunadb.node.routing.messages import PasswordQuestion, PasswordVerdict, decode_node_message
@@ -323,6 +324,7 @@ class Host:
             joined=True,
             has_state=peer.id not in cluster.without_state,
         )
+        self.pacer = Pacer()
         self.member = create_member(
             identity=Identity(b"c" * 16, peer.id, nonce, *cluster.incarnation, b"k" * 32),
             core=Core(CoreConfig(), peer.id, nonce, restored),
@@ -336,6 +338,7 @@ class Host:
             clock=self.clock,
             random=rng,
             memory=cluster.make_memory(),
+            pacer=self.pacer,
         )
 
     # The `Peers` port

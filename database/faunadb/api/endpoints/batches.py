@@ -5,8 +5,10 @@ import msgspec
 from faunadb.api.headers import TIMEOUT_MS_DEFAULT
 from faunadb.api.request import Request
 from faunadb.api.responses import Response, query_response
+from faunadb.fql.wire.bulk import SHARE_HEADER
 from faunadb.fql.wire.tagged import Format
 from faunadb.model.codec import QueryResponse
+from faunadb.node.overload.pacer import Pacer
 from faunadb.node.requests import Bulk, Caller, Import, Outcome, Query
 
 
@@ -23,7 +25,8 @@ class _Counts(msgspec.Struct):
 class BatchEndpoint:
     """Handles each batch, and counts the imported records in `totals`, by outcome."""
 
-    def __init__(self, timeout_ms_max: int) -> None:
+    def __init__(self, timeout_ms_max: int, pacer: Pacer) -> None:
+        self._pacer = pacer
         self._timeout_ms = min(TIMEOUT_MS_DEFAULT, timeout_ms_max)
         self.totals = dict.fromkeys(("imported", "skipped", "expired", "rejected"), 0)
 
@@ -40,3 +43,9 @@ class BatchEndpoint:
         self.totals["expired"] += counts.expired
         self.totals["rejected"] += len(counts.rejects)
         return Response(outcome.http_status, outcome.data)
+
+    def encode_bulk(self, request: Request, outcome: Outcome) -> Response:
+        """Return the response of `encode`, with the share of the time that the run should use."""
+        response = self.encode(request, outcome)
+        share = SHARE_HEADER, f"{self._pacer.write_share:.2f}"
+        return msgspec.structs.replace(response, headers=(*response.headers, share))

@@ -3,6 +3,7 @@
 The server keeps the position (`fql/bulk.py`), so every request is safe to repeat.
 """
 
+import time
 from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import dataclass
@@ -10,14 +11,24 @@ from dataclasses import dataclass
 import click
 import msgspec
 
-from faunadb.cli.cluster_client import ClusterClient, RequestFailed, RequestRefused
+from faunadb.cli.cluster_client import ClusterClient, RequestFailed, RequestRefused, decode_response
 from faunadb.cli.connection import Connection
 from faunadb.cli.output import ProgressLine, show_result
 from faunadb.errors import InvalidRequest
 from faunadb.fql.runtime.names import is_identifier
-from faunadb.fql.wire.bulk import PATH, RUN_ENDED, BulkChange, BulkProgress, BulkRequest, Step
+from faunadb.fql.wire.bulk import (
+    PATH,
+    RUN_ENDED,
+    SHARE_HEADER,
+    BulkChange,
+    BulkProgress,
+    BulkRequest,
+    Step,
+)
 from faunadb.model.times import format_micros
+from faunadb.node.overload.pacer import pause_for_share_s
 
+PAUSE_S_MAX = 10.0  # The time of a batch can include a failover.
 _FORMS = "Write --where like '.total > 10', and --set like '{ total: doc.total + 1 }'."
 
 
@@ -47,8 +58,10 @@ def run_bulk(connection: Connection, options: Options) -> None:
             click.echo(f"Resuming the run of {started}: {run.summary(progress)}", err=True)
         try:
             while progress.next_id is not None:
+                time.sleep(run.pause_s)
                 progress = run.batch(progress)
-                line.show(f"{run.summary(progress)} ...")
+                note = ", slowed because the cluster is busy" if run.pause_s else ""
+                line.show(f"{run.summary(progress)}{note} ...")
         except KeyboardInterrupt:
             line.close()
             if not options.dry_run:
@@ -63,13 +76,15 @@ def run_bulk(connection: Connection, options: Options) -> None:
 
 
 class _Run(ClusterClient):
-    """The requests of one bulk change."""
+    """The requests of one bulk change. The next batch should wait for `pause_s`."""
 
     advice = "Run the same command again to resume."
 
     def __init__(self, connection: Connection, options: Options) -> None:
         super().__init__(connection, options.retry_s)
-        self._options, self._size = options, options.batch_size
+        self._options = options
+        self._size = options.batch_size
+        self.pause_s = 0.0
         if options.restart:
             self.advice = "Run the same command without --restart to resume."
         call = "delete()" if options.fields is None else f"update(\n{options.fields.strip()}\n)"
@@ -94,14 +109,22 @@ class _Run(ClusterClient):
         """Apply the next batch. One that exceeds a limit is tried again with fewer documents."""
         bodies = self._shrinking_batches(progress)
         while True:
+            began_s = time.monotonic()
             try:
-                found = self.post_json(PATH, bodies, BulkProgress)
+                response = self.post(PATH, bodies)
             except RequestRefused as error:
                 if error.code != InvalidRequest.code or self._size == 1:
                     raise self._failure(error, progress) from None
             else:
                 self._size = min(2 * self._size, self._options.batch_size)
-                return found
+                share = float(response.headers.get(SHARE_HEADER, 1))
+                self._plan_pause(time.monotonic() - began_s, share)
+                return decode_response(response, BulkProgress)
+
+    def _plan_pause(self, work_s: float, share: float) -> None:
+        """Yield to the queries of a busy cluster. A deletion frees space, so it does not yield."""
+        if self._options.fields is not None:
+            self.pause_s = min(PAUSE_S_MAX, pause_for_share_s(work_s, share))
 
     def _shrinking_batches(self, progress: BulkProgress) -> Iterator[bytes]:
         """Halve the batch after any failure, such as a timeout or a lack of disk space for it."""

@@ -3,6 +3,7 @@
 A tenant chooses the cost of a build step, through its computed fields, its migrations and the size
 of its documents. Every step is therefore a long write: a worker evaluates it, and `Leader`
 validates and proposes it. Each database has one step in flight, and the tenants share `BUILDS_MAX`.
+While the leader is busy, a build pauses between its steps as the `Pacer` decides.
 
 A build fails if a step exceeds a limit, or repeatedly kills its worker or runs out of time. The
 next step then only records the reason. A step that cannot get a worker or disk space is repeated.
@@ -22,6 +23,7 @@ from faunadb.model.codec import QueryResponse
 from faunadb.node.call import Call
 from faunadb.node.leader.reservations import Attempt
 from faunadb.node.leader.tip import EMPTY_RESPONSE, LeaderTip
+from faunadb.node.overload.pacer import Pacer, pause_for_share_s
 from faunadb.node.requests import Evaluated, IndexBuild, NotLeader, Outcome, Query
 from faunadb.node.tenants.shares import Shares
 from faunadb.node.tenants.tenant import Tenant
@@ -56,17 +58,19 @@ class _Build:
 class IndexBuilder:
     """The running builds of one term.
 
-    `pending` returns the next slice of the queue. `wake` is called when a step becomes due at once.
+    `pending` returns the next slice of the queue. `wake` is called when a step may have become due.
     """
 
     def __init__(
         self,
         clock: Clock,
+        pacer: Pacer,
         counts: BuildCounts,
         pending: Callable[[], Iterable[PendingBuild]],
         wake: Callable[[], None],
     ) -> None:
         self._clock = clock
+        self._pacer = pacer
         self._counts = counts
         self._pending = pending
         self._wake = wake
@@ -95,18 +99,21 @@ class IndexBuilder:
                     attempts_max=1,
                     tenant=build.tenant,
                 )
-                done = partial(self._done, build)
+                done = partial(self._done, build, now_s)
                 writes.append(Call(query, deadline_s=now_s + STEP_TIMEOUT_S, on_done=done))
         return writes
 
-    def _done(self, build: _Build, _step: Call, outcome: Outcome | NotLeader) -> None:
+    def _done(
+        self, build: _Build, began_s: float, _step: Call, outcome: Outcome | NotLeader
+    ) -> None:
         if not isinstance(outcome, QueryResponse) or outcome.http_status != 200:
             self._retry(build, outcome)
             return
         self._counts.steps += 1
         self._counts.failures += outcome.data == BUILD_FAILED
         if outcome.data == BUILD_CONTINUES:
-            build.due_s = 0.0
+            now_s = self._clock.monotonic_s()
+            build.due_s = now_s + pause_for_share_s(now_s - began_s, self._pacer.write_share)
             build.attempt = 1
             build.failed_attempts = 0
             self._wake()

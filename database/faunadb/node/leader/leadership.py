@@ -19,6 +19,7 @@ from faunadb.node.leader.reservations import ReservationCounts
 from faunadb.node.leader.standby import StandbyLeader
 from faunadb.node.leader.timestamps import LeaderTimestamps
 from faunadb.node.leader.tip import LeaderTip
+from faunadb.node.overload.pacer import Pacer
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.requests import NotLeader, Query
 from faunadb.node.routing.error_codec import encode_refusal
@@ -57,11 +58,13 @@ class Leadership:
         cluster_clock: ClusterClock,
         disk_admission: DiskAdmission,
         memory: MemoryBudget,
+        pacer: Pacer,
         verify: Verify,
         permit: WritePermit,
     ) -> None:
         self.own_id = core.member
         self._memory = memory
+        self._pacer = pacer
         self._verify = verify
         self.permit = permit
         self.leader: Leader | None = None
@@ -194,7 +197,9 @@ class Leadership:
             audit_budget=self.audit_budget,
         )
         wake = partial(state.run_queue.defer, self._continue_builds)
-        self._builder = IndexBuilder(self._clock, self.build_counts, tip.pending_builds, wake)
+        self._builder = IndexBuilder(
+            self._clock, self._pacer, self.build_counts, tip.pending_builds, wake
+        )
         self.check_worker_number()
         if not self.leader.has_worker_number:  # It makes document IDs unique (safety rule 27).
             self.leader.propose(LeaseWorker(self.own_id, state.process))

@@ -18,8 +18,8 @@ from faunadb.disk.stream.blocks import LENGTH, encode
 from faunadb.disk.stream.outgoing import Purpose, StreamAborted, Transfer
 from faunadb.disk.stream.sender import BlockRead
 from faunadb.failures import Boundary
+from faunadb.node.overload.pacer import BACKUP_SHARE_MIN, FULL_SHARE, Pacer
 from faunadb.server.storage.backoff import Backoff
-from faunadb.server.storage.pacer import BACKUP_SHARE_MIN, FULL_SHARE, Pacer
 
 EMPTY_BLOCK_PAUSE_S = 0.02  # while the state has not reached the index that the receiver needs
 PASSED_PER_WRITTEN_MIN = 2

@@ -40,7 +40,8 @@ CATCH_UP_STEPS_MAX = 50  # if the new state has not caught up by then, writes wa
 class Pause(Enum):
     """The requests of a compaction to its driver, other than blocking work."""
 
-    YIELD = auto()  # let the member handle other events
+    YIELD = auto()  # pause after a block of pairs
+    WAIT = auto()  # let the member store its entries
     SWITCHED = auto()  # take a checkpoint, and remove the old state once it has no readers
 
 
@@ -143,8 +144,10 @@ class Compactor:
                 # One sync of the whole file would delay the WAL's.
                 synced_bytes = target.written_bytes()
                 yield from _blocking(target.force_sync)
-            elif read.passed_bytes or not read.entries_bytes:
+            elif read.passed_bytes:
                 yield Pause.YIELD
+            elif not read.entries_bytes:
+                yield Pause.WAIT
         return False
 
     def _create(self) -> None:

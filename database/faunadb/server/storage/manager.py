@@ -26,17 +26,17 @@ from faunadb.disk.wal.writer import LOG_MEMORY_BYTES
 from faunadb.errors import Corrupt
 from faunadb.node.admin.models import CopyKind, CopyReport
 from faunadb.node.cluster.compaction_scheduler import CompactionStage
+from faunadb.node.overload.pacer import COMPACTION_SHARE, Pacer
 from faunadb.ports import Files, Log, SpaceVerdict, WriteCost
 from faunadb.raft.entries import Index, MemberId, SnapshotMeta
 from faunadb.raft.events import SendSnapshot
 from faunadb.server.storage.block_reader import BlockReader
 from faunadb.server.storage.compactor import Pause
-from faunadb.server.storage.pacer import Pacer
 from faunadb.server.storage.policy import SENDS_QUEUED_MAX, StoragePolicy
 from faunadb.server.storage.scrubber import Scrubber
 from faunadb.store.keyspace.ports import KeyValue, Reader
 
-COMPACTION_PAUSE_S = 0.005  # after each block, because the copy shares the GIL with the event loop
+COMPACTION_POLL_S = 0.005  # while a compaction has nothing to copy, and cannot switch yet
 ABANDONED_S = 120.0  # a partly received state is deleted after one to two of these without a block
 OLD_STATE_GRACE_S = 0.5  # for queries that were started on the old state file to open it
 LOG_CHECK_S = 2.0  # the interval of the check that the log has not been deleted
@@ -63,6 +63,7 @@ class StorageManager:
         log: Log,
         *,
         recent_log: RecentLog,
+        pacer: Pacer,
         transfer: Transfer | None,
         swapped: Callable[[KeyValue], None],
         act: Callable[[Callable[[], None]], None],
@@ -84,10 +85,10 @@ class StorageManager:
         self._act = act
         self._on_fatal = on_fatal
         self._executor = ThreadPoolExecutor(1, "snapshots")
-        self.pacer = Pacer()
-        self.block_reader = BlockReader(self.pacer)
+        self._pacer = pacer
+        self.block_reader = BlockReader(pacer)
         scrub = Scrub(directory.state, directory.checkpoints, time.time)
-        self.scrubber = Scrubber(scrub, act, self.pacer)
+        self.scrubber = Scrubber(scrub, act, pacer)
         self._may_compact = asyncio.Event()
         self._sends = asyncio.Queue[tuple[SendSnapshot, Callable[[bool], None]]](SENDS_QUEUED_MAX)
         # Installs and discards, in order. Raft limits their number.
@@ -216,14 +217,17 @@ class StorageManager:
             self._may_compact.clear()
 
     async def _compact(self, loop: asyncio.AbstractEventLoop) -> None:
+        work_s = 0.0  # of the latest step
         for step in self.policy.compact():
             if step is Pause.YIELD:
-                await asyncio.sleep(COMPACTION_PAUSE_S)
+                await asyncio.sleep(self._pacer.pause_s(work_s, COMPACTION_SHARE))
+            elif step is Pause.WAIT:
+                await asyncio.sleep(COMPACTION_POLL_S)
             elif step is Pause.SWITCHED:
                 await asyncio.sleep(OLD_STATE_GRACE_S)
                 await self._remove_old_state(loop)
             else:
-                await loop.run_in_executor(self._executor, step)
+                work_s = await loop.run_in_executor(self._executor, _cpu_time_s, step)
 
     async def _send_loop(self) -> None:
         while True:
@@ -280,6 +284,13 @@ class StorageManager:
             await work
         except (Corrupt, OSError) as error:
             self._on_fatal(error)
+
+
+def _cpu_time_s(step: Callable[[], None]) -> float:
+    """Run `step`, and return the CPU time that it took."""
+    started_s = time.thread_time()
+    step()
+    return time.thread_time() - started_s
 
 
 def _copy_report(kind: CopyKind, peer: int | None, progress: CopyProgress) -> CopyReport:

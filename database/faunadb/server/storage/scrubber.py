@@ -14,7 +14,7 @@ from functools import partial
 
 from faunadb.disk.checkpoint import Callback
 from faunadb.disk.scrub.batches import BATCH_BYTES, LARGE_STATE_BYTES, Batch, Queue, Scrub
-from faunadb.server.storage.pacer import FULL_SHARE, SCRUB_SHARE_MIN, Pacer
+from faunadb.node.overload.pacer import FULL_SHARE, SCRUB_SHARE_MIN, Pacer
 
 PASS_S_MAX = 10 * 3600.0
 POLL_S = 15.0  # while no range needs to be read

@@ -39,8 +39,8 @@ from faunadb.disk.stream.sender import SenderLimits
 from faunadb.errors import Corrupt
 from faunadb.net.tls import server_context
 from faunadb.node.admin.models import AdminError, ClusterReport, DiskReport
+from faunadb.node.overload.pacer import Pacer
 from faunadb.server.storage.block_reader import BlockReader
-from faunadb.server.storage.pacer import Pacer
 from support.disk.history import History, in_memory
 
 pytestmark = pytest.mark.anyio

@@ -4,6 +4,8 @@ import json
 from collections.abc import Callable
 from contextlib import nullcontext
 from functools import partial
+from itertools import count
+from types import SimpleNamespace
 
 import httpx
 import pytest
@@ -11,7 +13,9 @@ from click.testing import CliRunner
 
 from fauna_plugin.__main__ import commands
 from fauna_plugin.client_commands import forwarded
+from faunadb.cli.bulk import run
 from faunadb.fql.runtime.budget import Budget
+from faunadb.fql.wire.bulk import SHARE_HEADER
 from faunadb.node.requests import Bulk, Fql, Query
 from faunadb.store.writes import buffer
 from support.fql import engine_store
@@ -32,6 +36,7 @@ class Server:
     def __init__(self) -> None:
         self.store, self.who, self.requests = EngineStore(), "admin", 0
         self.refusal: httpx.Response | None = None
+        self.headers: dict[str, str] = {}
         self.after: Callable[[int], httpx.Response | None] = lambda _: None
         fields = "{ n: { signature: 'Int' }, count: { signature: 'Int' } }"
         self.store.data(f"Collection.create({{ name: 'A', fields: {fields} }})")
@@ -51,7 +56,7 @@ class Server:
         content = data if answer.http_status < 300 else {"error": data, "summary": answer.summary}
         self.requests += is_bulk
         replaced = self.after(self.requests) if is_bulk else None
-        return replaced or httpx.Response(answer.http_status, json=content)
+        return replaced or httpx.Response(answer.http_status, json=content, headers=self.headers)
 
     def run(self, verb: str, *arguments: str, status: int = 0) -> str:
         line = ["bulk", verb, "orders", *arguments, "--batch-size", "3"]
@@ -84,6 +89,32 @@ def test_interrupted_command_says_how_to_resume(server: Server) -> None:
     server.run(*INCREMENT)
 
     assert ONCE == server.counts()
+
+
+@pytest.mark.parametrize(
+    ("arguments", "headers", "pause_s"),
+    [
+        (INCREMENT, {SHARE_HEADER: "0.25"}, 3.0),
+        (INCREMENT, {SHARE_HEADER: "1.00"}, 0.0),
+        (INCREMENT, {}, 0.0),
+        (("delete", "A", "--all"), {SHARE_HEADER: "0.25"}, 0.0),
+    ],
+)
+def test_only_an_update_pauses_between_its_batches_on_a_busy_cluster(
+    server: Server,
+    monkeypatch: pytest.MonkeyPatch,
+    arguments: tuple[str, ...],
+    headers: dict[str, str],
+    pause_s: float,
+) -> None:
+    pauses_s: list[float] = []
+    clock = SimpleNamespace(monotonic=count().__next__, sleep=pauses_s.append)  # 1 s for a batch
+    monkeypatch.setattr(run, "time", clock)
+    server.headers = headers
+
+    server.run(*arguments)
+
+    assert [0.0, pause_s, pause_s, pause_s] == pauses_s
 
 
 def test_json_output_has_the_counts(server: Server) -> None:

@@ -68,6 +68,25 @@ def test_index_build_takes_the_next_step_when_the_last_has_committed() -> None:
     assert "complete" == leader.data(STATUS)
 
 
+@pytest.mark.parametrize(("share", "pause_s"), [(1.0, 0.0), (0.5, 0.2), (0.25, 0.6)])
+def test_index_build_pauses_after_a_step_according_to_its_share(
+    share: float, pause_s: float
+) -> None:
+    leader = start()
+    leader.pacer.write_share = share
+    counts = leader.member.leadership.build_counts
+    begin_build(leader)
+    leader.cluster.now_s += 0.2  # the duration of the first step
+    ended_s = leader.cluster.now_s
+
+    leader.cluster.pump()
+    while counts.steps < 2:
+        leader.cluster.tick()
+
+    waited_s = leader.cluster.now_s - ended_s
+    assert pause_s <= waited_s <= pause_s + 2 * TIMEOUT_CHECK_EVERY_TICKS * TICK_S
+
+
 def test_index_build_does_not_run_ahead_of_its_commits() -> None:
     leader = start()
     before = leader.member.core.last.index

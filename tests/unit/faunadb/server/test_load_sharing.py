@@ -12,9 +12,9 @@ from typing import Any
 import pytest
 
 from faunadb.node.overload.balancing import MOVES_MAX
+from faunadb.node.overload.pacer import WRITE_SHARE_MIN, Pacer
 from faunadb.node.overload.utilization import Utilization
 from faunadb.server.load_sharing import LoadSharing
-from faunadb.server.storage.pacer import Pacer
 from support.recoverability.fakes import VirtualLoop
 
 LEADER = 1
@@ -66,11 +66,12 @@ class Model:
         own.connections_moved_total = 0
         own.leader_weight = 1.0
         own.workers = Fake(busy_count=0, workers_max=2)
+        own.pacer = Pacer()
         own.readiness = Fake(state="serving")
         member = Fake(
             own_id=number,
             readiness=own.readiness,
-            leadership=Fake(leader=own if number == LEADER else None),
+            leadership=Fake(leader=own if number == LEADER else None, leader_id=LEADER),
             core=Fake(configuration=Fake(value=Fake(all_peers=self.members.values))),
         )
         node = Fake(member=member, next_poll=partial(asyncio.sleep, 2 * STEP_S))
@@ -80,7 +81,7 @@ class Model:
             Fake(send_node=send_node),
             own,
             intakes,
-            pacer=Pacer(),
+            pacer=own.pacer,
             name="m:7500",
             is_enabled=is_enabled,
         )
@@ -255,6 +256,24 @@ def test_leader_is_saturated_if_all_workers_are_busy(busy_workers: int, weight: 
         await model.run(10)
 
         assert weight == model.members[LEADER].leader_weight
+
+    in_virtual_time(scenario)
+
+
+def test_idle_follower_slows_background_writes_while_the_leader_is_saturated() -> None:
+    async def scenario() -> None:
+        model = Model(0, 0.001)
+        model.add_members(3)
+        leader = model.members[LEADER]
+        follower = model.members[LEADER + 1]
+
+        leader.workers.busy_count = 2
+        await model.run(10)
+        assert follower.pacer.write_share == WRITE_SHARE_MIN
+
+        leader.workers.busy_count = 0
+        await model.run(10)
+        assert follower.pacer.write_share == 1.0
 
     in_virtual_time(scenario)
 

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from faunadb.node.overload.pacer import Pacer
 from faunadb.node.pipeline import Pipeline
 from faunadb.node.tenants.budget import MemoryBudget
 from faunadb.server.bootstrap import DirectoryOpener
@@ -34,6 +35,7 @@ def test_node_stops_before_the_snapshot_thread_is_joined(
             transfer=None,
             memory=MemoryBudget(),
             pipeline=Pipeline(),
+            pacer=Pacer(),
         )
         with monkeypatch.context() as patch:
             patch.setattr(running.driver, "stop", lambda: stopped.append("driver"))

@@ -48,7 +48,7 @@ def finish(storage: StoredMember, steps: Iterator[Step]) -> None:
         if step is Pause.SWITCHED:
             storage.checkpoint()
             storage.opened.remove_old()
-        elif step is not Pause.YIELD:
+        elif not isinstance(step, Pause):
             step()
 
 

@@ -21,6 +21,7 @@ from faunadb.disk.wal.writer import LOG_MEMORY_BYTES
 from faunadb.errors import Corrupt
 from faunadb.failures import Boundary
 from faunadb.node.cluster.compaction_scheduler import CompactionStage
+from faunadb.node.overload.pacer import Pacer
 from faunadb.ports import LogRestart, SpaceVerdict, WriteCost
 from faunadb.raft.entries import Index, MemberId, SnapshotMeta
 from faunadb.raft.events import SendSnapshot, Write
@@ -91,6 +92,7 @@ class Harness:
             self.disk,
             self.log,
             recent_log=MemoryLog(),
+            pacer=Pacer(),
             transfer=None if transfer_succeeds is None else chosen,
             swapped=self.swapped.append,
             act=self._act,

@@ -7,16 +7,30 @@ from unittest.mock import Mock
 import pytest
 
 from faunadb.disk.stream.outgoing import Purpose
+from faunadb.node.overload.pacer import BACKUP_SHARE_MIN, FULL_SHARE, WRITE_SHARE_MIN, Pacer
 from faunadb.server.storage import block_reader
-from faunadb.server.storage.pacer import BACKUP_SHARE_MIN, FULL_SHARE, Pacer
 
 
 def test_task_yields_although_it_hides_the_saturation_of_the_member() -> None:
     pacer = Pacer()
     for _ in range(4):
-        pacer.utilization = 1 - 1 / (1 + pacer.pause_s(1.0, BACKUP_SHARE_MIN))
+        pacer.update(1 - pacer.share(BACKUP_SHARE_MIN))
 
-    assert 1 - BACKUP_SHARE_MIN == pytest.approx(pacer.utilization)
+    assert pacer.share(BACKUP_SHARE_MIN) == BACKUP_SHARE_MIN
+
+
+@pytest.mark.parametrize(
+    ("queries", "unpaced_writes", "share"),
+    [(0.0, 0.7, 1.0), (0.0, 1.0, 0.8), (0.5, 0.6, 0.5), (0.9, 0.6, WRITE_SHARE_MIN)],
+)
+def test_background_writes_settle_at_the_time_that_the_queries_leave(
+    queries: float, unpaced_writes: float, share: float
+) -> None:
+    pacer = Pacer()
+    for _ in range(10):
+        pacer.update(min(1.0, queries + unpaced_writes * pacer.write_share))
+
+    assert share == pytest.approx(pacer.write_share, abs=0.01)
 
 
 @pytest.mark.parametrize(
@@ -39,7 +53,7 @@ def test_only_a_backup_that_is_ahead_of_the_writes_yields(
     read = SimpleNamespace(passed_bytes=1000, entries_bytes=entries_bytes)
     transfer = Mock(purpose=purpose, end_index=None, begin_block=lambda: read)
     pacer = Pacer()
-    pacer.utilization = utilization
+    pacer.update(utilization)
     pauses_s: list[float] = []
 
     async def pause(seconds: float) -> None:

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from faunadb.disk.scrub.batches import BATCH_BYTES, Queue
-from faunadb.server.storage.pacer import Pacer
+from faunadb.node.overload.pacer import Pacer
 from faunadb.server.storage.scrubber import Scrubber
 
 BATCHES = 2000
@@ -65,7 +65,7 @@ def count_batches(
 
     async def run() -> None:
         pacer = Pacer()
-        pacer.utilization = load
+        pacer.update(load)
         scrubber = Scrubber(scrub, lambda event: event(), pacer)
         task = asyncio.create_task(scrubber.run())
         for _ in range(round(seconds / (hurry_s or seconds))):

@@ -14,6 +14,7 @@ from faunadb.disk.lmdb_engine import LmdbEngines
 from faunadb.disk.stream import outrun
 from faunadb.disk.stream.incoming import INCOMING
 from faunadb.net.snapshot_transfer import Outcome
+from faunadb.node.overload.pacer import Pacer
 from faunadb.raft.entries import Index, MemberId, SnapshotMeta
 from faunadb.raft.events import SendSnapshot
 from faunadb.server.process.log import Logger
@@ -42,6 +43,7 @@ class Side:
             self.storage.files,
             Mock(submit=lambda _: self.manager.end_install()),
             recent_log=MemoryLog(),
+            pacer=Pacer(),
             transfer=None,
             swapped=lambda _: None,
             act=lambda event: event(),
