@@ -2090,6 +2090,11 @@ spec:
                     type: array
                     items:
                       type: string
+                  missingServiceName:
+                    description: >-
+                      In mode `Secret`: the DNS name of the cluster's Service, if your certificate
+                      lacks it.
+                    type: string
                   certificatesExpireAt:
                     description: >-
                       When the first of the certificates in the members' Secrets expires.

@@ -228,6 +228,17 @@ def key_pair_error(pair: KeyPair, now: float) -> str:
     return ""
 
 
+def covers(pem: bytes, host: str) -> bool:
+    """Return whether the first certificate in `pem` names `host`, directly or with a wildcard."""
+    try:
+        extensions = x509.load_pem_x509_certificate(pem).extensions
+        names = extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    except (ValueError, x509.ExtensionNotFound, x509.DuplicateExtension):
+        return False
+    accepted = (host, f"*.{host.partition('.')[2]}")
+    return any(name.lower() in accepted for name in names.get_values_for_type(x509.DNSName))
+
+
 def client_context(ca: bytes, client: KeyPair) -> ssl.SSLContext:
     """Return a TLS context for the admin API that trusts only `ca` and presents `client`."""
     context = ssl.create_default_context(cadata=ca.decode())

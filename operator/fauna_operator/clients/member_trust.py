@@ -34,8 +34,7 @@ async def read_member_trust(kube: KubernetesReader, cluster: Desired) -> MemberT
     ca = await kube.get("Secret", cluster.namespace, names.ca(cluster.name))
     own_cas = _text(pki.bundle(secret_data(if_own(ca, cluster.name) or {})))
     if tls.mode == "SelfSigned":
-        host = f"{cluster.name}.{cluster.namespace}.svc"
-        return MemberTrust(own_cas, host, own_cas) if own_cas else None
+        return MemberTrust(own_cas, cluster.service_host, own_cas) if own_cas else None
     server = secret_data(await kube.get("Secret", cluster.namespace, tls.secret_name) or {})
     chain = split_certificates(_text(server.get("tls.crt", b"")))
     if not chain or not pki.fingerprints(chain[0].encode()):

@@ -295,6 +295,11 @@ class Desired(msgspec.Struct, frozen=True):
         return f"data-{self.name}-{member_id}"
 
     @property
+    def service_host(self) -> str:
+        """Return the DNS name of the Service for clients."""
+        return f"{self.name}.{self.namespace}.svc"
+
+    @property
     def members_host(self) -> str:
         """Return the DNS name of the headless Service, which resolves to every member's pod."""
         return f"{self.name}-members.{self.namespace}.svc"

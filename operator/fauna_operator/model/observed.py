@@ -129,6 +129,7 @@ class Pvc(msgspec.Struct, frozen=True):
     requested_attributes: str = ""  # the one in the spec when the PVC was created
     modification: str = ""  # Pending, InProgress or Infeasible, until the volume has that class
     modify_failure: str = ""  # the storage driver's error for that class
+    resize_pending: bool = False  # the volume has grown, but its file system has not
     resize_failure: str = ""  # the storage driver's error for an expansion
     resize_error: str = ""  # "<size>: <error>" of the last rejected resize
     resize_retry_at: float = 0.0  # when the rejected size is requested again; 0 means never
@@ -456,6 +457,7 @@ class Inventory(msgspec.Struct, frozen=True):
     outdated_key_secrets: tuple[str, ...] = ()
     root_secret: RootSecretState = RootSecretState()
     server_secret_error: str = ""  # why the Secret in spec.tls is unusable; "" if it is usable
+    lacks_service_name: bool = False  # the certificate in that Secret is for other names
     nodes: tuple[Node, ...] | None = None  # None if RBAC denies listing nodes
     templates: TemplateHistory = TemplateHistory()
 

@@ -108,6 +108,14 @@ def _is_removed(observed: Observed, member_id: int) -> bool:
     return all(peer.id != member_id for peer in configuration.members)
 
 
+def missing_name_message(host: str) -> str:
+    """Return the warning for a user's certificate that lacks the name of the Service."""
+    return (
+        f"the certificate in spec.tls.secretName is not valid for {host}, so clients that connect "
+        "to that Service reject it; add that DNS name, unless all clients use another one"
+    )
+
+
 def tls_status(desired: Desired, observed: Observed, now: float) -> ClusterStatus:
     """Return {"tls": `status.tls`}, or {} if there is no CA."""
     inventory, ca = observed.inventory, observed.inventory.ca
@@ -116,6 +124,8 @@ def tls_status(desired: Desired, observed: Observed, now: float) -> ClusterStatu
     fields: TlsStatus = {"caFingerprint": ca.signer, "caExpiresAt": iso(ca.not_after)}
     if desired.spec.tls.mode == "Secret":  # in mode SelfSigned, a ConfigMap publishes them
         fields["memberCAs"] = split_certificates(ca.pem)
+    if inventory.lacks_service_name:
+        fields["missingServiceName"] = desired.service_host
     stored = [inventory.certificates.get(pod.member_id) for pod in inventory.pods]
     if expiries := [each.not_after for each in stored if each is not None]:
         fields["certificatesExpireAt"] = iso(min(expiries))

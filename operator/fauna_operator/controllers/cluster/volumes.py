@@ -175,7 +175,9 @@ def volumes_ready(desired: Desired, observed: Observed) -> ConditionState:
         return "False", *shortage
     if too_small := _too_small(desired, observed):
         capacities = ", ".join(f"{pvc.name} has {pvc.capacity}" for pvc in too_small)
-        return "False", Reason.RESIZING, f"resizing to {size}: {capacities}"
+        pending = _awaited_restart(desired, observed)
+        reason = Reason.FILE_SYSTEM_RESIZE_PENDING if pending else Reason.RESIZING
+        return "False", reason, pending or f"resizing to {size}: {capacities}"
     for pvc in in_use(desired, observed):
         if pvc.modification and desired.spec.storage.volume_attributes_class_name:
             change = f"the change of {pvc.name} to VolumeAttributesClass {pvc.attributes_class}"
@@ -193,6 +195,8 @@ def _remedy(desired: Desired, observed: Observed) -> str:
     limit, size = desired.spec.storage.auto_grow.limit, target_size(desired, observed)
     if obstacle := _resize_obstacle(desired, observed):
         return f"{obstacle[1]}; correct that, or delete data"
+    if pending := _awaited_restart(desired, observed):
+        return pending
     if _too_small(desired, observed):
         return f"waiting for the expansion to {size}; if it does not finish, describe the PVC"
     if not limit:
@@ -215,6 +219,20 @@ def _resize_obstacle(desired: Desired, observed: Observed) -> tuple[Reason, str]
             why = f"{pvc.name} has {pvc.capacity} and requests {pvc.size}, but its expansion failed"
             return Reason.RESIZE_FAILED, f"{why}: {pvc.resize_failure}"
     return None
+
+
+def _awaited_restart(desired: Desired, observed: Observed) -> str:
+    """Return a message about the file systems that may grow only at their next mount, or "".
+
+    Kubernetes reports the same state for a moment if the driver can expand a mounted file system.
+    """
+    if not (names := [pvc.name for pvc in _too_small(desired, observed) if pvc.resize_pending]):
+        return ""
+    return (
+        f"the file system of {', '.join(names)} is waiting to be expanded; if that lasts more than "
+        "a few minutes, it needs a restart of its member, so run: "
+        f"kubectl fauna -n {desired.namespace} cluster restart {desired.name}"
+    )
 
 
 def _established_sizes(pvcs: list[Pvc]) -> list[str]:

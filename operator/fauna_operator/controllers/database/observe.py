@@ -153,7 +153,7 @@ class Observer:
                 return _unmanaged(observed, entered), None
             connection = entered
         scheme = "https" if connection.trusted_pem else "http"
-        endpoint = f"{scheme}://{_service_host(cluster)}:{names.CLIENT_PORT}"
+        endpoint = f"{scheme}://{cluster.service_host}:{names.CLIENT_PORT}"
         address = {ENDPOINT_ENTRY: database.spec.endpoint or endpoint, CA_ENTRY: ca_pem}
         address = {entry: value for entry, value in address.items() if value}
         observed = msgspec.structs.replace(
@@ -436,10 +436,6 @@ def _schema_failure(error: OperatorError) -> Blocked:
     if isinstance(error, Refused) and error.code == str(HTTPStatus.BAD_REQUEST.value):
         return Blocked(Reason.INVALID_SCHEMA, str(error))
     return Blocked(Reason.RECONCILE_FAILED, f"cannot compare the schema with the files: {error}")
-
-
-def _service_host(cluster: Desired) -> str:
-    return f"{cluster.name}.{cluster.namespace}.svc"
 
 
 def _text(value: bytes) -> str:

@@ -152,6 +152,7 @@ class Reason(StrEnum):
     ROTATING = "Rotating"
     FENCING_CREDENTIALS_UNPROVED = "FencingCredentialsUnproved"
     BACKUP_SECRET_SHARED = "BackupSecretShared"
+    SERVICE_NAME_MISSING = "ServiceNameMissing"  # only in the message
 
     # VolumesReady
     SIZE_MATCHES_SPEC = "SizeMatchesSpec"
@@ -160,6 +161,7 @@ class Reason(StrEnum):
     MODIFYING = "Modifying"
     MODIFY_FAILED = "ModifyFailed"
     RESIZING = "Resizing"
+    FILE_SYSTEM_RESIZE_PENDING = "FileSystemResizePending"
     RESIZE_FAILED = "ResizeFailed"  # by the storage driver; the API server has accepted the size
     RESIZE_REFUSED = "ResizeRefused"
 

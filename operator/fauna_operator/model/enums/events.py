@@ -34,6 +34,7 @@ class EventReason(StrEnum):
     CA_SWITCHED = "CASwitched"
     CA_DROPPED = "CADropped"
     CA_ROTATION_FINISHED = "CARotationFinished"
+    SERVICE_NAME_MISSING = "ServiceNameMissing"
     ROOT_SECRET_ROTATING = "RootSecretRotating"
     ROOT_SECRET_ROTATED = "RootSecretRotated"
     ROOT_SECRET_REGENERATED = "RootSecretRegenerated"

@@ -11,6 +11,7 @@ import asyncio
 import re
 import secrets
 import time
+from typing import NamedTuple
 
 import msgspec
 
@@ -285,7 +286,7 @@ async def _read_inventory(
         f"{kind}/{item['metadata']['name']}": item for kind in applied_kinds for item in found[kind]
     }
     objects |= {f"Secret/{i['metadata']['name']}": {"metadata": i["metadata"]} for i in owned}
-    ca_config_map, server_secret_error = client_tls.result()
+    ca_config_map, server_secret_error, lacks_service_name = client_tls.result()
     if ca_config_map is not None:
         objects[f"ConfigMap/{ca_config_map['metadata']['name']}"] = ca_config_map
     pods = await _diagnose_members(kube, own("Pod"))
@@ -311,6 +312,7 @@ async def _read_inventory(
         certificate_users=parse.certificate_users(desired, listed["Pod"].result()),
         ca=pki.authorities(ca_secret, versions.get(names.ca(desired.name), "")),
         server_secret_error=server_secret_error,
+        lacks_service_name=lacks_service_name,
         root_secret=parse.root_secret(desired, root_secret.result(), found["Secret"]),
         nodes=nodes.result(),
         templates=parse_template_history(templates.result(), desired),
@@ -334,23 +336,29 @@ async def _diagnose_members(kube: KubernetesReader, items: list[Object]) -> tupl
     return tuple(pods)
 
 
-async def _read_client_tls(kube: KubernetesReader, desired: Desired) -> tuple[Object | None, str]:
-    """Read the object that `spec.tls.mode` depends on.
+class _ClientTls(NamedTuple):
+    """The CA ConfigMap in mode SelfSigned, and the faults of the user's Secret in mode Secret."""
 
-    Returns the CA ConfigMap (mode SelfSigned, otherwise None) and the reason that the user's
-    server Secret is unusable (mode Secret, otherwise "").
-    """
+    ca_config_map: Object | None = None
+    error: str = ""
+    lacks_service_name: bool = False
+
+
+async def _read_client_tls(kube: KubernetesReader, desired: Desired) -> _ClientTls:
+    """Read the object that `spec.tls.mode` depends on."""
     namespace, tls = desired.namespace, desired.spec.tls
     if tls.mode == "SelfSigned":
         config_map = await kube.get("ConfigMap", namespace, names.ca(desired.name))
-        return if_own(config_map, desired.name), ""
+        return _ClientTls(if_own(config_map, desired.name))
     if tls.mode == "Secret":
         secret = await kube.get("Secret", namespace, tls.secret_name)
         pair = parse.key_pair(secret_data(secret or {}))
         if secret is None or pair is None:
-            return None, "does not exist" if secret is None else "lacks tls.crt or tls.key"
-        return None, pki.key_pair_error(pair, time.time())
-    return None, ""
+            return _ClientTls(error="lacks tls.crt or tls.key" if secret else "does not exist")
+        if error := pki.key_pair_error(pair, time.time()):
+            return _ClientTls(error=error)
+        return _ClientTls(lacks_service_name=not pki.covers(pair.certificate, desired.service_host))
+    return _ClientTls()
 
 
 async def _read_nodes(kube: KubernetesReader, zone_key: str) -> tuple[Node, ...] | None:

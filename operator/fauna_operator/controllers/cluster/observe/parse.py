@@ -140,6 +140,7 @@ def pvc(item: Object, nodes: tuple[str, ...] | None) -> Pvc:
         requested_attributes=annotation(item, names.REQUESTED_ATTRIBUTES),
         modification=_modification(item),
         modify_failure=_modify_failure(item.get("status", {})),
+        resize_pending=_is_resize_pending(item.get("status", {})),
         resize_failure=_resize_failure(item.get("status", {})),
         resize_error=annotation(item, names.RESIZE_ERROR),
         resize_retry_at=_timestamp(annotation(item, names.RESIZE_RETRY_AT)),
@@ -164,6 +165,14 @@ def _modification(item: Object) -> str:
 def _modify_failure(status: Object) -> str:
     state = status.get("modifyVolumeStatus", {}).get("status", "")
     return _driver_error(status, state, ("ModifyVolumeError",))
+
+
+def _is_resize_pending(status: Object) -> bool:
+    state = status.get("allocatedResourceStatuses", {}).get("storage", "")
+    return state == "NodeResizePending" or any(
+        (entry.get("type"), entry.get("status")) == ("FileSystemResizePending", "True")
+        for entry in stored_conditions(status)
+    )
 
 
 def _resize_failure(status: Object) -> str:

@@ -7,6 +7,7 @@ has confirmed with a majority does.
 from collections import Counter
 from collections.abc import Iterable, Sequence
 
+from fauna_operator.controllers.cluster.ca_rotation import missing_name_message
 from fauna_operator.controllers.cluster.role import replaying, role_status
 from fauna_operator.controllers.cluster.status.effects import effect_of, needs_intervention
 from fauna_operator.controllers.cluster.status.fencing_secrets import fencing_warnings
@@ -469,6 +470,8 @@ def _credentials_ready(
     warnings = list(fencing_warnings(desired, observed))
     if warnings and root_secret[0] == "True":
         problem = problem or warnings[0]
+    if observed.inventory.lacks_service_name:  # not a fault, because no public CA signs that name
+        warnings.append((Reason.SERVICE_NAME_MISSING, missing_name_message(desired.service_host)))
     return combined(("False", *problem) if problem else root_secret, root_secret[1:], *warnings)
 
 

@@ -5,6 +5,7 @@ An Event reports a change once and is not repeated while the state persists.
 
 from collections.abc import Iterable
 
+from fauna_operator.controllers.cluster.ca_rotation import missing_name_message
 from fauna_operator.controllers.cluster.plan.restore.existing_backups import OBSTACLE_REASONS
 from fauna_operator.controllers.cluster.role import STOP_REASONS
 from fauna_operator.controllers.cluster.volumes import FULL, NEARLY_FULL
@@ -100,6 +101,7 @@ def events_for_transition(before: ClusterStatus, after: ClusterStatus) -> list[E
         *_operation_events(before, after),
         *_member_events(before, after),
         *_volume_events(before, after),
+        *_certificate_events(before, after),
         *_root_secret_events(before, after),
         *_role_events(before, after),
     ]
@@ -151,6 +153,12 @@ def _lifecycle_events(before: ClusterStatus, after: ClusterStatus) -> Iterable[E
     )
     if current.get("reason") == Reason.DRAIN_BLOCKED != previous.get("reason"):
         yield Event(EventReason.DRAIN_BLOCKED, current["message"], warning=True)
+
+
+def _certificate_events(before: ClusterStatus, after: ClusterStatus) -> Iterable[Event]:
+    old, new = ((s.get("tls") or {}).get("missingServiceName") for s in (before, after))
+    if new and not old:
+        yield Event(EventReason.SERVICE_NAME_MISSING, missing_name_message(new), warning=True)
 
 
 def _root_secret_events(before: ClusterStatus, after: ClusterStatus) -> Iterable[Event]:

@@ -419,6 +419,9 @@ class TlsStatus(TypedDict, total=False):
     """In mode `Secret`: the PEM certificates of the cluster's own CAs, with which `kubectl fauna`
     verifies a member. Applications do not use them."""
 
+    missingServiceName: str
+    """In mode `Secret`: the DNS name of the cluster's Service, if your certificate lacks it."""
+
     certificatesExpireAt: Time
     """When the first of the certificates in the members' Secrets expires."""
 

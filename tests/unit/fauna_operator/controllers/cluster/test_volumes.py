@@ -315,6 +315,29 @@ def test_failed_expansion_is_reported_with_the_drivers_error(
 
 
 @pytest.mark.parametrize(
+    "pending",
+    [
+        {"conditions": [{"type": "FileSystemResizePending", "status": "True"}]},
+        {"allocatedResourceStatuses": {"storage": "NodeResizePending"}},
+    ],
+)
+def test_expansion_that_waits_for_a_restart_is_reported(
+    pending: dict[str, Any], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster, command = Cluster(), f"kubectl fauna -n {NAMESPACE} cluster restart {NAME}"
+    cap_volumes(cluster, monkeypatch, pending)
+
+    resize(cluster, "20Ti")
+    assert ("False", "FileSystemResizePending") == conditions(cluster.env)["VolumesReady"]
+    assert f"data-{NAME}-2" in cluster.message("VolumesReady")
+    assert command in cluster.message("VolumesReady")
+
+    cluster.report(1, available_mib=0)
+    assert ("False", "VolumeFull") == conditions(cluster.env)["VolumesReady"]
+    assert command in cluster.message("VolumesReady")
+
+
+@pytest.mark.parametrize(
     ("limit", "corrected", "requested"),
     [("", "2Gi", "2Gi"), ("", "1Gi", "1025Mi"), ("", "512Mi", "1025Mi"), ("30Ti", "2Gi", "2Gi")],
 )
