@@ -3,8 +3,8 @@
     async with AsyncClient() as client:
         await client.query("Users.all().count()")
 
-Note: a client is bound to the event loop on which it was opened, because `open` starts the
-tasks for discovery and health checks there. Both end in `close`, even if a query is still running.
+Note: connections, and the tasks for discovery and health checks, belong to one event loop. They end
+in `close` or with that loop. A client that is still open starts them again on the next loop.
 """
 
 import asyncio
@@ -53,12 +53,15 @@ from fauna_client.values import (
 
 CLOSE_WAIT_S = 1.0
 _NOT_OPEN_MESSAGE = "the AsyncClient is not open; use `async with` or `await client.open()` first"
+_OTHER_LOOP_MESSAGE = (
+    "the AsyncClient is in use on another event loop; create a client for each thread or loop"
+)
 _T = TypeVar("_T")
 _S = TypeVar("_S", bound=AsyncSubscription[Any])
 
 
 class AsyncClient(SessionAttributes):
-    """A client for one event loop. It connects in `open` or `async with`, not in the constructor.
+    """A client for one event loop at a time. It connects in `open` or `async with`.
 
     See `Client` for the arguments, the attributes and the details of each method.
     """
@@ -273,8 +276,7 @@ class _Core:
         self._directory = self._session.directory
         self.subscriptions = weakref.WeakSet[AsyncSubscription]()
         self._pool: AsyncConnectionPool | None = None  # None before `open` and after `close`
-        self._group: asyncio.TaskGroup | None = None
-        self._tasks: list[asyncio.Task[None]] = []
+        self._background: asyncio.Task[None] | None = None
         self._discovery = DiscoveryResult()
         self._active_requests = 0
         self.closed_message = _NOT_OPEN_MESSAGE  # until `open` has succeeded
@@ -287,15 +289,7 @@ class _Core:
     async def open(self) -> None:
         if self._pool is not None:
             return
-        self._pool = AsyncConnectionPool(self._session)
-        self._rediscover, self._discovered, self._request_finished = (
-            asyncio.Event() for _ in range(3)
-        )
-        self._group = await asyncio.TaskGroup().__aenter__()
-        self._tasks = [
-            self._group.create_task(self._discovery_loop(self._pool)),
-            self._group.create_task(self._pool.check_health()),
-        ]
+        await self._start()
         try:
             async with asyncio.timeout(self._session.connect_s):
                 await self._discovered.wait()
@@ -312,24 +306,25 @@ class _Core:
         self.closed_message = CLOSED_MESSAGE
 
     async def close(self) -> None:
-        pool, self._pool = self._pool, None
-        group, self._group = self._group, None
+        pool = self._pool if self._is_on_this_loop() else None
+        background, self._background, self._pool = self._background, None, None
         for subscription in list(self.subscriptions):
             await subscription.close()
-        for task in self._tasks:
-            task.cancel()
-        if group is not None:
-            await group.__aexit__(None, None, None)
-        if pool is not None:
-            with suppress(TimeoutError):
-                async with asyncio.timeout(CLOSE_WAIT_S):
-                    while self._active_requests:
-                        self._request_finished.clear()
-                        await self._request_finished.wait()
-            if not self._active_requests:  # Otherwise, the last query to finish closes it.
-                await pool.close()
+        if pool is None or background is None:
+            return
+        background.cancel()
+        await self._group.__aexit__(None, None, None)
+        with suppress(TimeoutError):
+            async with asyncio.timeout(CLOSE_WAIT_S):
+                while self._active_requests:
+                    self._request_finished.clear()
+                    await self._request_finished.wait()
+        if not self._active_requests:  # Otherwise, the last query to finish closes it.
+            await pool.close()
 
     async def run(self, steps: Exchange[_T]) -> _T:
+        if self._pool is not None and not self._is_on_this_loop():
+            await self._start()
         pool = self._pool
         if pool is None:
             raise SystemError(self.closed_message)
@@ -341,6 +336,35 @@ class _Core:
             self._request_finished.set()
             if self._pool is None and not self._active_requests:
                 await pool.close()
+
+    def _is_on_this_loop(self) -> bool:
+        """Return whether the tasks are on the running loop. Raises if another one runs them."""
+        if self._background is None:
+            return False
+        loop = self._background.get_loop()
+        if loop is not asyncio.get_running_loop() and loop.is_running():
+            raise SystemError(_OTHER_LOOP_MESSAGE)
+        return loop.is_running()
+
+    async def _start(self) -> None:
+        """Create the connection pool and the tasks on the running loop."""
+        if self._background is not None and not self._background.get_loop().is_closed():
+            self._background.cancel()  # It ends if its loop ever runs again.
+        self._pool, self._active_requests = AsyncConnectionPool(self._session), 0
+        self._rediscover, self._discovered, self._request_finished = (
+            asyncio.Event() for _ in range(3)
+        )
+        self._group = await asyncio.TaskGroup().__aenter__()  # `close` leaves it.
+        self._background = self._group.create_task(self._run_background(self._pool))
+
+    async def _run_background(self, pool: AsyncConnectionPool) -> None:
+        """Run discovery and health checks until `close` or the end of the loop cancels them."""
+        try:
+            async with asyncio.TaskGroup() as group:
+                group.create_task(self._discovery_loop(pool))
+                group.create_task(pool.check_health())
+        finally:
+            await pool.close()  # No other loop could close the idle connections.
 
     def _on_failure(self) -> None:
         self._rediscover.set()

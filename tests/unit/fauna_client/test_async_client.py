@@ -7,6 +7,7 @@ import sys
 import threading
 import warnings
 from contextlib import suppress
+from itertools import product
 from types import SimpleNamespace
 
 import pytest
@@ -146,6 +147,41 @@ def test_open_and_close_are_idempotent() -> None:
 
     with members(3) as three:
         assert (False, 3, False, 0) == asyncio.run(main(three[0].url))
+
+
+@pytest.mark.parametrize("later", [*product(["query", "open", "close", "with"], repeat=2)])
+def test_client_works_in_each_later_event_loop(later: tuple[str, ...]) -> None:
+    async def use(step: str) -> None:
+        if step == "close":
+            await client.close()
+        if step != "query":
+            await client.open()
+        assert [1, 1] == await asyncio.gather(client.query("1"), derived.query("1"))
+        if step == "with":
+            async with client:
+                assert 1 == await client.query("1")
+            await client.open()
+
+    with members(1) as (member,):
+        member.data = {"@int": "1"}
+        client = AsyncClient(member.url, secret="secret", query_timeout=HANG_S)
+        derived = client.with_secret("secret")
+        for step in ("open", *later):
+            asyncio.run(use(step))
+        asyncio.run(client.close())
+
+    assert not client.is_connected
+
+
+def test_client_refuses_a_second_loop_while_the_first_runs() -> None:
+    async def main(url: str) -> None:
+        async with AsyncClient(url) as client:
+            with pytest.raises(SystemError, match="another event loop"):
+                await asyncio.to_thread(asyncio.run, client.query("1"))
+            await client.query("1")
+
+    with members(1) as (member,):
+        asyncio.run(main(member.url))
 
 
 def test_raises_the_same_errors_as_sync_client() -> None:

@@ -138,7 +138,7 @@ class AsyncConnectionPool:
         return response
 
     async def close(self) -> None:
-        """Close all connections. None may be in use."""
+        """Close the idle connections."""
         while self._idle:
             await self._idle.pop().aclose()
 

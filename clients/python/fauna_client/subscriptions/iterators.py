@@ -173,6 +173,7 @@ class AsyncSubscription(Generic[T_co]):
     def __init__(self, steps: Iteration, run: Callable[[Exchange[Any]], Awaitable[Any]]) -> None:
         self._progress, self._run = _Progress(steps), run
         self._connection: tuple[asyncio.StreamReader, asyncio.StreamWriter] | None = None
+        self._loop: asyncio.AbstractEventLoop | None = None  # That of the connection.
         self._is_closed = False
 
     def __aiter__(self) -> Self:
@@ -198,8 +199,7 @@ class AsyncSubscription(Generic[T_co]):
         await self.close()
 
     def __del__(self) -> None:
-        with suppress(RuntimeError):  # The event loop is closed.
-            self._disconnect()
+        self._disconnect()
 
     async def _advance(self, is_due: Callable[[IterationStep], bool]) -> None:
         """Perform steps for as long as `is_due` accepts them."""
@@ -233,7 +233,7 @@ class AsyncSubscription(Generic[T_co]):
         try:
             async with asyncio.timeout(step.timeout_s):
                 self._connection = await asyncio.open_connection(step.host, step.port, ssl=step.tls)
-            _, writer = self._connection
+            self._loop, (_, writer) = asyncio.get_running_loop(), self._connection
             if (connection := writer.get_extra_info("socket")) is not None:
                 _enable_keepalive(connection)
             writer.write(step.request)
@@ -244,6 +244,8 @@ class AsyncSubscription(Generic[T_co]):
     async def _receive(self, step: Receive) -> bytes | NoResponse:
         assert self._connection is not None
         reader, _ = self._connection
+        if self._loop is not asyncio.get_running_loop():
+            return NoResponse("the event loop of the connection has ended")
         try:
             async with asyncio.timeout(step.timeout_s):
                 return await reader.read(READ_BYTES)
@@ -253,7 +255,8 @@ class AsyncSubscription(Generic[T_co]):
     def _disconnect(self) -> None:
         connection, self._connection = self._connection, None
         if connection is not None:
-            connection[1].transport.abort()
+            with suppress(RuntimeError):  # Its event loop is closed.
+                connection[1].transport.abort()
 
 
 class LiveSubscription(Subscription[T_co]):
