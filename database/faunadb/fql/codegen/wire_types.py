@@ -40,7 +40,6 @@ from faunadb.fql.typecheck.static_types import (
     Presence,
     Record,
     Scalar,
-    Tuple,
     Type,
     Unknown,
     container,
@@ -186,14 +185,7 @@ def _field_patch(whole: Type) -> Type:
         return _patch(Record(tuple(fields.items()), one.rest))
 
     options = members(whole)
-    return variants(*[patch(o) if isinstance(o, Record) else _compact(o) for o in options])
-
-
-def _compact(type_: Type) -> Type:
-    """Exclude null from the arrays in a type, because `update` would remove such elements."""
-    if isinstance(type_, Container | Tuple):
-        return map_parts(type_, lambda element: _compact(_not_null(element)))
-    return map_parts(type_, _compact)
+    return variants(*[patch(one) if isinstance(one, Record) else one for one in options])
 
 
 def _not_null(type_: Type) -> Type:

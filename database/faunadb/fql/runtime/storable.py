@@ -93,32 +93,28 @@ def _stored(value: Any, path: Path, *, keep_nulls: bool) -> Any:
     raise _not_storable_error(value, path)
 
 
-def without_nulls(value: Any, *, in_arrays: bool = True) -> Any:
-    """Remove null fields at any depth. Nulls in arrays are kept only if `in_arrays` is true."""
+def without_nulls(value: Any) -> Any:
+    """Remove the null fields of objects at any depth. The null elements of arrays are kept."""
     if type(value) is dict:
         fields = value.copy()
         for key, item in value.items():
             if item is None:
                 del fields[key]
             elif type(item) in NULL_OR_CONTAINER_TYPES:
-                fields[key] = without_nulls(item, in_arrays=in_arrays)
+                fields[key] = without_nulls(item)
         return fields
     if type(value) is list:
         if NULL_OR_CONTAINER_TYPES.isdisjoint(map(type, value)):
             return value
-        return [
-            without_nulls(item, in_arrays=in_arrays)
-            for item in value
-            if in_arrays or item is not None
-        ]
+        return [without_nulls(item) for item in value]
     return value
 
 
 def apply_patch(old: Any, patch: dict[str, Any]) -> dict[str, Any]:
     """Return `old` with `patch` merged in recursively.
 
-    Objects are merged, null removes a field and any other value replaces it. Nulls are removed from
-    the arrays in `patch`.
+    Objects are merged, null removes a field and any other value replaces it. Unlike in Fauna, an
+    array keeps its null elements.
     """
     merged = dict(old) if type(old) is dict else {}
     for key, item in patch.items():
@@ -126,8 +122,6 @@ def apply_patch(old: Any, patch: dict[str, Any]) -> dict[str, Any]:
             merged.pop(key, None)
         elif type(item) is dict:
             merged[key] = apply_patch(merged.get(key), item)
-        elif type(item) is list:
-            merged[key] = without_nulls(item, in_arrays=False)
         else:
-            merged[key] = item
+            merged[key] = without_nulls(item)
     return merged

@@ -88,12 +88,12 @@ def literal(value: Any) -> str:
     return value.text if isinstance(value, Opaque) else json.dumps(value)
 
 
-def stored(value: Any, *, is_update: bool = False) -> Any:
-    """Drop null fields. An update also drops the nulls in arrays."""
+def stored(value: Any) -> Any:
+    """Drop null fields."""
     if isinstance(value, list):
-        return [stored(v, is_update=is_update) for v in value if v is not None or not is_update]
+        return [stored(v) for v in value]
     if isinstance(value, dict):
-        return {k: stored(v, is_update=is_update) for k, v in value.items() if v is not None}
+        return {k: stored(v) for k, v in value.items() if v is not None}
     return value
 
 
@@ -101,7 +101,7 @@ def merged(old: Any, change: dict[str, Any]) -> dict[str, Any]:
     result = dict(old) if isinstance(old, dict) else {}
     for key, value in change.items():
         is_object = isinstance(value, dict)
-        result[key] = merged(result.get(key), value) if is_object else stored(value, is_update=True)
+        result[key] = merged(result.get(key), value) if is_object else stored(value)
     return {key: value for key, value in result.items() if value is not None}
 
 

@@ -60,8 +60,10 @@ cases:
   - {queries: ["A.create({ id: 1, n: 1 })", "A(1)!.nope()"], fails: invalid_function_invocation, message: "The function `nope` does not exist on `Doc`"}
   - {queries: ["A.create({ id: 1, n: 1 })", "A(1)!.n()"], fails: invalid_function_invocation, message: "`n`: Expected a function, found `Int`"}
   - {queries: ["A.create({ id: 1, n: 1, o: { a: 1, b: 2 }, l: [1, 2] })", "A(1)!.update({ n: null, o: { b: 3, c: 4 }, l: [3] })"], is: {id: "1", coll: A, ts: <now>, o: {a: 1, b: 3, c: 4}, l: [3]}}
-  - {queries: ["A.create({ id: 1, n: 1 })", "A(1)!.update({ l: [1, null, { a: null }] }).l"], is: [1, {}]}
-  - {queries: ["A.create({ id: 1, n: 1 })", "A(1)!.update({ l: [[null, 2, [null]], { a: [null, 3] }] }).l"], is: [[2, []], {a: [3]}]}
+  - {queries: ["A.create({ id: 1, n: 1 })", "A(1)!.update({ l: [1, null, { a: null }] }).l"], is: [1, null, {}]}
+  - {queries: ["A.create({ id: 1, n: 1 })", "A(1)!.update({ l: [[null, 2, [null]], { a: [null, 3] }] }).l"], is: [[null, 2, [null]], {a: [null, 3]}]}
+  - {queries: ["A.create({ id: 1, l: [4, null, 2] })", "A(1)!.updateData({ l: A(1)!.l.append(5) }).l"], is: [4, null, 2, 5]}
+  - {queries: ["A.create({ id: 1, n: 1 })", "A(1)!.update({ o: { l: [null] } }).o"], is: {l: [null]}}
   - {queries: ["A.create({ id: 1, n: 1 })", "A(1)!.update({ n: { a: { b: null } } }).n"], is: {a: {}}}
   - {queries: ["A.create({ id: 1, \"@time\": \"noon\" })", "A(1)"], tagged: {"@doc": {"@object": {id: "1", coll: {"@mod": A}, ts: {"@time": "2023-11-14T22:13:25.000005Z"}, "@time": noon}}}}
   - {queries: ["Collection.create({ name: \"K\", computed_fields: { bad: { body: \"d => d.x.y\" } } })", "K.create({ id: 1 }).id", "\"#{K(1)!}\""], is: "[error: Cannot access `y` on null.]"}
