@@ -129,7 +129,7 @@ def _checked_queries(
             errors += dict.fromkeys(error.diagnostic for error in reporter.errors)
             warnings += [
                 render_diagnostic(one, SourceText(text, name), "warning")
-                for one in dict.fromkeys(reporter.warnings)
+                for one in reporter.final_warnings()
             ]
             queries.append((item, text))
         problems += [render_diagnostic(one, SourceText(text, name)) for one in errors]

@@ -104,7 +104,7 @@ def _type_of(check_time: Callable[[], None] | None, shape: Any) -> Type:
         check_time()
     convert = partial(_type_of, check_time)
     if shape[0] is dict:
-        return record(dict(zip(shape[1], map(convert, shape[2]), strict=True)))
+        return record(dict(zip(shape[1], map(convert, shape[2]), strict=True)), is_argument=True)
     elements = dict.fromkeys(map(convert, shape[1]))
     return container("Array", union(elements)) if elements else tuple_of(())
 

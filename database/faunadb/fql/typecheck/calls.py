@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 from faunadb.fql.runtime.documents import RESERVED_FIELDS
 from faunadb.fql.syntax import nodes
 from faunadb.fql.syntax.diagnostics import Span
+from faunadb.fql.typecheck.argument_uses import ArgumentUses
 from faunadb.fql.typecheck.compatibility import (
     Mismatch,
     Problem,
@@ -82,7 +83,9 @@ class Calls:
     def __init__(self, inference: "Inference") -> None:
         self._inference = inference
         self._reporter = inference.reporter
-        self._collections = CollectionCalls(inference.types, inference.members, inference.reporter)
+        self._collections = CollectionCalls(
+            inference.types, inference.members, inference.reporter, inference.uses
+        )
 
     def call(self, callee: Member, link: nodes.Call | nodes.Method, names: Names) -> Type:
         """Return the result type of a call, and report the errors in its arguments."""
@@ -117,6 +120,7 @@ class Calls:
         if id(callee.type) in self._inference.closures:
             self._check_closure(callee.type, given)
         if name in _SEARCHES and callee.element is not None:
+            self._inference.uses.note_comparison((None, callee.element), typed[0], link.span)
             self._inference.mistakes.check_comparison(callee.element, given[0], link.span)
         is_grouping = name == "groupBy" and callee.element is not None
         if is_grouping:
@@ -159,7 +163,7 @@ class Calls:
         is_too_deep = self._reporter.lambdas >= _CHECKED_CALLS_DEPTH_MAX
         if not is_too_deep and any(one != ANY for one in parameters):
             _, node, names = self._inference.closures[id(callee)]
-            with self._reporter.checking_again():
+            with self._reporter.checking_again(node):
                 self._inference.lambda_(node, names, Function(tuple(parameters), None, ANY))
 
     def _signatures(self, callee: Type, span: Span) -> Sequence[Function]:
@@ -292,8 +296,11 @@ def _with_aggregates(groups: Type, aggregates: Type) -> Type:
 class CollectionCalls:
     """Checks calls on collections and documents, and reports the errors to `reporter`."""
 
-    def __init__(self, types: SchemaTypes, finder: Members, reporter: Reporter) -> None:
+    def __init__(
+        self, types: SchemaTypes, finder: Members, reporter: Reporter, uses: ArgumentUses
+    ) -> None:
         self._types = types
+        self._uses = uses
         self._members = finder
         self._reporter = reporter
         self._mistakes = LikelyMistakes(types, finder, reporter)
@@ -424,8 +431,9 @@ class CollectionCalls:
         bounds = _only_record(given)
         for name, bound in () if bounds is None else bounds.fields:
             if name in ("from", "to") and element_of(without_null(bound)) is None:
-                span = (part_node(node, name) or node).span
-                self._mistakes.check_comparison(widen_deeply(first), bound, span)
+                part = part_node(node, name) or node
+                self._uses.note_comparison((None, first), (part, bound), part.span)
+                self._mistakes.check_comparison(widen_deeply(first), bound, part.span)
 
     def _indexed_type(self, coll: CollectionDefinition, path: Path) -> Type:
         """Return the type of the values that an index holds for `path`."""

@@ -5,7 +5,8 @@ what it checks, and `expressions` has the rules.
 
 Note: the types of the arguments describe only one request, but a query is written for all of them.
 For example, it may test an argument before it uses it. An error in code that a condition may skip
-is therefore reported only if it occurs for arguments of any type.
+is therefore reported only if it occurs for arguments of any type. So is a warning about an argument
+that the query tests (`argument_uses`).
 """
 
 from contextlib import nullcontext
@@ -18,6 +19,7 @@ from faunadb.fql.runtime.compile_budget import check_compilable
 from faunadb.fql.syntax.diagnostics import Diagnostic, InvalidQuery
 from faunadb.fql.syntax.nodes import Block
 from faunadb.fql.syntax.parser import parse_query
+from faunadb.fql.typecheck.argument_uses import ArgumentUses
 from faunadb.fql.typecheck.arguments import ArgumentTypes
 from faunadb.fql.typecheck.expressions import Inference
 from faunadb.fql.typecheck.reporter import Reporter, not_called
@@ -52,31 +54,43 @@ def type_query(
         budget.check_time()  # Compiling the query may have used up the time on the event loop.
     tree = _parsed_query(schema.scope, text, len(arguments.placeholders))
     types = SchemaTypes(schema, _work(budget or Budget()), roles)
-    found, reporter = _infer(tree, arguments, types)
-    errors = reporter.errors
-    if arguments != ArgumentTypes() and any(error.is_conditional for error in errors):
+    found, reporter, uses = _infer(tree, arguments, types)
+    errors, warnings = reporter.errors, reporter.final_warnings()
+    has_conditional_error = any(error.is_conditional for error in errors)
+    if uses.has_arguments and (has_conditional_error or warnings):
         unknown = ArgumentTypes(
             (ANY,) * len(arguments.placeholders),
             tuple((name, ANY) for name, _ in arguments.variables),
         )
-        general_type, general = _infer(tree, unknown, types)
+        general_type, general, general_uses = _infer(tree, unknown, types)
+        uses.tested -= general_uses.tested  # Only the tests of arguments remain.
         spans = {error.diagnostic.span for error in general.errors}
         errors = [one for one in errors if not one.is_conditional or one.diagnostic.span in spans]
-        found = general_type
+        found = general_type if has_conditional_error else found
+        spans = {warning.span for warning in general.final_warnings()}
+        judged = [one if one.span in spans else uses.for_this_request(one) for one in warnings]
+        warnings = [one for one in judged if one is not None]
     if errors:
         raise InvalidQuery(*dict.fromkeys(error.diagnostic for error in errors))
     if isinstance(found, Function):
-        reporter.warnings.append(not_called(tree.statements[-1].span))
-    return TypeCheckResult(type_text(found), tuple(dict.fromkeys(reporter.warnings)))
+        warnings.append(not_called(tree.statements[-1].span))
+    return TypeCheckResult(type_text(found), tuple(dict.fromkeys(warnings)))
 
 
-def _infer(tree: Block, arguments: ArgumentTypes, types: SchemaTypes) -> tuple[Type, Reporter]:
+def _infer(
+    tree: Block, arguments: ArgumentTypes, types: SchemaTypes
+) -> tuple[Type, Reporter, ArgumentUses]:
     inference = Inference(types, arguments.placeholders)
-    inference.argument_names = frozenset(name for name, _ in arguments.variables)
+    uses = inference.uses
+    uses.has_arguments = arguments != ArgumentTypes()
     try:
-        return inference.infer(tree, dict(arguments.variables)), inference.reporter
+        found = inference.infer(tree, dict(arguments.variables))
+        uses.report_absent_keys()
     except (WorkExceeded, RecursionError):
-        return ANY, Reporter(types)  # The errors so far may belong to an attempt for a reducer.
+        # The errors so far may belong to an attempt for a reducer.
+        return ANY, Reporter(types), uses
+    else:
+        return found, inference.reporter, uses
     finally:
         inference.close()
 

@@ -164,7 +164,7 @@ def _run(types: SchemaTypes, coll: int, name: str, checks: list[Check]) -> list[
             inference.close()
         reporter = inference.reporter
         found = [(one.diagnostic, one.is_allowed_in_schema) for one in reporter.errors]
-        found += [(warning, True) for warning in reporter.warnings]
+        found += [(warning, True) for warning in reporter.final_warnings()]
         errors += [DefinitionError(coll, name, site, *one) for one in dict.fromkeys(found)]
     return errors
 

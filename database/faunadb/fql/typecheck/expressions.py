@@ -18,6 +18,7 @@ from faunadb.fql.runtime.errors import FILTER_HINT
 from faunadb.fql.syntax import nodes
 from faunadb.fql.syntax.diagnostics import Hint, HintKind, Span
 from faunadb.fql.typecheck.annotations import GENERIC_TYPES
+from faunadb.fql.typecheck.argument_uses import ArgumentUses, after_filter, after_test
 from faunadb.fql.typecheck.calls import NOT_AGGREGATED, WRITES, AnyLambda, Calls, Names
 from faunadb.fql.typecheck.compatibility import Mismatch, Use, error_text, find_mismatch
 from faunadb.fql.typecheck.library import (
@@ -33,6 +34,7 @@ from faunadb.fql.typecheck.static_types import (
     ANY,
     BOOLEAN,
     DATE,
+    EMPTY_ARRAY,
     ID,
     NEVER,
     NULL,
@@ -76,6 +78,7 @@ _LOWERCASE_TYPE_NAMES = {
 _ADDABLE = union((NUMBER, STRING))
 _NAMED_PARTS = (Record, Document, Module)  # The types whose `[]` takes a name.
 _INSTANT = union((TIME, DATE))
+_FILTERS = ("where", "filter")
 _USES: dict[type, Type] = {nodes.Field: READ, nodes.Method: READ, nodes.Call: CALLED}
 
 
@@ -87,9 +90,9 @@ class Inference:
     ) -> None:
         self.types = types
         self.placeholders = placeholders
-        self.argument_names = frozenset[str]()  # The variables whose values a request supplies.
         self.nesting = nesting
         self.reporter = Reporter(types)
+        self.uses = ArgumentUses(self.reporter, types.work)
         self.members = Members(types, self.computed_type)
         self.mistakes = LikelyMistakes(types, self.members, self.reporter)
         self.calls = Calls(self)
@@ -319,6 +322,7 @@ def _lambda(inference: Inference, node: AnyLambda, names: Names) -> Type:
 
 
 def _object(inference: Inference, node: nodes.Object, names: Names) -> Type:
+    inference.uses.spelled.update([entry.key for entry in node.entries])
     return record({entry.key: inference.infer(entry.value, names) for entry in node.entries})
 
 
@@ -332,7 +336,9 @@ def _logical(inference: Inference, node: nodes.Logical, names: Names) -> Type:
         *first, last = node.operands
         found: Type = NEVER
         for operand in first:
-            found = union((found, without_null(inference.infer_conditional(operand, names))))
+            given = inference.infer_conditional(operand, names)
+            is_absent = given == NULL and inference.uses.has_arguments  # Only in this request.
+            found = union((found, ANY if is_absent else without_null(given)))
             inference.types.work.charge_type(found)
         return union((found, inference.infer_conditional(last, names)))
     inference.expect(node.operands[0], BOOLEAN, names)
@@ -365,6 +371,7 @@ def _test(inference: Inference, node: nodes.Binary, names: Names) -> None:
         if is_isa and operand is node.left:
             found = inference.infer(operand, names)
             is_decided = not isinstance(found, Unknown) and not _has_member(found, other)
+            inference.uses.note_test((operand, found))
         elif isinstance(other, nodes.Literal) and other.value is None:
             found = inference.infer_conditional(operand, names)
             is_decided = found == NULL
@@ -374,21 +381,16 @@ def _test(inference: Inference, node: nodes.Binary, names: Names) -> None:
             continue
         # The uses of an undeclared parameter after a test do not show which arguments are valid.
         is_parameter = isinstance(found, Unknown) and isinstance(operand, nodes.Variable)
+        inference.uses.decided_tests += is_decided
         if (is_decided or is_parameter) and (name := _root_variable(operand)) in names:
-            names[name] = ANY
-    if len(compared) == 2 and not _tests_an_argument(inference, node):
+            inference.types.work.charge_type(names[name])
+            names[name] = after_test(names[name], operand)
+    if len(compared) == 2:
+        operands = zip((node.left, node.right), compared, strict=True)
+        inference.uses.note_comparison(next(operands), next(operands), node.span)
         is_equality = node.operator in ("==", "!=")
         left, right = compared if is_equality else map(widen_deeply, compared)
         inference.mistakes.check_comparison(left, right, node.span)
-
-
-def _tests_an_argument(inference: Inference, node: nodes.Binary) -> bool:
-    """Return whether a literal is compared with an argument, whose type may vary by request."""
-    operands = (node.left, node.right)
-    return any(isinstance(one, nodes.Literal) for one in operands) and any(
-        isinstance(_root(one), nodes.Placeholder) or _root_variable(one) in inference.argument_names
-        for one in operands
-    )
 
 
 def _has_member(type_: Type, module: Any) -> bool:
@@ -470,6 +472,8 @@ def _chain(inference: Inference, node: nodes.Chain, names: Names) -> Type:
             inference.reporter.conditions = conditions + 1  # Null skips the rest of the chain.
             # Unlike `without_null`, this keeps a missing document, which still has an `id`.
             type_, optional = union([one for one in members(type_) if one != NULL]), True
+        elif type_ == EMPTY_ARRAY and inference.uses.has_arguments:
+            inference.reporter.conditions = conditions + 1  # No callback runs in this request.
         receiver = type_
         type_ = _link(inference, receiver, link, names, end)
         if link is node.links[-1] and isinstance(link, nodes.Field):
@@ -498,9 +502,13 @@ def _link(inference: Inference, receiver: Type, link: Any, names: Names, end: in
             member = Member(ANY)
         return union((calls.call(member, link, names), NULL))
     member = _member(inference, receiver, link.name, link.name_span, end, called=True)
+    decided_tests = inference.uses.decided_tests
     found = calls.call(member, link, names)
     if link.name in WRITES and Document("CollectionDef") in members(without_null(receiver)):
         inference.members.schema_may_change = True
+    if link.name in _FILTERS and inference.uses.has_arguments and isinstance(found, Container):
+        is_decided = inference.uses.decided_tests > decided_tests
+        return container(found.name, after_filter(found.element, is_decided=is_decided))
     return found
 
 
@@ -509,7 +517,10 @@ def _member(
 ) -> Member:
     """Return a member, or report that it does not exist. `end` is where the receiver ends."""
     found = inference.members.find(receiver, name, called=called)
+    if not called and inference.uses.is_absent(receiver, name, span):
+        return found or Member(NULL)
     if found is not None and found.type is not NOT_AGGREGATED:
+        inference.uses.spelled.update(() if found.type == ANY else (name,))
         return found
     if receiver == NULL:
         hints: tuple[Hint, ...] = (

@@ -46,6 +46,11 @@ class Reporter:
         self._types = types
         self.errors: list[TypeProblem] = []
         self.warnings: list[Diagnostic] = []
+        self.conditional: set[Span] = set()  # The warnings in code that a condition may skip.
+        self.demoted: set[Span] = set()  # The warnings that `checking_again` has made of errors.
+        # The conditional warnings of the first `checking_again` of each lambda, by its `id()`.
+        self._first_checks: dict[int, set[Span]] = {}
+        self._withdrawn: set[Span] = set()
         self.conditions = 0
         self.lambdas = 0  # The number of lambdas around the current code.
         # The types of both branches of each `if`, by the `id()` of its node.
@@ -87,6 +92,12 @@ class Reporter:
 
     def warn(self, message: str, span: Span, *hints: Hint) -> None:
         self.warnings.append(self._diagnostic(message, span, hints))
+        if self.conditions:
+            self.conditional.add(span)
+
+    def final_warnings(self) -> list[Diagnostic]:
+        """Return each warning once, except those that a later check has shown to be false."""
+        return [one for one in dict.fromkeys(self.warnings) if one.span not in self._withdrawn]
 
     def _diagnostic(self, message: str, span: Span, hints: tuple[Hint, ...]) -> Diagnostic:
         characters = len(message) + sum(len(hint.message) for hint in hints)
@@ -95,13 +106,13 @@ class Reporter:
         return Diagnostic(MESSAGE.cut(message), span, hints=hints)
 
     @contextmanager
-    def checking_again(self) -> Iterator[None]:
+    def checking_again(self, node: Any) -> Iterator[None]:
         """Enclose another check of a lambda, with the types that one of its calls passes.
 
         The lambda may be written for several types, so an error in its conditional code is only a
-        warning.
+        warning. A warning there is withdrawn if the code suits another call.
         """
-        start = len(self.errors)
+        start, first_warning = len(self.errors), len(self.warnings)
         outer = self.conditions
         self.conditions = 0
         yield
@@ -111,8 +122,14 @@ class Reporter:
         for diagnostic, is_conditional, _ in found:
             if is_conditional:
                 self.warnings.append(diagnostic)
+                self.conditional.add(diagnostic.span)
+                self.demoted.add(diagnostic.span)
             else:
                 self.errors.append(TypeProblem(diagnostic, outer > 0, is_allowed_in_schema=True))
+        spans = {one.span for one in self.warnings[first_warning:]} & self.conditional
+        differing = spans ^ self._first_checks.setdefault(id(node), spans)
+        self._types.work.charge(len(differing))
+        self._withdrawn |= differing
 
     def suggestion(
         self, name: str, span: Span, candidates: Callable[[], Iterable[str]]

@@ -98,12 +98,14 @@ class Tuple(Type, frozen=True, gc=False):
 class Record(Type, frozen=True, gc=False):
     """An object. `rest` is the type of all other fields, or None if there are no others.
 
-    `defaulted` names the fields that a write may omit because they have a default value.
+    `defaulted` names the fields that a write may omit because they have a default value. An object
+    that `is_argument` is part of a request, and can have other fields in the next request.
     """
 
     fields: tuple[tuple[str, Type], ...]
     rest: Type | None = None
     defaulted: frozenset[str] = frozenset()
+    is_argument: bool = False
 
 
 class Function(Type, frozen=True, gc=False):
@@ -141,6 +143,7 @@ NEVER, NULL, BOOLEAN, STRING = map(Scalar, ("Never", "Null", "Boolean", "String"
 NUMBER, INT, LONG, DOUBLE, FLOAT = map(Scalar, ("Number", "Int", "Long", "Double", "Float"))
 ID, TIME, DATE = map(Scalar, ("ID", "Time", "Date"))
 NUMBERS = frozenset({NUMBER, INT, LONG, DOUBLE, FLOAT})
+EMPTY_ARRAY = Tuple(())
 _TRUE, _FALSE = (Constant(value, BOOLEAN) for value in (True, False))
 _Compound = TypeVar("_Compound", bound=Type)
 
@@ -183,9 +186,13 @@ def tuple_of(elements: Sequence[Type]) -> Type:
 
 
 def record(
-    fields: Mapping[str, Type], rest: Type | None = None, defaulted: Iterable[str] = ()
+    fields: Mapping[str, Type],
+    rest: Type | None = None,
+    defaulted: Iterable[str] = (),
+    *,
+    is_argument: bool = False,
 ) -> Type:
-    found = Record(tuple(fields.items()), rest, frozenset(defaulted))
+    found = Record(tuple(fields.items()), rest, frozenset(defaulted), is_argument)
     found = msgspec.structs.replace(found, size=_text_size(*fields))
     return _measured(found, [*fields.values(), rest])
 
@@ -267,7 +274,7 @@ def _merged(group: list[Any]) -> Type:
         name: union([one.fields[position][1] for one in group])
         for position, (name, _) in enumerate(first.fields)
     }
-    return record(fields, None, first.defaulted)
+    return record(fields, None, first.defaulted, is_argument=any(one.is_argument for one in group))
 
 
 def widen(type_: Type) -> Type:
@@ -288,7 +295,8 @@ def widen_deeply(type_: Type) -> Type:
             return container(name, widen_deeply(element))
         case Record(fields=fields, rest=rest):
             widened = {name: widen_deeply(part) for name, part in fields}
-            return record(widened, rest and widen_deeply(rest), type_.defaulted)
+            rest = rest and widen_deeply(rest)
+            return record(widened, rest, type_.defaulted, is_argument=type_.is_argument)
         case Function():
             result = widen_deeply(type_.result)
             return function(type_.parameters, type_.variadic, result, type_.names)

@@ -111,12 +111,22 @@ valid:
   - ['Book.all().take(options.limit ?? 10)', {options: {}}]
   - ['Reader.byEmail("none").first()?.update({ name: input.name })', {input: {}}]
   - ['rows.map(row => Book.create({ title: row[0], pages: row[1] }))', {rows: [[A, 1]]}]
+  # A function that serves several collections
+  - 'let label = d => d.title ?? d.name; [label(Book(1)), label(Reader(1))]'
+  - 'let size = (kind, d) => if (kind == "book") d.pages else d.name.length; [size("book", Book(1)), size("", Reader(1))]'
 
 # Each of these queries runs, and has one warning with this text.
 warnings:
   - ['Loan.where(.reader != "1")', 'This compares `Reader` with `String`']
   - ['Loan.where(.reader == Reader.byId(1)!.id)', 'A document equals only a document.']
   - ['Loan.where(.weight > 1 && .reader == id)', 'compares `Reader` with `String`', {id: "1"}]
+  - ['Loan.where(id == null || .reader == id)', 'compares `Reader` with `String`', {id: "1"}]
+  - ['Book.where(tag == "" || .pages == size)', 'test the argument first', {tag: "", size: "1"}]
+  - ['Book.where(f.tag == "" || .pages == f.size)', 'compares `Int` with `String`', {f: {tag: "", size: "1"}}]
+  - ['Book.where(size == 0 || .pages == size)', 'compares `Int` with `String`', {size: "1"}]
+  - ['Book.where(.pages == 1 || .pages == size)', 'compares `Int` with `String`', {size: "1"}]
+  - ['let n = Book.all().count(); n == "0"', 'compares `Number` with `String`', {n: 1}]
+  - ['let f = b => b.pages > 1 && b.titel != "a"; [f(Book(1)), f(Book(1))]', 'Did you mean `title`?']
   - ['Loan.where(.reader == Query.identity()?.id)', 'This compares `Reader` with `ID`']
   - ['Loan.byReader(Query.identity()?.id)', 'This compares `Reader` with `ID`']
   - ['newId.toString()', 'Function is not called.']
@@ -219,6 +229,15 @@ mistakes:
   - ['Loan.create({ reader: Book.byId(1), book: Book.byId(1) })', 'Type `Ref<Book>` is not a subtype of `Ref<Reader>`']
   - ['Loan.create({ reader: "1", book: Book.byId(1) })', 'Type `String` is not a subtype of `Ref<Reader>`']
   - ['Book.create(data)', 'does not have field `pages`', {data: {title: T}}]
+  - ['Book.create({ title: r.title, pages: r.pages })', 'does not have field `pages`', {r: {title: T}}]
+  - ['Note.create({ text: r.txet })', 'Did you mean `text`?', {r: {text: T}}]
+  - ['Note.create({ text: r.text })', '`?? null`', {r: {texts: T}}]
+  - ['[r.text, r.texxt]', 'Did you mean `text`?', {r: {text: T}}]
+  - ['r { txet }', 'Did you mean `text`?', {r: {text: T}}]
+  - ['rows.where(.n > 1).map(.txet)', 'Did you mean `text`?', {rows: [{n: 1, text: T}]}]
+  - ['if (r.note == null) 1; r.txet', 'Did you mean `text`?', {r: {text: T}}]
+  - ['let r = { a: n }; r.text', 'does not have field `text`', {n: 1}]
+  - ['r.sort()', 'does not have field `sort`', {r: {}}]
   - ['if (flag) Book.create({ title: 1, pages: 1 })', 'Type `Int` is not a subtype of `String`', {flag: false}]
   # Indexes
   - ['Reader.byEmail(12)', 'Type `Int` is not a subtype of `String | Null`']
