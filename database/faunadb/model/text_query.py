@@ -23,7 +23,7 @@ from faunadb.model.words import (
 
 # A quotation mark after a digit stands for inches. One without a partner is punctuation.
 _QUOTED = re.compile('(?<![0-9])["\u201c\u201d\u201e]([^"\u201c\u201d\u201e]*)["\u201c\u201d]')
-# A score ignores how rare a word is, so these would decide the order of a search for any word.
+# With these, a search for any word would find almost every document.
 _ENGLISH_STOP_WORDS = """
     a about after all also am an and any are as at be because been before being between both but by
     can could d did do does each for from had has have he her here him his how i if in into is it
@@ -32,6 +32,7 @@ _ENGLISH_STOP_WORDS = """
     very was we were what when where whether which while who whom whose why will with would you your
 """
 _STOP_WORDS = {"english": frozenset(_ENGLISH_STOP_WORDS.split())}
+_COMMONEST_STEMS = {"english": "the"}
 
 
 class Term(NamedTuple):
@@ -54,10 +55,14 @@ class Clause(NamedTuple):
 
 
 class TextQuery(NamedTuple):
-    """The distinct clauses of a search. A document must match all, or one if `is_any` is set."""
+    """The distinct clauses of a search. A document must match all, or one if `is_any` is set.
+
+    If stop words were left out, `commonest_stem` is one that most documents have, and otherwise "".
+    """
 
     clauses: tuple[Clause, ...]
     is_any: bool
+    commonest_stem: str = ""
 
 
 def count_words(text: str) -> int:
@@ -72,11 +77,13 @@ def parse_query(text: str, language: str, *, prefix: bool, is_any: bool) -> Text
     incomplete = [parts[-1].pop()] if prefix and parts[-1] else []
     clauses += [_unquoted(token, language, prefix=True) for token in incomplete]
     complete = [token for tokens in parts[::2] for token in tokens]
+    commonest_stem = ""
     if is_any:
         kept = [token for token in complete if token not in _STOP_WORDS.get(language, ())]
+        commonest_stem = _COMMONEST_STEMS[language] if kept != complete else ""
         complete = kept if kept or clauses else complete
     clauses += [_unquoted(token, language, prefix=False) for token in complete]
-    return TextQuery(tuple(dict.fromkeys(clauses)), is_any)
+    return TextQuery(tuple(dict.fromkeys(clauses)), is_any, commonest_stem)
 
 
 def _phrase(tokens: list[str], language: str) -> Clause:

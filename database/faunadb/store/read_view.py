@@ -226,6 +226,7 @@ class ReadView:
         *,
         at: int | None,
         charge: Callable[[], None],
+        records_counts: bool,
     ) -> TextSearch:
         """Return a search in a text index. See `View.search`."""
         check_analyzer(index)
@@ -236,6 +237,11 @@ class ReadView:
         def scan(start: bytes, end: bytes) -> Iterator[Pair]:
             return map(self._counted, self._live(start, end, reverse=False, past=past))
 
+        def count(start: bytes, end: bytes, limit: int) -> int:
+            found = self._buffer.first_keys(start, end, past, limit, is_recorded=records_counts)
+            self.bytes_read += sum(map(len, found)) - keys.SUFFIX_BYTES * len(found)
+            return len(found)
+
         def get(key: bytes) -> bytes | None:
             if past is not None:
                 return next((raw for _, raw in scan(key, keys.after(key))), None)
@@ -245,7 +251,8 @@ class ReadView:
             self._meter.charge_decoding(found.raw)
             return found.raw
 
-        return TextSearch((self.schema.scope, index.id), query, scan, get, charge)
+        numbers = self.schema.scope, index.id
+        return TextSearch(numbers, query, scan=scan, count=count, get=get, charge=charge)
 
     def _bound(self, bound: Bound) -> Bound | None:
         """Charge for the sort key of a bound, and resolve its pending times."""

@@ -10,7 +10,7 @@ from faunadb.fql.auth.credentials import decode_secret
 from faunadb.fql.runtime.budget import Budget
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.fql.wire.tagged import fill_transaction_time
-from faunadb.model.codec import QueryResponse
+from faunadb.model.codec import FEATURE_LEVEL, QueryResponse, RaiseFeatureLevel
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.query.sliced_reader import SlicedReader
 from faunadb.node.requests import Caller, FeedRequest, Fql, Import, Query, SchemaCall
@@ -36,11 +36,16 @@ class EngineStore:
     secret of a key or token.
     """
 
-    def __init__(self, *, typechecked: bool = True) -> None:
+    def __init__(self, *, typechecked: bool = True, feature_level: int = FEATURE_LEVEL) -> None:
         self.world = StoreHarness()
+        self.raise_feature_level(feature_level)
         self.now_us = self.world.now_us
         self.engine = QueryEngine(KEY, b"1", fake_random_bytes(), _reraise, typechecked=typechecked)
         self._read: Callable[[], AbstractContextManager[Reader]] | None = None
+
+    def raise_feature_level(self, level: int = FEATURE_LEVEL) -> None:
+        self.world.append(RaiseFeatureLevel(level))
+        self.world.apply()
 
     def query(
         self,

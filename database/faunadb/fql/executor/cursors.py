@@ -424,6 +424,8 @@ def _encode(rt: Runtime, value: Any) -> Any:
             return _encode_lambda(rt, value)
         case SetValue():
             fields = [_encode(rt, getattr(value, name)) for name in _encoded_fields(type(value))]
+            if isinstance(value, SearchSet) and not value.by_rarity:
+                fields.pop()  # Feature level 1 does not have that field.
             author = encode_author(rt, getattr(value, "author", None))
             return ["s", value.tag, *fields, _index_id(rt, value), author]
     raise AssertionError(f"{kind.__name__} cannot be in a cursor")
@@ -521,6 +523,8 @@ class _Decoder:
 
     def _set(self, tag: str, fields: list[Any], author: Any) -> SetValue:
         set_type = SearchSet if tag == SearchSet.tag else SETS.get(tag)
+        if set_type is SearchSet and len(fields) == len(_encoded_fields(SearchSet)) - 1:
+            fields = [*fields, False]
         if set_type is None or len(fields) != len(_encoded_fields(set_type)):
             raise invalid_cursor()  # A later version has issued it.
         decoded = [self.decode(item) for item in fields]

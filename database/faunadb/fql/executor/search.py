@@ -1,15 +1,19 @@
 """The set that a call of a text index returns, and the validation of that call.
 
-The store ranks the matches (`store/indexes/text_search.py`). A position is [[negated score],
-document ID]. A score depends only on its document, so the results and cursors of a caller do not
-depend on documents that it cannot read.
+The store ranks the matches (`store/indexes/text_search.py`). A position is [[negated score,
+rarities of the words...], document ID], so later pages keep the rarities of the first. Without
+rarities, all words weigh the same.
 
 A search that omits the terms of its index matches documents with any terms. The planner takes the
 terms from `where` and from the caller's roles. Without them, the search examines every document.
+
+Invariants: words are counted only in lookups whose documents the caller may all read, so its
+results and cursors do not depend on any other document. The counts are not in the read set of a
+transaction. They are in that of a live query, whose result must follow them.
 """
 
-from collections.abc import Sequence
-from dataclasses import dataclass, field
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field, replace
 from functools import partial
 from types import NoneType
 from typing import Any
@@ -21,6 +25,7 @@ from faunadb.fql.executor.scans import (
     uncovered_scan,
 )
 from faunadb.fql.executor.sets import Elements, ReverseSet, read_time
+from faunadb.fql.runtime.authorization import as_on_first_page
 from faunadb.fql.runtime.display import type_name
 from faunadb.fql.runtime.errors import invalid_argument, invalid_cursor
 from faunadb.fql.runtime.state import PAGE_SIZE, READ, Context, Runtime, SetValue
@@ -32,13 +37,15 @@ from faunadb.model.values import TRANSACTION_TIME, nested_values
 QUERY_CHARS_MAX = 1000
 QUERY_WORDS_MAX = 100
 CANDIDATE_STEPS = 4  # Reading a posting and scoring its document.
+RARITY_FEATURE_LEVEL = 2  # An earlier member cannot resume a search with rarities.
 
 
 @dataclass(frozen=True, slots=True)
 class SearchSet(SetValue):
     """The documents that match `text` in one text index, best first.
 
-    `terms` is None if the call omitted them.
+    `terms` is None if the call omitted them. `by_rarity` is false for a single word, and in the
+    cursors of earlier feature levels.
     """
 
     tag = "search"
@@ -50,6 +57,7 @@ class SearchSet(SetValue):
     is_any: bool
     at: int | None
     size: int
+    by_rarity: bool
     author: Context = field(compare=False)
 
     def elements(self, rt: Runtime, after: Any) -> Elements:
@@ -59,9 +67,10 @@ class SearchSet(SetValue):
         needs_plan = not is_free or self.terms is None
         if needs_plan and (planned := rt.planner.filtered(rt, self)) is not self:
             return planned.elements(rt, after)
+        rarities = self.weigh(rt, search, after, None if self.terms is None else [self.terms])
         matches = search.matches(self.terms, after and (after[0][0], after[1]))
         is_empty = self.terms is not None and are_all_null(self.terms)
-        rows = ((doc_id, [rank]) for rank, doc_id in (() if is_empty else matches))
+        rows = ((doc_id, [rank, *rarities]) for rank, doc_id in (() if is_empty else matches))
         operation = "text scan" if self.terms is None else "text search"
         if not is_free:
             read = partial(
@@ -85,8 +94,49 @@ class SearchSet(SetValue):
         rt.charge(len(self.text))
         language, at = definition.text.language, read_time(rt, self.at)
         query = parse_query(self.text, language, prefix=self.prefix, is_any=self.is_any)
-        search = rt.view.search(definition, self.coll, query, at=at, charge=charge)
+        is_live = rt.context.live is not None
+        search = rt.view.search(
+            definition, self.coll, query, at=at, charge=charge, records_counts=is_live
+        )
         return definition, search
+
+    def weigh(
+        self, rt: Runtime, search: Search, after: Any, lookups: Iterable[Sequence[Any]] | None
+    ) -> Sequence[int]:
+        """Give `search` the rarities of its words, and return them for its positions.
+
+        They come from the position `after`, or else from the documents that have the terms of one
+        of the `lookups`. None stands for all documents.
+        """
+        rarities: Sequence[int] = ()
+        if after:
+            rarities = after[0][1:]
+        elif self.by_rarity and (readable := self._readable(rt, lookups)) != []:
+            rarities = search.count_rarities(readable)
+        search.weigh(rarities)
+        return rarities
+
+    def _readable(
+        self, rt: Runtime, lookups: Iterable[Sequence[Any]] | None
+    ) -> list[Sequence[Any]] | None:
+        """Return the `lookups` in which the reader may read every document.
+
+        Each page of a sorted search ranks it again, so all pages must get the same answer.
+        """
+        at, reader = read_time(rt, self.at), rt.context_for(self.author)
+        is_free = is_unrestricted(rt, reader, self.coll, at)
+
+        def is_granted(terms: Sequence[Any]) -> bool:
+            return is_free or rt.run_as(reader, as_on_first_page, rt, at, self._is_proven, terms)
+
+        if lookups is None:
+            return None if is_granted(()) else []
+        return [*filter(is_granted, lookups)]
+
+    def _is_proven(self, rt: Runtime, terms: Sequence[Any]) -> bool:
+        if rt.predicates is None or (index := self.definition(rt)) is None:
+            return False
+        return bool(rt.predicates.proves(rt, replace(self, author=rt.context), index, terms))
 
     def definition(self, rt: Runtime) -> IndexDefinition | None:
         coll = rt.schema.collections.get(self.coll)
@@ -107,21 +157,24 @@ def search_call(
     text, options = args[0], args[1] if len(args) > 1 else {}
     if type(text) is not str:
         raise invalid_argument("text", f"expected String, received {type_name(text)}")
-    check_search_text(rt, "text", text)
+    word_count = check_search_text(rt, "text", text)
     prefix, is_any = search_options(options)
     if terms and TRANSACTION_TIME in nested_values(terms):
         raise invalid_argument("terms", "a search cannot have the transaction's time as a term")
+    by_rarity = word_count > 1 and rt.view.feature_level() >= RARITY_FEATURE_LEVEL
+    at = rt.explicit_at
     return SearchSet(
-        coll.id, index.name, terms, text, prefix, is_any, rt.explicit_at, PAGE_SIZE, rt.context
+        coll.id, index.name, terms, text, prefix, is_any, at, PAGE_SIZE, by_rarity, rt.context
     )
 
 
-def check_search_text(rt: Runtime, parameter: str, text: str) -> None:
-    """Raise `invalid_argument` for `parameter` if `text` exceeds the limits of a search."""
+def check_search_text(rt: Runtime, parameter: str, text: str) -> int:
+    """Return the number of words. Raises `invalid_argument` for `parameter` beyond the limits."""
     rt.charge(len(text))
-    if len(text) > QUERY_CHARS_MAX or count_words(text) > QUERY_WORDS_MAX:
+    if len(text) > QUERY_CHARS_MAX or (word_count := count_words(text)) > QUERY_WORDS_MAX:
         limits = f"{QUERY_CHARS_MAX} characters and {QUERY_WORDS_MAX} words"
         raise invalid_argument(parameter, f"a search is limited to {limits}. Shorten the text.")
+    return word_count
 
 
 def search_options(options: Any) -> tuple[bool, bool]:

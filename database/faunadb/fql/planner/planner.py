@@ -467,7 +467,8 @@ class _Selection:
                 cause = f"Neither `where` nor a role gives the terms of the index {index.name}."
                 self._rt.hints.on_any_scan(cause, site)
             return None
-        return self._filtered(Planned(partial(ByScore, self._rt, source), choice, with_base))
+        start = partial(ByScore, self._rt, source, choice)
+        return self._filtered(Planned(start, choice, with_base))
 
     def in_order(
         self, ordered: OrderSet, order: Sequence[Ordering], start: tuple[Any, ...], start_id: Any

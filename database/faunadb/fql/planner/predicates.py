@@ -20,6 +20,7 @@ from typing import Any, NoReturn, TypeVar
 from faunadb.cache import code_bytes, memoized
 from faunadb.fql.executor.member_access import global_value
 from faunadb.fql.executor.scans import IndexScan, is_stored_field
+from faunadb.fql.executor.search import SearchSet
 from faunadb.fql.executor.sets import AllSet, Elements, IndexSet, read_time
 from faunadb.fql.planner.constraints import member_key
 from faunadb.fql.runtime.authorization import current_read_grant, predicate_holds
@@ -231,7 +232,11 @@ class PredicateCache:
         return result if rt.unique_values == before else None
 
     def proves(
-        self, rt: Runtime, source: AllSet | IndexSet, index: IndexDefinition, terms: Sequence[Value]
+        self,
+        rt: Runtime,
+        source: AllSet | IndexSet | SearchSet,
+        index: IndexDefinition,
+        terms: Sequence[Value],
     ) -> bool:
         """Return whether the reader of `source` may read any document with these first `terms`."""
         reader = rt.context_for(source.author)

@@ -489,16 +489,20 @@ class ByIndex(Reading):
 
 
 class ByScore(Reading):
-    """The order of a search."""
+    """The order of a search. If it omits its terms, words are counted in those of `choice`."""
 
     skips_yielded = True
 
-    def __init__(self, rt: Runtime, source: Source, after: Any) -> None:
+    def __init__(self, rt: Runtime, source: Source, choice: Race, after: Any) -> None:
         super().__init__(rt, source)
         base = source.base
         assert isinstance(base, SearchSet)
         self._terms, (self._index, self._search) = base.terms, base.open(rt)
         self.floor = after and (after[0][0], after[1])
+        plans = filter(self.is_ordered, choice.plans())
+        planned = (one.terms for plan in plans for one in plan.lookups())
+        lookups = planned if base.terms is None else [base.terms]
+        self._rarities = base.weigh(rt, self._search, after, lookups)
 
     def is_ordered(self, plan: Plan) -> bool:
         return plan.index.text is not None and plan.is_mergeable
@@ -512,8 +516,11 @@ class ByScore(Reading):
     def _matches(self, terms: Sequence[Value] | None) -> Steps:
         charge_lookup(self._rt, terms or ())
         for match in self._counted(self._index, self._search.matches(terms, self.floor)):
-            yield match, self._doc(match[1]), [[match[0]], match[1]]
+            yield self._entry(match, self._doc(match[1]))
 
     def _locate(self, doc: Doc) -> Iterable[Entry]:
         match = self._search.match(doc.id, self._terms)
-        return () if match is None else ((match, doc, [[match[0]], doc.id]),)
+        return () if match is None else (self._entry(match, doc),)
+
+    def _entry(self, match: tuple[int, int], doc: Doc) -> Entry:
+        return match, doc, [[match[0], *self._rarities], doc.id]

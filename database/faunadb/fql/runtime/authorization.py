@@ -334,6 +334,13 @@ def could_call_in_past(rt: Runtime, function: FunctionDefinition, args: Sequence
     return grant.always or (_is_data(rt, args) and _in_past(rt, _grant_allows, grant, args))
 
 
+def as_on_first_page(rt: Runtime, at: int | None, function: Callable[..., T], *args: Any) -> T:
+    """Call `function` with the runtime of `rt.past` if `at` is its time, or else with `rt`."""
+    if rt.past is None or rt.past_snapshot is not None or at != rt.past.runtime.view.snapshot_ts:
+        return function(rt, *args)
+    return _in_past(rt, function, *args)
+
+
 def _is_data(rt: Runtime, values: Iterable[Any]) -> bool:
     for value in values:
         rt.charge(1)

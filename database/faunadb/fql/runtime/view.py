@@ -198,6 +198,17 @@ class Search(Protocol):
     `index_terms` are values for all terms of the index, or None for documents with any terms.
     """
 
+    def count_rarities(self, lookups: Sequence[Sequence[Value]] | None) -> Sequence[int]:
+        """Return the rarity of each word among the documents with any of these `index_terms`.
+
+        None stands for all documents. The result can be empty if rarities would change no order.
+        """
+        ...
+
+    def weigh(self, rarities: Sequence[int]) -> None:
+        """Multiply the weights of the words by a result of `count_rarities`."""
+        ...
+
     def matches(
         self, index_terms: Sequence[Value] | None, after: tuple[int, int] | None
     ) -> Iterator[tuple[int, int]]:
@@ -407,8 +418,12 @@ class View(Protocol):
         *,
         at: int | None,
         charge: Callable[[], None],
+        records_counts: bool,
     ) -> Search:
-        """Return a search in a text index. `charge` is called for each examined document."""
+        """Return a search in a text index. `charge` is called for each examined document.
+
+        The entries that are only counted enter the read set if `records_counts` is true.
+        """
         ...
 
     def put(self, coll: CollectionDefinition, doc_id: int, data: Fields, ttl: Time | None) -> None:

@@ -12,8 +12,9 @@ The word list gives the weight of any word in one document with a single lookup.
 read only to verify a phrase. In a script without spaces, each character and each pair of
 neighboring characters counts as a stem.
 
-Invariants: a weight depends only on its own document. A statistic of the collection, such as the
-rarity of a word, would reveal documents that the caller cannot read, and make all writes conflict.
+Invariants: a weight depends only on its own document. A stored statistic of the collection would
+reveal documents that the caller cannot read, and make all writes conflict. Each search therefore
+counts the documents of its own words (`text_search.py`).
 """
 
 import re

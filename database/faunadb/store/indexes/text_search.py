@@ -1,11 +1,11 @@
 """Ranked search in a text index, for the documents that match all clauses of a query, or any.
 
-The score of a document is the sum of the weights of the distinct terms in the clauses that it
-matches. Results are in order of descending score, and then of ID. The search is Fagin's threshold
-algorithm: it reads each term's postings from the best one down, and scores each document that it
-meets from its word list. A match is yielded as soon as no document that has not been met can
-precede it. A page therefore reads few postings of a common word. If all clauses are required, the
-search ends with the postings of the rarest term.
+The score of a document is the sum of weight times rarity for the distinct terms in the clauses that
+it matches. Results are in order of descending score, and then of ID. The search is Fagin's
+threshold algorithm: it reads each term's postings from the best one down, and scores each document
+that it meets from its word list. A match is yielded as soon as no document that has not been met
+can precede it. A page therefore scores few documents of a common word. If all clauses are required,
+the search ends with the postings of the rarest term.
 
 Note: the postings are those at the start of the search, but a word list is read when it is needed.
 If a query changes a document before its search has met it, the new text can decide on the match.
@@ -13,10 +13,11 @@ If a query changes a document before its search has met it, the new text can dec
 
 from array import array
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from heapq import heappop, heappush, heapreplace, merge, nsmallest
 from itertools import groupby, islice
+from math import log
 
 from faunadb.model.text_query import Term, TextQuery
 from faunadb.model.values import Value
@@ -32,37 +33,88 @@ _ID = slice(_RANK + 1, -keys.SUFFIX_BYTES)
 _PASS_MATCHES = 16_000  # The matches that one pass over all word lists keeps.
 _READ_AHEAD = 8  # Most words have fewer postings, and then need no open scan.
 _EXHAUSTED = (0, -1)  # It stands for the latest posting of a list that has ended.
+# The documents that are counted for one term. If all terms are required, every match has the rare
+# ones, so their rarity matters less. Such a search also has less other work.
+COUNTED_FOR_ANY_MAX = 256
+COUNTED_FOR_ALL_MAX = 128
+COUNTED_IN_TOTAL_MAX = 8192
 
 Scan = Callable[[bytes, bytes], Iterator[Pair]]
+Count = Callable[[bytes, bytes, int], int]
 
 
 class TextSearch:
     """One search for `query` in one snapshot. `index` holds the numbers of a database and an index.
 
-    `scan` yields the live versions in a key range. `get` returns the live version of a prefix, or
-    None. `charge` is called before each scan and lookup. It implements `view.Search`.
+    `scan` yields the live versions in a key range, and `count` counts them up to a limit. `get`
+    returns the live version of a prefix, or None. `charge` is called before each scan and lookup.
+    It implements `view.Search`.
     """
 
     def __init__(
         self,
         index: tuple[int, int],
         query: TextQuery,
+        *,
         scan: Scan,
+        count: Count,
         get: Callable[[bytes], bytes | None],
         charge: Callable[[], None],
     ) -> None:
-        self._index, self._is_any = index, query.is_any
+        self._index, self._is_any, self._commonest = index, query.is_any, query.commonest_stem
         # The terms of each clause, and the phrase that must be verified, if any.
         self._clauses = [
             ([*map(_starts, clause.terms)], clause.phrase.encode() if clause.needs_text else b"")
             for clause in query.clauses
         ]
         self._terms = [*dict.fromkeys(term for terms, _ in self._clauses for term in terms)]
-        self._scan, self._get, self._charge = scan, get, charge
+        self._scan, self._count, self._get, self._charge = scan, count, get, charge
+        self._rarities = dict.fromkeys(self._terms, 1)
         self._head = keys.index_prefix(*index)
         self._word_lists = self._head + WORD_LIST
         has_phrases = any(phrase for _, phrase in self._clauses)
         self._is_one_term = len(self._terms) == 1 and not has_phrases  # Postings then suffice.
+
+    def count_rarities(self, lookups: Sequence[Sequence[Value]] | None) -> Sequence[int]:
+        if len(self._terms) < 2:
+            return ()
+        terms = self._terms + ([_starts(Term((self._commonest,)))] if self._commonest else [])
+        limit = COUNTED_FOR_ANY_MAX if self._is_any else COUNTED_FOR_ALL_MAX
+        limit = min(limit, COUNTED_IN_TOTAL_MAX // sum(map(len, terms)))
+        if lookups is None:
+            counts = self._count_in_word_lists(terms, limit)
+        else:
+            heads = dict.fromkeys(keys.terms_prefix(*self._index, one) for one in lookups)
+            found = {}
+            for term in sorted(terms, key=lambda term: -len(term[0])):  # Long words are rarer.
+                found[term] = self._count_postings(heads, term, limit)
+                if found[term] < 2 and not self._is_any:
+                    return ()  # There are no two matches to rank.
+            counts = [found[term] for term in terms]
+        return _rarities(counts, limit)[: len(self._terms)]
+
+    def weigh(self, rarities: Sequence[int]) -> None:
+        self._rarities.update(zip(self._terms, rarities, strict=False))
+
+    def _count_postings(self, heads: Iterable[bytes], term: Starts, limit: int) -> int:
+        """Estimate the number of documents that have `term`, up to `limit`."""
+        found = 0
+        for head in heads:
+            self._charge()
+            starts = [head + start for start in term]  # Most documents have all of them or none.
+            found += max(self._count(one, keys.successor(one), limit - found) for one in starts)
+            if found == limit:
+                break
+        return found
+
+    def _count_in_word_lists(self, terms: Sequence[Starts], limit: int) -> list[int]:
+        """Return the number of documents with each term, among the first `limit` documents."""
+        counts = [0] * len(terms)
+        wanted = [(n, SEPARATOR + start) for n, term in enumerate(terms) for start in term]
+        for _, word_list in islice(self._all_word_lists(), limit):
+            for number in {number for number, start in wanted if start in word_list}:
+                counts[number] += 1
+        return counts
 
     def matches(self, index_terms: Sequence[Value] | None, after: Match | None) -> Iterator[Match]:
         if not self._terms:
@@ -91,12 +143,18 @@ class TextSearch:
         score = self._score(doc_id, word_list)
         return None if score is None else (-score, doc_id)
 
+    def _all_word_lists(self) -> Iterator[tuple[int, bytes]]:
+        """Yield the ID and the word list of each document."""
+        for key, raw in self._scan(self._word_lists, keys.successor(self._word_lists)):
+            self._charge()
+            word_list = mvcc.decode_values(raw, None)[0]
+            assert isinstance(word_list, bytes)
+            yield int.from_bytes(key[_ID]), word_list
+
     def _in_all_word_lists(self, after: Match | None) -> Iterator[Match]:
         def unsorted() -> Iterator[Match]:
-            for key, raw in self._scan(self._word_lists, keys.successor(self._word_lists)):
-                self._charge()
-                doc_id = int.from_bytes(key[_ID])
-                if (score := self._score(doc_id, mvcc.decode_values(raw, None)[0])) is not None:
+            for doc_id, word_list in self._all_word_lists():
+                if (score := self._score(doc_id, word_list)) is not None:
                     yield -score, doc_id
 
         while True:
@@ -110,16 +168,18 @@ class TextSearch:
     def _ranked(self, lists: Sequence[Iterator[Match]]) -> Iterator[Match]:
         """Yield the matches in order, given the postings of each term."""
         last = [(-WEIGHT_MAX, -1)] * len(lists)  # The latest posting of each list.
-        # A list is read in proportion to the share of its documents that match. That favours the
-        # rarest term, whose end can end the search. A turn is (priority, list, postings, matches).
+        rarities = [*self._rarities.values()]
+        # A list is read in proportion to its rarity and to the share of its documents that match.
+        # That favours the rarest term, whose end can end the search. A turn is (priority, list,
+        # postings, matches).
         turns = [(0.0, number, 0, 0) for number in range(len(lists))]
         seen: set[int] = set()
         pending: list[Match] = []
-        threshold = -WEIGHT_MAX * len(lists)  # The negated best score of a document not yet met.
+        threshold = -WEIGHT_MAX * sum(rarities)  # The negated best score of a document not yet met.
         while turns:
             _, number, read, matched = turns[0]
             posting = next(lists[number], _EXHAUSTED)
-            threshold += posting[0] - last[number][0]
+            threshold += (posting[0] - last[number][0]) * rarities[number]
             last[number], doc_id = posting, posting[1]
             if posting is _EXHAUSTED:
                 if not self._is_any:
@@ -132,7 +192,8 @@ class TextSearch:
                 if (found := self._match_of(posting, self._terms[number])) is not None:
                     heappush(pending, found)
                     matched += 1
-            heapreplace(turns, ((read + 1) ** 2 / (matched + 1), number, read + 1, matched))
+            priority = (read + 1) ** 2 / (matched + 1) / rarities[number]
+            heapreplace(turns, (priority, number, read + 1, matched))
             # To reach the threshold, a document must follow the latest posting of every list.
             while pending and pending[0][0] <= threshold:
                 if pending[0] > (threshold, max([latest for _, latest in last])):
@@ -172,7 +233,8 @@ class TextSearch:
             present = [(terms, phrase) for terms, phrase in present if phrase in text]
         if len(present) < (1 if self._is_any else len(self._clauses)):
             return None
-        return sum([weights[term] for term in {term for terms, _ in present for term in terms}])
+        scored = {term for terms, _ in present for term in terms}
+        return sum([weights[term] * self._rarities[term] for term in scored])
 
     def _read(self, kind: bytes, doc_id: int) -> bytes | None:
         """Return the `WORD_LIST` or the `FOLDED_TEXT` of a document, or None if it has none."""
@@ -193,7 +255,8 @@ class _Postings:
         """Return the postings of `stem` that follow `after`, or all if it is None."""
         head = start = self._head + stem
         if after is not None:
-            start = keys.after(keys.entry_prefix(head, bytes((WEIGHT_MAX + after[0],)), after[1]))
+            rank = bytes((max(0, WEIGHT_MAX + after[0]),))
+            start = keys.after(keys.entry_prefix(head, rank, after[1]))
         return map(_posting, self._scan(start, keys.successor(head)))
 
     def of_term(self, term: Starts) -> Iterator[Match]:
@@ -229,6 +292,19 @@ class _Postings:
                     break
         read = ((rank, each) for rank in sorted(ids_by_rank) for each in sorted(ids_by_rank[rank]))
         return merge(read, *open_scans)
+
+
+def _rarities(counts: Sequence[int], limit: int) -> list[int]:
+    """Return the inverse document frequency of each term, given the numbers of their documents.
+
+    The size of the collection is not stored. Most documents are assumed to have the most common
+    term, unless its count has stopped at `limit`. Each result is at least 1.
+
+    >>> _rarities([1, 10, 40], 256), _rarities([1, 100, 256], 256)
+    ([28, 12, 1], [47, 13, 6])
+    """
+    size = 2 * limit if limit in counts else 1.1 * max(counts) + 4
+    return [round(8 * log(size / (count + 0.5))) for count in counts]
 
 
 def _starts(term: Term) -> Starts:

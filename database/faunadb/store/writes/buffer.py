@@ -1,7 +1,8 @@
 """The write buffer and read set of one query, layered over a snapshot.
 
 Invariants:
-- Every read is recorded, including lookups that find nothing.
+- Every read is recorded, including lookups that find nothing. The exception is the count with which
+  a text search estimates the rarity of a word (`first_keys`).
 - A recorded range grows as its scan is consumed, so an unfinished scan depends only on the keys
   that it has returned.
 - A scan sees the buffered writes from before it began. A query can therefore modify the set that it
@@ -12,7 +13,7 @@ Note: a buffered version has no timestamp yet, so its `ts` is None.
 
 from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
-from itertools import chain
+from itertools import chain, islice
 
 from sortedcontainers import SortedList
 
@@ -40,6 +41,7 @@ PAIR_BYTES = 17  # Log overhead per key-value pair: the timestamp and three leng
 FOUND_BYTES_MAX = 16 * 1024  # The stored versions that a query keeps, besides the last one.
 DEAD_RUN_KEYS_MIN = 32  # A shorter run of dead versions is not worth remembering.
 DEAD_RUNS_MAX = 64  # Per query.
+_FIRST_BLOCK_KEYS_MAX = 128
 
 
 class TransactionTooLarge(QueryError):
@@ -261,6 +263,25 @@ class Buffer:
                 yield block, partial(record, block)
         self._record_dead_run(span, run_after, last_dead, dead_count)
         span.last = None
+
+    def first_keys(
+        self, start: bytes, end: bytes, past: int | None, count: int, *, is_recorded: bool
+    ) -> list[bytes]:
+        """Return the first `count` keys of `live_blocks`. Only `is_recorded` makes them a read."""
+        span_count, valid_before = len(self._spans), self.valid_before
+        blocks = self.live_blocks(start, end, past, min(count, _FIRST_BLOCK_KEYS_MAX))
+        found = [] if blocks else [key for key, _ in islice(self.live_pairs(start, end), count)]
+        for block, record in blocks or ():
+            taken = block.keys[: count - len(found)]
+            found += taken
+            if record is not None:
+                record(0, len(taken))
+            if len(found) == count:
+                break
+        if not is_recorded:
+            del self._spans[span_count:]
+            self.valid_before = valid_before
+        return found
 
     def record_range_read(self, start: bytes, end: bytes) -> None:
         """Add [start, end) to the read set, for a read that bypasses this buffer."""

@@ -51,6 +51,7 @@ SCHEMA = """
       byTag: { terms: [{ field: "tags", mva: true }], values: [{ field: "box.n" }] },
       search: { text: [{ field: "words" }] },
       within: { terms: [{ field: "n" }], text: [{ field: "words" }] },
+      ofOwner: { terms: [{ field: "owner" }], text: [{ field: "words" }] },
       sorted: { values: [{ field: "n" }, { field: "text" }] },
       byGroup: { terms: [{ field: "group" }], values: [{ field: "n", order: "desc" }] } } }))
   Collection.create({ name: "U" })
@@ -228,6 +229,7 @@ class Scenario:
             f"{name}.where(.link == null)", f"{name}.where(.n == {n} || .group == 'fixed')",
             f"{name}.byGroup('other').where(.n > {n})", f"{name}.byN({n}).where(.group == 'other')",
             f"{name}.within({n}, 'red')", f"{name}.within('blue').where(.n == {n})",
+            f"{name}.{rng.choice(('search', 'ofOwner', 'within'))}('red blue', {{anyWord: true}})",
             f"[0, {self._reference()}].toSet()", f"(at ({self._time()}) {{ {name}.all() }})",
             rng.choice(("Key.all()", "Token.byDocument(U(2))", "Role.all()", "lazy()")),
         ))  # fmt: skip

@@ -22,6 +22,7 @@ from faunadb.store.catalog import definitions, index_backfill
 from faunadb.store.history.mvcc_gc import RemovalPlanner
 from faunadb.store.horizon import DAY_US
 from faunadb.store.indexes import text as text_entries
+from faunadb.store.indexes import text_search
 from faunadb.store.indexes.text import _weight, analyze
 from faunadb.store.keyspace import keys
 from faunadb.store.meter import UNMETERED
@@ -214,6 +215,18 @@ def stem_of(word: str) -> str:
     return words.stems(word, "english")[0]
 
 
+def expected_count(documents: dict[int, list[str]], stem: str, start: str) -> int:
+    """Count the documents with a stem, or the stems and other spellings that have a prefix."""
+    with_stem = with_prefix = 0
+    for fields in documents.values():
+        spellings = set(" ".join(fields).split())
+        stems = set(map(stem_of, spellings))
+        entries = [*stems, *(word for word in spellings if word != stem_of(word))]
+        with_stem += stem in stems
+        with_prefix += sum(entry.startswith(start) for entry in entries) if start else 0
+    return max(with_stem, with_prefix)
+
+
 def expected_ids(
     documents: dict[int, list[str]], text: str, *, prefix: bool, is_any: bool = False
 ) -> list[str]:
@@ -225,6 +238,10 @@ def expected_ids(
         clauses.append(({(stem_of(wanted[-1]), wanted[-1])}, ""))
     if quoted:
         clauses.append(({(stem_of(word), "") for word in quoted[1].split()}, f" {quoted[1]} "))
+    distinct = [*set().union(*[terms for terms, _ in clauses])]
+    counts = [expected_count(documents, *term) for term in distinct]
+    limit = text_search.COUNTED_FOR_ANY_MAX if is_any else text_search.COUNTED_FOR_ALL_MAX
+    rarities = dict(zip(distinct, text_search._rarities(counts, limit), strict=True))
     ranked = []
     for doc_id, fields in documents.items():
         weights: dict[str, int] = {}
@@ -253,7 +270,8 @@ def expected_ids(
             if all(map(scores.get, terms)) and any(phrase in f" {field} " for field in fields)
         ]
         if matched and (is_any or len(matched) == len(clauses)):
-            ranked.append((-sum(scores[term] for term in set().union(*matched)), doc_id))
+            score = sum(scores[term] * rarities[term] for term in set().union(*matched))
+            ranked.append((-score, doc_id))
     return [str(doc_id) for _, doc_id in sorted(ranked)]
 
 
@@ -325,7 +343,8 @@ def test_garbage_collection_removes_the_entries_of_expired_and_deleted_documents
     assert not any(key.startswith(keys.INDEXES) for key in world.kv.pairs)
 
 
-def test_first_page_reads_few_postings_of_a_common_word() -> None:
+def test_first_page_reads_few_postings_of_a_common_word(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(text_search, "COUNTED_IN_TOTAL_MAX", 50)  # in proportion to the documents
     store = store_with()
     store.data(
         """Set.sequence(0, 2000).forEach(n => T.create({
@@ -379,9 +398,13 @@ def test_search_does_not_meet_the_documents_that_its_loop_writes(search: str) ->
 
 @pytest.mark.parametrize("seed", seeds(1, 3))
 def test_long_write_that_searches_conflicts_with_each_write_that_changes_its_results(
-    seed: int,
+    monkeypatch: pytest.MonkeyPatch, seed: int
 ) -> None:
-    """The other write commits after the worker's evaluation, so it must be seen."""
+    """The other write commits after the worker's evaluation, so it must be seen.
+
+    A changed count is no conflict, so the rarities are fixed.
+    """
+    monkeypatch.setattr(text_search, "_rarities", lambda *_: [3, 1])
     rng, host = random.Random(seed), Cluster(1).elect()
     host.data(COLLECTION % "english")
 
