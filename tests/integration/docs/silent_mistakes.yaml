@@ -3,9 +3,6 @@ A value that is either `[]` or an array of documents has elements of the type An
   - 'name: ines: lines { quantity, «amountx», delivered'
   - 'name: neCount, lines: lines { «quantityx», amount, de'
   - 'name: nes { quantity, amount, «deliveredx» } }'
-The variable has the name of an argument, and a test of an argument gets no warning:
-  orders:
-  - 'type: expected = if (count == «"0"») [0, null,'
 '`order` accepts any arguments, and checks them when it runs':
   orders:
   - 'extra argument: == key).order(.firstName«, 1»).toArray() (schema)'
