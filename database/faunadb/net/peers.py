@@ -50,7 +50,7 @@ from faunadb.net.tls import (
     certificate_matches_name,
     split_name,
 )
-from faunadb.ports import Defer, Identity
+from faunadb.ports import Defer, Identity, Peers
 from faunadb.raft.entries import Configuration, MemberId, Peer
 from faunadb.raft.messages import (
     AppendEntries,
@@ -110,7 +110,7 @@ class PeerHandler(Protocol):
         ...
 
 
-class PeerNetwork:
+class PeerNetwork(Peers):
     """All peer connections of one member. Call `start`, run `run` as a task, then call `close`."""
 
     def __init__(

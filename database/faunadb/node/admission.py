@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from faunadb.errors import RateLimited, TooManyPending
 from faunadb.node.call import Call
+from faunadb.node.routing.router import Admitter
 from faunadb.node.run_queue import RunQueue
 from faunadb.node.state.callers import Callers
 from faunadb.node.state.reads import no_state_error
@@ -22,7 +23,7 @@ _OVER_SHARE = (
 )
 
 
-class Admission:
+class Admission(Admitter):
     """Decides whether a request may start. The totals count the requests that it refused."""
 
     def __init__(

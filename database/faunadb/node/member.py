@@ -24,7 +24,7 @@ from faunadb.node.cluster.clock import ClusterClock
 from faunadb.node.cluster.disk_admission import DiskAdmission, append_cost
 from faunadb.node.cluster.readiness import Readiness, Sample
 from faunadb.node.coordinator import Coordinator, ElapsedTicks, StorageService
-from faunadb.node.effects import EffectRunner
+from faunadb.node.effects import EffectHandler, EffectRunner
 from faunadb.node.fencing.enforcer import Enforcer
 from faunadb.node.leader.forwarded_writes import ForwardedWrites
 from faunadb.node.leader.leadership import Leadership
@@ -80,7 +80,7 @@ TIMEOUT_CHECK_EVERY_TICKS = 10
 
 
 @dataclass(kw_only=True, eq=False)
-class Member:
+class Member(EffectHandler):
     """A cluster member, driven by events. `wiring.create_member` creates and connects its parts."""
 
     identity: Identity

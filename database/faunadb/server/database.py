@@ -9,6 +9,7 @@ import time
 from collections.abc import Callable
 from functools import partial
 
+from faunadb.api.ports import Database
 from faunadb.api.query_statistics import QueryStatistics
 from faunadb.errors import TooManyPending
 from faunadb.net.tls import sibling_address
@@ -27,7 +28,7 @@ from faunadb.server.runtime import RunningMember
 _NOT_JOINED = "This member has not joined a cluster yet. Retry, or use another member."
 
 
-class MemberDatabase:
+class MemberDatabase(Database):
     """The implementation of `api.ports.Database`. `running` is None until the member starts."""
 
     def __init__(self, scheme: str, client_port: int) -> None:

@@ -9,6 +9,7 @@ from collections.abc import Callable
 
 from faunadb.model.codec import FEATURE_LEVEL_BASE
 from faunadb.net.frames import Rejection, RejectReason
+from faunadb.net.peers import PeerHandler
 from faunadb.node.driver import MemberDriver
 from faunadb.raft.entries import MemberId, SnapshotMeta, Term
 from faunadb.raft.messages import InstallSnapshot, Message
@@ -20,7 +21,7 @@ from faunadb.server.process.exit_codes import IDENTITY_OR_CORRUPTION, halt
 from faunadb.server.process.log import Logger
 
 
-class PeerInbox:
+class PeerInbox(PeerHandler):
     """Implements `net.peers.PeerHandler`. It calls `on_removed` if this member was removed."""
 
     def __init__(

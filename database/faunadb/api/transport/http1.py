@@ -32,7 +32,7 @@ from faunadb.api.responses import (
 )
 from faunadb.api.transport.http2 import Http2, InvalidUpgradeSettings
 from faunadb.api.transport.http_request import HEADER_OVERHEAD_BYTES, HttpRequest
-from faunadb.api.transport.intake import Intake
+from faunadb.api.transport.intake import Intake, Parser
 from faunadb.api.transport.known_heads import Head, Shape
 from faunadb.api.transport.paced_transport import PIECE_BYTES
 from faunadb.api.transport.server_state import ServerState
@@ -82,7 +82,7 @@ def _header_name(name: bytes) -> str:
     return sys.intern(name.decode("latin-1").lower())
 
 
-class Http1:
+class Http1(Parser):
     """The protocol state of one HTTP/1.1 connection.
 
     `intake` feeds it data until it calls `switch` to upgrade to HTTP/2.

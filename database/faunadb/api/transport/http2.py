@@ -37,7 +37,7 @@ from faunadb.api.responses import (
 )
 from faunadb.api.transport.frame_scanner import FRAME_BYTES_MAX, FrameScanner
 from faunadb.api.transport.http_request import HttpRequest
-from faunadb.api.transport.intake import Intake
+from faunadb.api.transport.intake import Intake, Parser
 from faunadb.api.transport.server_state import ServerState
 from faunadb.api.transport.tracing import response_traceparent
 
@@ -123,7 +123,7 @@ def _queue_body(session: ngh2.Connection, stream_id: int, data: bytes, *, is_las
         session.send_data(stream_id, data[start:end], end_stream=is_last and end >= len(data))
 
 
-class Http2:
+class Http2(Parser):
     """The protocol state of one HTTP/2 connection. `intake` feeds it data.
 
     For an upgrade from HTTP/1.1, `h2c_settings` is the HTTP2-Settings header (RFC 7540, 3.2.1). The

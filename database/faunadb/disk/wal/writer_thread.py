@@ -22,7 +22,7 @@ from queue import Empty, SimpleQueue
 
 from faunadb.disk.wal.writer import CONFIRM_AFTER_S, FRAME_BYTES_MAX, Wal
 from faunadb.histogram import Histogram
-from faunadb.ports import Defer, LogRestart
+from faunadb.ports import Defer, Log, LogRestart
 from faunadb.raft.entries import Index
 from faunadb.raft.events import Token, Write
 
@@ -30,7 +30,7 @@ QUEUE_WRITES_MAX = 1_000_000  # Raft's limit on uncommitted bytes is reached muc
 STOP_TIMEOUT_S = 60.0
 
 
-class WalThread:
+class WalThread(Log):
     """Persists writes in order and reports their completion in order.
 
     `persisted` is called on the event loop, through `call_soon_threadsafe`, with the tokens of each

@@ -13,6 +13,7 @@ from faunadb.node.call import Call
 from faunadb.node.cluster.clock import ClusterClock
 from faunadb.node.cluster.disk_admission import DiskAdmission
 from faunadb.node.cluster.write_permit import WritePermit, withheld_acknowledgement
+from faunadb.node.effects import Proposer
 from faunadb.node.leader.index_builder import BuildCounts, IndexBuilder
 from faunadb.node.leader.leader import Leader
 from faunadb.node.leader.reservations import ReservationCounts
@@ -24,7 +25,7 @@ from faunadb.node.query.engine import QueryEngine
 from faunadb.node.requests import NotLeader, Query
 from faunadb.node.routing.error_codec import encode_refusal
 from faunadb.node.routing.messages import ReadPoint, ReadPointRequest
-from faunadb.node.routing.read_points import PointDone
+from faunadb.node.routing.read_points import LeaderRole, PointDone
 from faunadb.node.state.applied import AppliedState
 from faunadb.node.tenants.audit_budget import AuditBudget
 from faunadb.node.tenants.budget import MemoryBudget
@@ -40,7 +41,7 @@ from faunadb.store.keyspace.ids import IdSource
 TAIL_BYTES_MAX = 1024 * 1024  # A new leader loads this much into its tip in about 40 ms at most.
 
 
-class Leadership:
+class Leadership(LeaderRole, Proposer):
     """This member's role as leader. Every method is safe to call on a follower.
 
     `leader` is None unless the member leads and is ready to evaluate writes. While

@@ -28,8 +28,7 @@ PointDone = Callable[[ReadPoint], None]
 class LeaderRole(Protocol):
     """The part of `leader.leadership.Leadership` that the router uses."""
 
-    @property
-    def own_id(self) -> MemberId: ...
+    own_id: MemberId
 
     @property
     def leader_id(self) -> MemberId: ...

@@ -24,6 +24,7 @@ from faunadb.node.query.metered_reader import MeteredReader
 from faunadb.node.query.program_cache import is_large
 from faunadb.node.query.responses import fill_txn_time
 from faunadb.node.requests import Access, Cancel, FeedRequest, Fql, NotReadOnly, Outcome, Query
+from faunadb.node.routing.read_points import ReadEvaluator
 from faunadb.node.state.applied import AppliedState
 from faunadb.node.state.callers import Callers, defer_id_to_leader, defer_id_to_worker
 from faunadb.node.tenants.budget import MemoryBudget, Refusal
@@ -45,7 +46,7 @@ def no_state_error() -> TooManyPending:
     return TooManyPending(message, retry_after_s=1)
 
 
-class LocalReads:
+class LocalReads(ReadEvaluator):
     """Decides which queries are read-only, and evaluates them. `pending` holds the waiting ones."""
 
     def __init__(
