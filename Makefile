@@ -95,7 +95,7 @@ fuzz: dev ## feed INPUTS=100000 random inputs to each decoder
 		tests/unit/faunadb/api/transport/test_known_heads.py tests/unit/faunadb/api/transport/test_http2.py
 
 fuzz-guided: dev ## coverage-guided fuzzing, SECONDS_EACH=60; ONLY=name selects, KEEP=1 saves inputs
-	@$(BIN)/python -c 'import atheris' 2>/dev/null || $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-build-isolation -c constraints.txt -e '.[fuzz]'
+	@$(BIN)/python -c 'import atheris' 2>/dev/null || $(UV_INSTALL) -c constraints.txt --group fuzz
 	@$(BIN)/python -m fuzz.decoders --seconds $(SECONDS_EACH) $(if $(KEEP),--keep) $(ONLY)
 
 soak: tools dev ## run random faults and operations on Kubernetes for MINUTES=120; SEED=n repeats a run

@@ -23,9 +23,10 @@ def direct_requirements() -> dict[Path, list[str]]:
     pyproject = tomllib.loads((ROOT / "pyproject.toml").read_text())
     database = pyproject["project"]["dependencies"]
     extras = pyproject["project"]["optional-dependencies"]
+    groups = pyproject["dependency-groups"]
     backend = pyproject["build-system"]["requires"]
     client = tomllib.loads((ROOT / "clients/python/pyproject.toml").read_text())["project"]
-    development = [*extras["operator"], *extras["test"], *extras["docs"], "editables"]
+    development = [*extras["operator"], *groups["test"], *groups["docs"], "editables"]
     by_name = {
         "uv": ["uv"],  # pip installs it, and it installs the others
         "build": [*backend, "pip"],

@@ -17,7 +17,7 @@ ROOT = Path(__file__).parents[2]
 SCHEMAS = {resource.kind: root_schema(resource) for resource in RESOURCES}
 PAGES = [
     ROOT / "README.md",
-    *(page for page in sorted((ROOT / "docs").rglob("*.md")) if page.parent.name != "proposals"),
+    *sorted((ROOT / "docs").rglob("*.md")),
     *sorted((ROOT / "charts/fauna-operator/templates").iterdir()),
     *sorted((ROOT / "examples").rglob("*.yaml")),
 ]
