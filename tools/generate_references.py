@@ -1,13 +1,14 @@
 """The generator of the manual's reference pages, run by `make references`.
 
 It derives the pages from the API types, the Helm values schema, the command-line definitions, the
-metric collectors and the registry of FQL functions. The pages are committed so that they can be
-read without building the site. A test fails when a committed page is out of date.
+metric collectors, the error codes and the registry of FQL functions. The pages are committed so
+that they can be read without building the site. A test fails when a committed page is out of date.
 """
 
 import copy
 import inspect
 import json
+import posixpath
 import re
 import textwrap
 from collections import Counter
@@ -27,6 +28,7 @@ from fauna_plugin.__main__ import commands as plugin_commands
 from faunadb.backup.monitor.metrics import render_archiver_metrics
 from faunadb.backup.monitor.recovery import Recovery
 from faunadb.cli.main import commands as faunadb_commands
+from faunadb.error_codes import ERROR_CODES
 from faunadb.fql.runtime.registry import DECLARATIONS
 from faunadb.histogram import Histogram
 from faunadb.node.overload.backlog import Backlog
@@ -290,9 +292,29 @@ def metrics() -> Iterator[str]:
     yield _metric_table(scrape, {"faunadb_archiver_recoverable": ("reason",)})
 
 
+def _guide_link(guide: str) -> str:
+    """Return a link from a reference page to a page or section, with its heading as the text."""
+    page, _, anchor = guide.partition("#")
+    headings = re.findall(r"^#+ (.*)", (REFERENCE.parent / page).read_text(), re.MULTILINE)
+    by_anchor = {re.sub(r"[^\w -]", "", each).lower().replace(" ", "-"): each for each in headings}
+    title = by_anchor[anchor] if anchor else headings[0]
+    return f"[{title.lstrip('0123456789. ')}]({posixpath.relpath(guide, REFERENCE.name)})"
+
+
+def errors() -> Iterator[str]:
+    """Yield the table of the client API's error codes."""
+    rows = []
+    for code, entry in sorted(ERROR_CODES.items()):
+        statuses = ", ".join(map(str, entry.statuses)) or "event"
+        reference = f" See {_guide_link(entry.guide)}." if entry.guide else ""
+        rows.append((f"`{code}`", statuses, entry.cause, entry.remedy + reference))
+    yield _table(("Code", "Status", "Cause", "Remedy"), rows)
+
+
 GENERATORS = {
     "cli.md": cli,
     "crds.md": crds,
+    "errors.md": errors,
     "fql-functions.md": fql_functions,
     "helm-values.md": helm_values,
     "metrics.md": metrics,

@@ -10,7 +10,8 @@ A violated invariant raises AssertionError instead. That is fatal to the process
 boundary contains it (`failures.py`).
 
 Errors in FQL queries are `QueryError`s. Only `api/` turns exceptions into HTTP responses. The
-constructors limit the length of every message that a client can receive.
+constructors limit the length of every message that a client can receive. Every code needs an entry
+in `error_codes.py`.
 """
 
 from collections.abc import Iterable, Iterator
