@@ -30,6 +30,7 @@ from bench.compare.figures import (
     WRITE_COSTS,
     Case,
     Figures,
+    ratio,
 )
 from bench.compare.parts import BASELINE
 
@@ -44,7 +45,8 @@ MORE_CORES = (
 )
 REPLICAS_MAX = 28  # 31 members, of which three vote
 RIVALS = ("MongoDB", "etcd", "PostgreSQL")
-SUMMARY = {  # the workload and the number of clients
+SummaryRows = dict[str, tuple[str, int | None]]
+SUMMARY: SummaryRows = {  # the workload and the number of clients
     "A page of 20 with authors, 8 clients": ("page-authors", 8),
     "A page of 20 with authors, counts and flags, 8 clients": ("page-flags", 8),
     "A page of 20 from an index, 1 client": ("page-20", None),
@@ -58,7 +60,17 @@ SUMMARY = {  # the workload and the number of clients
     "Filtering without an index": ("filtered-scan", None),
     "Sums by group, from a scan": ("grouped-sum", None),
     "Sums by group, declared in the schema": ("declared-sum", None),
+    "Backup of small documents": ("backup-small", None),
+    "Restore of small documents": ("restore-small", None),
 }
+FRONT_PAGE = {  # The README has these rows of the summary, and the worst loss of all cases.
+    ("orders-low", None),
+    ("create", 64),
+    ("read", 64),
+    ("backup-small", None),
+    ("restore-small", None),
+}
+COMPARED = (*BASIC, *APPLICATIONS, *ORDERS, *PAGES, *LARGE, *MONGODB, *RECOVERY)
 SCALING = {
     "pages": "A page of 20 issues with authors",
     "orders-low": "Order entry (`orders`), low contention",
@@ -112,7 +124,8 @@ class Report:
         self.charts: dict[str, str] = {}
         speed, cpu = "Operations per second (more is better)", "Server CPU time, µs"
         self.sections = {
-            "summary": self._summary(),
+            "front-page": self._summary(self._front_page_rows()),
+            "summary": self._summary(SUMMARY),
             "scaling": _scaling(scaling_report.read()),
             "basic": self._compared("basic", speed, BASIC, "per_second"),
             "basic-cpu": self._table(f"{cpu} per operation", BASIC, "cpu_us"),
@@ -155,14 +168,36 @@ class Report:
         figures = self._table(title.partition(" (")[0], cases, key)
         return f"![{title}]({CHARTS}/{name}.svg)\n\n{figures}"
 
-    def _summary(self) -> str:
-        """Return our throughput as a multiple of each other system's in the same part."""
+    def _speedup(self, case: Case, other: str) -> float | None:
+        """Return our speed as a multiple of another system's, or None if it was not measured."""
+        if case in RECOVERY:
+            return ratio(1, self._figures.relative(case, "seconds", other))
+        return self._figures.relative(case, "per_second", other)
+
+    def _front_page_rows(self) -> SummaryRows:
+        rows = {title: row for title, row in SUMMARY.items() if row in FRONT_PAGE}
+        speedups = {
+            speedup: case
+            for case in COMPARED
+            for other in RIVALS
+            if (speedup := self._speedup(case, other))
+        }
+        if not speedups:
+            return rows
+        case = speedups[min(speedups)]
+        worst = (case.workload, case.clients)
+        title = next((title for title, row in SUMMARY.items() if row == worst), case.title)
+        rows.pop(title, None)
+        return rows | {f"{title} (our worst result)": worst}
+
+    def _summary(self, selected: SummaryRows) -> str:
+        """Return our speed as a multiple of each other system's in the same part."""
         rows = []
-        for title, (workload, clients) in SUMMARY.items():
-            cases, cells = [Case(part, workload, clients) for part in self._parts], []
+        for title, (workload, clients) in selected.items():
+            cases = [Case(part, workload, clients) for part in self._parts]
+            cells = []
             for other in RIVALS:
-                found = (self._figures.relative(case, "per_second", other) for case in cases)
-                factor = next(filter(None, found), None)
+                factor = next(filter(None, (self._speedup(case, other) for case in cases)), None)
                 cells.append(factor and comparison(factor))
             if any(cells):
                 rows.append((title, *cells))

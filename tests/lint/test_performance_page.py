@@ -211,3 +211,21 @@ def test_example_autoscaler_adds_members_for_reads_and_not_for_writes(report: Mo
 
     assert "pages" in scaled
     assert set() == scaled & {"create", "orders-high", "replication"}
+
+
+def test_front_page_has_the_worst_loss_and_the_times_of_a_backup(
+    report: ModuleType, parts: Parts
+) -> None:
+    scan = {"workload": "index-page"}  # not a row of the summary
+    backup = {"workload": "backup-small"}
+    parts["large"]["runs"] = [run("faunadb", 1) | scan, run("postgresql", 50) | scan]
+    parts["catch-up"]["runs"] = [
+        run("faunadb", 0, seconds=6) | backup,
+        run("postgresql", 0, seconds=2) | backup,
+    ]
+
+    assert [
+        "| Durable writes, 64 clients | 2.0 times faster |  |",
+        "| Backup of small documents |  | 3.0 times slower |",
+        "| Index page of 64 (our worst result) |  | 50 times slower |",
+    ] == report.Report(parts).sections["front-page"].splitlines()[2:5]
