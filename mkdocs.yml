@@ -23,9 +23,6 @@ theme:
       primary: indigo
       toggle: {icon: material/weather-sunny, name: Switch to light mode}
 
-# Designs that are not implemented yet.
-exclude_docs: /proposals/
-
 # Pages for contributors, which ARCHITECTURE.md and CONTRIBUTING.md link to.
 not_in_nav: /internals/
 
@@ -63,6 +60,7 @@ nav:
       - tutorials/local-cluster.md
   - How-to guides:
       - Build applications:
+          - how-to/run-locally.md
           - how-to/connect.md
           - how-to/shell.md
           - how-to/console.md
@@ -70,6 +68,8 @@ nav:
           - how-to/release-application.md
           - how-to/generate-types.md
           - how-to/access-control.md
+          - how-to/passwords.md
+          - how-to/erase-data.md
           - how-to/login-services.md
           - how-to/live-queries.md
           - how-to/streams.md
@@ -115,6 +115,7 @@ nav:
           - how-to/monitor.md
           - how-to/find-expensive-queries.md
           - how-to/audit.md
+          - how-to/leaked-secret.md
           - how-to/troubleshoot.md
       - Back up and recover:
           - how-to/backup.md
@@ -196,6 +197,7 @@ nav:
       - reference/fql.md
       - reference/fsl.md
       - reference/fql-functions.md
+      - reference/errors.md
       - reference/type-checking.md
       - reference/query-planner.md
       - reference/generated-types.md

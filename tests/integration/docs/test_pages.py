@@ -204,6 +204,25 @@ def test_access_control_guide(tmp_path: Path) -> None:
     assert "ada@example.com" in values
 
 
+def test_passwords_guide(tmp_path: Path) -> None:
+    """The page's own failing lines show that old tokens, wrong codes and used codes are refused."""
+    output = run_page("how-to/passwords.md", tmp_path)
+
+    assert "\ntrue\n" in output
+
+
+def test_erase_data_guide(tmp_path: Path) -> None:
+    """`test_erasure.py` checks what the guide says about the history, backups and volumes."""
+    assert [12, 0, None] == printed_values(run_page("how-to/erase-data.md", tmp_path))
+
+
+def test_leaked_secret_guide(tmp_path: Path) -> None:
+    output = run_page("how-to/leaked-secret.md", tmp_path)
+
+    assert "the secret was rejected" in output
+    assert '"role": "server"' not in output
+
+
 def test_login_services_guide(tmp_path: Path) -> None:
     assert "https://db.fauna.com/db/" in str(run_page("how-to/login-services.md", tmp_path))
 

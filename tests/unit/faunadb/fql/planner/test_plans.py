@@ -115,6 +115,34 @@ def test_examples_of_the_guide_have_the_plans_that_it_shows() -> None:
     assert examples == [(text, plan_of(store, text)) for text, _ in examples]
 
 
+@pytest.mark.parametrize("descending", [False, True])
+@pytest.mark.parametrize("column", ["title", "year"])
+def test_guide_to_sorting_by_a_chosen_column_uses_its_index(column: str, descending: bool) -> None:
+    section = PAGE.with_name("paginate.md").read_text().partition("## Sort by a column")[2]
+    [query] = re.findall(r"(?s)let direction.*?toArray\(\)", section)
+    store = store_with(
+        "collection Book { index title { values [.title] }; index year { values [.year] } }"
+    )
+    store.data('Set.sequence(0, 200).forEach(n => Book.create({ title: "No. #{n}", year: n }))')
+
+    response = store.query(query, explain=True, column=column, descending=descending)
+
+    [plan] = response["stats"]["plans"]
+    assert column == plan["index"]
+    assert plan["documents"] <= 3
+
+
+def test_equal_values_are_read_cheaply_only_in_the_direction_of_an_index() -> None:
+    def documents_read(index: str) -> int:
+        store = store_with(f"collection Book {{ {index} }}")
+        store.data("Set.sequence(0, 200).forEach(n => Book.create({ year: n % 2 }))")
+        [plan] = plans(store, "Book.all().order(desc(.year)).take(2).toArray()")
+        return int(plan["documents"])
+
+    assert documents_read("index byYear { values [.year] }") >= 100
+    assert documents_read("index byYear { values [desc(.year)] }") <= 3
+
+
 def test_ordered_page_reads_only_its_documents(store: EngineStore) -> None:
     [plan] = plans(store, "T.where(.b == 'x' && .n > 50).order(.n).take(5).toArray()")
     assert ("byBN", 6) == (plan["index"], plan["documents"])  # The bound itself is read too.
