@@ -7,6 +7,8 @@ A value that is either `[]` or an array of documents has elements of the type An
   orders:
   - 'extra argument: == key).order(.firstName«, 1»).toArray() (schema)'
   - 'missing argument: .surname == key).order(«»).toArray() (schema)'
+  how-to/paginate.md:
+  - 'name: itle), year: direction(.«yearx») }[column]!'
 The original shows on purpose how unrelated types compare:
   reference/fql.md:
   - 'correct, with a warning: [1 < "2", 1 >= "2", null < 1, "Z" < "a"]'
@@ -43,6 +45,7 @@ The argument is optional or variadic, so the variant is another correct query:
   how-to/paginate.md:
   - 'missing argument: Book.all().order(«»).pageSize(3'
   - 'missing argument: Book.byYear(«»)'
+  - 'missing argument: Book.all().order(«»).take(2).ma'
   - 'missing argument: ks.map(.title).paginate(«»)'
   reference/fsl.md:
   - 'extra argument: actorial(5), sum(1, 2, 3«, 1»)]'
