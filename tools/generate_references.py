@@ -258,6 +258,7 @@ def metrics() -> Iterator[str]:
     member.workers.backlog = member.driver.member.state.run_queue.backlog = Backlog("")
     yield "## Member metrics"
     member_labels: dict[str, tuple[str, ...]] = {
+        "faunadb_background_share": ("work",),
         "faunadb_audit_budget_exceeded": ("budget",),
         "faunadb_authentication_failures": ("kind",),
         "faunadb_contained_failures": ("boundary",),

@@ -433,7 +433,7 @@ def _load_metrics(http_state: ServerState) -> Iterator[Metric]:
     pacer = http_state.routes.pacer
     yield gauge_by(
         "background_share",
-        "Share of the time that a backup, or an index build or a bulk update, may use now.",
+        "Share of the time that a backup may use, or the writes of an index build or bulk update.",
         "work",
         {"backup": pacer.share(BACKUP_SHARE_MIN), "write": pacer.write_share},
     )
