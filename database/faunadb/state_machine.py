@@ -16,7 +16,7 @@ Note: members split the log into different batches, so no result may depend on b
 """
 
 import hashlib
-from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from operator import neg
 from typing import Protocol, assert_never
 
@@ -31,6 +31,7 @@ from faunadb.model.codec import (
     EnableWrites,
     HashPoint,
     LeaseWorker,
+    Payload,
     Promote,
     RaiseCeiling,
     RaiseFeatureLevel,
@@ -82,7 +83,15 @@ _NOT_A_VERSION = "a written key is not a version with the transaction's timestam
 # By the length of a key, which each has already consumed.
 _HASHERS = [hashlib.blake2b(size.to_bytes(2), digest_size=16) for size in range(KEY_BYTES_MAX + 1)]
 
-HashChange = tuple[bytes, int]  # a key, and the amount that its put or deletion adds to the hash
+
+class HashChange(msgspec.Struct, frozen=True, gc=False):
+    """Some sorted keys, the amount that each put or deletion adds to the hash, and their sum."""
+
+    keys: list[bytes]
+    amounts: list[int]
+    total: int
+
+
 HashListener = Callable[[Sequence[HashChange]], None]
 
 
@@ -241,11 +250,12 @@ class StateMachine:
             return outcomes
 
     def apply_in_steps(
-        self, entries: Sequence[LogEntry]
+        self, entries: Sequence[LogEntry], decoded: Mapping[int, Payload | None] | None = None
     ) -> Generator[None, None, tuple[Outcome, ...]]:
         """Do the work of `apply`, and yield after each short step so that the caller can pause.
 
         The write transaction stays open between steps. Readers see nothing until the last one.
+        `decoded` has the payloads that the caller has already decoded, by their log index.
         """
         if not entries:
             return ()
@@ -253,7 +263,8 @@ class StateMachine:
         with self._kv.write() as writer:
             batch = self._new_batch(writer, self._record, self._supported_level)
             for entry in entries:
-                outcomes.append((yield from batch.apply(entry)))
+                payload = decoded.get(entry.index) if decoded else None
+                outcomes.append((yield from batch.apply(entry, payload)))
                 yield
             yield from batch.finish()
             self._on_hash_changes(batch.changes)
@@ -403,14 +414,14 @@ class _Batch:
         yield from self._flush_usage()
         self._writer.put_many([metadata_pair(self.record())])
 
-    def apply(self, entry: LogEntry) -> Generator[None, None, Outcome]:
+    def apply(self, entry: LogEntry, payload: Payload | None) -> Generator[None, None, Outcome]:
         """Apply an entry, and yield after each step of a large one."""
         term, index = self._applied
         assert entry.index == index + 1, "entries must be applied in order"
         assert entry.term >= term, "the term must not decrease"
         self._applied = (entry.term, entry.index)
         if entry.kind == DATA:
-            payload = decode_payload(entry.payload)
+            payload = payload or decode_payload(entry.payload)
             if not isinstance(payload, _WITH_TRANSACTIONS):
                 return (yield from self._apply_command(entry.index, payload))
             transactions = transactions_in(payload)
@@ -544,14 +555,16 @@ class _Batch:
         self._delete(list(self._writer.scan(start, end)))
 
     def _delete(self, pairs: Sequence[tuple[bytes, bytes]]) -> None:
-        self._update_hash(pairs, -1)
+        if pairs := sorted(pairs):
+            self._update_hash(pairs, -1)
         self._writer.delete_many([key for key, _ in pairs])
 
     def _update_hash(self, pairs: Sequence[tuple[bytes, bytes]], sign: int) -> None:
         hashes = map(int.from_bytes, _pair_digests(pairs))
         amounts = list(hashes if sign > 0 else map(neg, hashes))
-        self.changes += zip(map(key_of, pairs), amounts, strict=True)
-        self._hash += sum(amounts)
+        total = sum(amounts)
+        self.changes.append(HashChange([*map(key_of, pairs)], amounts, total))
+        self._hash += total
         self._count_sizes(pairs, sign)
 
     def _count_sizes(self, pairs: Sequence[tuple[bytes, bytes]], sign: int) -> None:

@@ -19,6 +19,7 @@ from faunadb.model.limits import DISABLED, READ_ONLY
 from faunadb.node.call import Call
 from faunadb.node.requests import Caller, Fql, Outcome, Query
 from faunadb.raft.entries import MemberId
+from faunadb.store.writes.effects import PART_PAIRS_MAX
 from faunadb_sim import history
 from faunadb_sim.history import Kind, Operation
 from faunadb_sim.host import Host
@@ -38,6 +39,11 @@ ITEM_SETUP = (
     'Collection.create({ name: "Item", computed_fields: { m: { body: "item => 2 * item.n" } } })',
     "Set.sequence(0, ITEMS).forEach(n => Item.byId(n) ?? Item.create({ id: n, n: n }))",
 )
+LARGE_SETUP = (
+    """Collection.create({ name: "Post",
+        indexes: { byTag: { terms: [{ field: ".tags", mva: true }] } } })""",
+)
+LARGE = f"Post.create({{ tags: Array.sequence(0, {PART_PAIRS_MAX}) }})\n"
 DROP_ITEM_INDEX = "Item.definition.update({ indexes: { byM: null } })"
 ADD_ITEM_INDEX = 'Item.definition.update({ indexes: { byM: { values: [{ field: ".m" }] } } })'
 WRITE_ITEM = "Item.byId(id)!.update({ n: n })"
@@ -273,6 +279,8 @@ class Client:
                 return PlannedOperation(name, "read", None, READ_BY_INDEX, {"number": int(number)})
             return PlannedOperation(name, "read", None, READ, register)
         slow = SLOW if self._scheduler.occurs(self._options.long_queries) else ""
+        if self._options.large_writes and self._scheduler.occurs(self._options.large_writes):
+            slow = rng.choice([SLOW, SLOW, ""]) + LARGE
         if kind == "write":
             return PlannedOperation(name, "write", value, slow + WRITE, register | {"value": value})
         old = self._last_seen(name)

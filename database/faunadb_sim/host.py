@@ -13,6 +13,7 @@ Note: a failed assertion in the member is not a simulated fault. It ends the run
 """
 
 import errno
+from collections import Counter
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import NamedTuple
@@ -32,7 +33,10 @@ from faunadb.model.codec import DisableWrites, RaiseCeiling, encode_payload
 from faunadb.node.cluster.steady_time import SteadyTime
 from faunadb.node.member import Member
 from faunadb.node.query.engine import QueryEngine
+from faunadb.node.run_queue import Work
 from faunadb.node.state.applied import AppliedState
+from faunadb.node.state.flush_queue import Decoded, StoreSteps
+from faunadb.node.tenants.tenant import TenantPath
 from faunadb.node.ticker import Ticker
 from faunadb.node.wiring import create_member
 from faunadb.ports import CURSOR_KEY_BYTES, Identity
@@ -53,6 +57,8 @@ from faunadb.raft.messages import Message
 from faunadb.raft.state import CoreConfig
 from faunadb.state_machine import Outcome
 from faunadb.store.keyspace.ports import KeyValue
+from faunadb.store.replicated.overlay import Overlay
+from faunadb.store.writes.effects import PART_PAIRS_MAX, Writes
 from faunadb_sim.disk import PowerLoss, SimDisk, SimEngines
 from faunadb_sim.durability_model import DurabilityModel
 from faunadb_sim.invariants import InvariantChecker, check_quorums_overlap
@@ -75,6 +81,8 @@ from faunadb_sim.workers import SimWorkers
 CLUSTER = b"c" * 16
 LIMITS = WalLimits(segment_bytes=128 * 1024, start_bytes=16 * 1024, memory_bytes=8 * 1024)
 BATCH_US_MAX = 150  # how long an event loop iteration collects events
+LARGE_STEP_US = 12 * US_PER_MS  # a step of a large transaction, which ends its time slice
+STORING_STEPS = 8  # for each large transaction
 CRASH_DETECTED = 0.7  # probability that a peer promptly detects the end of a process
 CHECKPOINT_EVERY_US = 3 * US_PER_S
 SLOW_CHECKPOINTS = 0.1  # probability that a checkpoint takes so long that commits may wait for it
@@ -104,14 +112,45 @@ class ObservedCore(Core):
 
 
 class ObservedState(AppliedState):
-    """An `AppliedState` that reports the applied entries and the state hash after each flush."""
+    """An `AppliedState` that reports the applied entries and the state hash after each flush.
 
+    The steps in which a large transaction is staged and stored take time, so that reads meet them.
+    """
+
+    clock: SimClock
+    coverage: Counter[str]
     on_apply: Callable[[int, Sequence[Entry]], None]
     on_flush: Callable[[int, bytes], None]
 
     def apply(self, entries: tuple[Entry, ...]) -> None:
         self.on_apply(self.applied, entries)
         super().apply(entries)
+
+    def overlay(self, tail: tuple[Entry, ...]) -> Overlay:
+        tip = super().overlay(tail)
+
+        def stage(writes: Writes) -> None:
+            Overlay.stage(tip, writes)
+            if len(writes) == PART_PAIRS_MAX:
+                self.clock.spend(LARGE_STEP_US)
+
+        vars(tip)["stage"] = stage
+        return tip
+
+    def when_readable(self, work: Work, tenant: TenantPath = ()) -> None:
+        def observed() -> None:
+            if any(index <= self._overlay.last_index for index in self.unstored.large):
+                self.coverage["read of a large entry before it is stored"] += 1
+            work()
+
+        super().when_readable(observed, tenant)
+
+    def _store(self, entries: Sequence[Entry], decoded: Decoded) -> StoreSteps:
+        """Pause before the write transaction, which `SimEngine` cannot hide from readers."""
+        for _ in range(STORING_STEPS * len(decoded)):
+            self.clock.spend(LARGE_STEP_US)
+            yield
+        return (yield from super()._store(entries, decoded))
 
     def _on_stored(self, outcomes: Sequence[Outcome]) -> None:
         super()._on_stored(outcomes)
@@ -244,6 +283,8 @@ class Process:
             is_disk_behind=self.directory.checkpoints.is_behind,
         )
         state.run_queue.guard.memory_bytes = lambda: 0
+        state.clock = host.clock
+        state.coverage = host.scheduler.coverage
         state.on_apply = partial(host.checker.applied, host.id)
         state.on_flush = partial(host.checker.state_at, host.id)
         host.checker.state_at(host.id, state.applied, state.state_hash)
@@ -597,8 +638,9 @@ class Host:
         if not self._is_batch_open:
             self._is_batch_open = True
             scheduler = self.scheduler
+            busy_us = max(0, self.clock.busy_until_us - scheduler.now_us)
             scheduler.after(
-                scheduler.uniform_us(0, BATCH_US_MAX),
+                busy_us + scheduler.uniform_us(0, BATCH_US_MAX),
                 self._batch_label,
                 self._end_batch,
                 self._gate,

@@ -8,7 +8,7 @@
 - All members apply the same entries and have the same state after the same entry.
 - No member acknowledges more than its disk holds, and none truncates a committed entry.
 - An acknowledged write is durable on a quorum.
-- Transaction timestamps follow real time.
+- Transaction timestamps follow real time, and a read sees the writes with earlier timestamps.
 - Cluster time does not follow a short jump of the wall clocks.
 
 Note: these invariants are about the whole cluster, not about one member's view. A member that was
@@ -28,6 +28,7 @@ from faunadb.raft.events import Role, Write
 from faunadb.raft.messages import AppendResponse, Message, VoteResponse
 from faunadb.raft.state import CoreConfig
 from faunadb_sim.durability_model import DurabilityModel, Terms
+from faunadb_sim.history import Operation, Outcome
 from faunadb_sim.scheduler import Violation
 
 TIME_LEAD_MAX_US = 25_000_000  # the allowance for small steps, plus one second per rapid election
@@ -283,6 +284,19 @@ def check_quorums_overlap(before: Configuration, after: Configuration) -> None:
 def _is_quorum(members: set[MemberId], configuration: Configuration) -> bool:
     groups = [group for group in (configuration.voters, configuration.voters_outgoing) if group]
     return all(2 * sum(peer.id in members for peer in group) > len(group) for group in groups)
+
+
+def check_snapshots(operations: Iterable[Operation]) -> None:
+    """Raise `Violation` if a read misses an acknowledged write with an earlier timestamp."""
+    written: dict[str, list[object]] = {}  # the values of each key so far
+    for each in sorted(operations, key=lambda each: each.ts):
+        values = written.setdefault(each.key, [])
+        if each.outcome is not Outcome.OK:
+            continue
+        if each.kind == "read" and each.result in values[:-1]:
+            raise Violation(f"the read at {each.ts} misses an earlier write: {each}")
+        if each.kind == "write" or (each.kind == "cas" and each.result):
+            values.append(each.argument if each.kind == "write" else each.argument[1])
 
 
 def check_times(responses: Iterable[tuple[int, int, int]]) -> None:

@@ -43,6 +43,7 @@ from faunadb_sim.clients import (
     IS_ITEM_INDEX_RIGHT,
     ITEM_INDEX_STATUS,
     ITEM_SETUP,
+    LARGE_SETUP,
     MODE_SETUP,
     REGISTERS,
     SETUP,
@@ -55,7 +56,7 @@ from faunadb_sim.faults import FaultInjector, SlowHardware
 from faunadb_sim.fencing.role_changes import RoleChanges, with_rare_faults
 from faunadb_sim.history import Operation
 from faunadb_sim.host import Host, Incarnation, check_same_states
-from faunadb_sim.invariants import InvariantChecker, check_times
+from faunadb_sim.invariants import InvariantChecker, check_snapshots, check_times
 from faunadb_sim.linearizable import check
 from faunadb_sim.network import Network
 from faunadb_sim.operator_model import OperatorModel
@@ -205,7 +206,8 @@ class Simulation:
             host.bootstrap(configuration)
             host.start()
         self._run_until(self._try_enable_writes, BOOTSTRAP_S, "no leader enabled writes")
-        for text in SETUP + (ITEM_SETUP if self.options.index_builds else ()):
+        setup = SETUP + (ITEM_SETUP if self.options.index_builds else ())
+        for text in setup + (LARGE_SETUP if self.options.large_writes else ()):
             self._query_until_success(text.replace("ITEMS", str(self.options.items)))
         leader = self._leader()
         self._last_bootstrap_entry = leader.member.core.last if leader is not None else NO_ENTRY
@@ -404,6 +406,7 @@ class Simulation:
             violation = check(operations)
             if violation is not None:
                 raise Violation(f"not linearizable: {violation}")
+            check_snapshots(operations)
         self.scheduler.record(
             f"=== end: states are equal, {len(succeeded)} responses are linearizable"
         )

@@ -126,12 +126,17 @@ class SimClock:
     def __init__(self, scheduler: Scheduler, skew_us: int = 0) -> None:
         self._scheduler, self.skew_us = scheduler, skew_us
         self.leap_us = 0  # a jump that it shares with a majority of the clocks
+        self.busy_until_us = 0
+
+    def spend(self, duration_us: int) -> None:
+        """Let the current work take time. The member's next batch does not end before that."""
+        self.busy_until_us = max(self.busy_until_us, self._scheduler.now_us) + duration_us
 
     def working_s(self) -> float:
         return self.monotonic_s()
 
     def monotonic_s(self) -> float:
-        return self._scheduler.now_us / US_PER_S
+        return max(self._scheduler.now_us, self.busy_until_us) / US_PER_S
 
     def uptime_us(self) -> int:
         return self._scheduler.now_us

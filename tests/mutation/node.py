@@ -9,6 +9,8 @@ STALE = f"{TESTS}/routing/test_staleness.py"
 SCHEMAS = "tests/unit/faunadb/fql/test_bounded_schemas.py"
 MEMORY = "tests/unit/faunadb/fql/test_bounded_memory.py"
 BOUNDED = f"{TESTS}/test_bounded_work.py"
+LARGE = f"{TESTS}/state/test_large_entries.py"
+REAL_WORK = f"{TESTS}/test_reasons_for_a_worker.py"
 MEDIUM = f"{TESTS}/test_medium_queries.py"
 
 MUTATIONS = (
@@ -396,16 +398,44 @@ MUTATIONS = (
     Mutation(
         name="read overtakes a staged transaction",
         file="node/leader/leader.py",
-        old="        if self._is_staging:\n            self._held.append(partial(self.read_point",
-        new="        if False:\n            self._held.append(partial(self.read_point",
-        test=f"{BOUNDED}::test_read_point_includes_staged_transaction",
+        old="        if self._is_staging:\n            first = ",
+        new="        if False:\n            first = ",
+        test=f"{BOUNDED}::test_read_point_precedes_staged_transaction_or_includes_it",
+    ),
+    Mutation(
+        name="read gets a timestamp from before an earlier write",
+        file="node/leader/timestamps.py",
+        old="self._gap.stop != self.last_us or ",
+        new="",
+        test=f"{BOUNDED}::test_timestamps_left_for_reads_end_with_the_next_write",
+    ),
+    Mutation(
+        name="read misses a large entry that is being stored",
+        file="store/replicated/overlay.py",
+        old="        if self._layers:\n",
+        new="        if False:\n",
+        test=f"{LARGE}::test_reads_agree_with_a_member_that_has_stored_everything",
+    ),
+    Mutation(
+        name="large entry stays hidden in a dead range",
+        file="store/writes/dead_ranges.py",
+        old="        self._ranges.drop_written(writes)\n",
+        new="",
+        test=f"{LARGE}::test_large_write_into_a_dead_range_is_found",
+    ),
+    Mutation(
+        name="body with many values is decoded on the event loop",
+        file="node/query/program_cache.py",
+        old=" and not is_quick_to_decode(query.body):",
+        new=" and False:",
+        test=f"{REAL_WORK}::test_body_with_many_values_is_decoded_only_in_a_worker",
     ),
     Mutation(
         name="write overtakes a staged transaction",
         file="node/leader/leader.py",
         old="elif not self.has_worker_number or self._is_staging:",
         new="elif not self.has_worker_number:",
-        test=f"{BOUNDED}::test_queries_wait_while_large_transaction_is_staged",
+        test=f"{BOUNDED}::test_writes_wait_while_large_transaction_is_staged",
     ),
     Mutation(
         name="unproven read runs in a worker that discards its writes",

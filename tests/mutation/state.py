@@ -62,8 +62,8 @@ MUTATIONS = (
     Mutation(
         name="removed pairs remain in the state hash",
         file="state_machine.py",
-        old="        self._update_hash(pairs, -1)\n",
-        new="",
+        old="self._update_hash(pairs, -1)",
+        new="pass",
         test=f"{MACHINE}::test_removed_pair_is_removed_from_state_hash",
     ),
     Mutation(

@@ -147,7 +147,7 @@ class FakeDatabase:
         """Apply a transaction that writes the given documents in the watched collection."""
         keys = [document_prefix(0, 1024, doc_id) + suffix(ts) for doc_id in doc_ids]
         self.applied = ts
-        self.written += changes_in(ts, keys, WATCHED)
+        self.written += changes_in(ts, sorted(keys))
         self.subscriptions.applied(ts, [(key, b"") for key in keys])
 
     def read_here(self, query: Query, reply: Reply) -> None:

@@ -21,7 +21,7 @@ The numbered safety rules are in `docs/internals/safety.md`.
 """
 
 import struct
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from operator import attrgetter
 from types import GenericAlias
 from typing import Annotated, Any, get_args
@@ -403,6 +403,9 @@ _WRITES_AT = {each.__struct_config__.tag: 3 for each in (Transaction, AuditedTra
 _PAYLOADS_AT = {TransactionBatch.__struct_config__.tag: 1, Replay.__struct_config__.tag: 3}
 _ARRAY_16, _ARRAY_32 = 0xDC, 0xDD  # in MessagePack
 _elements = msgspec.msgpack.Decoder(list[msgspec.Raw]).decode
+_BINARY_8, _BINARY_16 = 0xC4, 0xC5  # in MessagePack
+_WRITES_FIELD = 1 + Transaction.__struct_fields__.index("writes")  # after the tag
+_decode_pairs = msgspec.msgpack.Decoder(list[tuple[bytes, bytes]]).decode
 _payload_encoder = msgspec.msgpack.Encoder()
 _payload_decoder: msgspec.msgpack.Decoder[Payload] = msgspec.msgpack.Decoder(Payload)
 
@@ -420,6 +423,57 @@ def decode_payload(data: bytes | memoryview) -> Payload:
         return _payload_decoder.decode(data[1:])
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
         raise Malformed(f"cannot decode payload: {error}") from error
+
+
+def encode_writes(writes: Sequence[tuple[bytes, bytes]]) -> bytes:
+    """Encode a part of a transaction's writes for `join_writes`."""
+    return b"".join(map(_payload_encoder.encode, writes))
+
+
+def join_writes(transaction: Transaction, parts: Sequence[bytes]) -> bytes:
+    """Return the payload of a transaction whose writes are already encoded in `parts`."""
+    head = encode_payload(msgspec.structs.replace(transaction, writes=()))
+    fields = _elements(head[1:])
+    array = bytes((_ARRAY_32,)), len(transaction.writes).to_bytes(4), *parts
+    return b"".join([head[:2], *fields[:_WRITES_FIELD], *array, *fields[_WRITES_FIELD + 1 :]])
+
+
+def split_writes(
+    data: bytes | memoryview, count: int
+) -> tuple[Transaction, Iterator[list[tuple[bytes, bytes]]]]:
+    """Decode a payload that `is_transaction` without its writes.
+
+    The iterator decodes those in parts of `count`. Both raise `Malformed`.
+    """
+    try:
+        fields = _elements(data[1:])
+        writes = memoryview(fields[_WRITES_FIELD])
+    except (msgspec.DecodeError, IndexError, RecursionError) as error:
+        raise Malformed(f"cannot decode payload: {error}") from error
+    head = _payload_encoder.encode([*fields[:_WRITES_FIELD], (), *fields[_WRITES_FIELD + 1 :]])
+    (transaction,) = transactions_in(decode_payload(bytes(data[:1]) + head))
+    return transaction, _decode_writes(writes, count)
+
+
+def _decode_writes(array: memoryview, count_max: int) -> Iterator[list[tuple[bytes, bytes]]]:
+    """Find the end of each part by the lengths of its binaries, because msgspec cannot stop."""
+    end = {_ARRAY_16: 3, _ARRAY_32: 5}.get(array[0], 1)
+    try:
+        while (start := end) < len(array):
+            count = 0
+            while count < count_max and end < len(array):
+                count += 1
+                end = _after_binary(array, _after_binary(array, end + 1))
+            yield _decode_pairs(bytes((_ARRAY_32,)) + count.to_bytes(4) + array[start:end])
+    except (msgspec.DecodeError, IndexError) as error:
+        raise Malformed(f"cannot decode payload: {error}") from error
+
+
+def _after_binary(data: memoryview, at: int) -> int:
+    if data[at] == _BINARY_8:
+        return at + 2 + data[at + 1]
+    start = at + (3 if data[at] == _BINARY_16 else 5)
+    return start + int.from_bytes(data[at + 1 : start])
 
 
 def transactions_in(payload: Payload | None) -> tuple[Transaction, ...]:
@@ -503,6 +557,11 @@ def is_routine(data: bytes | memoryview) -> bool:
 def is_of_unknown_kind(data: bytes | memoryview) -> bool:
     """Return whether an encoded payload has a tag that only a later version can have written."""
     return len(data) > 2 and data[0] == FORMAT_VERSION and data[2] not in _TAGS
+
+
+def is_transaction(data: bytes | memoryview) -> bool:
+    """Return whether an encoded payload is a single transaction, which may be audited."""
+    return len(data) > 2 and data[2] in (Transaction.__struct_config__.tag, _AUDITED_TAG)
 
 
 def is_audited(data: bytes | memoryview) -> bool:

@@ -134,7 +134,7 @@ class Member(EffectHandler):
         `has_backlog` is true.
         """
         if self.state.unstored.is_flushing:
-            self.state.unstored.continue_flush()
+            self.state.continue_flush()
             self.leadership.check_worker_number()
         self._pace_apply()
         self.router.admit()  # against the queue that the queries met on arrival

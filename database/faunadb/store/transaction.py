@@ -25,7 +25,7 @@ from faunadb.store.replicated.metadata import read_metadata
 from faunadb.store.schema import load_schema, schema_version
 from faunadb.store.writes.buffer import Buffer
 from faunadb.store.writes.document_writes import as_stored, name_replaced
-from faunadb.store.writes.effects import Effects
+from faunadb.store.writes.effects import PART_PAIRS_MAX, Effects
 from faunadb.store.writes.freeing_writes import only_frees_space
 from faunadb.store.writes.saved_view import SavedView, look_up
 
@@ -260,7 +260,10 @@ class QueryView(ReadView):
             bump_schema_version(self._buffer)
         own, writes, deferred = self._buffer.own, [], []
         stored = self._buffer.growth_bytes
-        for entry_prefix, entry in own.items():
+        # The leader and the members handle many keys much faster if they are in order.
+        for entry_prefix, entry in (
+            sorted(own.items()) if len(own) > PART_PAIRS_MAX else own.items()
+        ):
             if entry.deferred is None:
                 # Compression comes last, so every limit has counted the uncompressed size.
                 is_small = len(entry.raw) < COMPRESSED_FROM_BYTES
@@ -290,4 +293,5 @@ class QueryView(ReadView):
                 else ()
             ),
             growth_bytes=self._buffer.growth_bytes,
+            may_have_secret=self._buffer.is_audited,
         )

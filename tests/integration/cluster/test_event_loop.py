@@ -6,6 +6,7 @@ between two ticks. Run with `-s` to see the measurements.
 Note: CPU starvation, or an fsync that takes 500 ms, also causes elections.
 """
 
+import base64
 import contextlib
 import os
 import random
@@ -21,9 +22,10 @@ from typing import Any
 
 import pytest
 
+from support.fql.workers import ZERO_IN_WORKER
 from support.process.cluster import ROOT, SECRET, Cluster, MemberProcess, cluster
 from support.process.markers import needs_root
-from support.process.memory_limit import memory_limit
+from support.process.memory_limit import cpu_limit, memory_limit
 
 pytestmark = [pytest.mark.process, pytest.mark.extended, pytest.mark.alone]
 MIB = 1024 * 1024
@@ -148,6 +150,40 @@ def test_one_large_transaction(count: int, indexes: str) -> None:
 
         for member in members.members:
             assert count - 1 == run(member, "Row.all().last()!.n")
+
+
+LARGEST = {
+    "keys": ("{}", "Set.sequence(0, 450000).forEach(i => Row.create({id: i}))"),
+    "index entries": (
+        '{byTag: {terms: [{field: "tags", mva: true}]}}',
+        "Set.sequence(0, 13000).forEach(i => Row.create({id: i, tags: Array.sequence(i, i + 20)}))",
+    ),
+    "bytes": (
+        "{}",
+        (
+            f'let text = "{base64.b64encode(os.urandom(111_000)).decode()}"\n'
+            "Set.sequence(0, 150).forEach(i => Row.create({id: i, data: Bytes(text)}))"
+        ),
+    ),
+}
+
+
+@needs_root
+@pytest.mark.parametrize("kind", LARGEST)
+def test_largest_transaction_with_a_quarter_of_a_cpu(kind: str) -> None:
+    indexes, text = LARGEST[kind]
+    with contextlib.ExitStack() as stack:
+        limits = {n: stack.enter_context(cpu_limit(0.25)) for n in (1, 2, 3)}
+        programs = {n: limit.program for n, limit in limits.items()}
+        members = stack.enter_context(cluster(3, programs=programs))
+        leader = stack.enter_context(stable_leader(members, LOOP_CPU_S_MAX / 2))
+        run(leader, f'Collection.create({{name: "Row", indexes: {indexes}}})')
+
+        run(leader, text)
+
+        for member in members.members:
+            assert "0" == run(member, "Row.all().first()!.id")
+            assert 0 == run(member, ZERO_IN_WORKER)  # It waits for the store.
 
 
 @needs_root

@@ -180,11 +180,14 @@ def test_applying_commutes_with_restricting_to_any_keys(
 def test_reported_hash_changes_sum_to_the_hash_of_each_pair(
     log_steps: list[tuple[int, int, int]], batch_size: int
 ) -> None:
-    log, kv, changes = build_log(log_steps), MemoryKeyValue(), list[HashChange]()
-    machine = StateMachine(kv, on_hash_changes=changes.extend)
+    log, kv, reported = build_log(log_steps), MemoryKeyValue(), list[HashChange]()
+    machine = StateMachine(kv, on_hash_changes=reported.extend)
     for first in range(0, len(log), batch_size):
         machine.apply(log[first : first + batch_size])
 
+    assert all(each.keys == sorted(each.keys) for each in reported)
+    assert all(each.total == sum(each.amounts) for each in reported)
+    changes = [pair for each in reported for pair in zip(each.keys, each.amounts, strict=True)]
     for key in {key for key, _ in changes} | {key for key in kv.pairs if key[:1] != META}:
         expected = StateHash()
         expected.add([(key, kv.pairs[key])] if key in kv.pairs else [])

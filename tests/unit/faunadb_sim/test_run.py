@@ -93,6 +93,17 @@ def test_index_is_built_in_parts_while_leadership_moves() -> None:
     assert result.coverage["build step in parts"]
 
 
+@pytest.mark.slow
+def test_reads_meet_large_transactions_while_leadership_moves() -> None:
+    options = msgspec.structs.replace(
+        fault_free_options(), large_writes=0.03, transfers=1.0, clients=4, fault_phase_s=3
+    )
+    result = Simulation(1, options=options).run()
+
+    assert "" == result.violation
+    assert result.coverage["read of a large entry before it is stored"]
+
+
 def test_clogged_links_overflow_and_bare_quorum_accepts_write() -> None:
     """Held-back messages fill a link. Afterwards, two of three members suffice for a write."""
     options = msgspec.structs.replace(

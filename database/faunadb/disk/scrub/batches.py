@@ -14,6 +14,7 @@ The batches take turns between three queues. In each, the range that was read lo
 Invariants: one batch is open at a time. Only `Batch.read` may run off the thread that commits.
 """
 
+from bisect import bisect_left
 from collections.abc import Callable, Container, Iterable, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, field
@@ -26,7 +27,7 @@ from faunadb.disk.live_state import LiveState
 from faunadb.disk.ports import BulkReader, Engine
 from faunadb.disk.scrub.range_hashes import RANGES_MAX, HashRange, RangeHashes, Urgency
 from faunadb.errors import Corrupt
-from faunadb.state_machine import StateHash, add_to_hash
+from faunadb.state_machine import HashChange, StateHash, add_to_hash
 from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.mvcc import Pair
 from faunadb.store.keyspace.pairs import blocks_before, take_pairs, without_prefixes
@@ -152,7 +153,7 @@ class Scrub:
         table, found, (start, end) = self._table, batch.found, batch.span
         recent, table.recent = table.recent or [], None
         read_end = found.rest_start or end
-        added = sum([change for key, change in recent if _contains((start, read_end), key)])
+        added = sum([_added_to((start, read_end), change) for change in recent])
         part = HashRange(
             start, add_to_hash(found.hash, added), found.size_bytes, batch.began_s, bool(added)
         )
@@ -272,8 +273,12 @@ def _verify_cache(reader: BulkReader, span: _Span, on_disk: Sequence[Pair]) -> N
             raise Corrupt("state", f"the page cache differs from the disk at key {key.hex()}")
 
 
-def _contains(span: _Span, key: bytes) -> bool:
-    return span[0] <= key and (span[1] is None or key < span[1])
+def _added_to(span: _Span, change: HashChange) -> int:
+    """Return the amount that a change adds to the hash of the keys in `span`."""
+    start, end = span
+    first = bisect_left(change.keys, start)
+    last = len(change.keys) if end is None else bisect_left(change.keys, end)
+    return change.total if last - first == len(change.keys) else sum(change.amounts[first:last])
 
 
 def _hash_mismatch(ranges: Sequence[HashRange], last: int) -> Corrupt:

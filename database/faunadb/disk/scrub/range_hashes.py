@@ -59,8 +59,13 @@ class RangeHashes:
     def add(self, changes: Sequence[HashChange]) -> None:
         """Add the changes of a commit. Call this before a checkpoint can pin that commit."""
         starts, added = self._starts, self._added
-        for key, change in changes:
-            added[bisect_right(starts, key) - 1] += change
+        for change in changes:
+            number = bisect_right(starts, change.keys[0]) - 1
+            if number == bisect_right(starts, change.keys[-1]) - 1:
+                added[number] += change.total
+            else:
+                for key, amount in zip(change.keys, change.amounts, strict=True):
+                    added[bisect_right(starts, key) - 1] += amount
         if self.recent is not None:
             self.recent += changes
 

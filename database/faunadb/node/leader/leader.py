@@ -17,13 +17,14 @@ sees it, and together they become one log entry (`proposals.py`).
 
 A transaction with many writes is added to the tip in steps, so that heartbeats continue (safety
 rule 29). Its timestamp is already issued, so everything that needs a later one is held until then.
+Reads continue with timestamps that were left unused before it (safety rule 8).
 
 The safety rules are listed in `docs/internals/safety.md`.
 
 Invariants: no asyncio and no I/O. `EffectRunner` proposes the collected payloads to Raft.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from functools import partial
 
 import msgspec
@@ -48,6 +49,7 @@ from faunadb.model.codec import (
     RequestId,
     RoleEntry,
     Transaction,
+    encode_writes,
 )
 from faunadb.node.call import Call
 from faunadb.node.cluster.clock import ClusterClock
@@ -57,6 +59,7 @@ from faunadb.node.cluster.write_permit import (
     WritePermit,
     withheld_acknowledgement,
 )
+from faunadb.node.freeing import free_later
 from faunadb.node.leader.index_builder import StepParts
 from faunadb.node.leader.proposals import PROPOSALS_PENDING_MAX, Proposals, Share
 from faunadb.node.leader.read_index import ReadIndexBatcher
@@ -113,6 +116,7 @@ from faunadb.store.writes.increments import PART_INCREMENTS_MAX
 UNLOGGED_RESPONSES_BYTES_MAX = 2 * 1024 * 1024
 # A write that waits for space is answered this long before the sender reports an unknown outcome.
 SPACE_WAIT_MARGIN_S = 0.25
+KEYS_PER_READ = 8  # A member stages at least this many keys in the time that one read takes.
 
 
 class _WriteWaitingForSpace(msgspec.Struct):
@@ -270,13 +274,14 @@ class Leader:
         if writes and 0 < len(evaluated.effects.increments) <= PART_INCREMENTS_MAX:
             evaluated = self._tip.with_totals(evaluated, ts)
             share = _share(write.query, evaluated)
+        cost = _cost(evaluated)
         if writes and evaluated.effects.increments:  # They are resolved in steps.
-            self._propose_alone(write, evaluated, ts, _cost(evaluated))
-        elif not evaluated.effects.audit and self.proposals.reserve(cost := _cost(evaluated)):
+            self._propose_alone(write, evaluated, ts, cost)
+        elif not evaluated.effects.audit and self.proposals.reserve(cost):
             sealed = self._tip.seal(evaluated, ts) if writes else ()
             self._propose_write(write, evaluated, ts, cost, sealed, share=share)
         else:
-            self._propose_alone(write, evaluated, ts, _cost(evaluated))
+            self._propose_alone(write, evaluated, ts, cost)
 
     def _propose_write(
         self,
@@ -331,14 +336,16 @@ class Leader:
             done(0, Index(0))
             return
         if self._is_staging:
-            self._held.append(partial(self.read_point, count, 0, done))
-            return
-        if count:
+            first = self.timestamps.take_from_gap(count)
+            if not first:
+                self._held.append(partial(self.read_point, count, 0, done))
+                return
+        elif count:
             first = self.timestamps.issue(self._cluster_clock.now_us(), count)
-            if ceiling := self.timestamps.raise_ceiling_above(first + count - 1):
-                self.propose(ceiling)
         else:
             first = self.timestamps.time_us
+        if count and (ceiling := self.timestamps.raise_ceiling_above(first + count - 1)):
+            self.propose(ceiling)
         index = self.proposals.last
         self.read_index.join(lambda ok: done(first, index) if ok else done(0, Index(0)))
 
@@ -562,7 +569,7 @@ class Leader:
         attempts_left = attempt.attempts_left
         query = write.query
         now_us = self._cluster_clock.now_us()
-        ts = self.timestamps.issue(now_us)
+        ts = self.timestamps.issue_after_gap(now_us, _reads_during_staging(outcome))
         retries = query.attempts_max - attempts_left
         conflict = Conflict(outcome, self._clock.monotonic_s() - attempt.started_s, ts)
         if _is_request_id_expired(query, ts):
@@ -599,17 +606,16 @@ class Leader:
             write.done(refusal)
             return
         verdict = self._disk_admission.check(cost, only_deletes=only_deletes)
+        encoded: list[bytes] = []  # the parts that have been staged
 
         def propose(writes: Writes) -> None:
             share = _share(write.query, evaluated)
             self._propose_write(write, evaluated, ts, cost, writes, share=share)
-            self.proposals.close_entry()
+            self.proposals.close_entry(encoded)
 
         def parts() -> Iterator[Writes]:
             nonlocal evaluated
-            if evaluated.effects.increments:
-                evaluated = yield from self._tip.with_totals_in_steps(evaluated, ts)
-            yield from self._tip.stage(evaluated, ts)
+            evaluated = yield from self._stage_parts(evaluated, ts, encoded)
 
         needs_steps = cost.pairs > PART_PAIRS_MAX or evaluated.effects.increments
         if verdict is SpaceVerdict.FITS and evaluated.writes and needs_steps:
@@ -624,6 +630,20 @@ class Leader:
             write.done(TooManyPending(THROTTLED, retry_after_s=1))
         else:
             write.done(TooManyPending(NO_SPACE_LEFT if only_deletes else NO_SPACE))
+
+    def _stage_parts(
+        self, evaluated: Evaluated, ts: int, encoded: list[bytes]
+    ) -> Generator[Writes, None, Evaluated]:
+        """Yield each part as it joins the tip and `encoded`. Return `evaluated` with its totals."""
+        if evaluated.effects.increments:
+            evaluated = yield from self._tip.with_totals_in_steps(evaluated, ts)
+        for part in self._tip.stage(evaluated, ts):
+            encoded.append(encode_writes(part))
+            yield part
+        effects = evaluated.effects
+        for items in (effects.writes, effects.deferred, effects.reads.points, effects.reads.ranges):
+            free_later(self._run_queue, items)
+        return evaluated
 
     def _stage(
         self,
@@ -700,6 +720,12 @@ def _cost(evaluated: Evaluated) -> WriteCost:
         len(effects.writes) + len(effects.deferred),
         sum(map(len, map(key_of, effects.writes))),
     )
+
+
+def _reads_during_staging(evaluated: Evaluated) -> int:
+    """Return the number of timestamps to leave for the reads that overtake a transaction."""
+    count = len(evaluated.effects.writes) + len(evaluated.effects.deferred)
+    return count // KEYS_PER_READ if count > PART_PAIRS_MAX else 0
 
 
 def _share(query: Query, evaluated: Evaluated) -> Share:

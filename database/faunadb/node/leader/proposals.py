@@ -21,6 +21,7 @@ from faunadb.model.codec import (
     RequestId,
     Transaction,
     encode_payload,
+    join_writes,
     payload_of,
 )
 from faunadb.node.call import Call
@@ -90,7 +91,7 @@ class Proposals:
     def append(self, payload: Payload) -> Index:
         """Add an entry for which no client waits, and return its index."""
         self.close_entry()
-        self._encode(payload)
+        self._add_payload(encode_payload(payload))
         return self.last
 
     def reserve(self, cost: WriteCost) -> bool:
@@ -132,10 +133,17 @@ class Proposals:
             self._requests[transaction.request] = proposal
         return entry.index
 
-    def close_entry(self) -> None:
-        """Encode the open entry, if there is one, and claim its disk space."""
+    def close_entry(self, parts: Sequence[bytes] = ()) -> None:
+        """Encode the open entry, if there is one, and claim its disk space.
+
+        If it has a single transaction, `parts` may be the results of `encode_writes` for it.
+        """
         if self._open is not None:
-            self._encode(payload_of(self._transactions))
+            if parts:
+                (transaction,) = self._transactions
+                self._add_payload(join_writes(transaction, parts))
+            else:
+                self._add_payload(encode_payload(payload_of(self._transactions)))
             self._disk_admission.claim(self._open.index, self._cost)
             self._open = None
             self._transactions = []
@@ -191,8 +199,7 @@ class Proposals:
             self._release(entry)
             _fail(entry.proposals)
 
-    def _encode(self, payload: Payload) -> None:
-        encoded = encode_payload(payload)
+    def _add_payload(self, encoded: bytes) -> None:
         self._payloads.append(encoded)
         self.payload_bytes += len(encoded)
 

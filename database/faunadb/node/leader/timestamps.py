@@ -23,6 +23,7 @@ class LeaderTimestamps(TimestampCounter):
         super().__init__(start_above)
         self._ceiling_us = ceiling_us  # the highest ceiling inherited or proposed
         self._cluster_clock = cluster_clock
+        self._gap = range(0)  # the unused timestamps that `issue_after_gap` has skipped
 
     @property
     def time_us(self) -> int:
@@ -32,6 +33,23 @@ class LeaderTimestamps(TimestampCounter):
         accept an ID whose record has expired, and would reject a new ID (safety rules 5 and 11).
         """
         return max(self._cluster_clock.now_us() or 0, self.last_us)
+
+    def issue_after_gap(self, now_us: int | None, count: int) -> int:
+        """Issue a timestamp, and leave the `count` timestamps before it for `take_from_gap`."""
+        first = self.issue(now_us, count + 1)
+        self._gap = range(first, self.last_us)
+        return self.last_us
+
+    def take_from_gap(self, count: int) -> int:
+        """Issue `count` timestamps before the last one, and return the first, or 0 if too few fit.
+
+        The transaction with the last timestamp must not be in the log yet (safety rule 8).
+        """
+        if self._gap.stop != self.last_us or len(self._gap) < max(1, count):
+            return 0
+        first = self._gap.start
+        self._gap = self._gap[count:]
+        return first
 
     def ceiling_for(self, ts: int) -> int:
         """Return the ceiling that a transaction at `ts` carries. The caller must propose it."""

@@ -20,10 +20,10 @@ from faunadb.fql.runtime.budget import OverBudget
 from faunadb.model.codec import Command, QueryResponse, RemoveVersions, Standby, Transaction
 from faunadb.model.role import Role
 from faunadb.node.call import Call
+from faunadb.node.freeing import free_later
 from faunadb.node.overload.loop_guard import CoolingDown
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.query.metered_reader import MeteredReader
-from faunadb.node.query.program_cache import is_large
 from faunadb.node.requests import Evaluated, Query
 from faunadb.node.state.applied import AppliedState
 from faunadb.node.workers.jobs import Workers
@@ -44,6 +44,7 @@ from faunadb.store.replicated.overlay import Overlay
 from faunadb.store.schema import SchemaCache
 from faunadb.store.transaction import QueryView
 from faunadb.store.writes.effects import (
+    PART_PAIRS_MAX,
     Effects,
     ReadSet,
     Writes,
@@ -107,8 +108,6 @@ class LeaderTip:
         A query that is known to need a worker is tried only `after_conflict`, or if another member
         has hashed its password.
         """
-        if is_large(write.query.kind):
-            raise OverBudget
         if write.hashed is not None:
             return self._evaluate_with_hash(write, ts)
         if after_conflict:
@@ -290,6 +289,7 @@ class LeaderTip:
         """
         for part in seal_in_parts(evaluated.effects, ts):
             self._overlay.stage(part)
+            self._check_schema(part)
             yield part
 
     def append(self, index: Index, payload: Command | None) -> None:
@@ -303,7 +303,11 @@ class LeaderTip:
         if index != self._overlay.last_index:
             self.append(index, None)
         self._overlay.extend(transaction)
-        if changes_schema(transaction.writes):
+        if len(transaction.writes) <= PART_PAIRS_MAX:  # A larger one has passed `stage`.
+            self._check_schema(transaction.writes)
+
+    def _check_schema(self, writes: Writes) -> None:
+        if changes_schema(writes):
             self._schemas.forget_latest()
 
     def find(self, query: Query) -> IdempotencyRecord | None:
@@ -354,7 +358,8 @@ class LeaderTip:
     def _view(self) -> "_TipView":
         if self._open_view is None:
             self._open_view = _TipView(self._state.kv, self._overlay)
-            self._overlay.prune(self._open_view.stored_index)
+            for writes in self._overlay.prune(self._open_view.stored_index):
+                free_later(self._state.run_queue, writes)
         return self._open_view
 
 

@@ -8,8 +8,9 @@ an event stream or a live query is open. These learn of a transaction when reads
 The member starts a flush after half a second, or once the queue `is_due`. A flush starts at once
 for an entry that changes the catalog or a setting, and before a worker reads the store.
 
-A flush can pause (see `flush_queue.py`). Until it ends, reads wait unless the overlay can hold the
-entries, and properties such as `last_ts` may lag behind `applied`.
+A flush can pause (see `flush_queue.py`). The overlay is then filled in time slices of its own, so
+that reads do not wait for the end of the flush (safety rule 8 in `docs/internals/safety.md`).
+Properties such as `last_ts` may lag behind `applied` meanwhile.
 
 Invariants: a read returns what it would return after a flush. The overlay continues the store
 without a gap, and holds no change to a schema or to the metadata other than its times.
@@ -26,16 +27,20 @@ from itertools import chain
 from faunadb.failures import mark_fatal
 from faunadb.model.codec import (
     FEATURE_LEVEL,
+    HashPoint,
     Payload,
     Transaction,
     decode_payload,
+    encode_payload,
     highest_us_in,
     is_routine,
+    is_transaction,
     transactions_in,
 )
 from faunadb.model.schema import Schema
-from faunadb.node.run_queue import RunQueue, Work
-from faunadb.node.state.flush_queue import FlushQueue
+from faunadb.node.freeing import free_later
+from faunadb.node.run_queue import SLICE_S, RunQueue, Work
+from faunadb.node.state.flush_queue import Decoded, FlushQueue, StoreSteps
 from faunadb.node.state.read_watches import ReadWatches
 from faunadb.node.state.recent_mismatches import RecentMismatches
 from faunadb.node.state.subscriptions import Subscriptions
@@ -54,6 +59,7 @@ from faunadb.state_machine import Outcome as EntryOutcome
 from faunadb.store.history.change_cache import KEYS_MAX, ChangeCache
 from faunadb.store.history.changes import Change, EventPosition, KeyRange
 from faunadb.store.keyspace.blocks import key_of
+from faunadb.store.keyspace.pairs import SortedPairs
 from faunadb.store.keyspace.ports import KeyValue, Reader
 from faunadb.store.replicated.metadata import Lease, StateMetadata
 from faunadb.store.replicated.mismatches import Mismatch
@@ -61,6 +67,9 @@ from faunadb.store.replicated.overlay import WINDOW_BYTES_MAX, Overlay
 from faunadb.store.schema import SchemaCache
 from faunadb.store.writes.dead_ranges import StoredDeadRanges
 from faunadb.store.writes.effects import changes_schema
+
+_HASH_POINT = encode_payload(HashPoint())
+_Waiting = deque[tuple[Index, Work, TenantPath]]  # work, and the entry that it waits for
 
 
 class AppliedState:
@@ -92,13 +101,10 @@ class AppliedState:
         self.new_hashes: list[Hashed] = []  # until they are reported to the other members
         self.mismatches = RecentMismatches()
         self.transactions_total = 0  # stored since this process started
-        self.unstored = FlushQueue(
-            lambda entries: self._machine.apply_in_steps(entries),  # noqa: PLW0108 - see `reopen`
-            self._on_stored,
-            clock.monotonic_s,
-            is_disk_behind,
-        )
-        self._waiting_for_store: deque[tuple[Index, Work, TenantPath]] = deque()
+        self.unstored = FlushQueue(self._store, self._on_stored, clock.monotonic_s, is_disk_behind)
+        self._now_s = clock.monotonic_s
+        self._waiting_for_store = _Waiting()
+        self._waiting_for_overlay = _Waiting()
         self.run_queue = RunQueue(clock)
         self.subscriptions = Subscriptions(self)
         self.watches = ReadWatches(self, clock)
@@ -175,6 +181,16 @@ class AppliedState:
         """Write applied entries to the store for one time slice, unless a flush has paused."""
         self.unstored.start_flush()
 
+    def continue_flush(self) -> None:
+        """Give a paused flush one time slice, unless the overlay is needed and uses that up."""
+        is_late = False
+        if self._waiting_for_overlay or self.subscriptions or self.watches.clients:
+            until_s = self._now_s() + SLICE_S
+            is_late = any(self._now_s() >= until_s for _ in self._fill_overlay())
+            self._resume(self._waiting_for_overlay, self._overlay.last_index)
+        if not is_late:
+            self.unstored.continue_flush()
+
     def when_stored(self, work: Work, tenant: TenantPath = ()) -> None:
         """Run `work` once every entry applied so far is in the store."""
         self.start_flush()
@@ -187,8 +203,12 @@ class AppliedState:
         """Run `work` once `read` shows every entry applied so far."""
         if self.readable == self.applied:
             work()
-        else:
-            self.when_stored(work, tenant)
+        else:  # A flush has paused.
+            self._waiting_for_overlay.append((self.applied, work, tenant))
+
+    def _resume(self, waiting: _Waiting, reached: int) -> None:
+        while waiting and waiting[0][0] <= reached:
+            self.run_queue.defer(*waiting.popleft()[1:])
 
     def read(self) -> AbstractContextManager[Reader]:
         """Open a reader of the store and the overlay.
@@ -208,7 +228,7 @@ class AppliedState:
         while self._overlay.last_index < self.applied:
             entry = self.unstored.entries[self._overlay.last_index - self.stored]
             try:
-                is_added = self._add_to_overlay(entry)
+                is_added = not self.unstored.is_due and self._add_to_overlay(entry)
             except Exception as error:
                 mark_fatal(error)  # The caller can be a read.
                 raise
@@ -217,23 +237,40 @@ class AppliedState:
                 break
         return self._overlay
 
+    def _fill_overlay(self) -> Iterator[None]:
+        """Add the applied entries that the overlay can hold, and yield after each short step."""
+        while self._overlay.last_index < self.applied:
+            entry = self.unstored.entries[self._overlay.last_index - self.stored]
+            if (large := self.unstored.large.get(entry.index)) is not None:
+                yield from large.decode()
+            if not self._add_to_overlay(entry):
+                return
+            yield
+
     def _add_to_overlay(self, entry: Entry) -> bool:
-        if self.unstored.is_due or not _is_deferrable(entry):
+        large = self.unstored.large.get(entry.index)
+        if not _fits_overlay(entry) or (large and large.transaction is None):
             return False
-        payload = _payload(entry)
+        payload = large.transaction if large else _payload(entry)
         writes = _writes_of(transactions := transactions_in(payload))
         if changes_schema(writes):
             return False
-        self._overlay.append((entry.term, entry.index), payload)
+        if large:
+            self._overlay.append_large((entry.term, entry.index), *transactions)
+        else:
+            self._overlay.append((entry.term, entry.index), payload)
         self._on_readable(writes, self._overlay.last_ts)
         self._notify(transactions)
         return True
 
-    def _on_readable(self, writes: list[tuple[bytes, bytes]], last_ts: int) -> None:
+    def _on_readable(self, writes: Sequence[tuple[bytes, bytes]], last_ts: int) -> None:
         """Invalidate the caches for the writes up to `last_ts`, which `read` has begun to show."""
         self.revision = object()
         self.tenants.applied(writes)
-        self.dead_ranges.stored([*map(key_of, writes)], last_ts)
+        if isinstance(writes, SortedPairs):
+            self.dead_ranges.stored_large(writes, last_ts)
+        else:
+            self.dead_ranges.stored([*map(key_of, writes)], last_ts)
 
     def _notify(self, transactions: Sequence[Transaction]) -> None:
         """Pass the transactions that `read` has begun to show to streams, feeds and watches."""
@@ -245,11 +282,12 @@ class AppliedState:
                 self.subscriptions.applied(transaction.ts, transaction.writes)
                 self._change_cache.applied(transaction.ts, transaction.writes)
 
+    def _store(self, entries: Sequence[Entry], decoded: Decoded) -> StoreSteps:
+        return self._machine.apply_in_steps(entries, decoded)  # `reopen` replaces the machine.
+
     def _on_stored(self, outcomes: Sequence[EntryOutcome]) -> None:
-        waiting = self._waiting_for_store
-        stored = self._machine.record.applied_index
-        while waiting and waiting[0][0] <= stored:
-            self.run_queue.defer(*waiting.popleft()[1:])
+        self._resume(self._waiting_for_store, self.stored)
+        self._resume(self._waiting_for_overlay, self.stored)
         transactions: list[Transaction] = []
         mismatches: list[Mismatch] = []
         for outcome in outcomes:
@@ -264,6 +302,8 @@ class AppliedState:
                 self.mismatches.add(mismatches, reader)
         self.transactions_total += len(transactions)
         self._prune_overlay(transactions)
+        if transactions:  # A very large one is stored alone.
+            free_later(self.run_queue, transactions[0].writes)
 
     def _prune_overlay(self, stored: Sequence[Transaction]) -> None:
         """Drop stored transactions from the overlay, and update the caches for those it lacked."""
@@ -329,7 +369,17 @@ def _is_deferrable(entry: Entry) -> bool:
     return entry.kind is EntryKind.DATA and is_routine(entry.payload)
 
 
-def _writes_of(transactions: Sequence[Transaction]) -> list[tuple[bytes, bytes]]:
+def _fits_overlay(entry: Entry) -> bool:
+    """Return whether an entry leaves the metadata that reads use as it is, apart from its times."""
+    payload = entry.payload
+    return entry.kind is EntryKind.DATA and (
+        is_routine(payload) or is_transaction(payload) or payload == _HASH_POINT
+    )
+
+
+def _writes_of(transactions: Sequence[Transaction]) -> Sequence[tuple[bytes, bytes]]:
+    if len(transactions) == 1:
+        return transactions[0].writes
     return [*chain.from_iterable([transaction.writes for transaction in transactions])]
 
 

@@ -2,18 +2,21 @@
 
 A flush that needs more than one time slice, because an entry is large or its pages are not in
 memory, continues in later batches (safety rule 29 in `docs/internals/safety.md`). It also pauses
-between two transactions while the checkpoints are behind.
+between two transactions while the checkpoints are behind. A transaction with many keys is also
+decoded in steps.
 """
 
 import math
-from collections.abc import Callable, Generator, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 
 from faunadb.failures import mark_fatal
-from faunadb.model.codec import written_pairs_count
+from faunadb.model.codec import Transaction, is_transaction, written_pairs_count
 from faunadb.node.run_queue import SLICE_S
+from faunadb.node.state.large_entry import LargeEntry
 from faunadb.node.tenants.budget import KEY_BYTES, WRITE_BYTES_MAX
 from faunadb.raft.entries import Entry, EntryKind
 from faunadb.state_machine import Outcome
+from faunadb.store.writes.effects import PART_PAIRS_MAX
 
 # Deferring more would save few pages, and the flush or the overlay would take several time slices.
 DEFERRED_BYTES_MAX = 64 * 1024
@@ -25,12 +28,15 @@ BACKLOG_ENTRIES_MAX = 1024
 BACKLOG_BYTES_MAX = 1024 * 1024
 COUNTED_ENTRY_BYTES_MIN = 1024  # A smaller entry has too few keys to be worth counting.
 
-Store = Callable[[Sequence[Entry]], Generator[None, None, Sequence[Outcome]]]
+Decoded = Mapping[int, Transaction | None]  # by log index
+StoreSteps = Generator[None, None, Sequence[Outcome]]
+Store = Callable[[Sequence[Entry], Decoded], StoreSteps]
 
 
 class FlushQueue:
     """The unstored `entries`, oldest first, which have `size_bytes` in the log.
 
+    `large` has those that consist of a transaction with many keys, by their index.
     `held_bytes` is their memory with the objects of their keys, as `MemoryBudget` counts it.
     `store` writes entries in one transaction, and yields wherever it can pause. `on_stored` gets
     their outcomes once they have left the queue. No transaction begins while `is_disk_behind`
@@ -49,6 +55,7 @@ class FlushQueue:
         self._now_s = now_s
         self.is_disk_behind = is_disk_behind
         self.entries: list[Entry] = []
+        self.large: dict[int, LargeEntry] = {}
         self._held_sizes: list[int] = []  # the part of `held_bytes` for each entry
         self.size_bytes = 0
         self.held_bytes = 0
@@ -87,10 +94,20 @@ class FlushQueue:
         self.entries.extend(entries)
         size_bytes = sum(len(entry.raw) for entry in entries)
         self.size_bytes += size_bytes
-        held_sizes = [*map(_held_bytes, entries)]
+        held_sizes = [*map(self._examine, entries)]
         self._held_sizes += held_sizes
         self.held_bytes += sum(held_sizes)
         self._waiting_bytes += size_bytes
+
+    def _examine(self, entry: Entry) -> int:
+        """Add an entry to `large` if it has many keys, and return its part of `held_bytes`."""
+        size_bytes = len(entry.raw)
+        if size_bytes < COUNTED_ENTRY_BYTES_MIN or entry.kind is not EntryKind.DATA:
+            return size_bytes
+        count = written_pairs_count(entry.payload)
+        if count > PART_PAIRS_MAX and is_transaction(entry.payload):
+            self.large[entry.index] = LargeEntry(entry.payload)
+        return min(size_bytes + KEY_BYTES * count, WRITE_BYTES_MAX)
 
     def flush_all(self) -> None:
         """Write all entries to the store, however long that takes."""
@@ -144,16 +161,21 @@ class FlushQueue:
                 count = count + 1
                 size = size + len(entry.raw)
             self._waiting_bytes -= size
-            outcomes = yield from self._store(self.entries[:count])
+            decoded = (yield from self._decode_large(count)) if self.large else {}
+            outcomes = yield from self._store(self.entries[:count], decoded)
+            for index in decoded:
+                del self.large[index]
             self.held_bytes -= sum(self._held_sizes[:count])
             del self.entries[:count], self._held_sizes[:count]
             self.size_bytes -= size
             self._on_stored(outcomes)
-            del outcomes  # They hold the decoded entries, and the next ones need that memory.
+            del outcomes, decoded  # They hold the decoded entries. The next ones need that memory.
 
-
-def _held_bytes(entry: Entry) -> int:
-    size_bytes = len(entry.raw)
-    if size_bytes < COUNTED_ENTRY_BYTES_MIN or entry.kind is not EntryKind.DATA:
-        return size_bytes
-    return min(size_bytes + KEY_BYTES * written_pairs_count(entry.payload), WRITE_BYTES_MAX)
+    def _decode_large(self, count: int) -> Generator[None, None, Decoded]:
+        """Return the transactions of the large ones among the first `count` entries."""
+        decoded = {}
+        for entry in self.entries[:count]:
+            if (large := self.large.get(entry.index)) is not None:
+                yield from large.decode()
+                decoded[entry.index] = large.transaction
+        return decoded

@@ -14,7 +14,8 @@ from operator import itemgetter
 from os.path import commonprefix
 from typing import Generic, TypeVar
 
-from faunadb.store.keyspace.keys import HEAD_BYTES, SUFFIX_BYTES
+from faunadb.store.keyspace.keys import HEAD_BYTES, SUFFIX_BYTES, after
+from faunadb.store.keyspace.pairs import SortedPairs
 from faunadb.store.writes.dead_ranges import Range
 from faunadb.store.writes.effects import ReadSet
 
@@ -122,6 +123,11 @@ class ReadSetIndex(Generic[T]):
     def affected_by(self, writes: Iterable[tuple[bytes, bytes]]) -> dict[T, None]:
         """Return the items that have read one of the versioned keys of these key-value pairs."""
         found: dict[T, None] = {}
+        if isinstance(writes, SortedPairs) and len(writes) > len(self._items):
+            for read, items in self._items.items():
+                if writes.has_between(*((read, after(read)) if isinstance(read, bytes) else read)):
+                    found |= items
+            return found
         by_head: dict[bytes, list[bytes]] = {}
         for key, _ in writes:
             if (prefix := key[:-SUFFIX_BYTES]) in self._items:

@@ -12,7 +12,6 @@ Note: subscribers are called while log entries are being applied. They must only
 notification and process it later.
 """
 
-from bisect import bisect_left
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import AbstractContextManager
 from typing import Protocol
@@ -25,7 +24,9 @@ from faunadb.store.documents import decode_document
 from faunadb.store.history.changes import Change, KeyRange, changes_in
 from faunadb.store.horizon import collection_horizon
 from faunadb.store.keyspace import mvcc
+from faunadb.store.keyspace.blocks import key_of
 from faunadb.store.keyspace.keys import HEAD_BYTES, document_prefix
+from faunadb.store.keyspace.pairs import SortedPairs
 from faunadb.store.keyspace.ports import Reader
 
 # The limits on routing one transaction.
@@ -177,37 +178,42 @@ class Subscriptions:
         self._keys_left = ROUTED_KEYS_MAX
         self._bytes_left = ROUTED_BYTES_MAX
         self._tests_left = ROUTING_TESTS_MAX
-        written: dict[bytes, list[bytes]] = {}
-        for key, _ in writes:
-            if key[:HEAD_BYTES] in self._by_prefix:
-                written.setdefault(key[:HEAD_BYTES], []).append(key)
-        for head, keys in written.items():
-            keys.sort()
+        for head, pairs in self._by_head(writes).items():
             for key_range, group in self._by_prefix[head].items():
-                first = bisect_left(keys, key_range.start)
-                last = bisect_left(keys, key_range.end)
-                if first < last:
+                if pairs.has_between(key_range.start, key_range.end):
                     try:
-                        self._notify(group, ts, keys[first:last], key_range)
+                        self._notify(group, ts, pairs, key_range)
                     except Exception as error:  # noqa: BLE001 - a failure boundary
                         self._fail(key_range, group.subscribers, error)
+
+    def _by_head(self, writes: Sequence[tuple[bytes, bytes]]) -> dict[bytes, SortedPairs]:
+        """Return pairs that include the writes to each collection or index with subscribers."""
+        if isinstance(writes, SortedPairs):
+            return dict.fromkeys(self._by_prefix, writes)
+        written: dict[bytes, list[tuple[bytes, bytes]]] = {}
+        for pair in writes:
+            if pair[0][:HEAD_BYTES] in self._by_prefix:
+                written.setdefault(pair[0][:HEAD_BYTES], []).append(pair)
+        return {head: SortedPairs(sorted(pairs)) for head, pairs in written.items()}
 
     def _fail(self, key_range: KeyRange, failed: Iterable[Subscriber], error: Exception) -> None:
         FAILURES.contain(Boundary.SUBSCRIPTION, error)
         self._failed += [(key_range, subscriber) for subscriber in failed]
 
-    def _notify(self, group: _Group, ts: int, keys: list[bytes], key_range: KeyRange) -> None:
+    def _notify(self, group: _Group, ts: int, pairs: SortedPairs, key_range: KeyRange) -> None:
         everyone: Iterable[Subscriber] = group.subscribers
-        if group.routed and len(keys) <= self._keys_left:
-            self._keys_left -= len(keys)
-            changes = changes_in(ts, keys, key_range)
+        positions = pairs.positions(key_range.start, key_range.end)
+        keys = map(key_of, map(pairs.__getitem__, positions))
+        if group.routed and len(positions) <= self._keys_left:
+            self._keys_left -= len(positions)
+            changes = changes_in(ts, keys)
             if (routed := self._route(group, ts, changes)) is not None:
                 everyone = group.unrouted
                 for subscriber, own in routed.items():
                     self._deliver(key_range, (subscriber,), list(own))
         else:
             count_max = 1 + max(subscriber.changes_max for subscriber in everyone)
-            changes = changes_in(ts, keys, key_range, count_max=count_max)
+            changes = changes_in(ts, keys, count_max=count_max)
         self._deliver(key_range, everyone, changes)
 
     def _deliver(

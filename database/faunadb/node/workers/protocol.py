@@ -12,6 +12,7 @@ a frame with the leader's `Verdict`, and continues the job.
 
 import struct
 from collections.abc import Generator
+from typing import cast
 
 import msgspec
 
@@ -135,10 +136,11 @@ def join_result(result: JobResult) -> Generator[None, None, JobResult]:
         writes += part.writes
         deferred += part.deferred
         yield
-    reads = ReadSet(frozenset(points), tuple(ranges))
+    reads = ReadSet(cast("frozenset[bytes]", points), tuple(ranges))  # A copy would take too long.
     effects = msgspec.structs.replace(
         result.effects, reads=reads, writes=tuple(writes), deferred=tuple(deferred)
     )
+    yield
     return msgspec.structs.replace(result, effects=effects, parts=(), object_bytes=0)
 
 

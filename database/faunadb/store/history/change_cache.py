@@ -10,7 +10,7 @@ then returns None, and the caller must scan the history.
 
 from bisect import bisect_left
 from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection
 from itertools import islice
 from operator import itemgetter
 
@@ -47,13 +47,17 @@ class ChangeCache:
         """Whether transactions are being recorded."""
         return self._since is not None
 
-    def applied(self, ts: int, writes: Iterable[tuple[bytes, bytes]]) -> None:
+    def applied(self, ts: int, writes: Collection[tuple[bytes, bytes]]) -> None:
         """Record the transaction at `ts` microseconds, if the cache is active."""
         if self._since is None:
             return
         self._idle_transactions += 1
         if self._idle_transactions > IDLE_TRANSACTIONS_MAX:
             self.forget()
+            return
+        if len(writes) > self._keys_max:  # It would evict every transaction, including itself.
+            self.forget()
+            self._since = ts
             return
         keys = [key for key, _ in writes]
         self._written.append((ts, keys))

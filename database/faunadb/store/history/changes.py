@@ -154,17 +154,14 @@ def changes_of_indexed(
 def changes_in(
     ts: int,
     written: Iterable[bytes],
-    key_range: KeyRange,
     after: EventPosition = BEGINNING,
     count_max: int | None = None,
 ) -> list[Change]:
-    """Return the changes in `key_range` among the keys `written` by the transaction at `ts`.
+    """Return the changes of the transaction at `ts`, from its `written` keys in one key range.
 
-    Only the first `count_max` changes are computed, unless it is None.
+    The keys must be sorted. Only the first `count_max` changes are computed, unless it is None.
     """
-    start, end = key_range.start, key_range.end
-    in_range = sorted([key for key in written if start <= key < end])
-    return list(islice(_changes(zip(repeat(ts), in_range), after), count_max))
+    return list(islice(_changes(zip(repeat(ts), written), after), count_max))
 
 
 def ordered_by_id(changes: Iterable[Change]) -> list[Change]:

@@ -15,6 +15,29 @@ from faunadb.store.keyspace.mvcc import Pair
 value_of = itemgetter(1)
 
 
+class SortedPairs(tuple[Pair, ...]):
+    """Pairs in key order, such as the writes of a large transaction, which are searched by key.
+
+    An `end` of None is unbounded.
+    """
+
+    __slots__ = ()
+
+    def positions(self, start: bytes, end: bytes | None) -> range:
+        """Return the positions of the pairs whose keys are in [start, end)."""
+        first = bisect_left(self, start, key=key_of)
+        return range(first, len(self) if end is None else bisect_left(self, end, first, key=key_of))
+
+    def between(self, start: bytes, end: bytes | None) -> Iterator[Pair]:
+        """Return the pairs whose keys are in [start, end)."""
+        return map(self.__getitem__, self.positions(start, end))
+
+    def has_between(self, start: bytes, end: bytes) -> bool:
+        """Return whether there is a key in [start, end)."""
+        first = bisect_left(self, start, key=key_of)
+        return first < len(self) and self[first][0] < end
+
+
 def pairs_bytes(pairs: Iterable[Pair]) -> int:
     """Return the total length of the keys and values."""
     return sum([len(key) + len(value) for key, value in pairs])

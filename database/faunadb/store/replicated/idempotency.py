@@ -95,7 +95,7 @@ def result_only(response: QueryResponse) -> QueryResponse:
 
 
 def _reveals_secret(effects: Effects) -> bool:
-    for prefix, raw in effects.writes:
+    for prefix, raw in effects.writes if effects.may_have_secret else ():
         if prefix[keys.OWNER] in _WITH_SECRET and prefix[:1] == keys.DOCUMENTS and raw != DELETED:
             return True
     return False

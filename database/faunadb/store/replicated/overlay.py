@@ -6,7 +6,8 @@ also hold entries that are already applied, because both copies are identical. I
 to the applied index of the oldest open reader.
 
 Every member has a second overlay, of the entries that it has applied and not stored yet
-(`node/state/applied.py`).
+(`node/state/applied.py`). That one keeps the writes of a large transaction as a sorted layer, which
+is added and dropped in one short step.
 
 Invariants: a new leader loads the unapplied entries that it inherits before it evaluates a query or
 issues a timestamp. `RemoveVersions` commands are not included, because they remove nothing that a
@@ -22,6 +23,7 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from heapq import merge
 from itertools import chain, takewhile
 
+import msgspec
 from sortedcontainers import SortedList
 
 from faunadb.model.codec import (
@@ -41,8 +43,10 @@ from faunadb.store.keyspace.blocks import (
     BlockSource,
     blocks_of,
     growing_blocks,
+    key_of,
     prefix_of,
 )
+from faunadb.store.keyspace.pairs import SortedPairs
 from faunadb.store.keyspace.ports import Reader
 from faunadb.store.replicated.idempotency import IdempotencyRecord, RequestTable, idempotency_record
 from faunadb.store.replicated.metadata import StateMetadata
@@ -78,6 +82,7 @@ class Overlay:
         self._keys = _SortedKeys()  # The keys of `_pairs`.
         self._requests: dict[RequestId, Transaction] = {}
         self._entries: deque[tuple[int, Transaction]] = deque()
+        self._layers: deque[tuple[int, _Layer]] = deque()  # with the index of each one's entry
         self._staged_count = 0  # The writes of the next transaction that `stage` has added.
         self._staged_prefixes: list[bytes] = []
 
@@ -110,6 +115,12 @@ class Overlay:
                 self.ceiling = max(self.ceiling, highest_us_in(payload))
                 self.role = role_after(self.role, payload)
                 self.standby = standby_after(self.standby, entry, payload)
+
+    def append_large(self, entry: tuple[int, int], transaction: Transaction) -> None:
+        """Add an entry without visiting its sorted writes, which only `over` takes into account."""
+        assert isinstance(transaction.writes, SortedPairs)
+        self.append(entry, msgspec.structs.replace(transaction, writes=()))
+        self._layers.append((self.last_index, _Layer(transaction.writes)))
 
     def stage(self, writes: Writes) -> None:
         """Add the next part of a transaction's writes, so that its `append` has less to do.
@@ -151,8 +162,13 @@ class Overlay:
             self.dead_ranges.found_ts = max(self.dead_ranges.found_ts, effects.snapshot_ts)
             self.dead_ranges.last_write = effects.leader_term, self.last_ts
 
-    def prune(self, through: int) -> None:
-        """Drop the entries up to index `through`, which every open reader must already contain."""
+    def prune(self, through: int) -> list[Writes]:
+        """Drop the entries up to index `through`, which every open reader must already contain.
+
+        If they have many writes, return those of each, so that the caller can free them in steps.
+        """
+        while self._layers and self._layers[0][0] <= through:
+            self._layers.popleft()
         pairs, entries, dropped = self._pairs, self._entries, []
         while entries and entries[0][0] <= through:
             _, transaction = entries.popleft()
@@ -160,14 +176,16 @@ class Overlay:
             if transaction.request is not None:
                 self._requests.pop(transaction.request, None)  # A stale leader may repeat it.
         count = sum(map(len, dropped))
-        if count > RECENT_KEYS_MAX and len(pairs) - count < count // 4 and not self._staged_count:
+        if count > RECENT_KEYS_MAX and len(pairs) < 2 * count and not self._staged_count:
             self._rebuild()
-        elif count:
+            return dropped
+        if count:
             # A replayed transaction may repeat a key.
             removed = [key for writes in dropped for key in dict(writes)]
             for key in removed:
                 del pairs[key]
             self._keys.remove(removed, pairs)
+        return []
 
     def _rebuild(self) -> None:
         """Keep only the writes of `_entries`, without visiting the keys of a large dropped one."""
@@ -179,6 +197,9 @@ class Overlay:
 
     def over(self, reader: Reader) -> "TipReader":
         """Return a reader of the tip. Its scans are valid until the next `append` or `prune`."""
+        if self._layers:
+            for _, layer in self._layers:
+                reader = TipReader(reader, layer, layer)
         return TipReader(reader, self._pairs, self._keys)
 
     def find_request(self, stored: RequestTable, request: RequestId) -> IdempotencyRecord | None:
@@ -250,10 +271,28 @@ class _SortedKeys:
         return merge(older, found, reverse=reverse) if found else older
 
 
+class _Layer:
+    """The sorted writes of a large transaction, which serve as both `_Pairs` and `_SortedKeys`."""
+
+    def __init__(self, writes: SortedPairs) -> None:
+        self._writes = writes
+        self.has_between = writes.has_between
+
+    def get(self, key: bytes) -> bytes | None:
+        return next((raw for _, raw in self._writes.between(key, key + b"\0")), None)
+
+    def __getitem__(self, key: bytes) -> bytes:
+        return self._writes[bisect_left(self._writes, key, key=key_of)][1]
+
+    def between(self, start: bytes, end: bytes | None, *, reverse: bool) -> Iterator[bytes]:
+        positions = self._writes.positions(start, end)
+        return (self._writes[at][0] for at in (reversed(positions) if reverse else positions))
+
+
 class TipReader(BlockSource):
     """A `Reader` that merges the applied state with the overlay."""
 
-    def __init__(self, base: Reader, pairs: _Pairs, keys: _SortedKeys) -> None:
+    def __init__(self, base: Reader, pairs: _Pairs | _Layer, keys: _SortedKeys | _Layer) -> None:
         self._base, self._pairs, self._keys = base, pairs, keys
 
     def get(self, key: bytes) -> bytes | None:

@@ -17,6 +17,7 @@ from collections.abc import Iterable, Sequence
 import msgspec
 
 from faunadb.store.keyspace.keys import SUFFIX_BYTES, after
+from faunadb.store.keyspace.pairs import SortedPairs
 
 RANGES_MAX = 1024
 RECENT_KEYS_MAX = 5_000  # Removing this many from the ranges takes about 2 ms.
@@ -77,6 +78,12 @@ class DeadRanges(msgspec.Struct, array_like=True):
                 starts.insert(position + 1, after(prefix))
                 ends.insert(position + 1, end)
 
+    def drop_written(self, writes: SortedPairs) -> None:
+        """Drop each range that contains one of the writes, without visiting those."""
+        for position in reversed(range(len(self))):
+            if writes.has_between(self._starts[position], self._ends[position]):
+                del self._starts[position], self._ends[position]
+
     def gaps(self, start: bytes, end: bytes) -> list[Range]:
         """Return the parts of [start, end) that may contain live versions, in key order."""
         starts, ends = self._starts, self._ends
@@ -131,6 +138,13 @@ class StoredDeadRanges:
         while self._recent_count > RECENT_KEYS_MAX:
             self._forgotten_ts, forgotten = self._recent.popleft()
             self._recent_count -= len(forgotten)
+
+    def stored_large(self, writes: SortedPairs, last_ts: int) -> None:
+        """Like `stored`, for more writes than are worth keeping."""
+        self._ranges.drop_written(writes)
+        self._recent.clear()
+        self._recent_count = 0
+        self._forgotten_ts = last_ts
 
     def _remove(self, keys: Sequence[bytes]) -> None:
         self._ranges.written(key[:-SUFFIX_BYTES] for key in keys)

@@ -18,6 +18,7 @@ import msgspec
 from faunadb.model.audit import AuditCharge
 from faunadb.store.indexes.entries import DeferredKey
 from faunadb.store.keyspace.keys import SCHEMA, suffix
+from faunadb.store.keyspace.pairs import SortedPairs
 
 # The pairs that the leader seals in one step. An index entry that contains the transaction time
 # takes about 10 us, and any other pair much less.
@@ -59,6 +60,7 @@ class Effects(msgspec.Struct, frozen=True, array_like=True):
     - `growth_bytes` is the most by which their totals can be larger. `stored_bytes` includes it.
     - `later_parts` are the encoded effects that follow in an index build (`build_parts.py`).
     - `reservable` are the collections and indexes that the caller may reserve. None means all.
+    - `may_have_secret` is False if none of the `writes` is a key or a token.
     """
 
     base: tuple[int, int]
@@ -82,6 +84,7 @@ class Effects(msgspec.Struct, frozen=True, array_like=True):
     growth_bytes: int = 0
     later_parts: tuple[bytes, ...] = ()
     reservable: frozenset[int] | None = None
+    may_have_secret: bool = True
 
     @property
     def base_index(self) -> int:
@@ -124,6 +127,8 @@ def seal_in_parts(effects: Effects, ts: int) -> Iterator[Writes]:
 
 def changes_schema(writes: Collection[tuple[bytes, bytes]]) -> bool:
     """Return True if the result of `seal` creates a new schema version."""
+    if type(writes) is SortedPairs:
+        writes = writes[-1:]
     return bool(writes) and max(writes)[0] >= SCHEMA  # Schema markers sort after all other keys.
 
 

@@ -20,7 +20,7 @@ from faunadb.disk.scrub import range_hashes
 from faunadb.disk.scrub.batches import INTERVAL_S, WRITTEN_INTERVAL_S, Scrub, verify_state
 from faunadb.disk.scrub.range_hashes import RANGES_MAX, HashRange
 from faunadb.errors import Corrupt
-from faunadb.state_machine import StateHash
+from faunadb.state_machine import HashChange, StateHash
 from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.ports import KEY_BYTES_MAX, PAGE_BYTES
 from faunadb.store.replicated.metadata import metadata_pair, read_metadata
@@ -78,7 +78,10 @@ class Member:
                 reported.append((key, int.from_bytes(hash_of(new)) - int.from_bytes(hash_of(old))))
             record = msgspec.structs.replace(record, state_hash=total.digest())
             writer.put_many([metadata_pair(record)])
-            self.table.add(reported)
+            reported.sort()
+            for first in range(0, len(reported), 4):  # Some of these span several ranges.
+                written, amounts = zip(*reported[first : first + 4], strict=True)
+                self.table.add([HashChange([*written], [*amounts], sum(amounts))])
 
     def damage(self, key: bytes, value: bytes | None = b"stale") -> None:
         with self.directory.engine.write() as writer:

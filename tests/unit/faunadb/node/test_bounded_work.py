@@ -355,7 +355,7 @@ def test_simultaneous_queries_are_spread_over_batches(text: str) -> None:
     assert [5] * 500 == [value(outcome) for (outcome,) in outcomes]
 
 
-def test_large_entry_is_stored_in_slices_and_reads_wait_for_it() -> None:
+def test_large_entry_is_stored_in_slices_and_reads_see_it() -> None:
     leader = start()
     written = leader.submit(query(for_each_id("Job.create({n: i})", 1000)))
     leader.workers.evaluate()()
@@ -464,13 +464,12 @@ def begin_staging(leader: Host, text: str, monkeypatch: pytest.MonkeyPatch) -> l
 @pytest.mark.parametrize(
     "text",
     [
-        "Job.byId(1000)?.n",
         "Job.byId(1000)?.update({seen: true})?.n",
         "Set.sequence(0, 5000).count()\nJob.byId(1000)?.update({seen: true})?.n",
     ],
-    ids=["read", "write", "long write"],
+    ids=["write", "long write"],
 )
-def test_queries_wait_while_large_transaction_is_staged(
+def test_writes_wait_while_large_transaction_is_staged(
     text: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """They get a later timestamp than the transaction, so they must see it."""
@@ -482,12 +481,10 @@ def test_queries_wait_while_large_transaction_is_staged(
 
     if deliver is not None:
         deliver()
-    elif "update" in text:  # as if forwarded, because routing would outlast the staging
+    else:  # as if forwarded, because routing would outlast the staging
         leader.member.leadership.write(
             [Call(query(text), deadline_s=math.inf, on_done=lambda _, o: later.append(o))]
         )
-    else:
-        later = leader.submit(query(text))
 
     assert (7, None) == (finish(leader, later), finish(leader, large))
     assert isinstance(large[0], QueryResponse)
@@ -495,14 +492,37 @@ def test_queries_wait_while_large_transaction_is_staged(
     assert large[0].txn_ts < later[0].txn_ts
 
 
-def test_read_point_includes_staged_transaction(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_read_point_precedes_staged_transaction_or_includes_it(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """The reads use up the timestamps that were left for them, and the later ones wait."""
     leader, points = start(), list[Any]()
+    leader.cluster.now_s += 10  # The first read must raise the ceiling.
+    earlier = leader.member.leadership.leader.timestamps.last_us  # type: ignore[union-attr]
     large = begin_staging(leader, for_each_id("Job.create({id: i})", 1100), monkeypatch)
 
-    leader.member.leadership.read_point(ReadPointRequest(0, 1, 0), points.append)
+    for _ in range(100):
+        leader.member.leadership.read_point(ReadPointRequest(0, 10, 0), points.append)
     finish(leader, large)
 
-    assert [leader.member.core.last.index] == [point.index for point in points]
+    assert isinstance(large[0], QueryResponse)
+    times = [point.ts + n for point in points for n in range(10)]
+    assert 1002 == len({earlier, large[0].txn_ts, *times})
+    assert earlier < min(times)
+    index = leader.member.core.last.index
+    assert {(False, False), (True, True)} == {
+        (point.ts > large[0].txn_ts, point.index >= index) for point in points
+    }
+
+
+def test_timestamps_left_for_reads_end_with_the_next_write() -> None:
+    timestamps = start().member.leadership.leader.timestamps  # type: ignore[union-attr]
+    ts = timestamps.issue_after_gap(None, 5)
+    assert [ts - 5, ts - 3, 0] == [timestamps.take_from_gap(2) for _ in range(3)]
+
+    timestamps.issue(None)
+
+    assert 0 == timestamps.take_from_gap(1)
 
 
 @pytest.mark.slow

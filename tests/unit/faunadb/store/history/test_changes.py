@@ -1,6 +1,7 @@
 """Tests for listing changes in order from stored history, applied writes and the change cache."""
 
 import random
+from collections.abc import Iterable
 
 import pytest
 
@@ -16,6 +17,7 @@ from faunadb.store.history.changes import (
     ORDINAL_MAX,
     Change,
     EventPosition,
+    KeyRange,
     changes_in,
     changes_since,
     collection_key_range,
@@ -90,7 +92,7 @@ def test_history_live_changes_and_cache_agree() -> None:
             change
             for ts, keys in written.items()
             if after.ts <= ts <= 90
-            for change in changes_in(ts, keys, KEY_RANGE, after)
+            for change in changes_in(ts, sorted_within(KEY_RANGE, keys), after)
         ]
         assert live == from_history(written, after, 90)
         assert live == from_cache(cache, after, 90)
@@ -121,10 +123,14 @@ def test_long_history_is_scanned_in_batches_without_gaps() -> None:
     assert found == sorted(set(found))
 
 
+def sorted_within(key_range: KeyRange, written: Iterable[bytes]) -> list[bytes]:
+    return sorted(each for each in written if key_range.start <= each < key_range.end)
+
+
 def test_document_key_range_excludes_neighbours() -> None:
     written = [key(9, doc_id) for doc_id in (6, 7, 8)]
 
-    assert [Change(9, 0, 7)] == changes_in(9, written, document_key_range(0, 1024, 7))
+    assert [key(9, 7)] == sorted_within(document_key_range(0, 1024, 7), written)
 
 
 def test_change_cache_is_bounded() -> None:
