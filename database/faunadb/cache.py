@@ -32,7 +32,7 @@ _BYTES_PER_CHAR = 12  # up to three copies, with up to four bytes for each chara
 # A syntax node, its closures, and its description for the planner. From Python 3.14 on, each
 # closure has a second function for its annotations.
 _BYTES_PER_TOKEN = 1000 if sys.version_info < (3, 14) else 1400
-_DELETE_WORD_CHARS = dict.fromkeys(map(ord, string.ascii_letters + string.digits + "_"))
+_WORD_CHARS = (string.ascii_letters + string.digits + "_").encode()
 
 
 class CacheTotal:
@@ -210,5 +210,6 @@ def text_bytes(*texts: str | None) -> int:
 
 def code_bytes(text: str) -> int:
     """Estimate the memory of FQL text together with its syntax tree or compiled form."""
-    separators = len(text.replace("  ", " ").translate(_DELETE_WORD_CHARS))
+    code = text.encode("ascii", "ignore")  # Other characters occur only in strings and comments.
+    separators = len(code.replace(b"  ", b" ").translate(None, _WORD_CHARS))
     return text_bytes(text) + _BYTES_PER_TOKEN * (2 + separators)

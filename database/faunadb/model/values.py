@@ -24,6 +24,11 @@ LONG_MIN, LONG_MAX = -(2**63), 2**63 - 1
 _SURROGATES = re.compile("[\ud800-\udfff]")
 
 
+def utf16_length(text: str) -> int:
+    """Return the length of `text` in UTF-16 code units."""
+    return len(text) if text.isascii() else len(text.encode("utf-16-le", "surrogatepass")) // 2
+
+
 def replace_surrogates(text: str) -> str:
     """Replace each unpaired surrogate with `?`, as Fauna does, so that `text` can be encoded.
 

@@ -5,17 +5,27 @@ entries. The store reports such work to a `Meter` before it does it. On the even
 is a meter that raises an exception to move the query to a worker.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 from faunadb.model.collation import COLLATED_CHARS_MAX
 from faunadb.model.values import Value, nested_values
+from faunadb.store.keyspace.mvcc import PAYLOAD_OFFSETS
 from faunadb.store.keyspace.ports import Reader
 
 EXPANSION_MAX = 96  # The most that `decoded_bytes` estimates for one byte.
+TEXT_EXPANSION = 8  # The same for one byte of a string, in any language.
 _ASCII = bytes(range(0x80))
 # The first bytes of MessagePack's short maps and arrays and of its extension types.
 _OBJECT_MARKERS = bytes([*range(0x80, 0xA0), 0xC7, *range(0xD4, 0xD9)])
 _SORTED_PART_BYTES = 512
+# The search for strings ends after this many values, or sooner if they are small on average.
+_VISITED_VALUES_MAX = 8192
+_VISITED_VALUE_BYTES_MIN = 32
+# By the first byte of a MessagePack value: the size of the length or count that follows it, and
+# that of the rest of a value with a fixed size.
+_STRING_LENGTHS = {0xC4: 1, 0xC5: 2, 0xC6: 4, 0xD9: 1, 0xDA: 2, 0xDB: 4}
+_COUNTS = {0xDC: 2, 0xDD: 4, 0xDE: 2, 0xDF: 4}
+_FIXED_SIZES = dict(enumerate((4, 8, 1, 2, 4, 8, 1, 2, 4, 8, 2, 3, 5, 9, 17), start=0xCA))
 
 
 class Meter:
@@ -48,14 +58,54 @@ def decoded_bytes(raw: bytes) -> int:
     r"""Estimate from above the memory that decoding `raw` takes, without parsing it.
 
     Every value other than a small integer starts with a byte that is not ASCII. The estimate is far
-    too high for `Bytes` and for text that is not ASCII.
+    too high for `Bytes` and for text that is not ASCII, which `overestimated_bytes` corrects.
 
     >>> decoded_bytes(b"\xa5hello"), decoded_bytes(b"\x93\x80\x80\x80")
     (80, 384)
     """
     markers = raw.translate(None, _ASCII)
     objects = len(markers) - len(markers.translate(None, _OBJECT_MARKERS))
-    return 8 * len(raw) + 32 * len(markers) + 56 * objects
+    return TEXT_EXPANSION * len(raw) + 32 * len(markers) + 56 * objects
+
+
+def overestimated_bytes(raw: bytes) -> int:
+    r"""Return the part of `decoded_bytes` that mistakes the content of strings for values.
+
+    `raw` consists of versions and of encoded values. This takes much longer than that estimate.
+
+    >>> raw = b"\xd9\x40" + "\u00e9".encode() * 32
+    >>> decoded_bytes(raw), overestimated_bytes(raw)
+    (2608, 2048)
+    """
+    text = b"".join(_strings(raw))
+    return decoded_bytes(text) - TEXT_EXPANSION * len(text)
+
+
+def _strings(raw: bytes) -> Iterator[bytes]:
+    """Yield the content of the strings and of the `Bytes` among the first values in `raw`."""
+    position = 0
+    pending = 0  # the values that the current version or outermost value still needs
+    for _ in range(min(_VISITED_VALUES_MAX, len(raw) // _VISITED_VALUE_BYTES_MIN)):
+        if position >= len(raw):
+            return
+        first = raw[position]
+        if not pending and first < 0x80:  # the tag of a version
+            position += PAYLOAD_OFFSETS.get(first, len(raw))
+            pending = 1
+            continue
+        start = position + 1 + (_STRING_LENGTHS.get(first) or _COUNTS.get(first, 0))
+        number = int.from_bytes(raw[position + 1 : start])
+        position = start + _FIXED_SIZES.get(first, 0)
+        pending = max(0, pending - 1)
+        if first in _STRING_LENGTHS or 0xA0 <= first < 0xC0:
+            position += number if first in _STRING_LENGTHS else first & 0x1F
+            yield raw[start:position]
+        elif first in _COUNTS:
+            pending += number if first < 0xDE else 2 * number
+        elif 0x80 <= first < 0xA0:
+            pending += first & 0x0F if first >= 0x90 else 2 * (first & 0x0F)
+        elif first == 0xC7:  # an extension, with its length and its type
+            position += 2 + int.from_bytes(raw[start : start + 1])
 
 
 def sorting_bytes(values: Sequence[Value]) -> int:

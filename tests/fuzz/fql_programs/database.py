@@ -14,10 +14,10 @@ from faunadb.api.responses import query_response
 from faunadb.errors import InvalidRequest
 from faunadb.fql.runtime.budget import STEPS_ON_LOOP, Budget, OverBudget
 from faunadb.fql.schema_api.endpoints import SchemaRequest
+from faunadb.fql.wire.request_body import is_quick_to_decode
 from faunadb.fql.wire.tagged import Format
 from faunadb.model.codec import QueryResponse
 from faunadb.node.query.engine import QueryEngine
-from faunadb.node.query.program_cache import is_large
 from faunadb.node.query.responses import fill_txn_time
 from faunadb.node.requests import Access, FeedRequest, Fql, Query, SchemaCall
 from faunadb.store.transaction import QueryView
@@ -93,7 +93,7 @@ class Database:
         self.run_query({"fql": ["let x = ", {"value": data}, "\n[x, x == x, '' + x]"]}, **options)
 
     def _run_on_loop(self, program: Any, query: Query) -> Any:
-        if is_large(query.kind):
+        if not is_quick_to_decode(query.kind.body):
             raise OverBudget
         start_s = time.thread_time()
         try:

@@ -13,7 +13,7 @@ from typing import Any
 
 from faunadb.fql import stdlib  # noqa: F401 - registers the built-ins
 from faunadb.fql.runtime.registry import DECLARATIONS, parse_signature
-from faunadb.node.query.program_cache import BODY_BYTES_ON_LOOP_MAX
+from faunadb.fql.wire.request_body import QUICK_BYTES_MAX
 
 SCHEMA = """
 Collection.create({ name: "Plain", constraints: [{ unique: ["u"] }], indexes: {
@@ -125,5 +125,5 @@ def request_bodies(seed: int) -> Iterator[tuple[str, bytes]]:
 def _body(text: str, **arguments: Any) -> bytes:
     request = {"query": text, "arguments": arguments}
     body = json.dumps(request, ensure_ascii=False, separators=(",", ":")).encode()
-    assert len(body) <= BODY_BYTES_ON_LOOP_MAX
+    assert len(body) <= QUICK_BYTES_MAX
     return body

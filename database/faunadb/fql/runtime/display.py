@@ -35,16 +35,9 @@ from faunadb.fql.runtime.state import (
 from faunadb.fql.wire.decorated import format_key, quote
 from faunadb.model.doubles import java_double
 from faunadb.model.times import format_date, format_time
-from faunadb.model.values import Date, Long, Time, TransactionTime, Uuid
+from faunadb.model.values import Date, Long, Time, TransactionTime, Uuid, utf16_length
 
 _COPIED_CHARS_PER_STEP = 256  # Each level of nesting copies the text of the levels inside it.
-
-
-def utf16_length(text: str) -> int:
-    """Return the length of `text` in UTF-16 code units."""
-    if text.isascii():
-        return len(text)
-    return len(text) + sum(char > "\uffff" for char in text)
 
 
 def string_too_large(length: int) -> QueryError:

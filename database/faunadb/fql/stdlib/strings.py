@@ -15,13 +15,12 @@ from faunadb.fql.runtime.display import (
     charge_string,
     checked_string,
     string_too_large,
-    utf16_length,
 )
 from faunadb.fql.runtime.errors import invalid_argument, out_of_bounds
 from faunadb.fql.runtime.registry import declare, getter, method
 from faunadb.fql.runtime.state import STRING_UNITS_MAX, Runtime
 from faunadb.model.doubles import parse_double
-from faunadb.model.values import INT_MAX, INT_MIN, LONG_MAX, LONG_MIN, Long
+from faunadb.model.values import INT_MAX, INT_MIN, LONG_MAX, LONG_MIN, Long, utf16_length
 from faunadb.unicode import pinned
 
 # `executor.member_access.get_index` implements indexing.
@@ -236,7 +235,8 @@ def to_upper_case(rt: Runtime, this: str) -> str:
     return checked_string(pinned(str.upper, this))
 
 
-MARKS_ON_LOOP_MAX = 1000
+MARKS_ON_LOOP_MAX = 100  # in a row; normalization sorts them in quadratic time
+DISTINCT_CHAR_STEPS = 16  # for looking up the properties of a character
 IGNORABLE = frozenset(
     [0xAD, 0x34F, 0x61C, 0x115F, 0x1160, 0x17B4, 0x17B5, *range(0x180B, 0x1810),
      *range(0x200B, 0x2010), *range(0x202A, 0x202F), *range(0x2060, 0x2070), 0x3164,
@@ -253,10 +253,8 @@ def casefold(rt: Runtime, this: str, form: str = "NFKCCaseFold") -> str:
 
     "Straße".casefold() // => "strasse"
     """
-    if not this.isascii():  # A character can become 18, and many marks take quadratic time.
-        if len(this) > MARKS_ON_LOOP_MAX:
-            rt.require_worker()
-        rt.charge(len(this) >> 2)
+    if not this.isascii():
+        _charge_normalization(rt, this)
     match form:
         case "NFKCCaseFold":
             if this.isascii():
@@ -267,6 +265,23 @@ def casefold(rt: Runtime, this: str, form: str = "NFKCCaseFold") -> str:
     raise invalid_argument(
         "format", "expected a casefold format (one of NFKCCaseFold, NFC, NFD, NFKC, or NFKD)"
     )
+
+
+def _charge_normalization(rt: Runtime, text: str) -> None:
+    """Charge for the decomposed length of `text`, in which a character can become 18."""
+    rt.charge(len(text) >> 2)
+    chars = set(text)
+    rt.charge(DISTINCT_CHAR_STEPS * len(chars))
+    outline = text.translate({ord(char): _outline(char) for char in chars})
+    rt.charge(len(outline))
+    if "m" * MARKS_ON_LOOP_MAX in outline:
+        rt.require_worker()
+
+
+def _outline(char: str) -> str:
+    """Return "m" for each part of a character that can continue a run of marks, or else "-"."""
+    parts = unicodedata.normalize("NFKD", char)
+    return "".join(["m" if unicodedata.combining(c) or ord(c) in IGNORABLE else "-" for c in parts])
 
 
 def _nfkc_casefold(text: str) -> str:

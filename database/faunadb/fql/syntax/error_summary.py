@@ -23,6 +23,7 @@ import msgspec
 
 from faunadb.errors import QueryError
 from faunadb.fql.syntax.diagnostics import Diagnostic, Hint, HintKind, InvalidQuery, Span
+from faunadb.model.values import utf16_length
 from faunadb.text import MESSAGE
 
 _PLACEHOLDER = re.compile(r"\x00[0-9]+\x00")
@@ -177,12 +178,12 @@ def excerpt(text: str, span: Span, annotation: str = "", mark: str = "^") -> tup
     first = text.count("\n", 0, start)
     line_start = text.rfind("\n", 0, start) + 1
     lines = text[line_start:].split("\n")
-    indent = _utf16_length(text[line_start:start])
+    indent = utf16_length(text[line_start:start])
     rows: list[tuple[str, str, str]] = [("| ", "", ""), (f"{first + 1} | ", "", lines[0])]
     last = line_start + len(lines[0]) + 1  # The offset after the line's newline.
     if end <= last or len(lines) == 1:
         note = f" {annotation}" if annotation else ""
-        marks = mark * _utf16_length(text[start:end] + " " * (end - max(start, len(text))))
+        marks = mark * utf16_length(text[start:end] + " " * (end - max(start, len(text))))
         rows.append(("| ", "", " " * indent + marks + note))
     else:
         rows.append(("| ", " _", "_" * indent + mark))
@@ -193,7 +194,7 @@ def excerpt(text: str, span: Span, annotation: str = "", mark: str = "^") -> tup
             line_start, last = last, last + len(line) + 1
             if end <= last:
                 break
-        rows.append(("| ", "|_", "_" * (_utf16_length(text[line_start:end]) - 1) + "^"))
+        rows.append(("| ", "|_", "_" * (utf16_length(text[line_start:end]) - 1) + "^"))
     rows.append(("| ", "", ""))
     return _align_rows(rows), first + 1, indent + 1
 
@@ -216,10 +217,6 @@ def _replace_placeholders(text: str, span: Span) -> tuple[str, Span]:
             if found.end() <= offset:
                 moved[i] += len(_PLACEHOLDER_LABEL) - len(found[0])
     return _PLACEHOLDER.sub(_PLACEHOLDER_LABEL, text).replace("\x00", "<"), (moved[0], moved[1])
-
-
-def _utf16_length(text: str) -> int:
-    return len(text) if text.isascii() else len(text) + sum(char > "\uffff" for char in text)
 
 
 def _align_rows(rows: list[tuple[str, str, str]]) -> str:

@@ -18,6 +18,8 @@ therefore ends the comment and is read as a token.
 """
 
 import re
+import sys
+from itertools import repeat
 from typing import NoReturn
 
 from faunadb.fql.syntax.diagnostics import Diagnostic, InvalidQuery
@@ -112,10 +114,11 @@ class Tokens:
 
     __slots__ = ("ends", "kinds", "newlines", "starts", "text", "values")
 
-    def __init__(self, text: str, *, partial: bool = False) -> None:
+    def __init__(self, text: str, *, partial: bool = False, count_max: int = sys.maxsize) -> None:
         """Tokenize `text` in linear time. Raises `InvalidQuery` at the first invalid token.
 
-        With `partial`, the list stops before that token instead, and has no `end`.
+        With `partial`, the list stops before that token instead, and has no `end`. It also
+        stops in this way after about `count_max` tokens.
         """
         self.text = text
         self.kinds: list[str] = []
@@ -124,7 +127,7 @@ class Tokens:
         self.values: dict[int, str | int | float] = {}
         self.newlines: set[int] = set()
         try:
-            _Scanner(self).scan()
+            _Scanner(self).scan(count_max)
         except InvalidQuery:
             if not partial:
                 raise
@@ -160,12 +163,12 @@ class _Scanner:
         self.text = tokens.text
         self.open: list[_OpenTemplate] = []
 
-    def scan(self) -> None:
-        """Tokenize the entire text into `tokens`."""
+    def scan(self, count_max: int) -> None:
+        """Tokenize the text into `tokens`, but stop after `count_max` matches."""
         tokens, text, match = self.tokens, self.text, _TOKEN.match
         kinds, starts, ends = tokens.kinds, tokens.starts, tokens.ends
         position = 0
-        while True:
+        for _ in repeat(None, count_max):
             found = match(text, position)
             if found is None:
                 fail(position + _indent(text, position), "expression")

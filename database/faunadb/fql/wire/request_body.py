@@ -39,6 +39,10 @@ from faunadb.fql.wire.tagged import (
 # The decoder's own limit depends on the version of Python and on the size of the stack.
 _JSON_LEVELS_MAX = 1000
 _NESTING_CHECK_BYTES = 8 * 1024
+QUICK_BYTES_MAX = 64 * 1024  # Decoding this many bytes of small values takes about 10 ms.
+TEXT_BYTES_PER_BYTE = 32  # Decoding one byte of those takes longer than this many of a string.
+_COLON = ord(":")
+_TAG_STARTS = (b"@", b"\\u0040")
 _LEVEL_CHANGES = bytes.maketrans(b"[{]}", b"\x01\x01\xff\xff")  # as signed bytes
 _NOT_STRUCTURE = bytes(set(range(256)) - set(b'"[]{}'))
 _PLACEHOLDERS = re.compile("\0[0-9]+\0")
@@ -104,6 +108,37 @@ class _Object(dict[str, Any]):
     duplicate: str | None = None
 
 
+def is_quick_to_decode(body: bytes) -> bool:
+    """Return whether decoding a body takes no more work than `QUICK_BYTES_MAX` of small values.
+
+    The content of a string value, or of `@bytes`, is only copied, so it counts for little. The name
+    of a field and the content of any other tag are examined further, and count in full.
+
+    >>> is_quick_to_decode(b'["%b"]' % (b"1," * 50_000)), is_quick_to_decode(b"[1," * 50_000)
+    (True, False)
+    """
+    if len(body) <= QUICK_BYTES_MAX:
+        return True
+    if len(body) > QUICK_BYTES_MAX * TEXT_BYTES_PER_BYTE:
+        return False
+    if body.count(b"\\\\") + body.count(b'\\"') > QUICK_BYTES_MAX:  # Each is replaced below.
+        return False
+    parts = _without_escaped_quotes(body).split(b'"', QUICK_BYTES_MAX)
+    strings = parts[1::2]
+    text_bytes = sum(
+        len(string)
+        for previous, string, following in zip([b"", *strings], strings, parts[2::2], strict=False)
+        if _COLON not in following
+        and (not previous.startswith(_TAG_STARTS) or previous == b"@bytes")
+    )
+    return len(body) - text_bytes + text_bytes // TEXT_BYTES_PER_BYTE <= QUICK_BYTES_MAX
+
+
+def _without_escaped_quotes(body: bytes) -> bytes:
+    """Return JSON of the same length in which every quote begins or ends a string."""
+    return body.replace(b"\\\\", b"__").replace(b'\\"', b"__")
+
+
 def check_nesting(body: bytes) -> None:
     """Reject a body whose first bytes are nested too deeply, without decoding it.
 
@@ -116,7 +151,7 @@ def _check_levels(body: bytes) -> None:
     """Reject JSON with more than `_JSON_LEVELS_MAX` levels, without recursion."""
     if body.count(b"[") + body.count(b"{") <= _JSON_LEVELS_MAX:
         return
-    unescaped = body.replace(b"\\\\", b"").replace(b'\\"', b"")
+    unescaped = _without_escaped_quotes(body)
     structure = unescaped.translate(_LEVEL_CHANGES, _NOT_STRUCTURE).replace(b'""', b"")
     level = quotes = 0
     for start in range(0, len(structure), _NESTING_CHECK_BYTES):

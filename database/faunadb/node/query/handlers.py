@@ -11,7 +11,7 @@ from typing import Any
 
 import msgspec
 
-from faunadb.errors import Forbidden, InvalidRequest, QueryError
+from faunadb.errors import Forbidden, QueryError
 from faunadb.fql.bulk import handle_bulk
 from faunadb.fql.compile import compiler_of
 from faunadb.fql.evaluate import run
@@ -31,13 +31,7 @@ from faunadb.node.query.audit_record import with_denied_write
 from faunadb.node.query.export import export_response
 from faunadb.node.query.feeds import CachedChanges, FeedContext, build_feed_response
 from faunadb.node.query.live import live_response
-from faunadb.node.query.program_cache import (
-    BODY_BYTES_ON_LOOP_MAX,
-    PreparedQuery,
-    ProgramCache,
-    TypeCheckResult,
-    is_large,
-)
+from faunadb.node.query.program_cache import PreparedQuery, ProgramCache, TypeCheckResult
 from faunadb.node.query.responses import error_response, response_stats
 from faunadb.node.requests import (
     Bulk,
@@ -73,8 +67,6 @@ class Evaluation(msgspec.Struct, frozen=True):
 
 def _fql(fql: Fql, evaluation: Evaluation) -> QueryResponse:
     """Compile and evaluate a query. Raises `NotReadOnly` for a read that may write."""
-    if evaluation.is_read and is_large(fql):
-        raise NotReadOnly
     schema = evaluation.view.schema
     prepared = evaluation.programs.prepare(fql, schema, evaluation.budget)
     if isinstance(prepared, QueryResponse):
@@ -157,11 +149,6 @@ def _live(request: LiveQuery, evaluation: Evaluation) -> QueryResponse:
     """Evaluate a live query, in which a write is an error. Return an encoded `LiveResult`."""
     view = evaluation.view
     fql = request.fql
-    if is_large(fql):
-        raise InvalidRequest(
-            f"The subscription has {len(fql.body)} bytes, and the limit is "
-            f"{BODY_BYTES_ON_LOOP_MAX}. Move its code into a function, or pass smaller arguments."
-        )
     prepared = evaluation.programs.prepare(fql, view.schema, evaluation.budget)
     context = msgspec.structs.replace(evaluation.context, live=LiveClock(request.frozen_us))
     if isinstance(prepared, QueryResponse):

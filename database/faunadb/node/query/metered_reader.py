@@ -14,7 +14,14 @@ from faunadb.model.values import Value
 from faunadb.node.overload.loop_guard import EvaluationLimit, TimeLimit
 from faunadb.store.keyspace.blocks import Block, BlockSource, blocks_of
 from faunadb.store.keyspace.ports import Reader
-from faunadb.store.meter import EXPANSION_MAX, Meter, decoded_bytes, sorting_bytes
+from faunadb.store.meter import (
+    EXPANSION_MAX,
+    TEXT_EXPANSION,
+    Meter,
+    decoded_bytes,
+    overestimated_bytes,
+    sorting_bytes,
+)
 
 KEYS_ON_LOOP = 2_000  # Skipping this many takes about 5 ms.
 BYTES_PER_KEY = 4096  # A value counts as one more key for each page that it fills.
@@ -44,6 +51,7 @@ class MeteredReader(Meter, BlockSource):
         "_limit",
         "_memory_left",
         "_now_s",
+        "_overestimated",
         "_reader",
         "_unestimated",
         "budget",
@@ -63,6 +71,7 @@ class MeteredReader(Meter, BlockSource):
         self._bytes_max = EVALUATION_BYTES_MAX if limit else MEMORY_ON_LOOP_BYTES
         self._memory_left = self._bytes_max
         self._unestimated: list[bytes] = []
+        self._overestimated: list[bytes] = []  # These may have text that is not ASCII.
         self.keys_read = 0
         self.budget = Budget(STEPS_ON_LOOP, check_time=self._limit.check)
         self.budget.memory_bytes = limit.memory_bytes if limit else None
@@ -119,12 +128,17 @@ class MeteredReader(Meter, BlockSource):
     def _check_memory(self) -> None:
         """Replace the upper bounds with estimates, and raise `OverBudget` if they do not fit."""
         for raw in self._unestimated:
-            # The estimate for this much of a value already exceeds the limit.
-            estimate = decoded_bytes(raw[: self._bytes_max // 4])
+            start = raw[: self._bytes_max // 4]  # The estimate for this much exceeds the limit.
+            estimate = decoded_bytes(start)
             self._memory_left += EXPANSION_MAX * len(raw) - estimate
+            if estimate > 2 * TEXT_EXPANSION * len(start):
+                self._overestimated.append(start)
         self._unestimated.clear()
-        if self._memory_left < 0:
-            raise OverBudget("memory")
+        while self._memory_left < 0:
+            if not self._overestimated:
+                raise OverBudget("memory")
+            self._limit.check()
+            self._memory_left += overestimated_bytes(self._overestimated.pop())
 
     def _charge(self, value: bytes) -> None:
         self.keys_read += 1 + len(value) // BYTES_PER_KEY

@@ -19,7 +19,7 @@ import msgspec
 from faunadb.cache import CACHE_BYTES_DEFAULT, LookupCounts, SizedCache, code_bytes, text_bytes
 from faunadb.errors import QueryError
 from faunadb.fql.compile import compile_query
-from faunadb.fql.runtime.budget import Budget
+from faunadb.fql.runtime.budget import Budget, OverBudget
 from faunadb.fql.runtime.compile_budget import check_compilable, is_long
 from faunadb.fql.runtime.program import Program
 from faunadb.fql.syntax.error_summary import SourceText, render_diagnostic, summary
@@ -31,20 +31,24 @@ from faunadb.fql.typecheck.arguments import (
     mask_literals,
 )
 from faunadb.fql.typecheck.checker import type_query
-from faunadb.fql.wire.request_body import InvalidTemplateValue, decode_request
+from faunadb.fql.wire.request_body import (
+    InvalidTemplateValue,
+    check_nesting,
+    decode_request,
+    is_quick_to_decode,
+)
 from faunadb.fql.wire.tagged import Format
 from faunadb.model.codec import QueryResponse
 from faunadb.model.schema import Schema
 from faunadb.node.query.internal_error import INTERNAL_ERROR_RESPONSE, INTERNAL_ERRORS
 from faunadb.node.query.responses import error_response
-from faunadb.node.requests import Fql, RequestKind
+from faunadb.node.requests import Fql
 from faunadb.text import MESSAGE
 
 PREPARED_KEPT_MAX = 1024  # covers the queries that wait for a read point or for their turn
 PREPARED_BYTES_MAX = 16 * 1024 * 1024
 _VALUE_BYTES_PER_BODY_BYTE = 64  # of nested, nearly empty objects
 _PROGRAM_BYTES_PER_CHAR = 400  # A kept query holds its program even if that has been evicted.
-BODY_BYTES_ON_LOOP_MAX = 64 * 1024  # decoding a larger body would exceed the step budget
 _BYTES_PER_SHAPE_CHAR = 20  # of the `repr` of argument shapes
 
 _FORMATS = {form.value: form for form in Format}
@@ -97,7 +101,7 @@ class ProgramCache:
         """Decode and compile a query, or return an error response if it does not compile.
 
         Raises `InvalidRequest` for a malformed body, and `OverBudget` if `budget` does not allow
-        compiling the query or analysing the functions that it may call.
+        decoding the body, compiling the query or analysing the functions that it may call.
         """
         kept = self._prepared.pop(id(query))
         if kept is not None and kept[1] == (schema.scope, schema.version):
@@ -157,6 +161,9 @@ class ProgramCache:
         self._prepared.clear()
 
     def _prepare(self, query: Fql, schema: Schema, budget: Budget) -> PreparedQuery | QueryResponse:
+        if budget.check_time is not None and not is_quick_to_decode(query.body):
+            check_nesting(query.body)
+            raise OverBudget("time")
         form = _FORMATS[query.format]
         text = ""
         try:
@@ -164,7 +171,9 @@ class ProgramCache:
             text = request.text
             program = self._compile(text, schema, tuple(request.arguments), budget)
         except QueryError as error:
-            text = error.text if isinstance(error, InvalidTemplateValue) else text
+            if isinstance(error, InvalidTemplateValue):
+                text = error.text
+                check_compilable(text, budget)  # The summary quotes it.
             return error_response(
                 error,
                 summary(error, SourceText(text, check_time=budget.check_time)),
@@ -209,8 +218,3 @@ def _check_types(
         return error_response(error, summary(error, source), prepared.format, schema.version)
     rendered = (render_diagnostic(warning, source, "warning") for warning in checked.warnings)
     return TypeCheckResult(checked.type, tuple(MESSAGE.take(rendered)))
-
-
-def is_large(kind: RequestKind) -> bool:
-    """Return whether a request's body is too large to decode on the event loop."""
-    return len(kind.body) > BODY_BYTES_ON_LOOP_MAX

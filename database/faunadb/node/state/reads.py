@@ -13,7 +13,6 @@ from itertools import islice
 from faunadb.errors import DeadlineExceeded, InvalidRequest, TooManyPending
 from faunadb.failures import FAILURES, Boundary
 from faunadb.fql.runtime.budget import Budget, OverBudget
-from faunadb.fql.wire.request_body import check_nesting
 from faunadb.model.codec import QueryResponse
 from faunadb.model.schema import Schema
 from faunadb.node.call import Call
@@ -21,7 +20,6 @@ from faunadb.node.overload.loop_guard import CoolingDown, TimeLimit
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.query.internal_error import INTERNAL_ERROR_RESPONSE, INTERNAL_ERRORS
 from faunadb.node.query.metered_reader import MeteredReader
-from faunadb.node.query.program_cache import is_large
 from faunadb.node.query.responses import fill_txn_time
 from faunadb.node.requests import Access, Cancel, FeedRequest, Fql, NotReadOnly, Outcome, Query
 from faunadb.node.routing.read_points import ReadEvaluator
@@ -97,7 +95,7 @@ class LocalReads(ReadEvaluator):
         """Return whether an admitted query is expected not to write. Raises `InvalidRequest`."""
         query = call.query
         shape = call.shape
-        if shape and shape.is_read_only and query.attempt == 1 and not is_large(query.kind):
+        if shape and shape.is_read_only and query.attempt == 1:
             return True
         database = query.tenant.database
         schema = None if database is None else self._state.schemas.cached_latest(database)
@@ -160,14 +158,11 @@ class LocalReads(ReadEvaluator):
         kind = call.query.kind
         if not isinstance(kind, Fql):
             return kind.access is Access.READ
-        if is_large(kind):
-            check_nesting(kind.body)
-            return False
         budget = Budget(check_time=TimeLimit(self._clock.monotonic_s).check)
         try:
             prepared = self._engine.programs.prepare(kind, schema, budget)
         except OverBudget:
-            return False  # too long to compile here, so the leader passes it to a worker
+            return False  # too costly to prepare here, so the leader passes it to a worker
         is_read_only = isinstance(prepared, QueryResponse) or prepared.program.read_only
         if call.shape and call.shape.is_complete and not isinstance(prepared, QueryResponse):
             call.shape.is_read_only = is_read_only

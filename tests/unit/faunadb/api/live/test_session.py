@@ -294,6 +294,11 @@ def test_replaced_root_secret_ends_the_response(world: World) -> None:
     assert (401, True) == (client.messages[-1]["status"], client.has_ended)
 
 
+@pytest.mark.parametrize("text", [f"'{'a' * 70_000}'.length", "70000" + " " * 70_000], ids=len)
+def test_long_subscription_is_evaluated(world: World, text: str) -> None:
+    assert {"long": 70_000} == world.watch(long=text).results
+
+
 @pytest.mark.parametrize(
     ("text", "code"),
     [
@@ -305,7 +310,6 @@ def test_replaced_root_secret_ends_the_response(world: World) -> None:
         ("UUID.random()", "invalid_effect"),
         ("Todo.all().eventSource()", "invalid_effect"),
         ("Array.sequence(0, 1000)", "invalid_request"),
-        pytest.param("1" + " " * 70_000, "invalid_request", id="long text"),
     ],
 )
 def test_failed_subscription_ends_alone(
