@@ -15,8 +15,8 @@ MUTATIONS = (
     Mutation(
         name="command is logged before the open batch",
         file="node/leader/proposals.py",
-        old="        self.close_entry()\n        self._encode(payload)\n        return self.last\n",
-        new="        self._encode(payload)\n        return self.last\n",
+        old="        self.close_entry()\n        self._add_payload(",
+        new="        self._add_payload(",
         test=f"{BATCHES}::test_command_follows_the_transactions_before_it",
     ),
     Mutation(

@@ -210,7 +210,7 @@ MUTATIONS = (
         file="node/state/reads.py",
         old="_state.when_readable(partial(self._read_batch, reads), reads[0].query.tenant.path)",
         new="_read_batch(reads)",
-        test=f"{BOUNDED}::test_large_entry_is_stored_in_slices_and_reads_wait_for_it",
+        test=f"{BOUNDED}::test_large_entry_is_stored_in_slices_and_reads_see_it",
     ),
     Mutation(
         name="read ignores the overlay of deferred entries",

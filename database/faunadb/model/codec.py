@@ -24,7 +24,7 @@ import struct
 from collections.abc import Callable, Iterator, Sequence
 from operator import attrgetter
 from types import GenericAlias
-from typing import Annotated, Any, get_args
+from typing import Annotated, Any, cast, get_args
 
 import msgspec
 
@@ -430,12 +430,14 @@ def encode_writes(writes: Sequence[tuple[bytes, bytes]]) -> bytes:
     return b"".join(map(_payload_encoder.encode, writes))
 
 
-def join_writes(transaction: Transaction, parts: Sequence[bytes]) -> bytes:
-    """Return the payload of a transaction whose writes are already encoded in `parts`."""
+def join_writes(transaction: Transaction, encoded: bytearray) -> bytes:
+    """Turn the `encoded` writes of a transaction into its payload, without copying them."""
     head = encode_payload(msgspec.structs.replace(transaction, writes=()))
     fields = _elements(head[1:])
-    array = bytes((_ARRAY_32,)), len(transaction.writes).to_bytes(4), *parts
-    return b"".join([head[:2], *fields[:_WRITES_FIELD], *array, *fields[_WRITES_FIELD + 1 :]])
+    array = bytes((_ARRAY_32,)) + len(transaction.writes).to_bytes(4)
+    encoded[:0] = b"".join([head[:2], *fields[:_WRITES_FIELD], array])
+    encoded += b"".join(fields[_WRITES_FIELD + 1 :])
+    return cast("bytes", encoded)  # Raft copies it into the entry.
 
 
 def split_writes(

@@ -116,6 +116,7 @@ from faunadb.store.writes.increments import PART_INCREMENTS_MAX
 UNLOGGED_RESPONSES_BYTES_MAX = 2 * 1024 * 1024
 # A write that waits for space is answered this long before the sender reports an unknown outcome.
 SPACE_WAIT_MARGIN_S = 0.25
+UNSTAGED_BYTES_MAX = 4 * 1024 * 1024  # A larger transaction is encoded in a step of its own.
 KEYS_PER_READ = 8  # A member stages at least this many keys in the time that one read takes.
 
 
@@ -606,7 +607,7 @@ class Leader:
             write.done(refusal)
             return
         verdict = self._disk_admission.check(cost, only_deletes=only_deletes)
-        encoded: list[bytes] = []  # the parts that have been staged
+        encoded = bytearray()  # the writes that have been staged
 
         def propose(writes: Writes) -> None:
             share = _share(write.query, evaluated)
@@ -617,7 +618,8 @@ class Leader:
             nonlocal evaluated
             evaluated = yield from self._stage_parts(evaluated, ts, encoded)
 
-        needs_steps = cost.pairs > PART_PAIRS_MAX or evaluated.effects.increments
+        is_large = cost.pairs > PART_PAIRS_MAX or cost.stored > UNSTAGED_BYTES_MAX
+        needs_steps = is_large or evaluated.effects.increments
         if verdict is SpaceVerdict.FITS and evaluated.writes and needs_steps:
             self._stage(parts(), propose, write, _share(write.query, evaluated))
         elif verdict is SpaceVerdict.FITS:
@@ -632,13 +634,13 @@ class Leader:
             write.done(TooManyPending(NO_SPACE_LEFT if only_deletes else NO_SPACE))
 
     def _stage_parts(
-        self, evaluated: Evaluated, ts: int, encoded: list[bytes]
+        self, evaluated: Evaluated, ts: int, encoded: bytearray
     ) -> Generator[Writes, None, Evaluated]:
         """Yield each part as it joins the tip and `encoded`. Return `evaluated` with its totals."""
         if evaluated.effects.increments:
             evaluated = yield from self._tip.with_totals_in_steps(evaluated, ts)
         for part in self._tip.stage(evaluated, ts):
-            encoded.append(encode_writes(part))
+            encoded += encode_writes(part)
             yield part
         effects = evaluated.effects
         for items in (effects.writes, effects.deferred, effects.reads.points, effects.reads.ranges):

@@ -133,15 +133,15 @@ class Proposals:
             self._requests[transaction.request] = proposal
         return entry.index
 
-    def close_entry(self, parts: Sequence[bytes] = ()) -> None:
+    def close_entry(self, encoded: bytearray | None = None) -> None:
         """Encode the open entry, if there is one, and claim its disk space.
 
-        If it has a single transaction, `parts` may be the results of `encode_writes` for it.
+        If it has a single transaction, `encoded` may hold the results of `encode_writes` for it.
         """
         if self._open is not None:
-            if parts:
+            if encoded:
                 (transaction,) = self._transactions
-                self._add_payload(join_writes(transaction, parts))
+                self._add_payload(join_writes(transaction, encoded))
             else:
                 self._add_payload(encode_payload(payload_of(self._transactions)))
             self._disk_admission.claim(self._open.index, self._cost)

@@ -173,7 +173,7 @@ class FlushQueue:
 
     def _decode_large(self, count: int) -> Generator[None, None, Decoded]:
         """Return the transactions of the large ones among the first `count` entries."""
-        decoded = {}
+        decoded: dict[int, Transaction | None] = {}
         for entry in self.entries[:count]:
             if (large := self.large.get(entry.index)) is not None:
                 yield from large.decode()

@@ -7,13 +7,14 @@ and 29 in `docs/internals/safety.md`.
 
 from bisect import bisect_left
 from collections.abc import Generator, Iterator
-from itertools import chain, zip_longest
+from itertools import chain, pairwise, zip_longest
 
 import msgspec
 
 from faunadb.errors import Malformed
 from faunadb.model.codec import Transaction, split_writes
 from faunadb.store.keyspace.blocks import key_of
+from faunadb.store.keyspace.mvcc import Pair
 from faunadb.store.keyspace.pairs import SortedPairs
 
 RUN_PAIRS_MAX = 4096  # Decoding or sorting this many takes a few milliseconds.
@@ -59,16 +60,17 @@ def merged_in_steps(runs: list[SortedPairs]) -> Generator[None, None, SortedPair
     """Merge and drop runs of up to `RUN_PAIRS_MAX`, and yield after each step of about that size.
 
     This is a sample sort. Keys that are evenly spaced in each run divide the runs into buckets of
-    similar size, which are merged one by one.
+    similar size, which are merged one by one. Most transactions are in order already.
     """
-    spacing = RUN_PAIRS_MAX // _SAMPLES_PER_RUN
-    starts = sorted([key for run in runs for key, _ in run[::spacing]])[::_SAMPLES_PER_RUN]
-    buckets = []
-    for start, end in zip_longest(starts, starts[1:]):
-        parts = [run.between(start, end) for run in runs]
-        buckets.append(sorted(chain.from_iterable(parts), key=key_of))
-        yield
-    merged = SortedPairs(chain.from_iterable(buckets))
+    buckets: list[list[Pair]] = []
+    if any(earlier[-1][0] > later[0][0] for earlier, later in pairwise(runs)):
+        spacing = RUN_PAIRS_MAX // _SAMPLES_PER_RUN
+        starts = sorted([key for run in runs for key, _ in run[::spacing]])[::_SAMPLES_PER_RUN]
+        for start, end in zip_longest(starts, starts[1:]):
+            parts = [run.between(start, end) for run in runs]
+            buckets.append(sorted(chain.from_iterable(parts), key=key_of))
+            yield
+    merged = SortedPairs(chain.from_iterable(buckets or runs))
     while runs or buckets:
         yield
         del runs[-1:], buckets[-1:]

@@ -102,7 +102,7 @@ def test_failure_of_the_applied_state_is_fatal_inside_a_read(one: Host) -> None:
 
 @pytest.mark.parametrize(
     ("step", "ended"),
-    [("", [1, 0, 0]), ("changes_in", [1, 1, 0]), ("bisect_left", [1, 1, 1])],
+    [("", [1, 0, 0]), ("changes_in", [1, 1, 0]), ("Subscriptions._by_head", [1, 1, 1])],
     ids=["subscriber", "key range", "index"],
 )
 def test_failed_notification_ends_the_streams_that_may_have_missed_it(

@@ -97,7 +97,7 @@ def test_decoding_in_steps_changes_only_the_order(kind: type[Transaction], count
     )
     replaces = tuple((position, position + 1) for position in range(0, count, 3))
     given = kind(5, 6, writes, None, None, b"digest", b"end", replaces, b"audit")
-    payload = join_writes(given, [encode_writes(writes[:7]), encode_writes(writes[7:])])
+    payload = join_writes(given, bytearray(encode_writes(writes[:7]) + encode_writes(writes[7:])))
     assert given == decode_payload(payload)
     entry = LargeEntry(memoryview(payload if count % 2 else encode_payload(given)))
 
