@@ -25,6 +25,7 @@ _VISITED_VALUE_BYTES_MIN = 32
 # that of the rest of a value with a fixed size.
 _STRING_LENGTHS = {0xC4: 1, 0xC5: 2, 0xC6: 4, 0xD9: 1, 0xDA: 2, 0xDB: 4}
 _COUNTS = {0xDC: 2, 0xDD: 4, 0xDE: 2, 0xDF: 4}
+_LONG_EXTENSIONS = (0xC8, 0xC9)  # They are rare, so the search ends there.
 _FIXED_SIZES = dict(enumerate((4, 8, 1, 2, 4, 8, 1, 2, 4, 8, 2, 3, 5, 9, 17), start=0xCA))
 
 
@@ -76,6 +77,8 @@ def overestimated_bytes(raw: bytes) -> int:
     >>> raw = b"\xd9\x40" + "\u00e9".encode() * 32
     >>> decoded_bytes(raw), overestimated_bytes(raw)
     (2608, 2048)
+    >>> overestimated_bytes(b"\xc8\x01\x00\x01" + raw * 4)  # not a string, but an extension
+    0
     """
     text = b"".join(_strings(raw))
     return decoded_bytes(text) - TEXT_EXPANSION * len(text)
@@ -106,6 +109,8 @@ def _strings(raw: bytes) -> Iterator[bytes]:
             pending += first & 0x0F if first >= 0x90 else 2 * (first & 0x0F)
         elif first == 0xC7:  # an extension, with its length and its type
             position += 2 + int.from_bytes(raw[start : start + 1])
+        elif first in _LONG_EXTENSIONS:
+            return
 
 
 def sorting_bytes(values: Sequence[Value]) -> int:
