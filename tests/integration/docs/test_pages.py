@@ -213,7 +213,7 @@ def test_passwords_guide(tmp_path: Path) -> None:
 
 def test_erase_data_guide(tmp_path: Path) -> None:
     """`test_erasure.py` checks what the guide says about the history, backups and volumes."""
-    assert [12, 0, None] == printed_values(run_page("how-to/erase-data.md", tmp_path))
+    assert [None, 12, 0, None] == printed_values(run_page("how-to/erase-data.md", tmp_path))
 
 
 def test_leaked_secret_guide(tmp_path: Path) -> None:
