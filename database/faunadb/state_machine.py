@@ -302,9 +302,17 @@ def check_replay(replay: Replay, after: Standby) -> None:
         for key, _ in transaction.writes:
             if not _is_versioned(key) or not key.endswith(suffix):
                 raise Malformed(_NOT_A_VERSION)
+        _check_loaded(transaction)
     for change in replay.changes:
         if isinstance(change, RemoveVersions) and not _is_valid_removal(change):
             raise Malformed("a removal of history has an invalid range")
+
+
+def _check_loaded(transaction: Transaction) -> None:
+    suffix = keys.suffix(transaction.ts)
+    for key, _ in transaction.loaded:
+        if not _is_versioned(key) or key[-keys.SUFFIX_BYTES :] <= suffix:
+            raise Malformed("a loaded key is not a version from before its transaction")
 
 
 def _is_valid_removal(removal: RemoveVersions) -> bool:
@@ -523,6 +531,10 @@ class _Batch:
                 self._puts.append(pair)
                 if len(self._puts) >= self._buffered_pairs_max:
                     yield from self._flush()
+            if transaction.loaded:
+                _check_loaded(transaction)
+                self._puts += transaction.loaded
+                yield from self._flush()
         yield from self._record_requests(transactions)
         for transaction in transactions:
             if transaction.requests_end:

@@ -20,6 +20,7 @@ from faunadb.api.ports import Administration, Audit, SnapshotStream, no_audit
 from faunadb.disk.stream.blocks import Position, decode
 from faunadb.errors import Malformed
 from faunadb.failures import FAILURES, Boundary
+from faunadb.model.audit import Actor
 from faunadb.net.http_listener import Certificate, HttpLimits, HttpListener
 from faunadb.net.listener import INTERNAL_CONNECTIONS_MAX, ServerTls
 from faunadb.net.tls import certificate_cluster_ids, certificate_roles, split_name
@@ -43,7 +44,7 @@ from faunadb.text import shortened
 
 TEXT_CHARACTERS_MAX = 1024  # of each string in a JSON response
 BODY_BYTES_MAX = 64 * 1024
-REPLAY_BYTES_MAX = ENTRY_BYTES_MAX + BODY_BYTES_MAX  # the body of POST /cluster/replay
+REPLAY_BYTES_MAX = ENTRY_BYTES_MAX + BODY_BYTES_MAX  # of POST /cluster/replay and /cluster/load
 BODY_S = 30.0  # time to receive a request body
 AUDIT_REPEAT_S = 600.0
 _REPEATED = frozenset({"cluster.init", "cluster.open", "member.drain", "log.download"})
@@ -53,6 +54,7 @@ _ALLOWED = {  # by certificate role
         {"GET /cluster", "GET /snapshot", "POST /snapshot/mismatch", "GET /log", "GET /read-point"}
     ),
     "replay": frozenset({"GET /cluster", "POST /cluster/replay"}),
+    "load": frozenset({"GET /cluster", "POST /cluster/load"}),
 }
 _STATUS: dict[str, int] = {
     "invalid_request": 400,
@@ -115,6 +117,7 @@ class AdminServer:
         app.router.add_post("/cluster/role", self._settle_role)
         app.router.add_post("/cluster/fencing", self._fencing)
         app.router.add_post("/cluster/replay", self._replay)
+        app.router.add_post("/cluster/load", self._load)
         app.router.add_post("/root-secrets", self._root_secrets)
         app.router.add_get("/compaction", self._compaction, allow_head=False)
         app.router.add_post("/compaction", self._compaction)
@@ -175,11 +178,7 @@ class AdminServer:
 
     def _auditor(self, request: web.Request) -> Callable[..., None]:
         """Return a function that audits an action. Call this before the client can disconnect."""
-        certificate = request.get_extra_info("peercert") or {}
-        subject = dict(pair for part in certificate.get("subject", ()) for pair in part)
-        name = subject.get("commonName")
-        serial = certificate.get("serialNumber")
-        actor = {"type": "certificate", "name": name, "serial": serial}
+        actor = msgspec.to_builtins(_actor(request))
         origin: dict[str, object] = {"actor": actor, "source": request.remote}
 
         def audit(action: str, **fields: object) -> None:
@@ -287,6 +286,13 @@ class AdminServer:
         response = await self._administration.standby.replay(body)
         return web.Response(body=msgspec.msgpack.encode(response))
 
+    async def _load(self, request: web.Request) -> web.Response:
+        actor = _actor(request)
+        large = request.clone(client_max_size=REPLAY_BYTES_MAX)
+        body = await _read_body(large, bytes, lambda raw, **_: raw)  # A worker decodes it.
+        response = await self._administration.load(body, actor, request.remote or "")
+        return web.Response(body=response, content_type="application/json")
+
     async def _root_secrets(self, request: web.Request) -> web.Response:
         audit = self._auditor(request)
         body = await _read_body(request, RootSecretSet)
@@ -373,6 +379,13 @@ class _RoleForbidden(AdminError):
 
     def __init__(self, role: str) -> None:
         super().__init__("invalid_request", f"certificate role {role} does not permit this request")
+
+
+def _actor(request: web.Request) -> Actor:
+    certificate = request.get_extra_info("peercert") or {}
+    subject = dict(pair for part in certificate.get("subject", ()) for pair in part)
+    serial = certificate.get("serialNumber", "")
+    return Actor("certificate", name=subject.get("commonName", ""), serial=serial)
 
 
 async def _read_body(

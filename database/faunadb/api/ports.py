@@ -17,6 +17,7 @@ import msgspec
 
 from faunadb.disk.stream.blocks import Position
 from faunadb.node.activity.models import Activity, ActivityRequest
+from faunadb.model.audit import Actor
 from faunadb.node.admin.models import (
     ClientCluster,
     ClockReport,
@@ -187,6 +188,10 @@ class Administration(Protocol):
     async def confirm_clock(self) -> ClockReport: ...
 
     async def read_point(self) -> ReadPointReport: ...
+
+    async def load(self, body: bytes, actor: Actor, source: str) -> bytes:
+        """Carry out an encoded step of a load, and return its `LoadResponse` in JSON."""
+        ...
 
     async def set_root_secrets(self, request: RootSecretSet) -> None:
         """Accept these root secrets from now on, unless a later generation has been loaded."""

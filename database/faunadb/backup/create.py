@@ -65,7 +65,7 @@ from faunadb.backup.verify import (
 )
 from faunadb.disk.files import DirectoryFiles
 from faunadb.disk.lmdb_engine import LmdbEngines
-from faunadb.disk.ports import DATA_NAME, BulkReader
+from faunadb.disk.ports import DATA_NAME, BulkReader, Engine
 from faunadb.errors import Corrupt
 from faunadb.state_machine import StateHash
 from faunadb.state_machine import describe as describe_state
@@ -385,6 +385,15 @@ def _scratch(parent: Path | None) -> Iterator[Path]:
             yield Path(folder)
         finally:
             _remove_states(Path(folder))
+
+
+@contextmanager
+def scratch_state(parent: Path | None) -> Iterator[Engine]:
+    """Yield an empty state in a temporary directory below `parent`, and remove it afterwards."""
+    with _scratch(parent) as folder:
+        (folder / "state").mkdir()
+        with closing(LmdbEngines(folder).open("state")) as engine:
+            yield engine
 
 
 def _remove_states(scratch: Path) -> None:

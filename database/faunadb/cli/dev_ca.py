@@ -24,7 +24,7 @@ from faunadb.net.tls import CLUSTER_URI, ROLE_URI
 
 _Key = ec.EllipticCurvePrivateKey
 OPERATOR = "operator"
-CLIENTS = (OPERATOR, "backup", "replay")  # All but the operator are restricted to that role.
+CLIENTS = (OPERATOR, "backup", "replay", "load")  # All but the first are restricted to that role.
 
 
 def write_dev_ca(

@@ -11,6 +11,7 @@ from msgspec import UNSET, Struct, UnsetType, field
 
 from faunadb.backup.create import Verify
 from faunadb.backup.manifest import Manifest
+from faunadb.model.loads import Load
 from faunadb.model.role import Role
 
 ArchiveVerdict = Literal["Intact", "Damaged", "Incomplete"]
@@ -168,6 +169,65 @@ class RestoredResult(Struct, frozen=True):
     from_incarnation: int | UnsetType = UNSET
     subfolder: str | UnsetType = UNSET
     warnings: tuple[str, ...] | UnsetType = UNSET
+
+
+class DatabaseRestoreResult(Struct, frozen=True):
+    """The result of `backup restore-database`. See `Load` and `Origin` for the fields."""
+
+    dry_run: bool
+    already_published: bool
+    operation_id: str
+    database: str
+    global_id: str  # "" in a dry run
+    audience: str  # likewise
+    published_ts: int
+    replaced_global_id: str
+    kept_as: str
+    from_database: str
+    from_global_id: str
+    from_cluster: str
+    from_cluster_id: str
+    from_incarnation: int
+    backup_id: str
+    index: int
+    txn_ts: int
+    databases: int
+    size_bytes: int
+    warnings: tuple[str, ...]
+
+    @classmethod
+    def of(cls, load: Load, *, dry_run: bool, already_published: bool) -> "DatabaseRestoreResult":
+        """Summarize the record of a load."""
+        origin = load.origin
+        return cls(
+            dry_run=dry_run,
+            already_published=already_published,
+            operation_id=load.operation,
+            database=load.database,
+            global_id=load.global_id,
+            audience=load.audience,
+            published_ts=load.published_ts,
+            replaced_global_id=load.replaced_global_id,
+            kept_as=load.kept_as,
+            from_database=origin.database,
+            from_global_id=origin.global_id,
+            from_cluster=origin.cluster,
+            from_cluster_id=origin.cluster_id,
+            from_incarnation=origin.incarnation,
+            backup_id=origin.backup_id,
+            index=origin.index,
+            txn_ts=origin.txn_ts,
+            databases=load.count,
+            size_bytes=origin.size_bytes,
+            warnings=origin.warnings,
+        )
+
+
+class AbandonResult(Struct, frozen=True):
+    """The result of `backup abandon-restore`."""
+
+    operation_id: str
+    state: Literal["abandoned", "published", "absent"]
 
 
 class InspectionResult(Struct, frozen=True):

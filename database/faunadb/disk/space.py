@@ -78,6 +78,14 @@ def volume_bytes(data: int) -> int:
     return data * 10 // 7
 
 
+def volume_bytes_needed(cost: WriteCost) -> int:
+    """Return the most by which new data lowers the available space, as a size of a volume.
+
+    In `admit`, small pairs count twice against the file limit, which is scaled by four fifths.
+    """
+    return volume_bytes((cost.stored + _tombstone_bytes(cost.pairs, cost.key_bytes)) * 8 // 5)
+
+
 def _file_limit_bytes(capacity: int) -> int:
     return capacity * 8 // 9
 

@@ -13,7 +13,7 @@ LINE_OVERHEAD_BYTES = 256  # the time, the member's name, the ID and the names o
 
 
 class Actor(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The authenticated caller. `type` is "root", "key", "token" or "jwt"."""
+    """The authenticated caller. `type` is "root", "key", "token", "jwt" or "certificate"."""
 
     type: str
     id: str = ""  # of the key or token
@@ -22,6 +22,8 @@ class Actor(msgspec.Struct, frozen=True, omit_defaults=True):
     identity: str = ""  # the token's document, as "Collection/ID"
     issuer: str = ""
     subject: str = ""
+    name: str = ""  # of the certificate
+    serial: str = ""
 
 
 class Change(msgspec.Struct, frozen=True, gc=False, array_like=True):

@@ -237,6 +237,8 @@ class Transaction(msgspec.Struct, frozen=True, tag=1, array_like=True):
     - `replaces` has a pair for each written document: its position in `writes`, and the timestamp
       of the version that the query saw. That is 0 if the document was absent, deleted or expired.
     - `audit` is empty except in an `AuditedTransaction`.
+    - `loaded` are versions with earlier timestamps, of a database that is not published yet (safety
+      rule 48). It requires feature level 2.
     """
 
     ts: int
@@ -248,6 +250,7 @@ class Transaction(msgspec.Struct, frozen=True, tag=1, array_like=True):
     requests_end: bytes = b""
     replaces: tuple[tuple[int, int], ...] = ()
     audit: bytes = b""
+    loaded: tuple[tuple[bytes, bytes], ...] = ()
 
 
 class AuditedTransaction(Transaction, frozen=True, tag=9, array_like=True):
@@ -398,8 +401,9 @@ _AUDITED_TAG = AuditedTransaction.__struct_config__.tag
 _AUDIT_AT = 1 + Transaction.__struct_fields__.index("audit")  # after the tag
 _TAGS = frozenset(kind.__struct_config__.tag for kind in get_args(Payload))
 _ROLE_TAGS = tuple(each.__struct_config__.tag for each in (Demote, Promote, SetRole))
-# The position of the writes, or of the payloads that hold them, in an encoded payload by its tag.
-_WRITES_AT = {each.__struct_config__.tag: 3 for each in (Transaction, AuditedTransaction)}
+_TRANSACTION_TAGS = (Transaction.__struct_config__.tag, _AUDITED_TAG)
+_PAIRS_AT = [1 + Transaction.__struct_fields__.index(name) for name in ("writes", "loaded")]
+# The position of the payloads that an encoded payload holds, by its tag.
 _PAYLOADS_AT = {TransactionBatch.__struct_config__.tag: 1, Replay.__struct_config__.tag: 3}
 _ARRAY_16, _ARRAY_32 = 0xDC, 0xDD  # in MessagePack
 _elements = msgspec.msgpack.Decoder(list[msgspec.Raw]).decode
@@ -488,7 +492,7 @@ def transactions_in(payload: Payload | None) -> tuple[Transaction, ...]:
 
 
 def written_pairs_count(data: bytes | memoryview) -> int:
-    """Count the writes of an encoded payload, without decoding them. Returns 0 if it is invalid.
+    """Count the pairs of an encoded payload, without decoding them. Returns 0 if it is invalid.
 
     >>> written_pairs_count(encode_payload(Transaction(1, 1, ((b"key", b"value"),) * 20)))
     20
@@ -504,12 +508,15 @@ def _count_writes(payload: bytes | memoryview | msgspec.Raw) -> int:
     tag = memoryview(fields[0])[0]
     if tag in _PAYLOADS_AT:
         return sum(map(_count_writes, _elements(fields[_PAYLOADS_AT[tag]])))
-    if tag not in _WRITES_AT:
+    if tag not in _TRANSACTION_TAGS:
         return 0
-    writes = memoryview(fields[_WRITES_AT[tag]])
-    if writes[0] in (_ARRAY_16, _ARRAY_32):
-        return int.from_bytes(writes[1 : 3 if writes[0] == _ARRAY_16 else 5])
-    return writes[0] & 0x0F
+    return sum([_array_length(memoryview(fields[at])) for at in _PAIRS_AT if at < len(fields)])
+
+
+def _array_length(array: memoryview) -> int:
+    if array[0] in (_ARRAY_16, _ARRAY_32):
+        return int.from_bytes(array[1 : 3 if array[0] == _ARRAY_16 else 5])
+    return array[0] & 0x0F
 
 
 def highest_us_in(payload: Payload | None) -> int:

@@ -10,6 +10,7 @@ Note: the names and aliases of collections and functions share one namespace.
 from collections.abc import Mapping, Sequence
 from enum import IntEnum, StrEnum
 from functools import cached_property
+from hashlib import blake2b
 from typing import Any, Literal
 
 import msgspec
@@ -33,6 +34,8 @@ class SystemCollection(IntEnum):
     SCHEMA_SOURCE = 9  # FSL source files, which queries cannot access.
     IMPORT_RECEIPT = 10  # The outcomes of imported batches, which queries cannot access.
     BULK_RUN = 11  # The positions of bulk changes, which queries cannot access.
+    LOAD = 12  # The records of restored databases, which only the root database has.
+    AUDIENCE = 13  # The databases that have inherited each JWT audience, likewise.
 
 
 ROOT = 0  # The number of the root database.
@@ -482,6 +485,11 @@ def is_counted_term(term: Any) -> bool:
     if type(term) is str or type(term) is bytes:
         return len(term) <= COUNTED_TERM_LENGTH_MAX
     return type(term) in _COUNTED_TERMS
+
+
+def audience_id(audience: str) -> int:
+    """Return the ID of the document in `SystemCollection.AUDIENCE` for an audience."""
+    return int.from_bytes(blake2b(audience.encode(), digest_size=8).digest()) >> 1
 
 
 def database_path(ancestors: Sequence[Document]) -> str:

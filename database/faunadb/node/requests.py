@@ -24,6 +24,7 @@ from faunadb.errors import FaunaError
 from faunadb.fql.auth.credentials import SecretClaim
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.fql.wire.exports import ExportRequest
+from faunadb.model.audit import Actor
 from faunadb.model.codec import QueryResponse, RequestId
 from faunadb.node.tenants.tenant import ROOT_TENANT, Tenant
 from faunadb.store.catalog.index_builds import BuildStep
@@ -274,7 +275,23 @@ class LiveQuery(RequestKind, frozen=True, tag=8):
         return self.fql.body
 
 
-Kind = Fql | FeedRequest | SchemaCall | Export | Import | Bulk | IndexBuild | LiveQuery
+class LoadStep(RequestKind, frozen=True, tag=9):
+    """An encoded step of a load (`model/loads.py`), from the leader's admin API. It has no handler.
+
+    `actor` and `source` are for the audit log. `available_bytes` is the space on the leader's volume.
+    """
+
+    body: bytes
+    actor: Actor
+    source: str
+    available_bytes: int
+
+    access = Access.WRITE
+    denied_action = ""
+    label = "(database restore)"
+
+
+Kind = Fql | FeedRequest | SchemaCall | Export | Import | Bulk | IndexBuild | LiveQuery | LoadStep
 
 
 # The error code and message for a stream whose next events are no longer in the history.

@@ -591,6 +591,11 @@ def _member_metrics(running: RunningMember) -> Iterator[Metric]:
         "Transactions applied. Several can share one log entry.",
         running.state.transactions_total,
     )
+    yield counter(
+        "loaded_pairs",
+        "Key-value pairs that this member has stored for restores of single databases.",
+        running.state.loaded_pairs_total,
+    )
     yield gauge("applied_index", "Index of the last applied log entry.", member.state.applied)
     yield gauge(
         "uncommitted_bytes",

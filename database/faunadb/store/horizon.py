@@ -22,6 +22,8 @@ _WITHOUT_HISTORY = (
     SystemCollection.CREDENTIAL,
     SystemCollection.IMPORT_RECEIPT,
     SystemCollection.BULK_RUN,
+    SystemCollection.LOAD,
+    SystemCollection.AUDIENCE,
 )
 
 

@@ -14,6 +14,8 @@ from faunadb.model.values import Fields, Time
 from faunadb.store.catalog.databases import NUMBER_MAX, descendant_numbers, path_definitions
 from faunadb.store.catalog.definitions import bump_schema_version
 from faunadb.store.catalog.duplicates import queue_search, searchable_constraints
+from faunadb.store.catalog.loads import LoadWriter
+from faunadb.store.catalog.usage import used_bytes
 from faunadb.store.catalog.writer import CatalogWriter
 from faunadb.store.document_writer import DocumentWriter
 from faunadb.store.documents import decode_without_data
@@ -242,6 +244,15 @@ class QueryView(ReadView):
     def catalog(self) -> CatalogWriter[Self]:
         """A writer for the definitions of this database, created on each access."""
         return CatalogWriter(self, self._buffer, self._writer.written, self._compute)
+
+    @property
+    def loads(self) -> LoadWriter:
+        """A writer for the records and definitions of loads, created on each access."""
+        return LoadWriter(self._buffer, self._compute)
+
+    def used_bytes(self, database: int) -> int:
+        """Return the stored usage of a child database, which is not part of the read set."""
+        return used_bytes(self._buffer.reader, database)
 
     # ------------------------------------------------------------ results
 

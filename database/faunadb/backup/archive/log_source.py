@@ -1,10 +1,11 @@
-"""The admin API client of the archiver and the replayer, which discovers the members.
+"""The admin API client of the archiver, the replayer and a load, which discovers the members.
 
 `survey` sends `GET /cluster` to all known members concurrently. It starts with the configured
 addresses, learns the leader from followers, and learns the other members from the leader's
 committed configuration. Survey results are never cached. `rank_members` prefers an up-to-date
 follower to the leader. `read` fetches entries with `GET /log?from=INDEX`, and `read_point` sends
-`GET /read-point`. `replay` sends `POST /cluster/replay` to the leader of a standby.
+`GET /read-point`. `replay` sends `POST /cluster/replay` to the leader of a standby, and
+`load` sends `POST /cluster/load` to the leader of a primary.
 
 A configured DNS name can stand for several members, as that of a headless Service does. A request
 reaches only one of them, which may be empty or cut off. A *search* therefore asks each IP address
@@ -19,9 +20,10 @@ import io
 import socket
 import time
 from collections.abc import Callable, Iterable, Sequence
+from functools import partial
 from operator import attrgetter
 from pathlib import Path
-from typing import Any, NamedTuple, Self
+from typing import Any, NamedTuple, Self, TypeVar
 
 import aiohttp
 import msgspec
@@ -29,6 +31,7 @@ import msgspec
 from faunadb.backup.archive_format import Incarnation
 from faunadb.backup.snapshot_source import admin_address
 from faunadb.errors import Malformed
+from faunadb.model.loads import LoadResponse, Step
 from faunadb.model.role import Role
 from faunadb.net.admin_client import AdminClient, MemberReport, error_message
 from faunadb.net.tls import RenewingContext, sibling_address, split_name, with_port
@@ -43,10 +46,18 @@ READ_TIMEOUT_S = 30.0  # between two chunks of a response
 NEAR_ENTRIES = 1000  # a follower at most this far behind is preferred to the leader
 _CHUNK_BYTES = 256 * 1024
 _GONE = 410
+T = TypeVar("T")
 
 
 class MemberFailed(Exception):
-    """Reading the log from a member failed. Another member may succeed."""
+    """A request to a member failed. Another member may succeed.
+
+    `code` is that of the admin API if the leader has refused a request, and otherwise "".
+    """
+
+    def __init__(self, message: str, code: str = "") -> None:
+        super().__init__(message)
+        self.code = code
 
 
 class LogGone(Exception):
@@ -104,7 +115,7 @@ class LogSource:
         self._search_due_s = 0.0
         self._tls_dir, self._cluster_id = tls_dir, cluster_id
         self._client: AdminClient | None = None
-        self._leader = ""  # the address that accepted the last replay request
+        self._leader = ""  # the address that accepted the last request to the leader
         # Returns the incarnation salt and the last archived index, which each survey reports so
         # that the members keep the later entries. The salt is empty until the store is listed.
         self.archived: Callable[[], tuple[str, int]] | None = None
@@ -113,6 +124,9 @@ class LogSource:
         return self
 
     async def __aexit__(self, *_: object) -> None:
+        await self.aclose()
+
+    async def aclose(self) -> None:
         if self._client is not None:
             await self._client.aclose()
 
@@ -173,24 +187,36 @@ class LogSource:
 
     async def replay(self, request: ReplayRequest) -> ReplayResponse:
         """Send a request to the leader. Raises `MemberFailed`, or `AdminError` for a refusal."""
+        timeout_s = READ_TIMEOUT_S if request.payload else SURVEY_TIMEOUT_S
+        decode = partial(msgspec.msgpack.decode, type=ReplayResponse)
+        return await self._ask_leader("replay", request, timeout_s, decode)
+
+    async def load(self, step: Step) -> LoadResponse:
+        """Send a step of a load to the leader. Raises `MemberFailed`."""
+        decode = partial(msgspec.json.decode, type=LoadResponse)
+        return await self._ask_leader("load", step, READ_TIMEOUT_S, decode)
+
+    async def _ask_leader(
+        self, action: str, request: object, timeout_s: float, decode: Callable[[bytes], T]
+    ) -> T:
         address = self._leader
         try:
             address = address or await self._find_leader()
-            url, data = f"https://{address}/cluster/replay", msgspec.msgpack.encode(request)
+            url, data = f"https://{address}/cluster/{action}", msgspec.msgpack.encode(request)
             async with (
-                asyncio.timeout(READ_TIMEOUT_S if request.payload else SURVEY_TIMEOUT_S),
+                asyncio.timeout(timeout_s),
                 self._open().stream(url, method="POST", data=io.BytesIO(data)) as response,
             ):
                 if response.status == 200:
                     self._leader = address
-                    return msgspec.msgpack.decode(await response.read(), type=ReplayResponse)
+                    return decode(await response.read())
                 error = (await response.json())["error"]
         except (aiohttp.ClientError, OSError, ValueError, KeyError, msgspec.MsgspecError) as cause:
             error = {"code": "", "message": error_message(cause)}
         if error["code"] == "replay_refused":
             raise AdminError("replay_refused", error["message"])
         self._leader = ""
-        raise MemberFailed(f"{address}: {error['message']}")
+        raise MemberFailed(f"{address}: {error['message']}", error["code"])
 
     async def _find_leader(self) -> str:
         survey = await self.survey()

@@ -4,6 +4,7 @@ from pathlib import Path
 from typing import Any
 
 import click
+import msgspec
 
 from faunadb.cli.groups import Group, examples
 from faunadb.cli.options import Duration, min_idle_option, option_group
@@ -11,6 +12,38 @@ from faunadb.cli.output import format_option, json_only_option
 
 _DIRECTORY = click.Path(file_okay=False, path_type=Path)
 _EXISTING_DIRECTORY = click.Path(exists=True, file_okay=False, path_type=Path)
+_log_format_option = click.option(
+    "--log-format",
+    type=click.Choice(["text", "json"]),
+    default="text",
+    show_default=True,
+    envvar="FAUNADB_LOG_FORMAT",
+    help="Format of the log on standard error.",
+)
+
+
+def _json_option(name: str, kind: Any, help_text: str) -> Any:
+    def decode(_context: click.Context, _option: click.Parameter, text: str) -> Any:
+        try:
+            value = msgspec.json.decode(text, type=kind)
+            msgspec.msgpack.encode(value)  # as it will be sent
+        except (msgspec.MsgspecError, OverflowError, RecursionError) as error:
+            raise click.BadParameter(str(error)) from None
+        return value
+
+    return click.option(name, default="{}", metavar="JSON", callback=decode, help=help_text)
+
+
+def _database_path(_context: click.Context, _option: click.Parameter, text: str | None) -> str:
+    if text is not None and not all(text.strip("/").split("/")):
+        raise click.BadParameter("name a child database, such as shop or tenants/shop")
+    return (text or "").strip("/")
+
+
+def _operation_id(_context: click.Context, _option: click.Parameter, text: str | None) -> str:
+    if text is not None and not (0 < len(text) <= 128 and text.isprintable()):
+        raise click.BadParameter("use 1 to 128 printable characters")
+    return text or ""
 
 
 def _store_options(command: Any) -> Any:
@@ -26,14 +59,7 @@ def _store_options(command: Any) -> Any:
         type=click.Path(exists=True, dir_okay=False, path_type=Path),
         help="PEM file with additional CA certificates for the object store's endpoint.",
     )(command)
-    command = click.option(
-        "--log-format",
-        type=click.Choice(["text", "json"]),
-        default="text",
-        show_default=True,
-        envvar="FAUNADB_LOG_FORMAT",
-        help="Format of the log on standard error.",
-    )(command)
+    command = _log_format_option(command)
     return click.option(
         "--store",
         required=True,
@@ -67,6 +93,66 @@ _member_options = option_group(
         envvar="FAUNADB_TLS_DIR",
         help="Directory with ca.crt, tls.crt and tls.key for connecting to the admin API.",
     ),
+)
+_source_options = option_group(
+    click.option(
+        "--from-cluster",
+        default="",
+        metavar="[NAMESPACE/]NAME",
+        help="Name of the cluster that was backed up. Required if the store holds several.",
+    ),
+    click.option(
+        "--prefer-cluster",
+        default="",
+        metavar="NAMESPACE/NAME",
+        help="The cluster to restore if several match the other options.",
+    ),
+    click.option("--from-cluster-id", default="", help="ID of the cluster that was backed up."),
+    click.option(
+        "--from-incarnation",
+        type=click.IntRange(min=0),
+        default=0,
+        help="Use only this incarnation of the cluster that was backed up.",
+    ),
+    click.option(
+        "--backup-id",
+        default="",
+        help="The backup to start from. Default: the best one for the target, which then defaults "
+        "to latest.",
+    ),
+    click.option(
+        "--manifest-sha256",
+        default="",
+        metavar="DIGEST",
+        help="Refuse the backup unless its manifest has this digest, which `faunadb backup create` "
+        "reported as manifest_sha256.",
+    ),
+)
+_target_options = option_group(
+    click.option(
+        "--target-index",
+        type=click.IntRange(min=1),
+        help="Replay the log archive up to and including this log index.",
+    ),
+    click.option(
+        "--target-time",
+        metavar="RFC3339|latest",
+        help="Replay the log archive up to the last transaction at or before this time, or as far "
+        "as possible.",
+    ),
+    click.option(
+        "--accept-data-loss",
+        is_flag=True,
+        help="Restore the latest recoverable point even if the store shows later writes that cannot "
+        "be restored. It never allows an earlier cluster or incarnation to be selected.",
+    ),
+)
+_wait_option = click.option(
+    "--wait",
+    type=Duration(0, 86_400),
+    default="5m",
+    show_default=True,
+    help="How long to wait for a leader that accepts each step, and for the archive in a move.",
 )
 
 
@@ -198,38 +284,7 @@ def verify(**options: Any) -> None:
 @backup.command()
 @_store_options
 @_key_option
-@click.option(
-    "--from-cluster",
-    default="",
-    metavar="[NAMESPACE/]NAME",
-    help="Name of the cluster that was backed up. Required if the store holds several.",
-)
-@click.option(
-    "--prefer-cluster",
-    default="",
-    metavar="NAMESPACE/NAME",
-    help="The cluster to restore if several match the other options.",
-)
-@click.option("--from-cluster-id", default="", help="ID of the cluster that was backed up.")
-@click.option(
-    "--from-incarnation",
-    type=click.IntRange(min=0),
-    default=0,
-    help="Use only this incarnation of the cluster that was backed up.",
-)
-@click.option(
-    "--backup-id",
-    default="",
-    help="The backup to start from. Default: the best one for the target, which then defaults "
-    "to latest.",
-)
-@click.option(
-    "--manifest-sha256",
-    default="",
-    metavar="DIGEST",
-    help="Refuse the backup unless its manifest has this digest, which `faunadb backup create` "
-    "reported as manifest_sha256.",
-)
+@_source_options
 @click.option(
     "--data-dir",
     required=True,
@@ -275,23 +330,7 @@ def verify(**options: Any) -> None:
     help="Start transaction timestamps above this value. For a restore in place, use the "
     "highest ts_ceiling that any member reported.",
 )
-@click.option(
-    "--target-index",
-    type=click.IntRange(min=1),
-    help="Replay the log archive up to and including this log index.",
-)
-@click.option(
-    "--target-time",
-    metavar="RFC3339|latest",
-    help="Replay the log archive up to the last transaction at or before this time, or as far "
-    "as possible.",
-)
-@click.option(
-    "--accept-data-loss",
-    is_flag=True,
-    help="Restore the latest recoverable point even if the store shows later writes that cannot "
-    "be restored. It never allows an earlier cluster or incarnation to be selected.",
-)
+@_target_options
 @click.option(
     "--standby",
     is_flag=True,
@@ -317,6 +356,119 @@ def restore(**options: Any) -> None:
     from faunadb.cli.backup.run import run_restore  # noqa: PLC0415 - keeps --help fast
 
     run_restore(options)
+
+
+@backup.command(
+    epilog=examples("""
+        # Copy the database shop, as it was at 10:00, to shop_before.
+        faunadb backup restore-database --store file:///backups --members HOST:8444 \\
+          --tls-dir tls/load --cluster-id ID --from-database shop \\
+          --database shop_before --target-time 2027-01-02T10:00:00Z
+    """)
+)
+@_store_options
+@_key_option
+@_source_options
+@_target_options
+@click.option(
+    "--from-database",
+    required=True,
+    metavar="PATH",
+    callback=_database_path,
+    help="Path of the database in the backup, such as tenants/shop.",
+)
+@click.option(
+    "--database",
+    metavar="PATH",
+    callback=_database_path,
+    help="Path of the restored database, whose parent must exist. Default: --from-database.",
+)
+@_member_options
+@click.option("--cluster-id", required=True, help="ID of the running cluster to restore into.")
+@_scratch_dir_option
+@click.option(
+    "--operation-id",
+    callback=_operation_id,
+    help="Name of this operation. Repeating it continues an interrupted restore, and changes "
+    "nothing after a completed one. Default: a random ID, which is logged.",
+)
+@click.option(
+    "--replace",
+    default="",
+    metavar="GLOBAL_ID",
+    help="Replace the existing database if it has this global_id. It is renamed and disabled.",
+)
+@click.option(
+    "--keep-as",
+    default="",
+    metavar="NAME",
+    help="New name of the replaced database. Default: NAME_replaced_GLOBAL_ID.",
+)
+@_json_option(
+    "--settings",
+    dict[str, Any],
+    "Values for the fields typechecked, protected, priority, limits, data and mode of the restored "
+    "database. All but mode default to those of the replaced database, or else of the source.",
+)
+@_json_option(
+    "--expect-source",
+    dict[str, dict[str, Any]],
+    "Fields that databases in the backup must have, by path, such as "
+    '{"shop": {"data": {"owner": "alice"}}}.',
+)
+@_json_option(
+    "--expect-target",
+    dict[str, dict[str, Any]],
+    "Like --expect-source, for the running cluster.",
+)
+@click.option(
+    "--keep-audiences/--no-keep-audiences",
+    default=None,
+    help="Whether to accept the JWTs of the source. Default: only in a move, and if the database "
+    "takes the place of its source.",
+)
+@click.option(
+    "--move-at",
+    metavar="RFC3339",
+    help="Move a read-only database with this mode_ts: wait until the store has all of its writes, "
+    "and keep its audiences.",
+)
+@_wait_option
+@click.option("--dry-run", is_flag=True, help="Make all checks, without changing the cluster.")
+@json_only_option
+def restore_database(**options: Any) -> None:
+    """Restore one database, with its descendants, into a running cluster.
+
+    The database appears in one transaction when it is complete, and the other databases keep
+    serving. It has the documents, history and passwords of the restored time, but no keys or
+    tokens.
+    """
+    from faunadb.cli.backup.restore_database import (  # noqa: PLC0415 - keeps --help fast
+        run_restore_database,
+    )
+
+    run_restore_database(options)
+
+
+@backup.command()
+@_member_options
+@_cluster_id_option
+@click.option(
+    "--operation-id", required=True, callback=_operation_id, help="The operation to abandon."
+)
+@_wait_option
+@_log_format_option
+@json_only_option
+def abandon_restore(**options: Any) -> None:
+    """End an interrupted `backup restore-database`, so that its data is removed.
+
+    That also happens by itself after an hour. A database that has been published is left unchanged.
+    """
+    from faunadb.cli.backup.restore_database import (  # noqa: PLC0415 - keeps --help fast
+        run_abandon_restore,
+    )
+
+    run_abandon_restore(options)
 
 
 @backup.command("list")

@@ -136,7 +136,7 @@ def run_backup(options: dict[str, Any]) -> None:
         check = partial(check_recent, context, *ids, options["scratch_dir"])
         return _check_archive(result, check, until_s - time.time())
 
-    _run("backup", options, work)
+    run_command("backup", options, work)
 
 
 def _check_archive(
@@ -174,7 +174,7 @@ def run_list_backups(options: dict[str, Any]) -> None:
     def print_tables(listing: dict[str, Any]) -> None:
         sys.stdout.writelines(f"{line}\n" for line in catalog_lines(listing))
 
-    _run("list", options, work, finish if options["output"] == "json" else print_tables)
+    run_command("list", options, work, finish if options["output"] == "json" else print_tables)
 
 
 def run_find_cluster(options: dict[str, Any]) -> None:
@@ -207,7 +207,7 @@ def run_find_cluster(options: dict[str, Any]) -> None:
         except (TargetUnreachable, Corrupt) as error:
             return SearchResult("failed", f"{found}, but cannot restore it: {error.detail}")
 
-    _run("find-cluster", options, find_role if options["role_only"] else find_data)
+    run_command("find-cluster", options, find_role if options["role_only"] else find_data)
 
 
 def _authenticated(context: BackupContext, namesakes: Catalog, query: RestoreQuery) -> Catalog:
@@ -217,7 +217,7 @@ def _authenticated(context: BackupContext, namesakes: Catalog, query: RestoreQue
     """
     claimed = select(namesakes, query)
     ids = claimed.manifest.cluster_id, claimed.manifest.backup_id
-    _require_manifest(Subfolder(context.objects, claimed.subfolder), *ids)
+    require_manifest(Subfolder(context.objects, claimed.subfolder), *ids)
     catalog = read_catalog(context.objects)
     timelines = tuple(each for each in catalog.timelines if each.cluster == query.cluster)
     if timelines and (doubts := catalog.doubts(timelines[-1])):
@@ -271,7 +271,7 @@ def run_verify(options: dict[str, Any]) -> None:
     """Run `faunadb backup verify` and exit."""
 
     def work(context: BackupContext) -> BackupResult:
-        manifest = _require_manifest(context.objects, options["cluster_id"], options["backup_id"])
+        manifest = require_manifest(context.objects, options["cluster_id"], options["backup_id"])
         mode: Verify = "restore" if options["restore"] else "checksum"
         try:
             verify_backup(manifest, mode, options["scratch_dir"], context)
@@ -288,7 +288,7 @@ def run_verify(options: dict[str, Any]) -> None:
             raise Corrupt("archive", "; ".join([*problems, intact, advice]))
         return replace(BackupResult.of(manifest, mode), **found)
 
-    _run("verify", options, work)
+    run_command("verify", options, work)
 
 
 def run_delete_backup(options: dict[str, Any]) -> None:
@@ -307,7 +307,7 @@ def run_delete_backup(options: dict[str, Any]) -> None:
             fail(1, "kept", why, is_permanent=True)
         return DeletionResult(*ids, verify.discard(objects, *ids))
 
-    _run("delete", options, work)
+    run_command("delete", options, work)
 
 
 def run_keep_backup(options: dict[str, Any]) -> None:
@@ -320,7 +320,7 @@ def run_keep_backup(options: dict[str, Any]) -> None:
         retention.set_kept(context.objects, *ids, kept=kept)
         return KeepResult(options["backup_id"], kept)
 
-    _run("keep", options, work)
+    run_command("keep", options, work)
 
 
 def run_mark_moved(options: dict[str, Any]) -> None:
@@ -332,7 +332,7 @@ def run_mark_moved(options: dict[str, Any]) -> None:
             mark_moved(context.objects, cluster_id)
         return MoveResult(cluster_id)
 
-    _run("mark-moved", options, work)
+    run_command("mark-moved", options, work)
 
 
 def run_expire_backups(options: dict[str, Any]) -> None:
@@ -345,7 +345,7 @@ def run_expire_backups(options: dict[str, Any]) -> None:
         context.progress.stage("backups_expired", marked=marked, deleted=deleted)
         return ExpiryResult(len(marked), len(deleted))
 
-    _run("expire", options, work)
+    run_command("expire", options, work)
 
 
 def run_prune_backups(options: dict[str, Any]) -> None:
@@ -359,22 +359,23 @@ def run_prune_backups(options: dict[str, Any]) -> None:
         dry_run = not options["accept_data_loss"]
         return prune(context.objects, folder, active_after_us=after_us, dry_run=dry_run)
 
-    _run("prune", options, work)
+    run_command("prune", options, work)
 
 
 def run_restore(options: dict[str, Any]) -> None:
     """Run `faunadb backup restore` and exit."""
-    options["target"] = _parse_target(options)
+    options["target"] = parse_target(options)
 
     def work(context: BackupContext) -> DryRunResult | RestoredResult:
         if options["dry_run"]:
             return _dry_run(context, options)
         return _restore(context, options)
 
-    _run("restore", options, work)
+    run_command("restore", options, work)
 
 
-def _parse_target(options: dict[str, Any]) -> replay.Target:
+def parse_target(options: dict[str, Any]) -> replay.Target:
+    """Return the target that the options give. Exit if they contradict each other."""
     index, time_ = options["target_index"], options["target_time"]
     if index is not None and time_ is not None:
         fail(USAGE, "usage", "--target-index and --target-time are mutually exclusive")
@@ -388,7 +389,7 @@ def _parse_target(options: dict[str, Any]) -> replay.Target:
         fail(USAGE, "usage", str(error))
 
 
-def _query(options: dict[str, Any]) -> RestoreQuery | None:
+def restore_query(options: dict[str, Any]) -> RestoreQuery | None:
     """Return what to look up in the catalog, or None if the options identify the point exactly."""
     if options["from_cluster_id"] and options["backup_id"] and options["target_time"] != LATEST:
         return None
@@ -405,15 +406,15 @@ def _query(options: dict[str, Any]) -> RestoreQuery | None:
     )
 
 
-def _select_point(context: BackupContext, options: dict[str, Any]) -> RestorePoint:
+def select_point(context: BackupContext, options: dict[str, Any]) -> RestorePoint:
     """Return the target to restore, and the full manifest of a backup that was read back.
 
     Raises `TargetUnreachable` or `Corrupt`.
     """
-    query = _query(options)
+    query = restore_query(options)
     if query is None:
         ids = options["from_cluster_id"], options["backup_id"]
-        found = _require_manifest(context.objects, *ids, options["manifest_sha256"])
+        found = require_manifest(context.objects, *ids, options["manifest_sha256"])
         if manifest.EXPIRED in verify.object_names(context.objects, *ids):
             advice = "restore another one, or recover it with faunadb backup keep"
             why = f"backup {ids[1]} has expired and will be deleted; {advice}"
@@ -470,7 +471,7 @@ def _read_back(
     """
     objects = Subfolder(context.objects, point.subfolder)
     # Without a key, the catalog has only the summary of an encrypted manifest.
-    found = _require_manifest(objects, point.manifest.cluster_id, point.manifest.backup_id, sha256)
+    found = require_manifest(objects, point.manifest.cluster_id, point.manifest.backup_id, sha256)
     try:
         verify.read_back(objects, found, context.progress)
     except Refused:
@@ -499,7 +500,7 @@ def _restore_options(
 
     If the `earlier` attempt had the same query, this one keeps its backup and target.
     """
-    query, fields, subfolder = _query(options), {}, ""
+    query, fields, subfolder = restore_query(options), {}, ""
     query_text = "" if query is None else json.dumps(query, default=str)
     if query is None:
         source = options["from_cluster_id"], options["backup_id"], str(options["target"])
@@ -507,7 +508,7 @@ def _restore_options(
         source = earlier.from_cluster_id, earlier.backup_id, earlier.target
         subfolder = earlier.subfolder
     else:
-        point = _select_point(context, options)
+        point = select_point(context, options)
         source = point.manifest.cluster_id, point.manifest.backup_id, str(point.target)
         fields, subfolder = _source_fields(point), point.subfolder
     restore_options = RestoreOptions(
@@ -545,7 +546,7 @@ def _restore(context: BackupContext, options: dict[str, Any]) -> RestoredResult:
             return _restore_result(restored)
         objects = Subfolder(context.objects, restore_options.subfolder)
         ids = restore_options.from_cluster_id, restore_options.backup_id
-        manifest = _require_manifest(objects, *ids, options["manifest_sha256"])
+        manifest = require_manifest(objects, *ids, options["manifest_sha256"])
         target = replay.Target.parse(restore_options.target)
         plan = replay.make_plan(objects, manifest, target)
         base = verify.base_pairs(objects, manifest, context.progress)
@@ -587,7 +588,7 @@ def _dry_run(context: BackupContext, options: dict[str, Any]) -> DryRunResult:
     Reads every object that the restore needs, because the operator stops the members after a dry
     run. Raises `Corrupt`.
     """
-    selected = _select_point(context, options)
+    selected = select_point(context, options)
     objects = Subfolder(context.objects, selected.subfolder)
     manifest = selected.manifest
     plan = replay.make_plan(objects, manifest, selected.target)
@@ -628,9 +629,10 @@ def _restore_result(restored: RestoreResult) -> RestoredResult:
     )
 
 
-def _require_manifest(
+def require_manifest(
     objects: ObjectStore, cluster_id: str, backup_id: str, sha256: str = ""
 ) -> manifest.Manifest:
+    """Return the manifest of a complete backup, or exit."""
     manifest = verify.find_manifest(objects, cluster_id, backup_id, sha256.lower())
     if manifest is None:
         _fail_without_backup(cluster_id, backup_id)
@@ -642,7 +644,7 @@ def _fail_without_backup(cluster_id: str, backup_id: str) -> NoReturn:
     fail(1, "no_backup", why, is_permanent=True)
 
 
-def _run(
+def run_command(
     command: str,
     options: dict[str, Any],
     work: Callable[[BackupContext], Result],

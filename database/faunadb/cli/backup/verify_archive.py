@@ -10,7 +10,6 @@ objects before such a backup only by their checksums, so an entry is usually rep
 Note: entries after the newest backup are replayed, but there is no hash to compare them with.
 """
 
-import tempfile
 import time
 from contextlib import suppress
 from pathlib import Path
@@ -18,7 +17,7 @@ from typing import Any
 
 from faunadb.backup import replay
 from faunadb.backup.catalog import Backup, Catalog, read_catalog
-from faunadb.backup.create import BackupContext
+from faunadb.backup.create import BackupContext, scratch_state
 from faunadb.backup.manifest import COMPARED, Manifest, backup_folder
 from faunadb.backup.restore import load_backup
 from faunadb.backup.stores.object_store import record_damage
@@ -30,7 +29,6 @@ from faunadb.backup.verify import (
     segment_damage,
 )
 from faunadb.cli.results import ArchiveVerdict
-from faunadb.disk.lmdb_engine import LmdbEngines
 from faunadb.disk.ports import Engine
 from faunadb.errors import Corrupt
 from faunadb.model.times import format_micros
@@ -145,20 +143,13 @@ class _Verification:
             self._check_segments(replay.make_plan(self._objects, first, target))
             self.done.add(first.backup_id)
             self._check_parts(chain[0])
-        if self._scratch is not None:
-            self._scratch.mkdir(parents=True, exist_ok=True)
-        with tempfile.TemporaryDirectory(prefix="faunadb-", dir=self._scratch) as folder:
-            (Path(folder) / "state").mkdir()
-            engine = LmdbEngines(Path(folder)).open("state")
-            try:
-                load_backup(engine, chain[0], base_pairs(self._objects, chain[0], self._progress))
-                for start, end in zip(chain, [*chain[1:], None], strict=True):
-                    self._replay(engine, start, end, last_index)
-                    self.done.add(start.backup_id)
-                    if end is not None:
-                        self._check_parts(end)
-            finally:
-                engine.close()
+        with scratch_state(self._scratch) as engine:
+            load_backup(engine, chain[0], base_pairs(self._objects, chain[0], self._progress))
+            for start, end in zip(chain, [*chain[1:], None], strict=True):
+                self._replay(engine, start, end, last_index)
+                self.done.add(start.backup_id)
+                if end is not None:
+                    self._check_parts(end)
 
     def _replay(self, engine: Engine, start: Manifest, end: Manifest | None, last: int) -> None:
         target = replay.Target(index=end.index if end else last)

@@ -8,7 +8,7 @@ full volume. A new pair at or above the cursor is therefore *parked* under the u
 its type byte, which sorts before all real keys. It moves to its key when the cursor passes it.
 
 Invariants: the state has exactly those pairs of the source at the applied entry that are below the
-cursor or were written after the start. The hash and the sizes always count the real key.
+cursor or have a timestamp after the start. The hash and the sizes always count the real key.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -51,12 +51,19 @@ class PartialState:
     """One write transaction. `totals` has the hash and the sizes of the state's pairs.
 
     `parked_bytes` is the change in the stored size of the parked pairs. Unless `is_hashed`, the
-    hash in `totals` does not change.
+    hash in `totals` does not change. `start_ts` is the last timestamp at the start of the snapshot.
     """
 
     def __init__(
-        self, writer: PairWriter, cursor: bytes, totals: StateMetadata, *, is_hashed: bool
+        self,
+        writer: PairWriter,
+        cursor: bytes,
+        totals: StateMetadata,
+        *,
+        start_ts: int,
+        is_hashed: bool,
     ) -> None:
+        self._start_ts = start_ts
         self._is_hashed = is_hashed
         self._writer, self._cursor, self.totals = writer, cursor, totals
         self.parked_bytes = 0
@@ -97,10 +104,15 @@ class PartialState:
     def _write(self, transactions: Sequence[Transaction]) -> None:
         for transaction in transactions:
             self._puts.update(transaction.writes)
+            self._puts.update(filter(self._is_never_sent, transaction.loaded))
         self._puts.update(request_pairs(transactions))
         for transaction in transactions:
             if transaction.requests_end:
                 self._delete(self._pairs(*evicted_span(transaction)))
+
+    def _is_never_sent(self, loaded: Pair) -> bool:
+        """Return whether no later block has a loaded pair among its pairs (safety rule 48)."""
+        return loaded[0] < self._cursor or keys.key_ts(loaded[0]) > self._start_ts
 
     def _flush(self) -> None:
         pairs, self._puts = list(self._puts.items()), {}

@@ -116,7 +116,9 @@ def _write(writer: PairWriter, block: Block, last: Received, *, is_hashed: bool)
     is_misplaced = with_prefix(block.pairs, keys.META) or with_prefix(block.pairs, keys.USAGE)
     if is_misplaced or any(key[:1] != keys.USAGE for key, _ in block.counters):
         raise Malformed("a snapshot block has a key among the wrong kind of pairs")
-    state = PartialState(writer, after.cursor, last.totals, is_hashed=is_hashed)
+    state = PartialState(
+        writer, after.cursor, last.totals, start_ts=position.start_ts, is_hashed=is_hashed
+    )
     state.apply(entries)
     state.advance(position.cursor, block.pairs)
     if block.metadata:

@@ -7,7 +7,7 @@ A block depends only on the position before it and on the source's state and log
 incarnation can therefore continue a snapshot, if it has the entries after that position.
 
 Invariants: a block has pairs only if its entries reach the version from which the pairs were read.
-A pair that was written after the start is never sent as a pair, because its entry carries it.
+A pair with a timestamp after the start is never sent as a pair, because its entry carries it.
 """
 
 from collections.abc import Sequence

@@ -9,9 +9,13 @@ A token names its database by the generated audience. For an issuer that chooses
 the root database's provider of that issuer maps it to a generated one, in `audiences`. Only a root
 administrator can write there, so no tenant can claim the tokens of another.
 
+A generated audience contains the number of its database. A restored database has another number, so
+the root database lists the heirs of each inherited audience (`store/catalog/loads.py`).
+
 Note: a database's global ID is easy to guess. It identifies the audience and is not a secret.
 """
 
+from collections.abc import Iterator, Mapping
 from typing import Any, TypeVar
 
 import msgspec
@@ -19,7 +23,7 @@ import msgspec
 from faunadb.fql.auth.credentials import SecretClaim, secret_hash
 from faunadb.fql.runtime.view import View
 from faunadb.fql.syntax.lexer import as_float
-from faunadb.model.schema import Document, SystemCollection
+from faunadb.model.schema import ROOT, Document, SystemCollection, audience_id
 from faunadb.model.values import LONG_MAX, LONG_MIN, Long
 
 AUDIENCE = "https://db.fauna.com/db/"
@@ -50,7 +54,12 @@ def global_id(number: int, random_bits: int) -> str:
 def audience(view: View) -> str:
     """Return the `aud` claim that a JWT must have for the database of `view`."""
     above = view.ancestors
-    return AUDIENCE + (str(above[-1].data.get("global_id")) if above else global_id(0, 0))
+    return audience_in(above[-1].data) if above else AUDIENCE + global_id(0, 0)
+
+
+def audience_in(definition: Mapping[str, Any]) -> str:
+    """Return the audience of the child database with this definition."""
+    return str(definition.get("audience") or f"{AUDIENCE}{definition.get('global_id')}")
 
 
 def parse_jwt_claims(payload: bytes) -> JwtClaims | None:
@@ -80,9 +89,19 @@ def token_database(root: V, claims: JwtClaims) -> V | None:
         root.get(provider.coll, provider.id)  # A cached caller repeats lookups, but not scans.
         if isinstance(bound := provider.data.get("audiences"), dict):
             names = list({str(bound[name]) for name in audiences if name in bound})
-    number = audience_database(names[0]) if len(names) == 1 else None
-    database = None if number is None else root.database(number)
-    return database if database is not None and audience(database) == names[0] else None
+    return next(audience_holders(root, names[0]), None) if len(names) == 1 else None
+
+
+def audience_holders(root: V, name: str) -> Iterator[V]:
+    """Yield the existing databases that have an audience. Only the first accepts its JWTs."""
+    if (original := audience_database(name)) is None:
+        return
+    record = root.secret(ROOT, SystemCollection.AUDIENCE, audience_id(name))
+    heirs: Any = [] if record is None else record.data["heirs"]
+    for number in dict.fromkeys([*heirs, original]):
+        database = root.database(number)
+        if database is not None and audience(database) == name:
+            yield database
 
 
 def jwt_secret_claim(payload: bytes, jwks_uri: str, database: int) -> SecretClaim:

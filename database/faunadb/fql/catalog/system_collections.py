@@ -114,7 +114,8 @@ DEFINITION_TYPES = {
         audience: String | Null, audiences: {{ *: String }} | Null, data: {{ *: Any }} | Null }}""",
     SystemCollection.DATABASE: """{ name: String, typechecked: Boolean | Null,
         protected: Boolean | Null, priority: Long | Null, global_id: String | Null,
-        mode: "read_only" | "disabled" | Null, mode_ts: Time | Null,
+        mode: "read_only" | "disabled" | Null, mode_ts: Time | Null, audience: String | Null,
+        restored: { operation: String, ts: Time, source_ts: Time, replaced: String | Null } | Null,
         limits: { requests_per_second: Long | Null, storage_bytes: Long | Null,
                   query_timeout_ms: Long | Null, databases: Long | Null } | Null,
         data: { *: Any } | Null }""",
@@ -142,7 +143,7 @@ _UNIQUE_NAMES = (
     SystemCollection.ACCESS_PROVIDER,
     SystemCollection.DATABASE,
 )
-_READ_ONLY = ("audience", "global_id", "mode_ts", "secret")
+_READ_ONLY = ("audience", "global_id", "mode_ts", "restored", "secret")
 
 
 def create(rt: Runtime, coll: int, data: Fields) -> Doc:
@@ -365,7 +366,7 @@ def update(rt: Runtime, doc: Doc, data: Fields, *, replace: bool, keep: Sequence
     hidden = {key: value for key, value in document.data.items() if key in _INTERNAL_FIELDS}
     base = {key: value for key, value in document.data.items() if key not in _INTERNAL_FIELDS}
     merged = apply_patch({} if replace else base, to_stored(rt, data, keep_nulls=True))
-    for kept in ("global_id", "audience", "mode_ts", *keep):
+    for kept in ("global_id", "audience", "mode_ts", "restored", *keep):
         if kept in base:
             merged.setdefault(kept, base[kept])
     if data.get("history_days", 0) is None:

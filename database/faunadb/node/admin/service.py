@@ -16,8 +16,10 @@ from typing import Protocol
 import msgspec
 
 from faunadb.errors import FaunaError
+from faunadb.model.audit import Actor
 from faunadb.model.codec import FEATURE_LEVEL
 from faunadb.node.admin.fencing import fencing_report
+from faunadb.node.admin.load import run_load_step
 from faunadb.node.admin.models import (
     AdminError,
     AdminErrorCode,
@@ -42,7 +44,7 @@ from faunadb.node.admin.standby import StandbyAdmin, promotion_report
 from faunadb.node.call import Call
 from faunadb.node.driver import MemberDriver
 from faunadb.node.member import TICK_S, Member
-from faunadb.node.requests import Fql, Outcome, Query
+from faunadb.node.requests import Fql, LoadStep, Outcome, Query
 from faunadb.node.routing.messages import ReadPoint, ReadPointRequest
 from faunadb.ports import Identity
 from faunadb.raft.entries import Configuration, EntryId, Index, MemberId, Peer, Term
@@ -308,6 +310,12 @@ class MemberAdmin:
         identity = member.identity
         salt = identity.incarnation_salt.hex()
         return ReadPointReport(identity.incarnation, salt, point.index, point.ts)
+
+    async def load(self, body: bytes, actor: Actor, source: str) -> bytes:
+        """Carry out an encoded step of a load, and return its `LoadResponse` in JSON."""
+        node, _ = self._require_leader()
+        available_bytes = self._server.disk().available_bytes
+        return await run_load_step(node, LoadStep(body, actor, source, available_bytes))
 
     async def catch_up(self) -> None:
         """Wait until this member has applied everything that was committed before the call.

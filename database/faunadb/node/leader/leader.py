@@ -316,7 +316,8 @@ class Leader:
         charge = effects.audit_charge
         if charge and not self._audit_budget.spend(charge, self._clock.monotonic_s()):
             audit = charge.summary
-        transaction = AuditedTransaction(*fields, audit) if audit else Transaction(*fields)
+        kind = AuditedTransaction if audit else Transaction
+        transaction = kind(*fields, audit, effects.loaded)
         index = self.proposals.add(transaction, cost, write, response, share)
         self._tip.add(index, transaction)
         if sealed and effects.quotas:
@@ -717,10 +718,11 @@ def _with_retry_count(evaluated: Evaluated, retries: int) -> Evaluated:
 
 def _cost(evaluated: Evaluated) -> WriteCost:
     effects = evaluated.effects
+    pairs = effects.writes + effects.loaded
     return WriteCost(
         effects.stored_bytes + min(len(evaluated.response.data), STORED_RESPONSE_BYTES_MAX),
-        len(effects.writes) + len(effects.deferred),
-        sum(map(len, map(key_of, effects.writes))),
+        len(pairs) + len(effects.deferred),
+        sum(map(len, map(key_of, pairs))),
     )
 
 
@@ -734,7 +736,8 @@ def _share(query: Query, evaluated: Evaluated) -> Share:
     """Return the tenant of a write and its part of the backlog, which also limits their number."""
     effects = evaluated.effects
     size_bytes = effects.stored_bytes + len(evaluated.response.data)
-    size_bytes += KEY_BYTES * len(effects.writes) + DEFERRED_KEY_BYTES * len(effects.deferred)
+    size_bytes += KEY_BYTES * (len(effects.writes) + len(effects.loaded))
+    size_bytes += DEFERRED_KEY_BYTES * len(effects.deferred)
     size_bytes = max(size_bytes, BACKLOG_BYTES_MAX // PROPOSALS_PENDING_MAX)
     return query.tenant.path, min(size_bytes, WRITE_BYTES_MAX)
 

@@ -165,11 +165,14 @@ class Leadership(LeaderRole, Proposer):
 
         Loading those into the tip would delay the first heartbeats and cause another election
         (safety rule 29). Raft commits them meanwhile, and a later tick finds them in the store.
+        The tip cannot show loaded pairs, so the same applies to a part of a load (safety rule 49).
         """
         state = self._state
         state.start_flush()
         tail = self._core.entries_after(state.applied)
         if state.unstored.size_bytes + sum(len(entry.raw) for entry in tail) > TAIL_BYTES_MAX:
+            return False
+        if state.lacks_loaded_pairs(tail):
             return False
         highest_us = state.highest_us(tail)
         tip = LeaderTip(

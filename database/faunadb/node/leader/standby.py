@@ -59,7 +59,7 @@ class StandbyLeader(Leader):
     def replay(self, replay: Replay, size_bytes: int) -> SpaceVerdict:
         """Propose changes that continue `standby`, if the verdict on their disk space is `FITS`."""
         assert not self.final_index, "nothing may be replayed after a promotion"
-        pairs = sum([len(each.writes) for each in transactions_in(replay)])
+        pairs = sum([len(each.writes) + len(each.loaded) for each in transactions_in(replay)])
         cost = WriteCost(size_bytes, pairs)
         verdict = self._disk_admission.check(cost, only_deletes=not pairs)
         if verdict is SpaceVerdict.FITS:

@@ -52,7 +52,7 @@ from faunadb.model.schema import (
     Schema,
     are_all_null,
 )
-from faunadb.model.times import format_micros
+from faunadb.model.times import format_micros, format_time
 from faunadb.model.values import Time, resolved
 from faunadb.node.query.past_roles import PastRoles
 from faunadb.node.query.role_indexes import check_role_indexes, is_older_than_index
@@ -166,6 +166,7 @@ def _open(request: FeedRequest, feed: FeedContext) -> _ResolvedSource:
         raise InvalidRequest(
             "Invalid stream start time: Stream start time can not be before the stream create time."
         )
+    _check_after_restore(feed.view, position.ts)
     parts = decompose_source(source)
     noun = "stream" if request.stream else "event source"
     if parts.coll not in feed.schema.collections:
@@ -191,6 +192,17 @@ def _open(request: FeedRequest, feed: FeedContext) -> _ResolvedSource:
             check_role_indexes(rt, feed.reader, parts.coll, ts, noun)
     feed.budget.spent = feed.budget.steps_max - rt.steps_left
     return _ResolvedSource(parts, position, issued_us, past_roles, *_base_keys(rt, parts))
+
+
+def _check_after_restore(view: QueryView, ts: int) -> None:
+    """Raise `InvalidRequest` for a position that may belong to a discarded history."""
+    for definition in view.ancestors:
+        match definition.data.get("restored"):
+            case {"ts": Time() as restored} if Time.from_micros(ts) < restored:
+                raise InvalidRequest(
+                    f"The database was restored at {format_time(restored)}, and has no events "
+                    "before that time. Read the set again, and start without a cursor."
+                )
 
 
 def _decode(rt: Runtime, request: FeedRequest) -> tuple[EventSource, DecodedCursor]:

@@ -101,6 +101,7 @@ class AppliedState:
         self.new_hashes: list[Hashed] = []  # until they are reported to the other members
         self.mismatches = RecentMismatches()
         self.transactions_total = 0  # stored since this process started
+        self.loaded_pairs_total = 0  # likewise
         self.unstored = FlushQueue(self._store, self._on_stored, clock.monotonic_s, is_disk_behind)
         self._now_s = clock.monotonic_s
         self._waiting_for_store = _Waiting()
@@ -301,6 +302,7 @@ class AppliedState:
             with self.kv.read() as reader:
                 self.mismatches.add(mismatches, reader)
         self.transactions_total += len(transactions)
+        self.loaded_pairs_total += sum([len(each.loaded) for each in transactions])
         self._prune_overlay(transactions)
         if transactions:  # A very large one is stored alone.
             free_later(self.run_queue, transactions[0].writes)
@@ -324,6 +326,11 @@ class AppliedState:
         tail = (*self.unstored.entries, *tail)
         overlay.load([((entry.term, entry.index), _payload(entry)) for entry in tail])
         return overlay
+
+    def lacks_loaded_pairs(self, tail: tuple[Entry, ...]) -> bool:
+        """Return whether the unstored entries or `tail` have a part of a load."""
+        payloads = map(_payload, (*self.unstored.entries, *tail))
+        return any(each.loaded for payload in payloads for each in transactions_in(payload))
 
     def highest_us(self, tail: tuple[Entry, ...]) -> int:
         """Return the highest timestamp or ceiling in the applied state and in `tail`."""

@@ -25,8 +25,9 @@ from faunadb.model.codec import QueryResponse
 from faunadb.model.schema import IndexStatus
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.query.internal_error import INTERNAL_ERROR_RESPONSE, INTERNAL_ERRORS
+from faunadb.node.query.load.steps import StepEvaluation
 from faunadb.node.query.responses import fill_txn_time
-from faunadb.node.requests import Evaluated, IndexBuild, Query
+from faunadb.node.requests import Evaluated, IndexBuild, LoadStep, Query
 from faunadb.node.routing.password_approvals import VerdictDone
 from faunadb.node.workers.protocol import Job, JobResult
 from faunadb.ports import Clock
@@ -252,7 +253,13 @@ def _evaluate_write(
     known_dead = job.known_dead
     if known_dead and not known_dead.hold_for(record.applied, record.last_ts, ts):
         known_dead = None
-    root = engine.view(reader, schema_of, ts, ids.generate, record.last_ts, known_dead=known_dead)
+    new_root = partial(
+        engine.view, reader, schema_of, ts, ids.generate, record.last_ts, known_dead=known_dead
+    )
+    if isinstance(job.query.kind, LoadStep):
+        step = StepEvaluation(job.query.kind, new_root, record.applied, job.term).run()
+        return JobResult(step.response, _unless_pinned(step.effects, job))
+    root = new_root()
     if isinstance(job.query.kind, IndexBuild):
         return _evaluate_build_step(
             job, job.query.kind.step, root, budget, base=record.applied, engine=engine
@@ -262,9 +269,13 @@ def _evaluate_write(
     )
     if len(response.data) > RESPONSE_BYTES_MAX:  # The leader would copy it, and then refuse it.
         raise InvalidRequest(RESPONSE_TOO_LARGE)
+    return JobResult(response, _unless_pinned(effects, job))
+
+
+def _unless_pinned(effects: Effects, job: Job) -> Effects:
     if job.is_pinned:  # It has not seen its whole base, so it must fail validation.
         effects = msgspec.structs.replace(effects, leader_term=0, dead_ranges=())
-    return JobResult(response, effects)
+    return effects
 
 
 def _evaluate_build_step(

@@ -4,7 +4,8 @@ Each database has a number, which is part of all its keys. Its definition is a `
 in its parent, with that number as the ID. A secret contains only the number, so each database also
 stores the list of its ancestors:
 
-    (number, INTERNAL, _ANCESTORS)    {"above": [numbers from the top down, without the root]}
+    (number, INTERNAL, _ANCESTORS)    {"above": [numbers from the top down, without the root],
+                                       "load": the ID of the record of the load that allocated it}
 
 A database exists only while every definition on its path exists. Deleting one definition thus makes
 the whole subtree unreachable in a single transaction, and `history/mvcc_gc.py` removes its data
@@ -32,20 +33,32 @@ _ANCESTORS = 1  # The ID of the ancestor record in every other database.
 _decode_name = fields_decoder(["name"])  # A tenant can store megabytes in the other fields.
 
 
-def allocate_database_number(buffer: Buffer) -> int:
-    """Allocate a number that no database has ever used."""
+def allocate_database_number(buffer: Buffer, count: int = 1) -> int:
+    """Allocate `count` consecutive numbers that no database has ever used. Return the first."""
     prefix = keys.document_prefix(ROOT, INTERNAL, _HIGHEST)
     found = buffer.visible(prefix)
     highest = 0 if found is None else mvcc.decode_fields(found.raw, found.ts).get("highest", 0)
     assert isinstance(highest, int)
-    assert highest < NUMBER_MAX, "database numbers are exhausted"
-    buffer.write([(prefix, _entry({"highest": highest + 1}))])
+    assert highest + count <= NUMBER_MAX, "database numbers are exhausted"
+    buffer.write([(prefix, _entry({"highest": highest + count}))])
     return highest + 1
 
 
-def record_ancestors(buffer: Buffer, number: int, ancestors: list[int]) -> None:
+def record_ancestors(
+    buffer: Buffer, number: int, ancestors: list[int], load: int | None = None
+) -> None:
     """Record the ancestors of the new database `number`, so that its path can be resolved."""
-    buffer.write([(_ancestors_prefix(number), _entry({"above": [*ancestors]}))])
+    fields: Fields = {"above": [*ancestors]}
+    if load is not None:
+        fields["load"] = load
+    buffer.write([(_ancestors_prefix(number), _entry(fields))])
+
+
+def load_of(reader: Reader, number: int) -> int | None:
+    """Return the ID of the record of the load that has allocated a number, or None."""
+    record = mvcc.newest(reader, _ancestors_prefix(number), keys.TS_MAX)
+    load = None if record is None else mvcc.decode_fields(record.raw, record.ts).get("load")
+    return load if isinstance(load, int) else None
 
 
 def path_definitions(buffer: Buffer, number: int) -> list[Version] | None:

@@ -8,7 +8,7 @@ The builds of all databases are stored in the root database, so the leader finds
 The queue also holds the searches for duplicates in unique constraints that are already built.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
 import msgspec
@@ -98,13 +98,26 @@ def is_queued(buffer: Buffer, index: int) -> bool:
     return buffer.visible(_build_prefix(buffer.scope, index)) is not None
 
 
-def save_build_position(buffer: Buffer, index: int, position: BuildPosition) -> None:
-    """Queue the build of `index`, or update it, to continue at `position`."""
+def queued_builds(reader: Reader, database: int) -> Iterator[tuple[int, BuildPosition]]:
+    """Yield the index and the position of each build of a child database."""
+    start = _build_prefix(database, 0)
+    end = keys.after(_build_prefix(database, (1 << _INDEX_BITS) - 1))
+    for found in mvcc.scan_newest(reader, start, end, keys.TS_MAX):
+        if not found.deleted:
+            position = msgspec.convert(mvcc.decode_fields(found.raw, found.ts), BuildPosition)
+            yield keys.entry_doc_id(found.prefix) % (1 << _INDEX_BITS), position
+
+
+def save_build_position(
+    buffer: Buffer, index: int, position: BuildPosition, database: int | None = None
+) -> None:
+    """Queue or update the build of `index`, by default in the buffer's database."""
     fields: Fields = {"place": position.place, "documents": position.documents}
     if position.search is not None:
         fields["search"] = msgspec.structs.asdict(position.search)
     raw = mvcc.encode_version(fields, None)
-    buffer.write([(_build_prefix(buffer.scope, index), Entry(raw, None))])
+    prefix = _build_prefix(buffer.scope if database is None else database, index)
+    buffer.write([(prefix, Entry(raw, None))])
 
 
 def end_build(buffer: Buffer, database: int, index: int) -> None:

@@ -26,6 +26,7 @@ from faunadb.model.schema import (
     SystemCollection,
 )
 from faunadb.store.catalog.databases import deleted_at, path_prefixes
+from faunadb.store.catalog.loads import is_loading, load_prefixes
 from faunadb.store.horizon import HISTORY_MIN_US, collection_horizon, system_horizon
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.keyspace.ports import Reader
@@ -209,7 +210,8 @@ class RemovalPlanner:
 
         self._is_verifying = True
         collections = keys.collection_prefix(scope, SystemCollection.COLLECTION)
-        self._verify([keys.schema_prefix(scope), collections, *path_prefixes(reader, scope)], done)
+        path = [*path_prefixes(reader, scope), *load_prefixes(reader, scope)]
+        self._verify([keys.schema_prefix(scope), collections, *path], done)
 
     def _gc_range(self, reader: Reader, key: bytes, now_us: int) -> _GcRange:
         scope, number = keys.key_owner(key)
@@ -217,6 +219,9 @@ class RemovalPlanner:
         oldest_query_us = max(now_us - QUERY_US_MAX, 0)
         oldest_readable_us = max(oldest_query_us - HISTORY_MIN_US, 0)
         deleted_us = None if scope == ROOT else deleted_at(reader, scope)
+        if deleted_us is not None and is_loading(reader, scope, oldest_query_us):
+            start = key[: keys.SCOPE_HEAD_BYTES]  # It has no definition yet (safety rule 49).
+            return _GcRange(start, keys.successor(start), 0, everything=False)
         if deleted_us is not None or key.startswith(keys.SCHEMA):
             # Remove a deleted database entirely, but only after all queries that could read it have
             # ended.

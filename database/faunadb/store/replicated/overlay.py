@@ -11,7 +11,8 @@ is added and dropped in one short step.
 
 Invariants: a new leader loads the unapplied entries that it inherits before it evaluates a query or
 issues a timestamp. `RemoveVersions` commands are not included, because they remove nothing that a
-valid snapshot can see.
+valid snapshot can see. Neither are loaded pairs, which are stored before a query can reach them
+(safety rule 49).
 
 Note: `ConflictWindow` has a size limit. Effects whose base is older than the window cannot be
 validated and must be evaluated again (safety rule 3).

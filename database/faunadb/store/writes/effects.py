@@ -61,6 +61,7 @@ class Effects(msgspec.Struct, frozen=True, array_like=True):
     - `later_parts` are the encoded effects that follow in an index build (`build_parts.py`).
     - `reservable` are the collections and indexes that the caller may reserve. None means all.
     - `may_have_secret` is False if none of the `writes` is a key or a token.
+    - `loaded` are complete pairs, as in `Transaction`. `stored_bytes` includes them.
     """
 
     base: tuple[int, int]
@@ -85,6 +86,7 @@ class Effects(msgspec.Struct, frozen=True, array_like=True):
     later_parts: tuple[bytes, ...] = ()
     reservable: frozenset[int] | None = None
     may_have_secret: bool = True
+    loaded: tuple[tuple[bytes, bytes], ...] = ()
 
     @property
     def base_index(self) -> int:

@@ -1,0 +1,324 @@
+"""The implementation of `faunadb backup restore-database` and `abandon-restore`.
+
+1. Ask the target's leader for the record of the operation. A published one ends the command, and an
+   unfinished one determines the point to restore.
+2. Restore the source cluster into a scratch directory, and verify its state hash.
+3. Load the database from there, and publish it (`backup/database/`).
+
+The exit codes are those of `run.py`.
+"""
+
+import asyncio
+import secrets
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from typing import Any
+
+from faunadb.backup import replay, verify
+from faunadb.backup.archive.log_source import LogSource, MemberFailed
+from faunadb.backup.archive_format import TargetUnreachable
+from faunadb.backup.catalog import read_catalog
+from faunadb.backup.create import BackupContext, scratch_state
+from faunadb.backup.database.loader import conflict, load_steps
+from faunadb.backup.database.source import SourceTree, find_database
+from faunadb.backup.manifest import check_cluster_id
+from faunadb.backup.progress import LogEvent
+from faunadb.backup.restore import load_backup
+from faunadb.backup.restore_point import RestorePoint, select
+from faunadb.backup.stores.object_store import Subfolder
+from faunadb.cli.backup.run import (
+    parse_target,
+    require_manifest,
+    restore_query,
+    run_command,
+    select_point,
+)
+from faunadb.cli.results import AbandonResult, DatabaseRestoreResult
+from faunadb.disk.ports import BulkReader
+from faunadb.disk.scrub.batches import verify_state
+from faunadb.model.loads import (
+    Abandon,
+    Begin,
+    Load,
+    LoadRefused,
+    Origin,
+    Plan,
+    Status,
+    Step,
+    Target,
+    matches,
+)
+from faunadb.model.times import format_micros
+from faunadb.model.values import Time
+from faunadb.server.process.exit_codes import IO_ERROR, USAGE, fail, finish
+from faunadb.server.process.log import Logger
+from faunadb.state_machine import describe
+
+Options = dict[str, Any]
+RETRY_PAUSE_S, RETRY_PAUSE_MAX_S = 0.05, 2.0
+_OLD_LEADER = "the leader cannot restore a database; complete the upgrade of all members first"
+
+
+class _Leader:
+    """The leader of the target cluster. A step is repeated for up to `wait_s`."""
+
+    def __init__(self, runner: asyncio.Runner, link: LogSource, wait_s: int, log: LogEvent) -> None:
+        self._runner = runner
+        self._link = link
+        self._wait_s = wait_s
+        self._log = log
+
+    def send(self, step: Step) -> Load | None:
+        """Return the record after a step. Raises `LoadRefused` or `MemberFailed`."""
+        give_up_s = time.monotonic() + self._wait_s
+        pause_s = RETRY_PAUSE_S
+        while True:
+            try:
+                return self._send_once(step)
+            except MemberFailed as error:
+                if time.monotonic() >= give_up_s:
+                    raise
+                self._log("step_repeated", level="warning", error=str(error))
+            time.sleep(pause_s)
+            pause_s = min(2 * pause_s, RETRY_PAUSE_MAX_S)
+
+    def _send_once(self, step: Step) -> Load | None:
+        try:
+            response = self._runner.run(self._link.load(step))
+        except MemberFailed as error:
+            if error.code == "not_found":
+                raise LoadRefused("feature_level", _OLD_LEADER) from None
+            if error.code in ("request_size_exceeded", "role_forbidden"):
+                raise LoadRefused("invalid_load", str(error)) from None
+            raise
+        if response.reason == "clock_behind":
+            raise MemberFailed(response.detail)
+        if response.reason is not None:
+            raise LoadRefused(response.reason, response.detail)
+        return response.load
+
+
+@contextmanager
+def _connect(options: Options, log: LogEvent) -> Iterator[_Leader]:
+    """Yield the target's leader, and exit if a step fails."""
+    members = [each for each in options["members"].split(",") if each.strip()]
+    link = LogSource(members, options["tls_dir"], options["cluster_id"])
+    with asyncio.Runner() as runner:
+        try:
+            yield _Leader(runner, link, options["wait"], log)
+        except LoadRefused as refused:
+            fail(1, refused.reason, refused.detail, is_permanent=True)
+        except MemberFailed as error:
+            advice = f"to continue, run the command with --operation-id {options['operation_id']}"
+            fail(IO_ERROR, "no_member", f"{error}; {advice}")
+        finally:
+            runner.run(link.aclose())
+
+
+def run_abandon_restore(options: Options) -> None:
+    """Run `faunadb backup abandon-restore` and exit."""
+    try:
+        options["cluster_id"] = check_cluster_id(options["cluster_id"])
+    except ValueError as error:
+        fail(USAGE, "usage", str(error))
+    operation = options["operation_id"]
+    with _connect(options, Logger(options["log_format"], "abandon-restore").event) as leader:
+        load = leader.send(Abandon(operation))
+    if load is None:
+        finish(AbandonResult(operation, "absent"))
+    else:
+        finish(AbandonResult(operation, "published" if load.is_published else "abandoned"))
+
+
+def run_restore_database(options: Options) -> None:
+    """Run `faunadb backup restore-database` and exit."""
+    _complete_options(options)
+
+    def work(context: BackupContext) -> DatabaseRestoreResult:
+        context.progress.note("restore_started", operation_id=options["operation_id"])
+        with _connect(options, context.progress.note) as leader:
+            return _restore(context, options, leader)
+
+    run_command("restore-database", options, work)
+
+
+def _complete_options(options: Options) -> None:
+    """Add the defaults that depend on other options. Exit if the options contradict each other."""
+    options |= {"standby": False, "delay": 0}
+    options["target"] = parse_target(options)
+    options["database"] = options["database"] or options["from_database"]
+    options["operation_id"] = options["operation_id"] or secrets.token_hex(8)
+    if options["keep_as"] and not options["replace"]:
+        fail(USAGE, "usage", "--keep-as requires --replace")
+    if options["move_at"]:
+        if options["target_time"] or options["target_index"] or options["backup_id"]:
+            fail(USAGE, "usage", "--move-at selects the point, so it takes no target or backup")
+        try:
+            options["move_at"] = replay.parse_time(options["move_at"])
+        except ValueError as error:
+            fail(USAGE, "usage", str(error))
+        options["accept_data_loss"] = True  # The later writes belong to other databases.
+
+
+def _restore(context: BackupContext, options: Options, leader: _Leader) -> DatabaseRestoreResult:
+    earlier = leader.send(Status(options["operation_id"]))
+    paths = options["from_database"], options["database"]
+    if earlier is not None and (earlier.origin.database, earlier.database) != paths:
+        raise conflict(earlier)
+    if earlier is not None and earlier.is_published:
+        return DatabaseRestoreResult.of(earlier, dry_run=options["dry_run"], already_published=True)
+    point = _select(context, options) if earlier is None else _point_of(context, earlier.origin)
+    with _scratch_copy(context, point, options) as reader:
+        tree, plan = _plan(context, options, point, reader, earlier)
+        if options["dry_run"]:
+            load = leader.send(Begin(plan, is_dry_run=True))
+        else:
+            _load(context, leader, tree, plan)
+            load = leader.send(Status(options["operation_id"]))  # It has the publication's time.
+            context.progress.stage("database_published", database=options["database"])
+    if load is None:
+        raise MemberFailed("the target cluster has been restored to a time before the operation")
+    return DatabaseRestoreResult.of(load, dry_run=options["dry_run"], already_published=False)
+
+
+def _load(context: BackupContext, leader: _Leader, tree: SourceTree, plan: Plan) -> None:
+    """Send the steps of a load. After a refusal, its data must not count against any quota."""
+    context.progress.stage("load_database", plan.origin.size_bytes, databases=len(plan.databases))
+    steps = load_steps(plan, tree.pairs, context.progress.advance)
+    try:
+        with suppress(StopIteration):
+            step = next(steps)
+            while True:
+                load = leader.send(step)
+                assert load is not None, "these steps have a record unless they are refused"
+                step = steps.send(load)
+    except LoadRefused as refused:
+        if refused.reason not in ("load_ended", "operation_conflict"):
+            with suppress(LoadRefused, MemberFailed):  # The load then expires.
+                leader.send(Abandon(plan.target.operation))
+        raise
+
+
+def _select(context: BackupContext, options: Options) -> RestorePoint:
+    give_up_s = time.monotonic() + options["wait"]
+    if mode_us := options["move_at"]:
+        context.progress.stage("wait_for_archive", until=format_micros(mode_us))
+    while mode_us and (last_us := _latest_us(context, options)) < mode_us:
+        if time.monotonic() >= give_up_s:
+            raise TargetUnreachable(
+                "beyond_archive",
+                f"the store ends at {format_micros(last_us)}, before the source became read-only "
+                f"at {format_micros(mode_us)}; check the source's log archive, or take a backup",
+                is_transient=True,
+            )
+        time.sleep(RETRY_PAUSE_MAX_S)
+    return select_point(context, options)
+
+
+def _latest_us(context: BackupContext, options: Options) -> int:
+    """Return the time of the last transaction that a restore of the latest point would have."""
+    query = restore_query(options)
+    assert query is not None, "a move names no backup"
+    catalog = read_catalog(context.objects, query.cluster_id)
+    manifest = select(catalog, query).manifest
+    backups = (each for timeline in catalog.timelines for each in timeline.backups)
+    return next(each.last_ts for each in backups if each.manifest is manifest)
+
+
+def _point_of(context: BackupContext, origin: Origin) -> RestorePoint:
+    objects = Subfolder(context.objects, origin.subfolder)
+    manifest = require_manifest(objects, origin.cluster_id, origin.backup_id)
+    return RestorePoint(manifest, replay.Target.parse(origin.target), (), origin.subfolder)
+
+
+@contextmanager
+def _scratch_copy(
+    context: BackupContext, point: RestorePoint, options: Options
+) -> Iterator[BulkReader]:
+    """Yield a verified copy of the source cluster at `point`."""
+    objects = Subfolder(context.objects, point.subfolder)
+    manifest = point.manifest
+    plan = replay.make_plan(objects, manifest, point.target)
+    with scratch_state(options["scratch_dir"]) as engine:
+        load_backup(engine, manifest, verify.base_pairs(objects, manifest, context.progress))
+        replay.apply(plan, objects, engine, context.progress)
+        context.progress.stage("verify_state")
+        verify_state(engine)
+        with engine.read_in_bulk() as reader:
+            yield reader
+
+
+def _plan(
+    context: BackupContext,
+    options: Options,
+    point: RestorePoint,
+    reader: BulkReader,
+    earlier: Load | None,
+) -> tuple[SourceTree, Plan]:
+    path = options["from_database"]
+    record = describe(reader)
+    number, fields = _checked_source(reader, options, format_micros(record.last_ts))
+    context.progress.stage("measure_database")
+    tree = SourceTree(reader, number, fields)
+    size_bytes, volume_bytes = tree.measure()
+    manifest = point.manifest
+    is_same_cluster = manifest.cluster_id == options["cluster_id"]
+    keeps_audiences = options["keep_audiences"]
+    takes_its_place = options["move_at"] or (is_same_cluster and options["database"] == path)
+    if keeps_audiences is None and takes_its_place:
+        keeps_audiences = True
+    warnings = point.warnings
+    if keeps_audiences and not is_same_cluster and (issuers := tree.bound_issuers()):
+        advice = "add the same `audiences` to an access provider of the target's root database"
+        warnings += (f"the source's root database binds audiences of {issuers[0]}; {advice}",)
+    origin = Origin(
+        database=path,
+        global_id=fields["global_id"],
+        txn_ts=record.last_ts,
+        index=record.applied_index,
+        size_bytes=size_bytes,
+        cluster=manifest.cluster,
+        cluster_id=manifest.cluster_id,
+        incarnation=manifest.incarnation,
+        subfolder=point.subfolder,
+        backup_id=manifest.backup_id,
+        target=str(point.target),
+        warnings=warnings,
+    )
+    target = Target(
+        operation=options["operation_id"],
+        database=options["database"],
+        replace=options["replace"],
+        keep_as=options["keep_as"],
+        settings=options["settings"],
+        expected=options["expect_target"],
+        keeps_audiences=keeps_audiences,
+    )
+    return tree, Plan(target, earlier.origin if earlier else origin, tree.databases, volume_bytes)
+
+
+def _checked_source(reader: BulkReader, options: Options, when: str) -> tuple[int, dict[str, Any]]:
+    """Return the result of `find_database` for the source. Raises `TargetUnreachable`."""
+    path = options["from_database"]
+    source = find_database(reader, path)
+    if source is None:
+        advice = "check the path, or choose a time at which it existed"
+        raise TargetUnreachable("no_database", f"the source has no {path} at {when}; {advice}")
+    for other, expected in options["expect_source"].items():
+        found = find_database(reader, other)
+        if not matches(found and found[1], expected):
+            raise TargetUnreachable(
+                "source_mismatch",
+                f"at {when}, database {other} of the source is missing or does not match "
+                f"{expected}; it may have had another owner, so choose another time",
+            )
+    fields = source[1]
+    mode_us = options["move_at"]
+    if mode_us and not (fields.get("mode") and fields["mode_ts"] == Time.from_micros(mode_us)):
+        raise TargetUnreachable(
+            "source_mismatch",
+            f"at {when}, {path} does not have a mode that was set at {format_micros(mode_us)}; "
+            "make it read-only, and pass its current mode_ts",
+        )
+    return source

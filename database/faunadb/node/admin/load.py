@@ -1,0 +1,48 @@
+"""The admin operation that passes a step of a load (`model/loads.py`) to the leader's write path."""
+
+import asyncio
+from time import monotonic
+
+import msgspec
+
+from faunadb.errors import QuotaExceeded, ReadOnlyStandby
+from faunadb.model.codec import QueryResponse
+from faunadb.model.loads import LoadResponse
+from faunadb.node.admin.models import AdminError
+from faunadb.node.call import Call
+from faunadb.node.driver import MemberDriver
+from faunadb.node.requests import LoadStep, NotLeader, Outcome, Query
+
+STEP_TIMEOUT_S = 25  # shorter than the time for which a client waits
+_STANDBY = LoadResponse(
+    None, "standby", "the cluster is a read-only standby; restore into its primary"
+)
+
+
+async def run_load_step(node: MemberDriver, step: LoadStep) -> bytes:
+    """Return the step's `LoadResponse` in JSON. Raises `AdminError` if it should be repeated."""
+    if node.member.state.record.standby is not None:
+        return msgspec.json.encode(_STANDBY)
+    future: asyncio.Future[Outcome | NotLeader] = asyncio.get_running_loop().create_future()
+
+    def resolve(_: Call, outcome: Outcome | NotLeader) -> None:
+        if not future.done():
+            future.set_result(outcome)
+
+    query = Query(step, timeout_ms=STEP_TIMEOUT_S * 1000)
+    write = Call(query, deadline_s=monotonic() + STEP_TIMEOUT_S, on_done=resolve)
+    node.act(node.member.leadership.write, [write])
+    await asyncio.wait([future], timeout=STEP_TIMEOUT_S + 1)  # A stopped member never responds.
+    match future.result() if future.done() else NotLeader():
+        case QueryResponse(http_status=200, data=data):
+            return data
+        case QueryResponse():
+            raise AdminError("unavailable", "the step had an internal error; see the leader's log")
+        case QuotaExceeded() as error:
+            return msgspec.json.encode(LoadResponse(None, "quota_exceeded", str(error)))
+        case ReadOnlyStandby():
+            return msgspec.json.encode(_STANDBY)
+        case NotLeader():
+            raise AdminError("outcome_unknown", "the leader has changed; repeat the request")
+        case error:
+            raise AdminError("unavailable", str(error))

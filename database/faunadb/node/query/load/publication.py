@@ -1,0 +1,250 @@
+"""The definitions that make a loaded database reachable, and the conditions for writing them.
+
+See safety rules 49 and 50 in `docs/internals/safety.md`.
+
+Note: a transaction can enter other databases only before its first write, so the constructor of
+`Publication` makes all such reads.
+"""
+
+from collections.abc import Sequence
+from typing import Any, NamedTuple
+from zlib import crc32
+
+from msgspec.structs import replace
+
+from faunadb.errors import Malformed
+from faunadb.fql.auth.access_providers import (
+    AUDIENCE,
+    audience,
+    audience_holders,
+    audience_in,
+    global_id,
+)
+from faunadb.fql.auth.database_scope import DATABASE_DEPTH_MAX
+from faunadb.fql.catalog.system_collections import child_database_keys, validate_definition
+from faunadb.fql.compile import compiler_of
+from faunadb.fql.runtime.budget import STEPS_IN_WORKER
+from faunadb.fql.runtime.state import Context, Runtime
+from faunadb.fql.runtime.storable import without_nulls
+from faunadb.fql.wire.tagged import decode_simple
+from faunadb.model.codec import decode_value
+from faunadb.model.limits import (
+    DATABASE_COUNT,
+    DISABLED,
+    STORAGE_BYTES,
+    limits_on_path,
+    mode_on_path,
+)
+from faunadb.model.loads import INHERITED_SETTINGS, SETTINGS, Load, LoadRefused, Plan, matches
+from faunadb.model.schema import DATABASES, Document, database_path
+from faunadb.model.values import TRANSACTION_TIME, Time
+from faunadb.store.transaction import QueryView
+
+Fields = dict[str, Any]
+_CHILD_FIELDS = ("name", *SETTINGS, "mode_ts")
+
+
+class _Inherited(NamedTuple):
+    """An audience that a loaded database takes over, and the existing databases that have it."""
+
+    audience: str
+    holders: list[int]
+
+
+class Publication:
+    """The publication of `plan`, from an unused view of the root database.
+
+    The methods raise `LoadRefused`, and `Malformed` or `QueryError` for an invalid plan.
+    """
+
+    def __init__(self, root: QueryView, plan: Plan) -> None:
+        self._plan = plan
+        self._sources = _source_definitions(plan)
+        *above, self._name = plan.target.database.split("/")
+        self.parent = _writable_parent(root, above)
+        _check_expected(root, plan.target.expected)
+        replaced = self._find_replaced()
+        self._replaced = replaced and self.parent.get(DATABASES.id, replaced.schema.scope)
+        self._inherited = [
+            None if each is None else self._inherit(root, each)
+            for each in self._audiences(replaced)
+        ]
+        self._check_database_limits()
+
+    def check_storage(self) -> None:
+        """Check that all data of the plan fits in its own quota and those of its ancestors."""
+        size_bytes = self._plan.origin.size_bytes
+        path = (*self.parent.ancestors, Document(DATABASES.id, 0, None, self._settings()))
+        for depth, database in enumerate(path, start=1):
+            for _, quota in limits_on_path([database], STORAGE_BYTES):
+                used = self.parent.used_bytes(database.id) if depth < len(path) else 0
+                if used + size_bytes > quota:
+                    raise LoadRefused(
+                        "quota_exceeded",
+                        f"the database has {size_bytes} bytes, but {database_path(path[:depth])} "
+                        f"uses {used} of its storage quota of {quota} bytes, including any database "
+                        "that is replaced; raise the quota",
+                    )
+
+    def write(self, load: Load) -> Load:
+        """Write the definitions for the numbers of `load`, and return its record after that."""
+        parent = self.parent
+        rt = Runtime(parent, Context(), compiler_of(parent.schema), steps_left=STEPS_IN_WORKER)
+        restored = {
+            "operation": load.operation,
+            "ts": TRANSACTION_TIME,
+            "source_ts": Time.from_micros(load.origin.txn_ts),
+        }
+        if self._replaced is not None:
+            load = self._set_aside(rt, self._replaced, load)
+            restored["replaced"] = load.replaced_global_id
+        fields = validate_definition(rt, DATABASES.id, self._settings(), None, "create", "Database")
+        fields |= {**self._write_identity(load.first, 0), "restored": restored}
+        parent.catalog.put_definition(DATABASES.id, load.first, fields)
+        for position, source in enumerate(self._sources[1:], start=1):
+            child = {name: source[name] for name in _CHILD_FIELDS if name in source}
+            child |= self._write_identity(load.first + position, position)
+            above = load.first + self._plan.databases[position].parent
+            parent.loads.put_child(above, load.first + position, child)
+        for number, database in zip(load.numbers, self._plan.databases, strict=True):
+            for build in database.builds:
+                parent.loads.queue_build(number, build)
+        return replace(load, global_id=fields["global_id"], audience=audience_in(fields))
+
+    def _find_replaced(self) -> QueryView | None:
+        target = self._plan.target
+        existing = self.parent.child(self._name)
+        found = "" if existing is None else existing.ancestors[-1].data["global_id"]
+        if found and not target.replace:
+            raise LoadRefused(
+                "target_exists",
+                f"database {target.database} exists; restore under another name, or replace it "
+                f"with --replace {found!s}",
+            )
+        if found != target.replace:
+            actual = f"has the global_id {found!s}" if found else "does not exist"
+            raise LoadRefused(
+                "target_changed",
+                f"the request replaces the database with the global_id {target.replace}, but "
+                f"{target.database} {actual}; check the target and make a new request",
+            )
+        return existing
+
+    def _audiences(self, replaced: QueryView | None) -> list[str | None]:
+        """Return the audience that each database inherits, or None for a new one."""
+        keeps = self._plan.target.keeps_audiences
+        if keeps is None:
+            keeps = replaced is not None and audience(replaced) == audience_in(self._sources[0])
+        if keeps:
+            return [audience_in(source) for source in self._sources]
+        counterparts = [replaced]
+        for database, source in zip(self._plan.databases[1:], self._sources[1:], strict=True):
+            above = counterparts[database.parent]
+            counterparts.append(above and above.child(source["name"]))
+        return [None if each is None else audience(each) for each in counterparts]
+
+    def _inherit(self, root: QueryView, name: str) -> _Inherited:
+        holders = list(audience_holders(root, name))
+        path = holders[0].ancestors if holders else ()
+        is_replaced = self._replaced is not None and self._replaced.id in [each.id for each in path]
+        if holders and not is_replaced and mode_on_path(path) is None:
+            raise LoadRefused(
+                "audience_in_use",
+                f"database {database_path(path)} accepts the JWTs with the audience {name}; make "
+                "it read-only first, or restore a copy with --no-keep-audiences",
+            )
+        return _Inherited(name, [each.schema.scope for each in holders])
+
+    def _check_database_limits(self) -> None:
+        ancestors = self.parent.ancestors
+        databases = self._plan.databases
+        depths = [len(ancestors) + 1]
+        for database in databases[1:]:
+            depths.append(depths[database.parent] + 1)
+        if max(depths) > DATABASE_DEPTH_MAX:
+            raise LoadRefused(
+                "quota_exceeded",
+                f"a descendant would be more than {DATABASE_DEPTH_MAX} levels below the root; "
+                "restore the database closer to the root",
+            )
+        for number, limit in limits_on_path(ancestors, DATABASE_COUNT):
+            count = sum(1 for _ in self.parent.descendants(number))
+            if count + len(databases) > limit:
+                raise LoadRefused(
+                    "quota_exceeded",
+                    f"the restore adds {len(databases)} databases, but an ancestor has {count} of "
+                    f"its limit of {limit}; delete a database or raise limits.{DATABASE_COUNT}",
+                )
+
+    def _settings(self) -> Fields:
+        base = self._sources[0] if self._replaced is None else self._replaced.data
+        given: Any = decode_simple(self._plan.target.settings)
+        if unknown := given.keys() - set(SETTINGS):
+            raise Malformed(f"the settings are {', '.join(SETTINGS)}, but not {min(unknown)}")
+        kept = {name: base[name] for name in INHERITED_SETTINGS if name in base.keys() - given}
+        return {"name": self._name, **kept, **without_nulls(given)}
+
+    def _set_aside(self, rt: Runtime, replaced: Document, load: Load) -> Load:
+        """Rename and disable the replaced database, and delete the parent's keys for its name."""
+        old_id = str(replaced.data["global_id"])
+        name = self._plan.target.keep_as or f"{self._name}_replaced_{old_id}"
+        fields = {**replaced.data, "name": name, "mode": DISABLED}
+        fields = validate_definition(rt, DATABASES.id, fields, replaced, "rename", "the database")
+        self.parent.catalog.put_definition(DATABASES.id, replaced.id, fields)
+        for key in child_database_keys(rt, self._name):
+            self.parent.catalog.delete_definition(key.coll, key.id)
+        return replace(load, replaced_global_id=old_id, kept_as=name)
+
+    def _write_identity(self, number: int, position: int) -> Fields:
+        """Give a database its audience, and return the fields of its definition that name it."""
+        loads = self.parent.loads
+        fields = {"global_id": global_id(number, crc32(self.parent.new_id().to_bytes(8, "big")))}
+        if inherited := self._inherited[position]:
+            fields["audience"] = inherited.audience
+            loads.set_heirs(inherited.audience, [number, *inherited.holders])
+        loads.set_provider_audience(number, audience_in(fields))
+        return fields
+
+
+def _source_definitions(plan: Plan) -> list[Fields]:
+    definitions: list[Any] = [decode_value(each.fields) for each in plan.databases]
+    for position, (database, fields) in enumerate(zip(plan.databases, definitions, strict=True)):
+        is_named = isinstance(fields, dict) and isinstance(fields.get("name"), str)
+        if not is_named or not audience_in(fields).startswith(AUDIENCE):
+            raise Malformed("a database of the plan has an invalid definition")
+        if position and database.parent >= position:
+            raise Malformed("a database of the plan precedes its parent")
+    return definitions
+
+
+def _descend(root: QueryView, names: Sequence[str]) -> QueryView | None:
+    view: QueryView | None = root
+    for name in names:
+        view = view and view.child(name)
+    return view
+
+
+def _writable_parent(root: QueryView, names: Sequence[str]) -> QueryView:
+    parent = _descend(root, names)
+    if parent is None:
+        raise LoadRefused("no_parent", f"database {'/'.join(names)} does not exist; create it first")
+    if mode := mode_on_path(parent.ancestors):
+        raise LoadRefused(
+            "target_read_only",
+            f"database {'/'.join(names)} or an ancestor has the mode {mode}; remove it first",
+        )
+    return parent
+
+
+def _check_expected(root: QueryView, expected: dict[str, Fields]) -> None:
+    for path, fields in expected.items():
+        *above, name = path.split("/")
+        parent = _descend(root, above)
+        child = parent and parent.child(name)
+        found = parent and child and parent.get(DATABASES.id, child.schema.scope)
+        if not matches(found and found.data, fields):
+            raise LoadRefused(
+                "target_changed",
+                f"database {path} of the target cluster is missing or does not match {fields}; "
+                "check the target and make a new request",
+            )

@@ -1,0 +1,224 @@
+"""The life cycle of a load, in which each step is one transaction or none.
+
+A step is validated, admitted and proposed like any long write. A refusal is a response without
+writes, so it is released only once its view is confirmed (safety rule 4). See safety rules 48 and
+49 in `docs/internals/safety.md`.
+"""
+
+from collections.abc import Callable, Sequence
+from operator import itemgetter
+
+import msgspec
+from msgspec.structs import replace
+
+from faunadb.errors import Malformed, QueryError
+from faunadb.model.audit import AuditRecord, Change
+from faunadb.model.codec import QueryResponse
+from faunadb.model.loads import (
+    LOADED_COLLECTIONS,
+    LOADS_FEATURE_LEVEL,
+    Abandon,
+    Begin,
+    Load,
+    LoadRefused,
+    LoadResponse,
+    Part,
+    Plan,
+    Publish,
+    Status,
+    Step,
+    add_to_checksum,
+)
+from faunadb.model.schema import USER_COLLECTION_MIN, database_path
+from faunadb.model.times import format_micros
+from faunadb.node.query.load.publication import Publication
+from faunadb.node.requests import Evaluated, LoadStep
+from faunadb.store.keyspace import keys
+from faunadb.store.keyspace.blocks import key_of
+from faunadb.store.keyspace.mvcc import Pair
+from faunadb.store.keyspace.pairs import is_ascending, value_of
+from faunadb.store.keyspace.ports import KEY_BYTES_MAX, stored_bytes
+from faunadb.store.transaction import QueryView
+from faunadb.store.writes.effects import Effects
+
+_decode_step = msgspec.msgpack.Decoder(Step).decode
+_head_of = itemgetter(slice(keys.HEAD_BYTES))
+_suffix_of = itemgetter(slice(-keys.SUFFIX_BYTES, None))
+_VERSION_KEY_BYTES = keys.HEAD_BYTES + keys.ID_BYTES + keys.SUFFIX_BYTES
+_KEY_LENGTHS = {
+    keys.DOCUMENTS: range(_VERSION_KEY_BYTES, _VERSION_KEY_BYTES + 1),
+    keys.INDEXES: range(_VERSION_KEY_BYTES, KEY_BYTES_MAX + 1),
+    keys.SCHEMA: [keys.SCOPE_HEAD_BYTES + keys.SUFFIX_BYTES],
+}
+
+
+class StepEvaluation:
+    """One step, evaluated at `base` for the leader of `term`.
+
+    `new_root` returns a new view of the root database, each time at the same snapshot.
+    """
+
+    def __init__(
+        self, request: LoadStep, new_root: Callable[[], QueryView], base: tuple[int, int], term: int
+    ) -> None:
+        self._request = request
+        self._new_root = new_root
+        self._root = new_root()
+        self._base = base
+        self._term = term
+        self._effects: Effects | None = None  # Without them, the step writes nothing.
+
+    def run(self) -> Evaluated:
+        """Return the step's effects, and a response that is a `LoadResponse` in JSON."""
+        try:
+            response = LoadResponse(self._evaluate(_decode_step(self._request.body)))
+        except LoadRefused as refused:
+            response = LoadResponse(None, refused.reason, refused.detail)
+        except (msgspec.DecodeError, Malformed, QueryError) as error:
+            response = LoadResponse(None, "invalid_load", _describe(error))
+        root = self._root
+        effects = self._effects or Effects(self._base, self._term, root.snapshot_ts, root.reads())
+        return Evaluated(QueryResponse(200, msgspec.json.encode(response), "", 0, 0), effects)
+
+    def _evaluate(self, step: Step) -> Load | None:
+        if (level := self._root.feature_level()) < LOADS_FEATURE_LEVEL:
+            raise LoadRefused(
+                "feature_level",
+                f"restoring a database requires feature level {LOADS_FEATURE_LEVEL}, but the "
+                f"cluster has level {level}; complete the upgrade of all members first",
+            )
+        operation = step.plan.target.operation if isinstance(step, Begin | Publish) else step.operation
+        load = self._root.loads.find(operation)
+        if isinstance(step, Status) or (load is not None and load.is_published):
+            return load
+        if isinstance(step, Begin):
+            return self._begin(step, load)
+        if isinstance(step, Abandon):
+            return load and self._abandon(load)
+        if load is None or load.first != step.first:
+            raise LoadRefused(
+                "load_ended",
+                f"operation {operation} was abandoned or has expired; run the command again to "
+                "start from the beginning",
+            )
+        return self._add(step, load) if isinstance(step, Part) else self._publish(step, load)
+
+    def _begin(self, step: Begin, running: Load | None) -> Load:
+        """Rehearse the publication, so that the load is refused now if it would be refused then."""
+        plan = step.plan
+        if running is not None and (running.database, running.origin) != (
+            plan.target.database,
+            plan.origin,
+        ):
+            return running  # The client reports the conflict.
+        rehearsal = Publication(self._root, plan)
+        if running is None:
+            self._check_space_and_time(plan)
+            rehearsal.check_storage()
+        outcome = rehearsal.write(running or _allocate(rehearsal.parent, plan))
+        if step.is_dry_run:
+            return replace(outcome, global_id="", audience="")
+        if running is not None:
+            return running
+        parent = Publication(self._new_root(), plan).parent
+        load = _allocate(parent, plan)
+        parent.loads.save(load)
+        self._commit_audited(parent, load, "database.load")
+        return load
+
+    def _check_space_and_time(self, plan: Plan) -> None:
+        available_bytes = self._request.available_bytes
+        if plan.volume_bytes > available_bytes:
+            raise LoadRefused(
+                "no_space",
+                f"the database needs up to {plan.volume_bytes} bytes of each member's volume, but "
+                f"the leader has {available_bytes} available; expand the volumes",
+            )
+        if plan.origin.txn_ts >= self._root.snapshot_ts:
+            raise LoadRefused(
+                "clock_behind",
+                f"the source's last transaction is at {format_micros(plan.origin.txn_ts)}, but this "
+                f"cluster's time is {format_micros(self._root.snapshot_ts)}; check the clocks",
+            )
+
+    def _add(self, part: Part, load: Load) -> Load:
+        if part.after != load.cursor:
+            return load
+        _check_pairs(part.pairs, load)
+        parent = self._root.database(load.parent)
+        if parent is None:
+            raise LoadRefused("no_parent", f"the parent of {load.database} has been deleted")
+        checksum = add_to_checksum(load.checksum, part.pairs)
+        load = replace(load, cursor=part.pairs[-1][0], checksum=checksum)
+        parent.loads.save(load)
+        effects = parent.effects(self._base, self._term)
+        size_bytes = effects.stored_bytes + stored_bytes(part.pairs)
+        self._effects = replace(effects, loaded=part.pairs, stored_bytes=size_bytes)
+        return load
+
+    def _publish(self, step: Publish, load: Load) -> Load:
+        plan = step.plan
+        publication = Publication(self._root, plan)
+        parent = publication.parent
+        if parent.schema.scope != load.parent:
+            raise LoadRefused("target_changed", f"the parent of {load.database} has been replaced")
+        is_complete = (step.cursor, step.checksum) == (load.cursor, load.checksum)
+        if not is_complete or (plan.origin, len(plan.databases)) != (load.origin, load.count):
+            raise LoadRefused(
+                "invalid_load", "the loaded data differs from the source; run the command again"
+            )
+        load = publication.write(load)
+        parent.loads.save(load)
+        self._commit_audited(parent, load, "database.restore")
+        return load
+
+    def _abandon(self, load: Load) -> Load:
+        self._root.loads.end(load)
+        self._commit_audited(self._root, load, "database.abandon_load")
+        return load
+
+    def _commit_audited(self, view: QueryView, load: Load, action: str) -> None:
+        """Take the writes of `view`. Its database is an ancestor of the one that is loaded."""
+        request = self._request
+        name = load.database.split("/", len(view.ancestors))[-1]
+        changes = (Change(action, name), *view.catalog.changes())
+        record = AuditRecord(request.actor, request.source, database_path(view.ancestors), changes)
+        effects = view.effects(self._base, self._term)
+        self._effects = replace(effects, audit=msgspec.msgpack.encode(record))
+
+
+def _allocate(parent: QueryView, plan: Plan) -> Load:
+    target = plan.target
+    above = [each.id for each in parent.ancestors]
+    parents = [each.parent for each in plan.databases]
+    first = parent.loads.allocate(target.operation, above, parents)
+    scope = parent.schema.scope
+    return Load(target.operation, target.database, plan.origin, scope, first, len(parents))
+
+
+def _check_pairs(pairs: Sequence[Pair], load: Load) -> None:
+    """Raise `Malformed` unless the pairs are versions that the load may store next."""
+    part_keys = [*map(key_of, pairs)]
+    if not is_ascending([load.cursor, *part_keys]):
+        raise Malformed("the keys of a part do not ascend from the cursor")
+    if min(map(_suffix_of, part_keys)) < keys.suffix(load.origin.txn_ts):
+        raise Malformed("a part has a version that is later than its source")
+    if not all(map(value_of, pairs)):
+        raise Malformed("a part has an empty version")
+    for head, length in set(zip(map(_head_of, part_keys), map(len, part_keys), strict=True)):
+        if length not in _KEY_LENGTHS.get(head[:1], ()):
+            raise Malformed("a part has a key that is not that of a version")
+        number, owner = keys.key_owner(head)
+        if number not in load.numbers:
+            raise Malformed("a part has a key of another database")
+        is_loaded = owner >= USER_COLLECTION_MIN or owner in LOADED_COLLECTIONS
+        if not is_loaded and not head.startswith(keys.SCHEMA):
+            raise Malformed("a part has a key, a token or an internal record")
+
+
+def _describe(error: Exception) -> str:
+    failures = error.constraint_failures if isinstance(error, QueryError) else ()
+    details = [
+        f"{'.'.join(map(str, paths[0]))}: {text}" if paths else text for paths, text in failures
+    ]
+    return " ".join([str(error), *details])
