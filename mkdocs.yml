@@ -129,6 +129,7 @@ nav:
       - Without Kubernetes:
           - how-to/backup-without-kubernetes.md
           - how-to/point-in-time-without-kubernetes.md
+          - how-to/restore-database-without-kubernetes.md
           - how-to/standby-without-kubernetes.md
           - how-to/encrypt-backups-without-kubernetes.md
           - how-to/quorum-loss-without-kubernetes.md

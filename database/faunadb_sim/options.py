@@ -82,6 +82,7 @@ class Options(msgspec.Struct, frozen=True):
 
     large_writes: float  # the probability that a write also creates more keys than fit in a step
     mode_changes_s: float  # the duration of the phase with `ModeChanges`, or 0
+    loads_s: float  # the duration of the phase with `Loads`, or 0
     role_changes_s: float  # the duration of the last phase (`fencing/role_changes.py`), or 0
 
     def feature_level_at(self, now_us: int) -> int:
@@ -148,6 +149,7 @@ def generate_options(seed: int) -> Options:
         role_changes_s=maybe(0.1, 60, 120),
         mode_changes_s=maybe(0.25, 3, 6),
         large_writes=maybe(0.2, 0.02, 0.05),
+        loads_s=maybe(0.25, 4, 7),
     )
     if 0 < options.index_builds < 0.4:  # a few of these seeds concentrate on large builds
         options = msgspec.structs.replace(options, index_builds=2.0, items=ITEMS_IN_PARTS)

@@ -11,6 +11,7 @@
                 while a majority is connected and its disks complete their syncs, each write must
                 commit within a bound. Recovery follows.
     modes       in some seeds, writes race with changes of a database's mode, under faults
+    loads       in some seeds, copies of a database are loaded, under faults and compactions
     roles       in some seeds, the cluster takes a lease, and loses and regains its role
 
 There are three kinds of disaster:
@@ -58,6 +59,7 @@ from faunadb_sim.history import Operation
 from faunadb_sim.host import Host, Incarnation, check_same_states
 from faunadb_sim.invariants import InvariantChecker, check_snapshots, check_times
 from faunadb_sim.linearizable import check
+from faunadb_sim.loads import COUNT, LOAD_SETUP, Loads
 from faunadb_sim.network import Network
 from faunadb_sim.operator_model import OperatorModel
 from faunadb_sim.options import Options, generate_options
@@ -178,6 +180,8 @@ class Simulation:
             self._check_results()
             if self.options.mode_changes_s:
                 self._change_modes()
+            if self.options.loads_s:
+                self._load_databases()
             if self.options.role_changes_s:
                 self._change_roles()
         except Exception as error:  # a crash in the product must also be reported with its seed
@@ -262,6 +266,22 @@ class Simulation:
         self._run_with_faults(self.options, self.options.mode_changes_s)
         changes.check()
         self._recover()
+
+    def _load_databases(self) -> None:
+        self.scheduler.record("=== loads")
+        for path, text in LOAD_SETUP:
+            self._query_until_success(text, path)
+        loads = Loads(self.scheduler, self.hosts)
+        options = msgspec.structs.replace(self.options, compactions=3.0)
+        self._run_with_faults(options, self.options.loads_s)
+        self._faults.stop()
+        count = len(loads.published)
+        self._run_until(lambda: len(loads.published) > count, 2 * RECOVERY_S, "no load ended")
+        loads.is_stopped = True
+        self._recover()
+        for copy in loads.published:
+            loads.check(copy, self._query_until_success(COUNT, (copy,)))
+        check_same_states(list(self.hosts.values()))
 
     def _change_roles(self) -> None:
         """Run after the check of the history, because a standby's reads share their timestamps."""

@@ -169,6 +169,7 @@ class Scenario:
         self._record("third")
         self._client_command("export", str(self.out / "exports/plain"))
         self._client_command("export", str(self.out / "exports/gzip"), "--gzip")
+        self._restore_database()
         self._clock.advance(PAUSE_S)
 
         def removals() -> set[bool]:
@@ -177,6 +178,18 @@ class Scenario:
 
         wait_until(lambda: len(removals()) == 2, "history and a dropped collection are removed")
         return target
+
+    def _restore_database(self) -> None:
+        """Copy `shop`, and replace the copy with another, which inherits its audience."""
+        east = self._east
+        admin = f"{east[1].address.host}:{east[1].address.admin_port}"
+        arguments = [
+            *("backup", "restore-database", f"--store=file://{self._plain}", "--backup-id=east"),
+            *(f"--members={admin}", f"--tls-dir={east.folder}/tls/load"),
+            *(f"--cluster-id={east.cluster_id}", "--from-database=shop", "--database=copy"),
+        ]
+        first = json.loads(_run(*arguments))
+        _run(*arguments, f"--replace={first['global_id']}")
 
     def _write_batch(self) -> None:
         """Let two writes arrive while the member is stopped, so that they share a log entry."""

@@ -15,6 +15,7 @@ from mutation.databases import MUTATIONS as DATABASES
 from mutation.disk import MUTATIONS as DISK
 from mutation.fencing import MUTATIONS as FENCING
 from mutation.live import MUTATIONS as LIVE
+from mutation.loads import MUTATIONS as LOADS
 from mutation.model import Mutation
 from mutation.network import MUTATIONS as NETWORK
 from mutation.node import MUTATIONS as NODE
@@ -36,6 +37,7 @@ MUTATIONS: tuple[Mutation, ...] = (
     *TRANSACTIONS,
     *BATCHES,
     *DATABASES,
+    *LOADS,
     *AUTHORIZATION,
     *PASSWORDS,
     *PLANNER,

@@ -140,8 +140,8 @@ def dev_member(parent: int, settings: str) -> None:
 def dev_ca(directory: Path, cluster_id: str, members: tuple[str, ...]) -> None:
     """Generate a CA and certificates for a local cluster.
 
-    Writes one subdirectory of DIRECTORY for each member, plus `operator`, `backup` and `replay`.
-    The CA key is stored unencrypted, so use this for development only.
+    Writes one subdirectory of DIRECTORY for each member, plus `operator`, `backup`, `replay` and
+    `load`. The CA key is stored unencrypted, so use this for development only.
     """
     from faunadb.cli.dev_ca import CLIENTS, write_dev_ca  # noqa: PLC0415 - keeps --help fast
 

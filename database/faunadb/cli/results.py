@@ -11,6 +11,7 @@ from msgspec import UNSET, Struct, UnsetType, field
 
 from faunadb.backup.create import Verify
 from faunadb.backup.manifest import Manifest
+from faunadb.backup.replay import Target
 from faunadb.model.loads import Load
 from faunadb.model.role import Role
 
@@ -188,7 +189,9 @@ class DatabaseRestoreResult(Struct, frozen=True):
     from_cluster: str
     from_cluster_id: str
     from_incarnation: int
+    subfolder: str
     backup_id: str
+    target_index: int | None  # None if the target is a time, or the backup itself
     index: int
     txn_ts: int
     databases: int
@@ -214,7 +217,9 @@ class DatabaseRestoreResult(Struct, frozen=True):
             from_cluster=origin.cluster,
             from_cluster_id=origin.cluster_id,
             from_incarnation=origin.incarnation,
+            subfolder=origin.subfolder,
             backup_id=origin.backup_id,
+            target_index=Target.parse(origin.target).index,
             index=origin.index,
             txn_ts=origin.txn_ts,
             databases=load.count,

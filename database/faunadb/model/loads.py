@@ -134,8 +134,9 @@ class Target(msgspec.Struct, frozen=True):
     - `replace` is the `global_id` of the database that has the name, or "" if it must be free.
     - `keep_as` is the new name of that database, or "" for a generated one.
     - `settings` override the `SETTINGS` of the definition. None removes one.
-    - `expected` has, by path, a part of each definition that must match (see `matches`).
+    - `expected` has, by path, a part of each definition that must match (see `part_like`).
     - `keeps_audiences` is None to keep them only if the replaced database has the source's.
+    - `moved_at` is the `mode_ts` of the source in a move, and otherwise 0.
     """
 
     operation: OperationId
@@ -145,6 +146,7 @@ class Target(msgspec.Struct, frozen=True):
     settings: dict[str, Any] = {}
     expected: dict[str, dict[str, Any]] = {}
     keeps_audiences: bool | None = None
+    moved_at: Count = 0
 
 
 class Plan(msgspec.Struct, frozen=True):
@@ -163,7 +165,11 @@ class Status(msgspec.Struct, frozen=True, tag="status"):
 
 
 class Begin(msgspec.Struct, frozen=True, tag="begin"):
-    """A request to check that `plan` can be published, and to create its record if it has none."""
+    """A request to check that `plan` can be published, and to create its record if it has none.
+
+    If another operation has an unfinished load of the same path, the step only abandons that one.
+    The response then has the other record, and the request must be repeated.
+    """
 
     plan: Plan
     is_dry_run: bool = False
@@ -220,14 +226,12 @@ def add_to_checksum(checksum: int, pairs: Iterable[tuple[bytes, bytes]]) -> int:
     return zlib.crc32(b"".join(chain.from_iterable(pairs)), checksum)
 
 
-def matches(value: object, expected: object) -> bool:
-    """Return whether `value` equals `expected`, apart from the fields that `expected` omits.
+def part_like(value: object, expected: object) -> object:
+    """Return the part of `value` that must equal `expected`. An absent field counts as None.
 
-    >>> matches({"a": {"b": 1, "c": 2}}, {"a": {"b": 1}, "d": None}), matches({}, {"a": {"b": 1}})
-    (True, False)
+    >>> part_like({"a": {"b": 1, "c": 2}, "e": 3}, {"a": {"b": 5}, "d": 6})
+    {'a': {'b': 1}, 'd': None}
     """
-    if not isinstance(expected, Mapping):
-        return value == expected
-    return isinstance(value, Mapping) and all(
-        matches(value.get(name), item) for name, item in expected.items()
-    )
+    if isinstance(value, Mapping) and isinstance(expected, Mapping):
+        return {name: part_like(value.get(name), item) for name, item in expected.items()}
+    return value

@@ -174,6 +174,15 @@ def test_point_in_time_guide(tmp_path: Path) -> None:
     assert "Ada" in output.rpartition('"state_hash"')[2]
 
 
+def test_guide_to_restoring_one_database(tmp_path: Path) -> None:
+    """A deleted collection returns in a copy and in place, and a moved database accepts writes."""
+    output = run_page("how-to/restore-database-without-kubernetes.md", tmp_path)
+
+    assert "Ada" in output.partition('"kept_as": "shop_broken"')[2]
+    assert "Grace" in output.partition('"operation_id": "move-shop", "database"')[2]
+    assert '"state": "published"' in output
+
+
 def test_standby_guide(tmp_path: Path) -> None:
     """Every acknowledged write survives a switchover and a failover in the other direction."""
     output = run_page("how-to/standby-without-kubernetes.md", tmp_path)

@@ -72,10 +72,14 @@ class Source:
 
 
 class History(Source):
-    """A source that commits random entries. `pairs[index]` is the state after each of them."""
+    """A source that commits random entries. `pairs[index]` is the state after each of them.
+
+    While `is_loading` is set, transactions also load pairs with earlier timestamps.
+    """
 
     def __init__(self, state: Engine | LiveState, rng: Random, key_count: int = 60) -> None:
         super().__init__(state)
+        self.is_loading = False
         self._rng, self._ts = rng, REQUEST_HORIZON_US
         self._prefixes = [self._new_prefix() for _ in range(key_count)]
         self._requests: list[RequestId] = []
@@ -137,7 +141,19 @@ class History(Source):
         in_group = RequestId(latest.created_us, latest.nonce[:-1] + rng.randbytes(1))
         self._requests.append(rng.choice((fresh, fresh, fresh, in_group, in_group, latest)))
         requests_end = keys.REQUESTS_END if rng.random() < 0.2 else b""
-        return Transaction(ts, 0, writes, self._requests[-1], requests_end=requests_end)
+        loaded = self._loaded(ts) if self.is_loading else ()
+        return Transaction(
+            ts, 0, writes, self._requests[-1], requests_end=requests_end, loaded=loaded
+        )
+
+    def _loaded(self, ts: int) -> tuple[tuple[bytes, bytes], ...]:
+        """Return versions of new prefixes. Some have exactly the time of an earlier transaction."""
+        prefixes = {self._new_prefix() for _ in range(3)} - set(self._prefixes)
+        self._prefixes += sorted(prefixes)
+        return tuple(
+            (prefix + keys.suffix(ts - self._rng.randrange(1, 12) * STEP_US), b"loaded")
+            for prefix in sorted(prefixes)
+        )
 
     def _new_prefix(self) -> bytes:
         rng, scope = self._rng, self._rng.choice(SCOPES)

@@ -37,6 +37,8 @@ def load_steps(
     `advance` is called with the stored size of each part.
     """
     load = yield Begin(plan)
+    while load.operation != plan.target.operation:  # That load has been superseded.
+        load = yield Begin(plan)
     if (load.database, load.origin) != (plan.target.database, plan.origin):
         raise conflict(load)
     first = load.first

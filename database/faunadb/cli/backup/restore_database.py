@@ -47,7 +47,7 @@ from faunadb.model.loads import (
     Status,
     Step,
     Target,
-    matches,
+    part_like,
 )
 from faunadb.model.times import format_micros
 from faunadb.model.values import Time
@@ -294,6 +294,7 @@ def _plan(
         settings=options["settings"],
         expected=options["expect_target"],
         keeps_audiences=keeps_audiences,
+        moved_at=options["move_at"] or 0,
     )
     return tree, Plan(target, earlier.origin if earlier else origin, tree.databases, volume_bytes)
 
@@ -307,11 +308,11 @@ def _checked_source(reader: BulkReader, options: Options, when: str) -> tuple[in
         raise TargetUnreachable("no_database", f"the source has no {path} at {when}; {advice}")
     for other, expected in options["expect_source"].items():
         found = find_database(reader, other)
-        if not matches(found and found[1], expected):
+        if (actual := part_like(found and found[1], expected)) != expected:
             raise TargetUnreachable(
                 "source_mismatch",
-                f"at {when}, database {other} of the source is missing or does not match "
-                f"{expected}; it may have had another owner, so choose another time",
+                f"at {when}, database {other} of the source must have {expected}, but "
+                f"{f'has {actual}' if found else 'does not exist'}; check the path and the time",
             )
     fields = source[1]
     mode_us = options["move_at"]

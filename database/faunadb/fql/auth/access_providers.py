@@ -17,6 +17,7 @@ Note: a database's global ID is easy to guess. It identifies the audience and is
 
 from collections.abc import Iterator, Mapping
 from typing import Any, TypeVar
+from zlib import crc32
 
 import msgspec
 
@@ -49,6 +50,11 @@ def global_id(number: int, random_bits: int) -> str:
     return "".join(
         _ALPHABET[value >> 5 * digit & 31] for digit in reversed(range(_GLOBAL_ID_LENGTH))
     )
+
+
+def new_global_id(view: View, number: int) -> str:
+    """Generate the global ID of a new database."""
+    return global_id(number, crc32(view.new_id().to_bytes(8, "big")))
 
 
 def audience(view: View) -> str:

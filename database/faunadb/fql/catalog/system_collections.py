@@ -12,10 +12,9 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import nullcontext
 from functools import partial
 from typing import Any
-from zlib import crc32
 
 from faunadb.errors import ConstraintFailure
-from faunadb.fql.auth.access_providers import audience, global_id
+from faunadb.fql.auth.access_providers import audience, new_global_id
 from faunadb.fql.auth.credentials import (
     RANDOM_BYTES,
     key_secret,
@@ -115,7 +114,8 @@ DEFINITION_TYPES = {
     SystemCollection.DATABASE: """{ name: String, typechecked: Boolean | Null,
         protected: Boolean | Null, priority: Long | Null, global_id: String | Null,
         mode: "read_only" | "disabled" | Null, mode_ts: Time | Null, audience: String | Null,
-        restored: { operation: String, ts: Time, source_ts: Time, replaced: String | Null } | Null,
+        restored: { operation: String, ts: Time, source: String, source_ts: Time,
+                    moved_at: Time | Null, replaced: String | Null } | Null,
         limits: { requests_per_second: Long | Null, storage_bytes: Long | Null,
                   query_timeout_ms: Long | Null, databases: Long | Null } | Null,
         data: { *: Any } | Null }""",
@@ -160,7 +160,7 @@ def create(rt: Runtime, coll: int, data: Fields) -> Doc:
     if coll in NAMED_COLLECTIONS:
         doc = Doc(coll, rt.view.catalog.next_definition_id(coll), name=stored["name"])
         if coll == SystemCollection.DATABASE:
-            stored["global_id"] = global_id(doc.id, crc32(rt.view.new_id().to_bytes(8, "big")))
+            stored["global_id"] = new_global_id(rt.view, doc.id)
         if coll == SystemCollection.ACCESS_PROVIDER:
             stored["audience"] = audience(rt.view)
     else:

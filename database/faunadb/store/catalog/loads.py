@@ -34,6 +34,15 @@ class LoadWriter:
         found = self._buffer.visible(_record_prefix(_record_id(operation)))
         return None if found is None else _decode(found)
 
+    def find_unfinished(self, database: str) -> Load | None:
+        """Return an unfinished load of a path, or None. Only that record joins the read set."""
+        buffer = self._buffer
+        start = keys.collection_prefix(ROOT, SystemCollection.LOAD)
+        for found in mvcc.scan_newest(buffer.reader, start, keys.successor(start), buffer.ts):
+            if found.ttl and found.live_at(buffer.ts) and (load := _decode(found)).database == database:
+                return self.find(load.operation)
+        return None
+
     def save(self, load: Load) -> None:
         """Write a record, which expires unless the load is published."""
         ttl = None if load.is_published else Time.from_micros(self._buffer.ts + LOAD_IDLE_US_MAX)

@@ -6,14 +6,17 @@ from collections.abc import Iterator
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import msgspec
 import pytest
 from click.testing import CliRunner
 
+from faunadb.backup.archive.log_source import LogSource
 from faunadb.backup.stores.object_store import FolderObjectStore
 from faunadb.cli import results
 from faunadb.cli.main import commands
+from faunadb.model.loads import Load, LoadResponse, Origin
 from support.backup import CLUSTER_ID
 from support.backup.history import History
 from support.job_results import CONTRACT
@@ -37,6 +40,7 @@ def run_commands(folder: Path, patch: pytest.MonkeyPatch) -> Iterator[tuple[str,
         message.write_text("")
         line = ["backup", *arguments, f"--store=file://{folder}/store"]
         line = ["volume", *arguments] if arguments[0] == "inspect" else line
+        line = line[:-1] if arguments[0] == "abandon-restore" else line
         CliRunner().invoke(commands, line, catch_exceptions=False)
         return json.loads(message.read_text())
 
@@ -53,6 +57,14 @@ def run_commands(folder: Path, patch: pytest.MonkeyPatch) -> Iterator[tuple[str,
     yield "dry run to an index", run(*restore, "--target-index=4", "--dry-run")
     yield "restore by ID", run(*restore, *BY_ID)
     yield "restore by name", run("restore", *MEMBER, f"--data-dir={other}", "--from-cluster=orders")
+
+    origin = Origin("shop", "g1", 3, 4, 500, "shop/orders", CLUSTER_ID, 1, "", "b2", "index 4")
+    published = Load("op", "copy", origin, 0, 7, 1, published_ts=9, global_id="g2", audience="a")
+    patch.setattr(LogSource, "load", AsyncMock(return_value=LoadResponse(published)))
+    operation = "--members=m1:1", f"--tls-dir={folder}", BACKUP[0], "--operation-id=op"
+    yield "abandon-restore", run("abandon-restore", *operation)
+    paths = "--from-database=shop", "--database=copy"
+    yield "restore-database", run("restore-database", *operation, *paths)
 
     yield "inspect member", run("inspect", "--summary", str(data))
     (data / "CHECKPOINT").write_bytes(b"damaged")

@@ -8,6 +8,7 @@ import pytest
 from faunadb.errors import Malformed
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.fql.wire.exports import ExportRequest
+from faunadb.model.audit import Actor
 from faunadb.model.codec import QueryResponse
 from faunadb.node.query.handlers import HANDLERS
 from faunadb.node.requests import (
@@ -21,6 +22,7 @@ from faunadb.node.requests import (
     IndexBuild,
     Kind,
     LiveQuery,
+    LoadStep,
     Query,
     RequestKind,
     SchemaCall,
@@ -38,6 +40,7 @@ EXAMPLES: list[Kind] = [
     Bulk(b"b"),
     IndexBuild(BuildStep(8, 9)),
     LiveQuery(Fql(b"q"), 7),
+    LoadStep(b"l", Actor("certificate"), "::1", 9),
 ]
 
 
@@ -63,7 +66,7 @@ def test_every_kind_has_an_example() -> None:
 
 
 def test_every_kind_of_client_request_has_a_handler() -> None:
-    assert set(get_args(Kind)) - {IndexBuild} == set(HANDLERS)
+    assert set(get_args(Kind)) - {IndexBuild, LoadStep} == set(HANDLERS)
 
 
 @pytest.mark.parametrize("kind", EXAMPLES, ids=name)

@@ -8,17 +8,15 @@ Note: a transaction can enter other databases only before its first write, so th
 
 from collections.abc import Sequence
 from typing import Any, NamedTuple
-from zlib import crc32
 
 from msgspec.structs import replace
 
 from faunadb.errors import Malformed
 from faunadb.fql.auth.access_providers import (
-    AUDIENCE,
     audience,
     audience_holders,
     audience_in,
-    global_id,
+    new_global_id,
 )
 from faunadb.fql.auth.database_scope import DATABASE_DEPTH_MAX
 from faunadb.fql.catalog.system_collections import child_database_keys, validate_definition
@@ -35,7 +33,7 @@ from faunadb.model.limits import (
     limits_on_path,
     mode_on_path,
 )
-from faunadb.model.loads import INHERITED_SETTINGS, SETTINGS, Load, LoadRefused, Plan, matches
+from faunadb.model.loads import INHERITED_SETTINGS, SETTINGS, Load, LoadRefused, Plan, part_like
 from faunadb.model.schema import DATABASES, Document, database_path
 from faunadb.model.values import TRANSACTION_TIME, Time
 from faunadb.store.transaction import QueryView
@@ -82,28 +80,22 @@ class Publication:
                     raise LoadRefused(
                         "quota_exceeded",
                         f"the database has {size_bytes} bytes, but {database_path(path[:depth])} "
-                        f"uses {used} of its storage quota of {quota} bytes, including any database "
-                        "that is replaced; raise the quota",
+                        f"uses {used} of its storage quota of {quota} bytes, including replaced "
+                        "databases and data that awaits removal; raise the quota",
                     )
 
     def write(self, load: Load) -> Load:
         """Write the definitions for the numbers of `load`, and return its record after that."""
         parent = self.parent
         rt = Runtime(parent, Context(), compiler_of(parent.schema), steps_left=STEPS_IN_WORKER)
-        restored = {
-            "operation": load.operation,
-            "ts": TRANSACTION_TIME,
-            "source_ts": Time.from_micros(load.origin.txn_ts),
-        }
         if self._replaced is not None:
             load = self._set_aside(rt, self._replaced, load)
-            restored["replaced"] = load.replaced_global_id
         fields = validate_definition(rt, DATABASES.id, self._settings(), None, "create", "Database")
-        fields |= {**self._write_identity(load.first, 0), "restored": restored}
+        fields |= self._write_identity(load, 0)
         parent.catalog.put_definition(DATABASES.id, load.first, fields)
         for position, source in enumerate(self._sources[1:], start=1):
             child = {name: source[name] for name in _CHILD_FIELDS if name in source}
-            child |= self._write_identity(load.first + position, position)
+            child |= self._write_identity(load, position)
             above = load.first + self._plan.databases[position].parent
             parent.loads.put_child(above, load.first + position, child)
         for number, database in zip(load.numbers, self._plan.databases, strict=True):
@@ -195,10 +187,21 @@ class Publication:
             self.parent.catalog.delete_definition(key.coll, key.id)
         return replace(load, replaced_global_id=old_id, kept_as=name)
 
-    def _write_identity(self, number: int, position: int) -> Fields:
-        """Give a database its audience, and return the fields of its definition that name it."""
+    def _write_identity(self, load: Load, position: int) -> Fields:
+        """Give a database its audience, and return the read-only fields of its definition."""
         loads = self.parent.loads
-        fields = {"global_id": global_id(number, crc32(self.parent.new_id().to_bytes(8, "big")))}
+        number = load.first + position
+        restored = {
+            "operation": load.operation,
+            "ts": TRANSACTION_TIME,
+            "source": self._sources[position]["global_id"],
+            "source_ts": Time.from_micros(load.origin.txn_ts),
+        }
+        if moved_us := self._plan.target.moved_at:
+            restored["moved_at"] = Time.from_micros(moved_us)
+        if load.replaced_global_id and not position:
+            restored["replaced"] = load.replaced_global_id
+        fields: Fields = {"global_id": new_global_id(self.parent, number), "restored": restored}
         if inherited := self._inherited[position]:
             fields["audience"] = inherited.audience
             loads.set_heirs(inherited.audience, [number, *inherited.holders])
@@ -209,8 +212,9 @@ class Publication:
 def _source_definitions(plan: Plan) -> list[Fields]:
     definitions: list[Any] = [decode_value(each.fields) for each in plan.databases]
     for position, (database, fields) in enumerate(zip(plan.databases, definitions, strict=True)):
-        is_named = isinstance(fields, dict) and isinstance(fields.get("name"), str)
-        if not is_named or not audience_in(fields).startswith(AUDIENCE):
+        if not isinstance(fields, dict) or not all(
+            isinstance(fields.get(name), str) for name in ("name", "global_id")
+        ):
             raise Malformed("a database of the plan has an invalid definition")
         if position and database.parent >= position:
             raise Malformed("a database of the plan precedes its parent")
@@ -242,9 +246,9 @@ def _check_expected(root: QueryView, expected: dict[str, Fields]) -> None:
         parent = _descend(root, above)
         child = parent and parent.child(name)
         found = parent and child and parent.get(DATABASES.id, child.schema.scope)
-        if not matches(found and found.data, fields):
+        if (actual := part_like(found and found.data, fields)) != fields:
             raise LoadRefused(
                 "target_changed",
-                f"database {path} of the target cluster is missing or does not match {fields}; "
-                "check the target and make a new request",
+                f"database {path} of the target cluster must have {fields}, but "
+                f"{f'has {actual}' if found else 'does not exist'}; check the target",
             )

@@ -113,6 +113,9 @@ class StepEvaluation:
             return running  # The client reports the conflict.
         rehearsal = Publication(self._root, plan)
         if running is None:
+            older = None if step.is_dry_run else self._root.loads.find_unfinished(plan.target.database)
+            if older is not None:
+                return self._abandon(older)
             self._check_space_and_time(plan)
             rehearsal.check_storage()
         outcome = rehearsal.write(running or _allocate(rehearsal.parent, plan))
@@ -120,7 +123,9 @@ class StepEvaluation:
             return replace(outcome, global_id="", audience="")
         if running is not None:
             return running
-        parent = Publication(self._new_root(), plan).parent
+        root = self._new_root()  # without the writes of the rehearsal
+        root.loads.find(plan.target.operation)  # Its absence belongs in the read set.
+        parent = Publication(root, plan).parent
         load = _allocate(parent, plan)
         parent.loads.save(load)
         self._commit_audited(parent, load, "database.load")

@@ -102,6 +102,11 @@ class Copy:
         if not block.after.is_started:
             self.start_index = position.applied
         initial, current = (self.history.pairs[i] for i in (self.start_index, position.applied))
+        initial = initial | {
+            key: value
+            for key, value in current.items()
+            if value == b"loaded" and keys.key_ts(key) <= position.start_ts
+        }
         assert set(block.pairs) <= set(initial.items()), "a new pair is sent only in its entry"
         parked = {
             key[:1].upper() + key[1:]: value
@@ -162,6 +167,14 @@ class Copy:
 def test_receiver_ends_with_the_senders_state() -> None:
     for seed in seeds(3, 20, 200):
         Copy(Random(seed), in_memory(), in_memory()).run()
+
+
+@pytest.mark.generated
+def test_snapshot_during_a_load_has_every_pair_once() -> None:
+    for seed in seeds(3, 20, 200):
+        copy = Copy(Random(seed), in_memory(), in_memory())
+        copy.history.is_loading = True
+        copy.run()
 
 
 @pytest.mark.parametrize("seed", range(3))

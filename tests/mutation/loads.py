@@ -1,0 +1,115 @@
+"""Mutations that break the load of a database into a running cluster (safety rules 48 to 50)."""
+
+from mutation.model import Mutation
+
+LOADS = "tests/unit/faunadb/node/test_loads.py"
+SNAPSHOT = (
+    "tests/unit/faunadb/disk/stream/test_transfer.py"
+    "::test_snapshot_during_a_load_has_every_pair_once"
+)
+STEPS = "node/query/load/steps.py"
+PUBLICATION = "node/query/load/publication.py"
+
+MUTATIONS = (
+    Mutation(
+        name="snapshot takes every loaded pair from the log",
+        file="disk/stream/partial_state.py",
+        old="filter(self._is_never_sent, transaction.loaded)",
+        new="transaction.loaded",
+        test=SNAPSHOT,
+    ),
+    Mutation(
+        name="snapshot takes no loaded pair beyond its cursor from the log",
+        file="disk/stream/partial_state.py",
+        old=" or keys.key_ts(loaded[0]) > self._start_ts",
+        new="",
+        test=SNAPSHOT,
+    ),
+    Mutation(
+        name="part is accepted at another cursor",
+        file=STEPS,
+        old="        if part.after != load.cursor:\n            return load\n",
+        new="        load = replace(load, cursor=part.after)\n",
+        test=f"{LOADS}::test_repeated_part_is_stored_once",
+    ),
+    Mutation(
+        name="load begins before the last transaction of its source",
+        file=STEPS,
+        old="plan.origin.txn_ts >= self._root.snapshot_ts",
+        new="False",
+        test=f"{LOADS}::test_load_waits_for_the_time_of_its_source",
+        fails_with="Malformed",
+    ),
+    Mutation(
+        name="load is accepted below its feature level",
+        file="model/loads.py",
+        old="LEVEL = 2",
+        new="LEVEL = 1",
+        test=f"{LOADS}::test_load_is_refused_until_every_member_supports_it",
+    ),
+    Mutation(
+        name="history removal ignores unfinished loads",
+        file="store/history/mvcc_gc.py",
+        old="is_loading(reader, scope, oldest_query_us)",
+        new="False",
+        test=f"{LOADS}::test_history_removal_skips_a_load_until_it_has_ended",
+    ),
+    Mutation(
+        name="load never expires",
+        file="store/catalog/loads.py",
+        old="None if load.is_published else",
+        new="None if True else",
+        test=f"{LOADS}::test_history_removal_skips_a_load_until_it_has_ended",
+    ),
+    Mutation(
+        name="incomplete load is published",
+        file=STEPS,
+        old="(step.cursor, step.checksum) == (load.cursor, load.checksum)",
+        new="True",
+        test=f"{LOADS}::test_incomplete_load_is_not_published",
+        fails_with="Failed",
+    ),
+    Mutation(
+        name="new leader evaluates without the loaded pairs",
+        file="node/leader/leadership.py",
+        old="state.lacks_loaded_pairs(tail)",
+        new="False",
+        test=f"{LOADS}::test_new_leader_evaluates_only_with_all_loaded_pairs",
+    ),
+    Mutation(
+        name="index builds of a loaded database are not queued",
+        file=PUBLICATION,
+        old="parent.loads.queue_build(number, build)",
+        new="pass",
+        test=f"{LOADS}::test_index_builds_of_the_source_continue",
+    ),
+    Mutation(
+        name="load accepts keys and tokens",
+        file=STEPS,
+        old="owner >= USER_COLLECTION_MIN or owner in LOADED_COLLECTIONS",
+        new="True",
+        test=f"{LOADS}::test_part_with_an_invalid_key_is_refused",
+    ),
+    Mutation(
+        name="replacement ignores the identity of the target",
+        file=PUBLICATION,
+        old="if found != target.replace:",
+        new="if False:",
+        test=f"{LOADS}::test_publication_fails_if_the_target_has_changed",
+    ),
+    Mutation(
+        name="keys of the parent open the replacement",
+        file=PUBLICATION,
+        old="self.parent.catalog.delete_definition(key.coll, key.id)",
+        new="pass",
+        test=f"{LOADS}::test_replaced_database_is_kept_and_accepts_no_secret",
+    ),
+    Mutation(
+        name="copy inherits the audience of its source",
+        file=PUBLICATION,
+        old="        if keeps:\n",
+        new="        if keeps or replaced:\n",
+        test=f"{LOADS}::test_audience_belongs_to_one_database",
+        fails_with="LoadRefused",
+    ),
+)
