@@ -120,7 +120,10 @@ class Loads:
                 self._scheduler.after(US_PER_MS, "load", partial(proceed, response))
 
         def proceed(response: LoadResponse) -> None:
-            if attempt == self._attempt and response.reason not in ("feature_level", "clock_behind"):
+            if attempt == self._attempt and response.reason not in (
+                "feature_level",
+                "clock_behind",
+            ):
                 self._attempt += 1
                 self._continue(steps, step, response)
 
@@ -157,7 +160,9 @@ class Loads:
         text = self._scheduler.rng.choice(("", AT_THE_TIP)) + COUNT
         self._request(make_query(text, {}, path=(copy,)), self._read, 1, copy)
 
-    def _request(self, query: Query, repeat: Callable[[], None], pauses: int, copy: str = "") -> None:
+    def _request(
+        self, query: Query, repeat: Callable[[], None], pauses: int, copy: str = ""
+    ) -> None:
         def on_response(response: QueryResponse) -> None:
             if copy and response.http_status != Unauthorized.http_status:
                 self._scheduler.coverage["loaded database read"] += 1

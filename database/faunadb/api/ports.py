@@ -16,8 +16,8 @@ from typing import Literal, Protocol
 import msgspec
 
 from faunadb.disk.stream.blocks import Position
-from faunadb.node.activity.models import Activity, ActivityRequest
 from faunadb.model.audit import Actor
+from faunadb.node.activity.models import Activity, ActivityRequest
 from faunadb.node.admin.models import (
     ClientCluster,
     ClockReport,

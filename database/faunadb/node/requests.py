@@ -278,7 +278,7 @@ class LiveQuery(RequestKind, frozen=True, tag=8):
 class LoadStep(RequestKind, frozen=True, tag=9):
     """An encoded step of a load (`model/loads.py`), from the leader's admin API. It has no handler.
 
-    `actor` and `source` are for the audit log. `available_bytes` is the space on the leader's volume.
+    `actor` and `source` are for the audit log. `available_bytes` is that of `DiskReport`.
     """
 
     body: bytes

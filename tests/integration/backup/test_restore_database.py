@@ -34,8 +34,11 @@ SETUP = [
     ("team", 'Database.create({ name: "bulk" })'),
     (SHOP, 'Database.create({ name: "eu" })'),
     (f"{SHOP}/eu", 'Collection.create({ name: "Note" })'),
-    (f"{SHOP}/eu", 'Note.create({ id: 1, at: Time.now() })'),
-    ("team/bulk", 'Collection.create({ name: "Row", indexes: { byN: { terms: [{ field: ".n" }] } } })'),
+    (f"{SHOP}/eu", "Note.create({ id: 1, at: Time.now() })"),
+    (
+        "team/bulk",
+        'Collection.create({ name: "Row", indexes: { byN: { terms: [{ field: ".n" }] } } })',
+    ),
     ("team/bulk", "Set.sequence(0, 15000).forEach(n => Row.create({ n: n }))"),
     (SHOP, 'Collection.create({ name: "User", constraints: [{ unique: [".email"] }] })'),
     (SHOP, 'Credential.create({ document: User.create({ id: 1, email: "a" }), password: "pw" })'),
@@ -54,9 +57,11 @@ SETUP = [
     ),
     (
         SHOP,
-        """Order.definition.update({ fields: { note: { signature: "String?" } , extra: { signature: "{ *: Any }?" } },
+        """Order.definition.update({
+          fields: { note: { signature: "String?" }, extra: { signature: "{ *: Any }?" } },
           migrations: [{ add: { field: ".extra" } }, { add: { field: ".note" } },
-            { move_conflicts: { into: ".extra" } }, { backfill: { field: ".note", value: "'old'" } }] })""",
+            { move_conflicts: { into: ".extra" } },
+            { backfill: { field: ".note", value: "'old'" } }] })""",
     ),
     (SHOP, "Order.byId(7)!.update({ price: 70 })"),
 ]
@@ -69,7 +74,8 @@ PROBES = {
     "history": "at (Order.byId(3)!.ts) { Order.byId(7)!.price }",
     "password": 'Credential.byDocument(User.byId(1))!.verify("pw")',
     "unique constraint": 'User.create({ email: "a" })',
-    "later write": "Order.create({ user: User.byId(1), price: 5 }); abort(Order.byUser(User.byId(1)).sum(.price))",
+    "later write": """Order.create({ user: User.byId(1), price: 5 })
+        abort(Order.byUser(User.byId(1)).sum(.price))""",
 }
 
 
@@ -97,7 +103,13 @@ class Source:
         self.archiver.wait_for(self.members.leader().status()["commit"])
 
     def arguments(self, target: Cluster, *options: str) -> list[str]:
-        return ["backup", "restore-database", f"--store=file://{self.store}", *admin(target), *options]
+        return [
+            "backup",
+            "restore-database",
+            f"--store=file://{self.store}",
+            *admin(target),
+            *options,
+        ]
 
     def restore(self, target: Cluster, *options: str) -> dict[str, Any]:
         """Run the command, and return its result or its failure."""
@@ -148,7 +160,9 @@ def test_deleted_collection_is_undone_in_place(source: Source) -> None:
 
     assert "target_exists" == source.restore(members, *options)["reason"]
     options += [f"--replace={old_id}", "--keep-as=broken", "--operation-id=undo"]
-    wrong_owner = source.restore(members, *options, '--expect-source={"team":{"data":{"owner":"b"}}}')
+    wrong_owner = source.restore(
+        members, *options, '--expect-source={"team":{"data":{"owner":"b"}}}'
+    )
     assert "source_mismatch" == wrong_owner["reason"]
     dry_run = source.restore(members, *options, "--dry-run")
     assert 401 == query(members, "team/broken", "1").status
@@ -227,7 +241,11 @@ def test_load_survives_kills_and_reaches_backups_and_a_standby(
 
     source.archive()
     again = source.restore(
-        members, "--from-database=copy", "--database=again", "--backup-id=during", "--target-time=latest"
+        members,
+        "--from-database=copy",
+        "--database=again",
+        "--backup-id=during",
+        "--target-time=latest",
     )
     assert result["size_bytes"] == again["size_bytes"]
     assert [15000, 1] == query(members, "again", count).data

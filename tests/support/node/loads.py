@@ -106,7 +106,12 @@ class Backup:
 
     def to(self, site: Site, source: str, database: str, **target: Any) -> "Attempt":
         """Prepare a load. `target` has further fields of `Target`."""
-        return Attempt(self._engine, site, source, Target(**{"operation": database, **target}, database=database))
+        return Attempt(
+            self._engine,
+            site,
+            source,
+            Target(**{"operation": database, **target}, database=database),
+        )
 
 
 class Attempt:

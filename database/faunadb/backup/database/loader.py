@@ -47,7 +47,7 @@ def load_steps(
         checksum = 0
         for pairs in _parts(pairs_for(first), pairs_max):
             if load.is_published or load.cursor < cursor:
-                break  # Another attempt has finished, or the target was restored to an earlier time.
+                break  # Another attempt has finished, or the target has lost parts in a restore.
             cursor = pairs[-1][0]
             checksum = add_to_checksum(checksum, pairs)
             if rest := pairs[len(before(pairs, load.cursor + b"\0")) :]:

@@ -66,7 +66,7 @@ class SourceTree:
         )
 
     def measure(self) -> tuple[int, int]:
-        """Return the bytes that the pairs count against a quota, and those they need of a volume."""
+        """Return the bytes that the pairs take of a quota, and those they need of a volume."""
         cost = WriteCost()
         for _, pairs in self._blocks():
             cost += WriteCost(stored_bytes(pairs), len(pairs), sum(map(len, map(key_of, pairs))))

@@ -143,8 +143,8 @@ _target_options = option_group(
     click.option(
         "--accept-data-loss",
         is_flag=True,
-        help="Restore the latest recoverable point even if the store shows later writes that cannot "
-        "be restored. It never allows an earlier cluster or incarnation to be selected.",
+        help="Restore the latest recoverable point even if the store shows later writes that "
+        "cannot be restored. It never allows an earlier cluster or incarnation to be selected.",
     ),
 )
 _wait_option = click.option(

@@ -1,4 +1,4 @@
-"""The admin operation that passes a step of a load (`model/loads.py`) to the leader's write path."""
+"""The admin operation that passes a step of a load (`model/loads.py`) to the write path."""
 
 import asyncio
 from time import monotonic

@@ -39,7 +39,11 @@ class LoadWriter:
         buffer = self._buffer
         start = keys.collection_prefix(ROOT, SystemCollection.LOAD)
         for found in mvcc.scan_newest(buffer.reader, start, keys.successor(start), buffer.ts):
-            if found.ttl and found.live_at(buffer.ts) and (load := _decode(found)).database == database:
+            if (
+                found.ttl
+                and found.live_at(buffer.ts)
+                and (load := _decode(found)).database == database
+            ):
                 return self.find(load.operation)
         return None
 

@@ -62,9 +62,9 @@ def run_commands(folder: Path, patch: pytest.MonkeyPatch) -> Iterator[tuple[str,
     published = Load("op", "copy", origin, 0, 7, 1, published_ts=9, global_id="g2", audience="a")
     patch.setattr(LogSource, "load", AsyncMock(return_value=LoadResponse(published)))
     operation = "--members=m1:1", f"--tls-dir={folder}", BACKUP[0], "--operation-id=op"
-    yield "abandon-restore", run("abandon-restore", *operation)
+    yield "database abandonment", run("abandon-restore", *operation)
     paths = "--from-database=shop", "--database=copy"
-    yield "restore-database", run("restore-database", *operation, *paths)
+    yield "database restore", run("restore-database", *operation, *paths)
 
     yield "inspect member", run("inspect", "--summary", str(data))
     (data / "CHECKPOINT").write_bytes(b"damaged")

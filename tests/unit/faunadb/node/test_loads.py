@@ -22,7 +22,8 @@ from support.node.loads import Backup, Site
 HOUR_S = 3600
 JWKS = "https://id/keys"
 SCHEMA = f"""
-Collection.create({{ name: "Note", history_days: 7, indexes: {{ byN: {{ terms: [{{ field: ".n" }}] }} }} }})
+Collection.create({{ name: "Note", history_days: 7,
+  indexes: {{ byN: {{ terms: [{{ field: ".n" }}] }} }} }})
 Role.create({{ name: "reader" }})
 AccessProvider.create({{ name: "id", issuer: "id", jwks_uri: "{JWKS}", roles: "reader" }})
 """
@@ -73,7 +74,8 @@ def test_restored_names_its_source_and_cannot_be_changed(site: Site) -> None:
     forged = site.run("Database.byName('copy')!.update({ restored: { source: 'x' } })", "team")
 
     assert "constraint_failure" == forged
-    fields = "let r = Database.byName('{}')!.restored!\n[r.source, r.ts.toMicros(), r.moved_at?.toMicros()]"
+    fields = """let restored = Database.byName('{}')!.restored!
+        [restored.source, restored.ts.toMicros(), restored.moved_at?.toMicros()]"""
     assert [global_id(site), record.published_ts, 5] == site.run(fields.format("copy"), "team")
     child = site.run("Database.byName('eu')!.global_id", "team/shop")
     assert [child, record.published_ts, 5] == site.run(fields.format("eu"), "team/copy")
@@ -204,21 +206,21 @@ def test_load_is_refused_until_every_member_supports_it(site: Site) -> None:
         ("", "new", {"keeps_audiences": True}, "audience_in_use"),
         ("mode: 'read_only'", "team/new", {}, "target_read_only"),
         ("limits: { databases: 4 }", "team/new", {}, "quota_exceeded"),
-        ("limits: { storage_bytes: 6000 }", "team/new", {}, "quota_exceeded"),
+        ("limits: { storage_bytes: 3000 }", "team/new", {}, "quota_exceeded"),
     ],
 )
-@pytest.mark.parametrize("is_dry_run", [False, True])
 def test_load_is_refused_before_it_writes(
-    site: Site, change: str, database: str, target: dict[str, Any], reason: str, is_dry_run: bool
+    site: Site, change: str, database: str, target: dict[str, Any], reason: str
 ) -> None:
     site.run(f"Database.byName('team')!.update({{ {change} }})")
     plan = site.backup().to(site, "team/shop", database, **target).plan
     last_ts = site.leader.state.last_ts
 
-    with pytest.raises(LoadRefused) as refused:
-        site.send(Begin(plan, is_dry_run))
+    for is_dry_run in (True, False):
+        with pytest.raises(LoadRefused) as refused:
+            site.send(Begin(plan, is_dry_run))
+        assert reason == refused.value.reason
 
-    assert reason == refused.value.reason
     assert last_ts == site.leader.state.last_ts
 
 

@@ -231,7 +231,9 @@ def _descend(root: QueryView, names: Sequence[str]) -> QueryView | None:
 def _writable_parent(root: QueryView, names: Sequence[str]) -> QueryView:
     parent = _descend(root, names)
     if parent is None:
-        raise LoadRefused("no_parent", f"database {'/'.join(names)} does not exist; create it first")
+        raise LoadRefused(
+            "no_parent", f"database {'/'.join(names)} does not exist; create it first"
+        )
     if mode := mode_on_path(parent.ancestors):
         raise LoadRefused(
             "target_read_only",

@@ -87,7 +87,9 @@ class StepEvaluation:
                 f"restoring a database requires feature level {LOADS_FEATURE_LEVEL}, but the "
                 f"cluster has level {level}; complete the upgrade of all members first",
             )
-        operation = step.plan.target.operation if isinstance(step, Begin | Publish) else step.operation
+        operation = (
+            step.plan.target.operation if isinstance(step, Begin | Publish) else step.operation
+        )
         load = self._root.loads.find(operation)
         if isinstance(step, Status) or (load is not None and load.is_published):
             return load
@@ -113,7 +115,9 @@ class StepEvaluation:
             return running  # The client reports the conflict.
         rehearsal = Publication(self._root, plan)
         if running is None:
-            older = None if step.is_dry_run else self._root.loads.find_unfinished(plan.target.database)
+            older = (
+                None if step.is_dry_run else self._root.loads.find_unfinished(plan.target.database)
+            )
             if older is not None:
                 return self._abandon(older)
             self._check_space_and_time(plan)
@@ -142,8 +146,8 @@ class StepEvaluation:
         if plan.origin.txn_ts >= self._root.snapshot_ts:
             raise LoadRefused(
                 "clock_behind",
-                f"the source's last transaction is at {format_micros(plan.origin.txn_ts)}, but this "
-                f"cluster's time is {format_micros(self._root.snapshot_ts)}; check the clocks",
+                f"the source's last transaction is at {format_micros(plan.origin.txn_ts)}, but "
+                f"this cluster's time is {format_micros(self._root.snapshot_ts)}; check the clocks",
             )
 
     def _add(self, part: Part, load: Load) -> Load:

@@ -24,7 +24,7 @@ READERS: dict[type[msgspec.Struct], tuple[str, ...]] = {
     jobs.PruneResult: ("prune",),
     Failure: ("failure",),
 }
-UNREAD = ("expire", "mark-moved")  # only the state of their Jobs matters
+UNREAD = ("expire", "mark-moved", "database")  # only the state of their Jobs matters
 
 
 def examples(result_type: type[msgspec.Struct], results: dict[str, Any]) -> list[dict[str, object]]:
