@@ -36,7 +36,8 @@ LOAD_SETUP = (
     ((SOURCE,), 'Database.byName("child") ?? Database.create({ name: "child" })'),
     (
         (SOURCE,),
-        'Collection.byName("Note") ?? Collection.create({ name: "Note", indexes: { byN: {} } })',
+        """Collection.byName("Note") ??
+        Collection.create({ name: "Note", indexes: { byN: { values: [{ field: ".n" }] } } })""",
     ),
     ((SOURCE,), "Set.sequence(0, 30).forEach(n => Note.byId(n) ?? Note.create({ id: n }))"),
 )

@@ -7,7 +7,7 @@ import click
 import msgspec
 
 from faunadb.cli.groups import Group, examples
-from faunadb.cli.options import Duration, min_idle_option, option_group
+from faunadb.cli.options import Decorator, Duration, min_idle_option, option_group
 from faunadb.cli.output import format_option, json_only_option
 
 _DIRECTORY = click.Path(file_okay=False, path_type=Path)
@@ -22,7 +22,7 @@ _log_format_option = click.option(
 )
 
 
-def _json_option(name: str, kind: Any, help_text: str) -> Any:
+def _json_option(name: str, kind: Any, help_text: str) -> Decorator:
     def decode(_context: click.Context, _option: click.Parameter, text: str) -> Any:
         try:
             value = msgspec.json.decode(text, type=kind)

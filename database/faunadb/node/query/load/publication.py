@@ -62,7 +62,7 @@ class Publication:
         self.parent = _writable_parent(root, above)
         _check_expected(root, plan.target.expected)
         replaced = self._find_replaced()
-        self._replaced = replaced and self.parent.get(DATABASES.id, replaced.schema.scope)
+        self._replaced = _definition(self.parent, self._name)
         self._inherited = [
             None if each is None else self._inherit(root, each)
             for each in self._audiences(replaced)
@@ -228,6 +228,13 @@ def _descend(root: QueryView, names: Sequence[str]) -> QueryView | None:
     return view
 
 
+def _definition(parent: QueryView | None, name: str) -> Document | None:
+    """Return the whole definition of a child. Those in `ancestors` lack the field `data`."""
+    if parent is None or (child := parent.child(name)) is None:
+        return None
+    return parent.get(DATABASES.id, child.schema.scope)
+
+
 def _writable_parent(root: QueryView, names: Sequence[str]) -> QueryView:
     parent = _descend(root, names)
     if parent is None:
@@ -245,9 +252,7 @@ def _writable_parent(root: QueryView, names: Sequence[str]) -> QueryView:
 def _check_expected(root: QueryView, expected: dict[str, Fields]) -> None:
     for path, fields in expected.items():
         *above, name = path.split("/")
-        parent = _descend(root, above)
-        child = parent and parent.child(name)
-        found = parent and child and parent.get(DATABASES.id, child.schema.scope)
+        found = _definition(_descend(root, above), name)
         if (actual := part_like(found and found.data, fields)) != fields:
             raise LoadRefused(
                 "target_changed",
