@@ -37,6 +37,7 @@ from faunadb.fql.wire.exports import FORMAT_VERSION as EXPORT_FORMAT
 from faunadb.model import codec, fencing
 from faunadb.model.audit import AuditRecord
 from faunadb.model.collation import COLLATION_VERSION
+from faunadb.model.loads import Load
 from faunadb.model.role import Role
 from faunadb.model.values import TRANSACTION_TIME, Date, Long, Ref, Time, Uuid, Value
 from faunadb.model.words import DEFAULT_LANGUAGE, RULES_VERSION, analyzer_version
@@ -200,6 +201,7 @@ STRUCT_FORMATS = {
     "log payload": StructFormat(_LOG, codec.Payload, codec.encode_payload, codec.decode_payload),
     "configuration": StructFormat(_LOG, Configuration, encode_configuration, decode_configuration),
     "audit record": _plain(_LOG, AuditRecord),
+    "load record": _plain(_LOG, Load),
     "WAL header": StructFormat(
         wal.FORMAT_VERSION,
         wal.SegmentHeader,

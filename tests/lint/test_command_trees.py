@@ -25,7 +25,8 @@ ONLY_IN = {
         *("member add", "member promote", "member remove", "member swap"),
         *("volume inspect", "volume compact", "standby replay", "fencing remove"),
         *("backup verify", "backup keep", "backup expire", "backup archive", "backup find-cluster"),
-        *("backup mark-moved", "schema generate"),
+        *("backup mark-moved", "schema generate", "backup abandon-restore"),
+        "backup restore-database",
     },
     "kubectl fauna": {
         *("console", "logs", "report", "namespace", "namespace finish-deletion"),

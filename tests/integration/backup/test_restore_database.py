@@ -189,7 +189,8 @@ def test_read_only_database_moves_to_another_cluster(source: Source) -> None:
 
         result = source.restore(target, *options, "--database=eu")
 
-        assert result["audience"].endswith(result["from_global_id"])
+        named = 'let eu = Database.byName("eu")!\neu.audience ?? eu.global_id'
+        assert result["audience"].endswith(query(members, SHOP, named).data)
         assert 3 == query(target, "eu", "Note.create({}); Note.all().count()").data
         query(members, SHOP, change.replace("MODE", "null"))
         source.archive()

@@ -7,7 +7,7 @@ import click
 import msgspec
 
 from faunadb.cli.groups import Group, examples
-from faunadb.cli.options import Decorator, Duration, min_idle_option, option_group
+from faunadb.cli.options import Decorator, Duration, min_idle_option, option_group, retry_option
 from faunadb.cli.output import format_option, json_only_option
 
 _DIRECTORY = click.Path(file_okay=False, path_type=Path)
@@ -146,13 +146,6 @@ _target_options = option_group(
         help="Restore the latest recoverable point even if the store shows later writes that "
         "cannot be restored. It never allows an earlier cluster or incarnation to be selected.",
     ),
-)
-_wait_option = click.option(
-    "--wait",
-    type=Duration(0, 86_400),
-    default="5m",
-    show_default=True,
-    help="How long to wait for a leader that accepts each step, and for the archive in a move.",
 )
 
 
@@ -431,9 +424,9 @@ def restore(**options: Any) -> None:
     "--move-at",
     metavar="RFC3339",
     help="Move a read-only database with this mode_ts: wait until the store has all of its writes, "
-    "and keep its audiences.",
+    "for at most --retry-for, and keep its audiences.",
 )
-@_wait_option
+@retry_option
 @click.option("--dry-run", is_flag=True, help="Make all checks, without changing the cluster.")
 @json_only_option
 def restore_database(**options: Any) -> None:
@@ -456,7 +449,7 @@ def restore_database(**options: Any) -> None:
 @click.option(
     "--operation-id", required=True, callback=_operation_id, help="The operation to abandon."
 )
-@_wait_option
+@retry_option
 @_log_format_option
 @json_only_option
 def abandon_restore(**options: Any) -> None:

@@ -61,17 +61,19 @@ _OLD_LEADER = "the leader cannot restore a database; complete the upgrade of all
 
 
 class _Leader:
-    """The leader of the target cluster. A step is repeated for up to `wait_s`."""
+    """The leader of the target cluster. A step is repeated for up to `retry_s`."""
 
-    def __init__(self, runner: asyncio.Runner, link: LogSource, wait_s: int, log: LogEvent) -> None:
+    def __init__(
+        self, runner: asyncio.Runner, link: LogSource, retry_s: int, log: LogEvent
+    ) -> None:
         self._runner = runner
         self._link = link
-        self._wait_s = wait_s
+        self._retry_s = retry_s
         self._log = log
 
     def send(self, step: Step) -> Load | None:
         """Return the record after a step. Raises `LoadRefused` or `MemberFailed`."""
-        give_up_s = time.monotonic() + self._wait_s
+        give_up_s = time.monotonic() + self._retry_s
         pause_s = RETRY_PAUSE_S
         while True:
             try:
@@ -106,7 +108,7 @@ def _connect(options: Options, log: LogEvent) -> Iterator[_Leader]:
     link = LogSource(members, options["tls_dir"], options["cluster_id"])
     with asyncio.Runner() as runner:
         try:
-            yield _Leader(runner, link, options["wait"], log)
+            yield _Leader(runner, link, options["retry_s"], log)
         except LoadRefused as refused:
             fail(1, refused.reason, refused.detail, is_permanent=True)
         except MemberFailed as error:
@@ -201,7 +203,7 @@ def _load(context: BackupContext, leader: _Leader, tree: SourceTree, plan: Plan)
 
 
 def _select(context: BackupContext, options: Options) -> RestorePoint:
-    give_up_s = time.monotonic() + options["wait"]
+    give_up_s = time.monotonic() + options["retry_s"]
     if mode_us := options["move_at"]:
         context.progress.stage("wait_for_archive", until=format_micros(mode_us))
     while mode_us and (last_us := _latest_us(context, options)) < mode_us:
