@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
-from typing import Any
+from typing import Any, get_args
 from unittest.mock import MagicMock
 
 import msgspec
@@ -26,6 +26,7 @@ from faunadb.backup.monitor.metrics import _Collector as ArchiverCollector
 from faunadb.cli.groups import walk
 from faunadb.cli.importer.run import INCOMPLETE
 from faunadb.cli.schema.actions import DIFFERENT
+from faunadb.model import loads
 from faunadb.node.activity.models import Activity
 from faunadb.node.admin import models
 from faunadb.server.metrics import COPY_GAUGES
@@ -160,6 +161,7 @@ def command_names() -> Iterator[str]:
     yield f"exit code: status, short of space {SHORT_OF_SPACE}"
     for source in sources(DATABASE).values():
         yield from (f"exit reason: {reason}" for reason in EXIT_REASON.findall(source))
+    yield from (f"exit reason: {reason}" for reason in get_args(loads.Reason))
     for folder in (DATABASE / "cli", PLUGIN):
         for path, source in sources(folder).items():
             if "show_result(" in source or "def result(" in source or path.name in OUTPUT_MODULES:

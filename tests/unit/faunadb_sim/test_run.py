@@ -8,6 +8,7 @@ from faunadb.raft.timing import Timing
 from faunadb_sim.options import ITEMS_IN_PARTS, LINK_MESSAGES_MAX, Options, generate_options
 from faunadb_sim.run import Simulation
 from faunadb_sim.transcript import Transcript
+from support.effort import seeds
 
 
 def test_seed_determines_the_run() -> None:
@@ -172,3 +173,16 @@ def test_write_beside_another_primary_is_a_violation(monkeypatch: pytest.MonkeyP
     monkeypatch.setattr(WritePermit, "remaining_us", lambda *_: 10**9)
 
     assert "two primaries" in Simulation(1, options=role_change_options()).run().violation
+
+
+@pytest.mark.generated
+@pytest.mark.parametrize("seed", seeds(1, 4, 60))
+def test_loads_survive_faults(seed: int) -> None:
+    options = msgspec.structs.replace(
+        fault_free_options(), fault_phase_s=0.1, loads_s=3.0, kills=0.5, transfers=1.0
+    )
+
+    result = Simulation(seed, options=options).run()
+
+    assert "" == result.violation
+    assert result.coverage["load published"] > 0

@@ -5,7 +5,7 @@ from time import monotonic
 
 import msgspec
 
-from faunadb.errors import QuotaExceeded, ReadOnlyStandby
+from faunadb.errors import InvalidRequest, QuotaExceeded, ReadOnlyStandby
 from faunadb.model.codec import QueryResponse
 from faunadb.model.loads import LoadResponse
 from faunadb.node.admin.models import AdminError
@@ -42,6 +42,8 @@ async def run_load_step(node: MemberDriver, step: LoadStep) -> bytes:
             return msgspec.json.encode(LoadResponse(None, "quota_exceeded", str(error)))
         case ReadOnlyStandby():
             return msgspec.json.encode(_STANDBY)
+        case InvalidRequest() as error:  # It exceeds a limit of a worker.
+            return msgspec.json.encode(LoadResponse(None, "invalid_load", str(error)))
         case NotLeader():
             raise AdminError("outcome_unknown", "the leader has changed; repeat the request")
         case error:

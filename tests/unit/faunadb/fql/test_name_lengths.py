@@ -63,7 +63,10 @@ EXAMPLES: dict[str, dict[str, Any]] = {
         "name": "n",
         "global_id": "n",
         "mode": "read_only",
-        "mode_ts": None,
+        **dict.fromkeys(("mode_ts", "audience")),
+        "restored": dict.fromkeys(
+            ("operation", "ts", "source", "source_ts", "moved_at", "replaced")
+        ),
         **dict.fromkeys(("typechecked", "protected", "priority")),
         "limits": dict.fromkeys(
             ("requests_per_second", "storage_bytes", "query_timeout_ms", "databases"), 1

@@ -14,6 +14,7 @@ from faunadb.model.schema import SystemCollection
 from faunadb.node.requests import Caller, FeedRequest, Query
 from faunadb.store.catalog.usage import used_bytes
 from faunadb.store.keyspace import keys
+from faunadb.store.writes.buffer import TRANSACTION_BYTES_MAX
 from support.node import Cluster
 from support.node.cluster import query
 from support.node.helpers import SECONDS, run_workers
@@ -150,6 +151,8 @@ def test_part_with_an_invalid_key_is_refused(site: Site) -> None:
         return False
 
     assert [] == [each for each in invalid if not is_refused(each)]
+    with pytest.raises(LoadRefused, match="the limit is"):
+        site.send(replace(part, pairs=((valid, bytes(TRANSACTION_BYTES_MAX)),)))
     assert not is_refused([valid])
 
 

@@ -12,6 +12,7 @@ import msgspec
 from msgspec.structs import replace
 
 from faunadb.errors import Malformed, QueryError
+from faunadb.fql.wire.tagged import InvalidValue
 from faunadb.model.audit import AuditRecord, Change
 from faunadb.model.codec import QueryResponse
 from faunadb.model.loads import (
@@ -39,6 +40,7 @@ from faunadb.store.keyspace.mvcc import Pair
 from faunadb.store.keyspace.pairs import is_ascending, value_of
 from faunadb.store.keyspace.ports import KEY_BYTES_MAX, stored_bytes
 from faunadb.store.transaction import QueryView
+from faunadb.store.writes.buffer import TRANSACTION_BYTES_MAX
 from faunadb.store.writes.effects import Effects
 
 _decode_step = msgspec.msgpack.Decoder(Step).decode
@@ -74,7 +76,7 @@ class StepEvaluation:
             response = LoadResponse(self._evaluate(_decode_step(self._request.body)))
         except LoadRefused as refused:
             response = LoadResponse(None, refused.reason, refused.detail)
-        except (msgspec.DecodeError, Malformed, QueryError) as error:
+        except (msgspec.DecodeError, InvalidValue, Malformed, QueryError) as error:
             response = LoadResponse(None, "invalid_load", _describe(error))
         root = self._root
         effects = self._effects or Effects(self._base, self._term, root.snapshot_ts, root.reads())
@@ -162,7 +164,7 @@ class StepEvaluation:
         parent.loads.save(load)
         effects = parent.effects(self._base, self._term)
         size_bytes = effects.stored_bytes + stored_bytes(part.pairs)
-        self._effects = replace(effects, loaded=part.pairs, stored_bytes=size_bytes)
+        self._commit(replace(effects, loaded=part.pairs, stored_bytes=size_bytes))
         return load
 
     def _publish(self, step: Publish, load: Load) -> Load:
@@ -193,7 +195,16 @@ class StepEvaluation:
         changes = (Change(action, name), *view.catalog.changes())
         record = AuditRecord(request.actor, request.source, database_path(view.ancestors), changes)
         effects = view.effects(self._base, self._term)
-        self._effects = replace(effects, audit=msgspec.msgpack.encode(record))
+        self._commit(replace(effects, audit=msgspec.msgpack.encode(record)))
+
+    def _commit(self, effects: Effects) -> None:
+        if (size_bytes := effects.stored_bytes + len(effects.audit)) > TRANSACTION_BYTES_MAX:
+            raise LoadRefused(
+                "invalid_load",
+                f"the step has {size_bytes} bytes, and the limit is {TRANSACTION_BYTES_MAX}; "
+                "delete the parent's keys for this name first, or restore the children separately",
+            )
+        self._effects = effects
 
 
 def _allocate(parent: QueryView, plan: Plan) -> Load:
