@@ -1,4 +1,7 @@
-"""The admin operation that passes a step of a load (`model/loads.py`) to the write path."""
+"""The admin operation that passes a step of a load (`model/loads.py`) to the write path.
+
+A client sends one step at a time. A busy leader therefore slows a load by delaying its responses.
+"""
 
 import asyncio
 from time import monotonic
@@ -11,9 +14,11 @@ from faunadb.model.loads import LoadResponse
 from faunadb.node.admin.models import AdminError
 from faunadb.node.call import Call
 from faunadb.node.driver import MemberDriver
+from faunadb.node.overload.pacer import pause_for_share_s
 from faunadb.node.requests import LoadStep, NotLeader, Outcome, Query
 
-STEP_TIMEOUT_S = 25  # shorter than the time for which a client waits
+STEP_TIMEOUT_S = 25
+PAUSE_S_MAX = 2.0  # Both together are shorter than the time for which a client waits.
 _STANDBY = LoadResponse(
     None, "standby", "the cluster is a read-only standby; restore into its primary"
 )
@@ -30,11 +35,15 @@ async def run_load_step(node: MemberDriver, step: LoadStep) -> bytes:
             future.set_result(outcome)
 
     query = Query(step, timeout_ms=STEP_TIMEOUT_S * 1000)
-    write = Call(query, deadline_s=monotonic() + STEP_TIMEOUT_S, on_done=resolve)
-    node.act(node.member.leadership.write, [write])
+    began_s = monotonic()
+    write = Call(query, deadline_s=began_s + STEP_TIMEOUT_S, on_done=resolve)
+    leadership = node.member.leadership
+    node.act(leadership.write, [write])
     await asyncio.wait([future], timeout=STEP_TIMEOUT_S + 1)  # A stopped member never responds.
     match future.result() if future.done() else NotLeader():
         case QueryResponse(http_status=200, data=data):
+            pause_s = pause_for_share_s(monotonic() - began_s, leadership.pacer.write_share)
+            await asyncio.sleep(min(pause_s, PAUSE_S_MAX))
             return data
         case QueryResponse():
             raise AdminError("unavailable", "the step had an internal error; see the leader's log")

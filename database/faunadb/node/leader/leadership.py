@@ -65,7 +65,7 @@ class Leadership(LeaderRole, Proposer):
     ) -> None:
         self.own_id = core.member
         self._memory = memory
-        self._pacer = pacer
+        self.pacer = pacer
         self._verify = verify
         self.permit = permit
         self.leader: Leader | None = None
@@ -202,7 +202,7 @@ class Leadership(LeaderRole, Proposer):
         )
         wake = partial(state.run_queue.defer, self._continue_builds)
         self._builder = IndexBuilder(
-            self._clock, self._pacer, self.build_counts, tip.pending_builds, wake
+            self._clock, self.pacer, self.build_counts, tip.pending_builds, wake
         )
         self.check_worker_number()
         if not self.leader.has_worker_number:  # It makes document IDs unique (safety rule 27).

@@ -1,8 +1,8 @@
 """The pace of a member's background work.
 
 Each task pauses after every step. It gets the time that the member's other work leaves idle, but at
-least its minimum share. The threads that read the state use `pause_s`. Index builds and bulk
-updates use `write_share`, because their steps are writes.
+least its minimum share. The threads that read the state use `pause_s`. Index builds, bulk
+updates and loads use `write_share`, because their steps are writes.
 
 Note: a loop that waits for the GIL does not count as busy, so a thread lowers the utilization of a
 saturated member by its own share. Because `UTILIZATION_MAX` is less than 1, that share still falls
