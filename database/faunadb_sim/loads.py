@@ -89,17 +89,12 @@ class Loads:
         host = rng.choice(list(self._hosts.values()))
         if self.is_stopped:
             return
-        if host.process is None or not host.process.directory.has_state or host.is_corrupted:
-            self._scheduler.after(PAUSE_US_MAX, "load", self._begin)
-            return
         copy = f"copy{len(self._counts)}"
-        with host.process.directory.engine.read_in_bulk() as reader:
-            found = find_database(reader, f"{SOURCE}/child")
-            tree, plan = plan_of(reader, SOURCE, Target(copy, copy)) if found else (None, None)
-            pairs = [pair for block in tree.pairs(0) for pair in block] if tree else []
+        plan, pairs = _source_on(host, copy)
         notes = keys.collection_prefix(0, USER_COLLECTION_MIN)
-        if plan is None or not (count := sum(key.startswith(notes) for key, _ in pairs)):
-            self._scheduler.after(PAUSE_US_MAX, "load", self._begin)  # This member is behind.
+        count = sum(key.startswith(notes) for key, _ in pairs)
+        if plan is None or not count:  # This member is down or behind.
+            self._scheduler.after(PAUSE_US_MAX, "load", self._begin)
             return
         self._counts[copy] = count
         pairs_for = partial(_moved, pairs, rng.choice((0, AGE_US)))
@@ -175,6 +170,17 @@ class Loads:
         scheduler = self._scheduler
         if not self.is_stopped:
             ClientRequest(scheduler, self._hosts, query, done=done, on_response=on_response)
+
+
+def _source_on(host: Host, copy: str) -> tuple[Plan | None, list[Pair]]:
+    """Return the plan for a copy of a member's source, and its pairs for numbers from 0 on."""
+    if host.process is None or not host.process.directory.has_state or host.is_corrupted:
+        return None, []
+    with host.process.directory.engine.read_in_bulk() as reader:
+        if find_database(reader, f"{SOURCE}/child") is None:
+            return None, []
+        tree, plan = plan_of(reader, SOURCE, Target(copy, copy))
+        return plan, [pair for block in tree.pairs(0) for pair in block]
 
 
 def _moved(pairs: list[Pair], age_us: int, first: int) -> Iterator[list[Pair]]:

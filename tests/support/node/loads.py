@@ -21,10 +21,10 @@ from support.node.helpers import SECONDS, run_workers
 
 
 class Site:
-    """A cluster at feature level 2, whose requests go to its current leader."""
+    """A cluster that has raised its feature level, and whose requests go to its current leader."""
 
-    def __init__(self, size: int = 1) -> None:
-        self.cluster = Cluster(size)
+    def __init__(self, cluster: Cluster | None = None) -> None:
+        self.cluster = cluster or Cluster(1)
         self.cluster.elect()
         self.cluster.tick(2 * SECONDS)
         self.available_bytes = 2**60

@@ -18,7 +18,7 @@ from faunadb.store.writes.buffer import TRANSACTION_BYTES_MAX
 from support.node import Cluster
 from support.node.cluster import query
 from support.node.helpers import SECONDS, run_workers
-from support.node.loads import Backup, Site
+from support.node.loads import Site
 
 HOUR_S = 3600
 JWKS = "https://id/keys"
@@ -180,11 +180,9 @@ def test_load_waits_for_the_time_of_its_source(site: Site) -> None:
 
 
 def test_load_is_refused_until_every_member_supports_it(site: Site) -> None:
-    target = Site.__new__(Site)
-    target.cluster, target.available_bytes = Cluster(3, now_s=60), 2**60
-    target.cluster.hosts[2].state.supported_feature_level = 1
-    target.cluster.elect()
-    target.cluster.tick(2 * SECONDS)
+    cluster = Cluster(3, now_s=60)
+    cluster.hosts[2].state.supported_feature_level = 1
+    target = Site(cluster)
     attempt = site.backup().to(target, "team/shop", "shop")
 
     assert "feature_level" == attempt.refusal()
@@ -294,7 +292,7 @@ def test_history_removal_skips_a_load_until_it_has_ended(site: Site, ending: str
 
 
 def test_new_leader_evaluates_only_with_all_loaded_pairs() -> None:
-    site = with_shop(Site(3))
+    site = with_shop(Site(Cluster(3)))
     old = site.leader
     site.cluster.tick(SECONDS)
     for follower in site.cluster.others(old):
@@ -422,7 +420,7 @@ def test_moved_database_accepts_the_jwts_of_its_source(site: Site) -> None:
     audience = site.run(AUDIENCE, "team/shop")
     target = with_shop(Site())  # Another database has the number in that audience.
     target.advance(60)
-    backup: Backup = site.backup()
+    backup = site.backup()
     target.run("Database.byName('team')!.update({ mode: 'read_only' })")
 
     moved = backup.to(target, "team/shop", "shop", keeps_audiences=True).run()
