@@ -8,7 +8,9 @@ The members' state hashes and the checks of their snapshots cover the rest.
 """
 
 from collections.abc import Callable, Generator, Iterator
+from contextlib import contextmanager
 from functools import partial
+from unittest.mock import patch
 
 import msgspec
 
@@ -21,9 +23,12 @@ from faunadb.model.codec import QueryResponse
 from faunadb.model.loads import Abandon, Load, LoadResponse, Origin, Part, Plan, Step, Target
 from faunadb.model.schema import USER_COLLECTION_MIN
 from faunadb.node.call import Call
+from faunadb.node.leader import tip
+from faunadb.node.leader.leadership import Leadership
 from faunadb.node.requests import LoadStep, Query
 from faunadb.raft.entries import MemberId
 from faunadb.state_machine import describe
+from faunadb.store.history import mvcc_gc
 from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.mvcc import Pair
 from faunadb_sim.clients import PAUSE_US_MAX, ClientRequest, make_query
@@ -44,6 +49,7 @@ LOAD_SETUP = (
 COUNT = "[Note.all().count(), Note.byN().count(), Database.all().count()]"
 AT_THE_TIP = "if (Time.now() == Time.epoch(0, 'seconds')) Note.create({})\n"
 PAIRS_MAX = 12  # of a part
+SWEEP_SLICES = 8  # before each step, because the leader's own ticks are too rare
 AGE_US = 3600 * US_PER_S
 STEP_TIMEOUT_US = 500 * US_PER_MS
 
@@ -62,6 +68,13 @@ def plan_of(reader: BulkReader, path: str, target: Target) -> tuple[SourceTree, 
 def step_query(step: Step, available_bytes: int = 2**60) -> Query:
     """Return the query that the admin API submits for a step."""
     return Query(LoadStep(msgspec.msgpack.encode(step), Actor("certificate"), "", available_bytes))
+
+
+@contextmanager
+def sweeps_without_pause() -> Iterator[None]:
+    """Let history removal pass the state continuously, beginning with the next leader."""
+    with patch.object(mvcc_gc, "SWEEP_PAUSE_US", 0), patch.object(tip, "SWEEP_STEP_PAUSE_S", 0):
+        yield
 
 
 class Loads:
@@ -128,7 +141,7 @@ class Loads:
             if host.is_up and host.member.leadership.leader is not None:
                 deadline_s = host.clock.monotonic_s() + 3
                 write = Call(step_query(step), deadline_s=deadline_s, on_done=on_done)
-                host.do(partial(host.member.leadership.write, [write]))
+                host.do(partial(_write_after_sweeping, host.member.leadership, write))
 
     def _continue(
         self, steps: Generator[Step, Load, None], step: Step, response: LoadResponse
@@ -170,6 +183,12 @@ class Loads:
         scheduler = self._scheduler
         if not self.is_stopped:
             ClientRequest(scheduler, self._hosts, query, done=done, on_response=on_response)
+
+
+def _write_after_sweeping(leadership: Leadership, write: Call) -> None:
+    for _ in range(SWEEP_SLICES):
+        leadership.tick()
+    leadership.write([write])
 
 
 def _source_on(host: Host, copy: str) -> tuple[Plan | None, list[Pair]]:

@@ -59,7 +59,7 @@ from faunadb_sim.history import Operation
 from faunadb_sim.host import Host, Incarnation, check_same_states
 from faunadb_sim.invariants import InvariantChecker, check_snapshots, check_times
 from faunadb_sim.linearizable import check
-from faunadb_sim.loads import COUNT, LOAD_SETUP, Loads
+from faunadb_sim.loads import COUNT, LOAD_SETUP, Loads, sweeps_without_pause
 from faunadb_sim.network import Network
 from faunadb_sim.operator_model import OperatorModel
 from faunadb_sim.options import Options, generate_options
@@ -272,11 +272,12 @@ class Simulation:
         for path, text in LOAD_SETUP:
             self._query_until_success(text, path)
         loads = Loads(self.scheduler, self.hosts)
-        options = msgspec.structs.replace(self.options, compactions=3.0)
-        self._run_with_faults(options, self.options.loads_s)
-        self._faults.stop()
-        count = len(loads.published)
-        self._run_until(lambda: len(loads.published) > count, 2 * RECOVERY_S, "no load ended")
+        options = msgspec.structs.replace(self.options, compactions=3.0, transfers=0.5)
+        with sweeps_without_pause():
+            self._run_with_faults(options, self.options.loads_s)
+            self._faults.stop()
+            count = len(loads.published)
+            self._run_until(lambda: len(loads.published) > count, 2 * RECOVERY_S, "no load ended")
         loads.is_stopped = True
         self._recover()
         for copy in loads.published:
