@@ -39,7 +39,7 @@ def catalog_changes(
         if coll not in AUDITED or (entry := buffer.own.get(prefix)) is None:
             continue
         base = state.base
-        before = mvcc.decode_fields(base.raw, None) if base and base.live_at(buffer.ts) else {}
+        before = mvcc.decode_fields(base.raw, base.ts) if base and base.live_at(buffer.ts) else {}
         after = {} if state.deleted else mvcc.decode_fields(entry.raw, None)
         if coll != SystemCollection.SCHEMA_SOURCE or not doc_id >> STAGED_ID_BITS:
             yield _change(AUDITED[coll], doc_id, before, after, schema)
