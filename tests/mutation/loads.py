@@ -77,6 +77,13 @@ MUTATIONS = (
         test=f"{LOADS}::test_new_leader_evaluates_only_with_all_loaded_pairs",
     ),
     Mutation(
+        name="reads skip the loaded pairs that are not stored",
+        file="node/state/applied.py",
+        old="if any(each.loaded for each in transactions):",
+        new="if False:",
+        test=f"{LOADS}::test_follower_reads_a_published_database_only_with_all_loaded_pairs",
+    ),
+    Mutation(
         name="index builds of a loaded database are not queued",
         file=PUBLICATION,
         old="parent.loads.queue_build(number, build)",

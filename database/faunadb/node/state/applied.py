@@ -256,6 +256,8 @@ class AppliedState:
         writes = _writes_of(transactions := transactions_in(payload))
         if changes_schema(writes):
             return False
+        if any(each.loaded for each in transactions):  # A publication may follow (safety rule 49).
+            return False
         if large:
             self._overlay.append_large((entry.term, entry.index), *transactions)
         else:

@@ -17,7 +17,7 @@ from faunadb.store.keyspace import keys
 from faunadb.store.writes.buffer import TRANSACTION_BYTES_MAX
 from support.node import Cluster
 from support.node.cluster import query
-from support.node.helpers import SECONDS, run_workers
+from support.node.helpers import SECONDS, run_workers, value
 from support.node.loads import Site
 
 HOUR_S = 3600
@@ -306,6 +306,22 @@ def test_new_leader_evaluates_only_with_all_loaded_pairs() -> None:
         follower.is_disk_behind = False
     site.cluster.elect(after=old)
     assert 7 == site.run("Note.create({}); Note.all().count()", "copy")
+
+
+def test_follower_reads_a_published_database_only_with_all_loaded_pairs() -> None:
+    site = with_shop(Site(Cluster(3)))
+    follower = site.cluster.others(site.leader)[0]
+    site.cluster.tick(SECONDS)
+    follower.is_disk_behind = True
+    site.backup().to(site, "team/shop", "copy").run()
+
+    outcomes = follower.submit(query("Note.all().count()", caller=Caller(path=("copy",))))
+    site.cluster.tick(10)
+    assert [] == outcomes
+    follower.is_disk_behind = False
+    site.cluster.tick(SECONDS)
+
+    assert [6] == list(map(value, outcomes))
 
 
 def test_index_builds_of_the_source_continue(site: Site) -> None:
