@@ -168,11 +168,13 @@ class Begin(msgspec.Struct, frozen=True, tag="begin"):
     """A request to check that `plan` can be published, and to create its record if it has none.
 
     If another operation has an unfinished load of the same path, the step only abandons that one.
-    The response then has the other record, and the request must be repeated.
+    The response then has the other record, and the request must be repeated. An attempt that
+    `is_resumed` has seen a record, and is refused if that load has ended since.
     """
 
     plan: Plan
     is_dry_run: bool = False
+    is_resumed: bool = False
 
 
 class Part(msgspec.Struct, frozen=True, tag="part"):

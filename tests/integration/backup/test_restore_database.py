@@ -197,6 +197,29 @@ def test_read_only_database_moves_to_another_cluster(source: Source) -> None:
         assert "source_mismatch" == source.restore(target, *options, "--database=again")["reason"]
 
 
+def test_interrupted_move_is_refused_after_its_source_was_reopened(source: Source) -> None:
+    members = source.members
+    change = 'Database.byName("bulk")!.update({ mode: MODE })'
+    mode_ts = query(members, "team", change.replace("MODE", '"read_only"')).body["txn_ts"]
+    options = (
+        *("--from-database=team/bulk", "--database=moved", "--operation-id=move"),
+        f"--move-at={format_micros(mode_ts)}",
+    )
+    leader = members.leader()
+    before = leader.metric("faunadb_loaded_pairs_total")
+    with subprocess.Popen(
+        [*DIE_WITH_PARENT, *PROGRAM, *source.arguments(members, *options)]
+    ) as first:
+        wait_until(lambda: leader.metric("faunadb_loaded_pairs_total") > before, "a part is stored")
+        first.kill()
+
+    query(members, "team", change.replace("MODE", "null"))
+    source.archive()
+
+    assert "source_mismatch" == source.restore(members, *options)["reason"]
+    assert 401 == query(members, "moved", "1").status
+
+
 def test_load_survives_kills_and_reaches_backups_and_a_standby(
     source: Source, tmp_path: Path
 ) -> None:

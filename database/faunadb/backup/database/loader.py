@@ -31,12 +31,14 @@ def load_steps(
     pairs_for: PairsFor,
     advance: Callable[[int], None],
     pairs_max: int = PART_PAIRS_MAX,
+    *,
+    is_resumed: bool = False,
 ) -> Generator[Step, Load, None]:
     """Yield each step, and receive the record after it. Raises `LoadRefused`.
 
-    `advance` is called with the stored size of each part.
+    `advance` is called with the stored size of each part. `is_resumed` is as in `Begin`.
     """
-    load = yield Begin(plan)
+    load = yield Begin(plan, is_resumed=is_resumed)
     while load.operation != plan.target.operation:  # That load has been superseded.
         load = yield Begin(plan)
     if (load.database, load.origin) != (plan.target.database, plan.origin):

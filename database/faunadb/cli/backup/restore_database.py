@@ -170,13 +170,16 @@ def _restore(context: BackupContext, options: Options, leader: _Leader) -> Datab
         raise conflict(earlier)
     if earlier is not None and earlier.is_published:
         return DatabaseRestoreResult.of(earlier, dry_run=options["dry_run"], already_published=True)
+    if earlier is not None and options["move_at"]:  # The source may have been reopened meanwhile.
+        with _scratch_copy(context, _select(context, options), options) as reader:
+            _checked_source(reader, options)
     point = _select(context, options) if earlier is None else _point_of(context, earlier.origin)
     with _scratch_copy(context, point, options) as reader:
         tree, plan = _plan(context, options, point, reader, earlier)
         if options["dry_run"]:
             load = leader.send(Begin(plan, is_dry_run=True))
         else:
-            _load(context, leader, tree, plan)
+            _load(context, leader, tree, plan, is_resumed=earlier is not None)
             load = leader.send(Status(options["operation_id"]))  # It has the publication's time.
             context.progress.stage("database_published", database=options["database"])
     if load is None:
@@ -184,10 +187,12 @@ def _restore(context: BackupContext, options: Options, leader: _Leader) -> Datab
     return DatabaseRestoreResult.of(load, dry_run=options["dry_run"], already_published=False)
 
 
-def _load(context: BackupContext, leader: _Leader, tree: SourceTree, plan: Plan) -> None:
+def _load(
+    context: BackupContext, leader: _Leader, tree: SourceTree, plan: Plan, *, is_resumed: bool
+) -> None:
     """Send the steps of a load. After a refusal, its data must not count against any quota."""
     context.progress.stage("load_database", plan.origin.size_bytes, databases=len(plan.databases))
-    steps = load_steps(plan, tree.pairs, context.progress.advance)
+    steps = load_steps(plan, tree.pairs, context.progress.advance, is_resumed=is_resumed)
     try:
         with suppress(StopIteration):
             step = next(steps)
@@ -260,7 +265,7 @@ def _plan(
 ) -> tuple[SourceTree, Plan]:
     path = options["from_database"]
     record = describe(reader)
-    number, fields = _checked_source(reader, options, format_micros(record.last_ts))
+    number, fields = _checked_source(reader, options)
     context.progress.stage("measure_database")
     tree = SourceTree(reader, number, fields)
     size_bytes, volume_bytes = tree.measure()
@@ -301,9 +306,10 @@ def _plan(
     return tree, Plan(target, earlier.origin if earlier else origin, tree.databases, volume_bytes)
 
 
-def _checked_source(reader: BulkReader, options: Options, when: str) -> tuple[int, dict[str, Any]]:
+def _checked_source(reader: BulkReader, options: Options) -> tuple[int, dict[str, Any]]:
     """Return the result of `find_database` for the source. Raises `TargetUnreachable`."""
     path = options["from_database"]
+    when = format_micros(describe(reader).last_ts)
     source = find_database(reader, path)
     if source is None:
         advice = "check the path, or choose a time at which it existed"

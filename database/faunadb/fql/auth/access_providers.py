@@ -24,6 +24,7 @@ import msgspec
 from faunadb.fql.auth.credentials import SecretClaim, secret_hash
 from faunadb.fql.runtime.view import View
 from faunadb.fql.syntax.lexer import as_float
+from faunadb.model.limits import DISABLED, mode_on_path
 from faunadb.model.schema import ROOT, Document, SystemCollection, audience_id
 from faunadb.model.values import LONG_MAX, LONG_MIN, Long
 
@@ -95,11 +96,17 @@ def token_database(root: V, claims: JwtClaims) -> V | None:
         root.get(provider.coll, provider.id)  # A cached caller repeats lookups, but not scans.
         if isinstance(bound := provider.data.get("audiences"), dict):
             names = list({str(bound[name]) for name in audiences if name in bound})
-    return next(audience_holders(root, names[0]), None) if len(names) == 1 else None
+    return accepting_database(root, names[0]) if len(names) == 1 else None
+
+
+def accepting_database(root: V, name: str) -> V | None:
+    """Return the newest database with this audience that is not disabled, or None."""
+    holders = audience_holders(root, name)
+    return next((each for each in holders if mode_on_path(each.ancestors) != DISABLED), None)
 
 
 def audience_holders(root: V, name: str) -> Iterator[V]:
-    """Yield the existing databases that have an audience. Only the first accepts its JWTs."""
+    """Yield the existing databases that have an audience, newest first."""
     if (original := audience_database(name)) is None:
         return
     record = root.secret(ROOT, SystemCollection.AUDIENCE, audience_id(name))

@@ -31,6 +31,7 @@ from faunadb.store.writes.saved_view import SavedView
 
 ENTRY_BYTES_MAX = 256 * 1024
 LOOKUPS_MAX = 32  # for one caller; the deepest database needs 12
+_DATABASES = SystemCollection.DATABASE.to_bytes(4)
 _ENTRY_BYTES = 1500  # the key, the context and the saved view, without their variable parts
 _READ_BYTES = 400  # one lookup or range, without the version that it found
 _DECODED_BYTES_PER_BYTE = 80  # an empty object takes one byte when it is encoded
@@ -108,7 +109,7 @@ def _size_bytes(caller: Caller, entry: _Entry) -> int:
     if caller.claim is not None:
         size += len(caller.claim.payload) * _DECODED_BYTES_PER_BYTE // 2
     for prefix, _, found in entry.view.lookups:
-        is_decoded = keys.key_owner(prefix)[1] == SystemCollection.DATABASE  # in `ancestors`
+        is_decoded = prefix[keys.OWNER] == _DATABASES  # in `ancestors`
         if found is not None:
             size += len(found[1]) * (_DECODED_BYTES_PER_BYTE if is_decoded else 1)
     return size

@@ -432,6 +432,50 @@ def test_audience_belongs_to_one_database(site: Site) -> None:
     assert [first] == accepted_by(site, shop)
 
 
+@pytest.mark.parametrize("keeps_audiences", [None, False])
+@pytest.mark.parametrize("source", ["team/shop", "team/other"])
+@pytest.mark.parametrize("has_left", [True, False], ids=["to another cluster", "within it"])
+def test_source_of_a_move_does_not_pass_on_its_audience(
+    site: Site, source: str, *, has_left: bool, keeps_audiences: bool | None
+) -> None:
+    audience = site.run(AUDIENCE, "team/shop")
+    mode = "disabled" if has_left else "read_only"
+    site.run(f"Database.byName('shop')!.update({{ mode: '{mode}' }})", "team")
+    backup = site.backup()
+    if not has_left:
+        backup.to(site, "team/shop", "store", keeps_audiences=True).run()
+    before = accepted_by(site, audience)
+
+    target = {"replace": global_id(site), "keeps_audiences": keeps_audiences}
+    copy = backup.to(site, source, "team/shop", **target).run()
+
+    assert copy.audience != audience
+    assert before == accepted_by(site, audience)
+
+
+def test_jwts_return_to_the_kept_database_when_its_replacement_is_disabled(site: Site) -> None:
+    audience = site.run(AUDIENCE, "team/shop")
+    original = accepted_by(site, audience)
+    site.backup().to(site, "team/shop", "team/shop", replace=global_id(site), keep_as="old").run()
+
+    site.run("Database.byName('shop')!.update({ name: 'wrong', mode: 'disabled' })", "team")
+    site.run("Database.byName('old')!.update({ name: 'shop', mode: null })", "team")
+    assert original == accepted_by(site, audience)
+
+    team_id = site.run("Database.byName('team')!.global_id")
+    team = site.backup().to(site, "team", "team", replace=team_id, keeps_audiences=True).run()
+    assert [team.first + 1] == accepted_by(site, audience)
+
+
+def test_resumed_attempt_does_not_begin_an_abandoned_load_again(site: Site) -> None:
+    attempt = site.backup().to(site, "team/shop", "copy")
+    attempt.until(Publish)
+    site.send(Abandon("copy"))
+
+    with pytest.raises(LoadRefused, match="abandoned or has expired"):
+        site.send(Begin(attempt.plan, is_resumed=True))
+
+
 def test_moved_database_accepts_the_jwts_of_its_source(site: Site) -> None:
     audience = site.run(AUDIENCE, "team/shop")
     target = with_shop(Site())  # Another database has the number in that audience.

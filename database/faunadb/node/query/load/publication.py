@@ -7,12 +7,13 @@ Note: a transaction can enter other databases only before its first write, so th
 """
 
 from collections.abc import Sequence
-from typing import Any, NamedTuple
+from typing import Any
 
 from msgspec.structs import replace
 
 from faunadb.errors import Malformed
 from faunadb.fql.auth.access_providers import (
+    accepting_database,
     audience,
     audience_holders,
     audience_in,
@@ -40,13 +41,7 @@ from faunadb.store.transaction import QueryView
 
 Fields = dict[str, Any]
 _CHILD_FIELDS = ("name", *SETTINGS, "mode_ts")
-
-
-class _Inherited(NamedTuple):
-    """An audience that a loaded database takes over, and the existing databases that have it."""
-
-    audience: str
-    holders: list[int]
+_KEPT_NAME_CHARS_MAX = 200  # With its suffix, the name of a replaced database stays valid.
 
 
 class Publication:
@@ -63,10 +58,10 @@ class Publication:
         _check_expected(root, plan.target.expected)
         replaced = self._find_replaced()
         self._replaced = _definition(self.parent, self._name)
-        self._inherited = [
-            None if each is None else self._inherit(root, each)
-            for each in self._audiences(replaced)
-        ]
+        self._audiences = self._inherited_audiences(root, replaced)
+        self._holders = {  # the numbers of the databases with each audience, newest first
+            name: self._check_holders(root, name) for name in self._audiences if name is not None
+        }
         self._check_database_limits()
 
     def check_storage(self) -> None:
@@ -122,30 +117,34 @@ class Publication:
             )
         return existing
 
-    def _audiences(self, replaced: QueryView | None) -> list[str | None]:
+    def _inherited_audiences(self, root: QueryView, replaced: QueryView | None) -> list[str | None]:
         """Return the audience that each database inherits, or None for a new one."""
+        sources = [audience_in(source) for source in self._sources]
         keeps = self._plan.target.keeps_audiences
         if keeps is None:
-            keeps = replaced is not None and audience(replaced) == audience_in(self._sources[0])
+            keeps = _accepted_audience(root, replaced) == sources[0]
         if keeps:
-            return [audience_in(source) for source in self._sources]
+            return [*sources]
         counterparts = [replaced]
         for database, source in zip(self._plan.databases[1:], self._sources[1:], strict=True):
             above = counterparts[database.parent]
             counterparts.append(above and above.child(source["name"]))
-        return [None if each is None else audience(each) for each in counterparts]
+        accepted = [_accepted_audience(root, each) for each in counterparts]
+        excluded = set(sources)
+        return [None if name in excluded else name for name in accepted]
 
-    def _inherit(self, root: QueryView, name: str) -> _Inherited:
-        holders = list(audience_holders(root, name))
-        path = holders[0].ancestors if holders else ()
+    def _check_holders(self, root: QueryView, name: str) -> list[int]:
+        """Return the numbers of the databases that have an audience, if it may be taken over."""
+        accepting = accepting_database(root, name)
+        path = accepting.ancestors if accepting else ()
         is_replaced = self._replaced is not None and self._replaced.id in [each.id for each in path]
-        if holders and not is_replaced and mode_on_path(path) is None:
+        if accepting and not is_replaced and mode_on_path(path) is None:
             raise LoadRefused(
                 "audience_in_use",
                 f"database {database_path(path)} accepts the JWTs with the audience {name}; make "
                 "it read-only first, or restore a copy with --no-keep-audiences",
             )
-        return _Inherited(name, [each.schema.scope for each in holders])
+        return [each.schema.scope for each in audience_holders(root, name)]
 
     def _check_database_limits(self) -> None:
         ancestors = self.parent.ancestors
@@ -179,7 +178,7 @@ class Publication:
     def _set_aside(self, rt: Runtime, replaced: Document, load: Load) -> Load:
         """Rename and disable the replaced database, and delete the parent's keys for its name."""
         old_id = str(replaced.data["global_id"])
-        name = self._plan.target.keep_as or f"{self._name}_replaced_{old_id}"
+        name = self._plan.target.keep_as or f"{self._name[:_KEPT_NAME_CHARS_MAX]}_replaced_{old_id}"
         fields = {**replaced.data, "name": name, "mode": DISABLED}
         fields = validate_definition(rt, DATABASES.id, fields, replaced, "rename", "the database")
         self.parent.catalog.put_definition(DATABASES.id, replaced.id, fields)
@@ -202,11 +201,27 @@ class Publication:
         if load.replaced_global_id and not position:
             restored["replaced"] = load.replaced_global_id
         fields: Fields = {"global_id": new_global_id(self.parent, number), "restored": restored}
-        if inherited := self._inherited[position]:
-            fields["audience"] = inherited.audience
-            loads.set_heirs(inherited.audience, [number, *inherited.holders])
+        if inherited := self._audiences[position]:
+            fields["audience"] = inherited
+            self._holders[inherited].insert(0, number)
+            loads.set_heirs(inherited, self._holders[inherited])
         loads.set_provider_audience(number, audience_in(fields))
         return fields
+
+
+def _accepted_audience(root: QueryView, database: QueryView | None) -> str | None:
+    """Return the audience of a database, or None unless its JWTs lead to that database now.
+
+    The source of a move keeps its audience, but must not pass it on to whatever replaces it.
+    """
+    if database is None:
+        return None
+    accepting = accepting_database(root, audience(database))
+    return (
+        audience(database)
+        if accepting and accepting.schema.scope == database.schema.scope
+        else None
+    )
 
 
 def _source_definitions(plan: Plan) -> list[Fields]:

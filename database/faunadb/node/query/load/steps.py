@@ -95,11 +95,11 @@ class StepEvaluation:
         load = self._root.loads.find(operation)
         if isinstance(step, Status) or (load is not None and load.is_published):
             return load
-        if isinstance(step, Begin):
+        if isinstance(step, Begin) and (load is not None or not step.is_resumed):
             return self._begin(step, load)
         if isinstance(step, Abandon):
             return load and self._abandon(load)
-        if load is None or load.first != step.first:
+        if load is None or isinstance(step, Begin) or load.first != step.first:
             raise LoadRefused(
                 "load_ended",
                 f"operation {operation} was abandoned or has expired; run the command again to "
