@@ -1,4 +1,4 @@
-"""Benchmark of queries that take 10 to 50 ms, on three members.
+"""Benchmark of queries that take 10 to 350 ms, on three members.
 
     make bench NAME=medium ARGS="[--millicores 250 0] [--only invoices visitor]"
 
@@ -90,7 +90,7 @@ def orders(members: Cluster, seconds: int) -> Iterator[str]:
 
 def invoices(members: Cluster, seconds: int) -> Iterator[str]:
     leader = members.leader()
-    for lines in (50, 200, 800):
+    for lines in (50, 400, 1600, 4000):
         text = INVOICE % lines
         before = totals(leader, "invoice")
         with repeating(lambda _, text=text: send(leader, text)) as statuses:  # type: ignore[misc]

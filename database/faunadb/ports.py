@@ -225,8 +225,12 @@ class Clock(Protocol):
 
     def monotonic_s(self) -> float: ...
 
-    def working_s(self) -> float:
-        """Return a time that advances while this thread computes or waits for the disk."""
+    def cpu_s(self) -> float:
+        """Return the CPU time of this thread."""
+        ...
+
+    def disk_wait_s(self) -> float:
+        """Return an estimate of the time for which this thread has waited for pages of a file."""
         ...
 
     def uptime_us(self) -> int:

@@ -389,7 +389,8 @@ class ModeChanges:
         self._send(text, CHILD, self._record_write, self._write)
 
     def _record_write(self, response: QueryResponse) -> None:
-        self._writes.append((response.http_status != 200, response.txn_ts))
+        # The retry of a refused write gets 409 if the mode would now accept it (safety rule 5).
+        self._writes.append((response.http_status not in {200, 409}, response.txn_ts))
 
     def _send(
         self,

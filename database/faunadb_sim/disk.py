@@ -179,6 +179,7 @@ class SimDisk:
         self.rng, self.odds, self.plan = rng, odds, plan
         self.capacity_bytes = capacity_bytes
         self.operations = 0
+        self.reads_count = 0  # of the pairs in its states
         self._names: dict[str, _Inode | None] = {}  # directories map to `_DIRECTORY`
         self._durable: dict[str, _Inode | None] = {}
         self._directories: set[str] = {""}
@@ -468,6 +469,7 @@ class SimReader:
         self._engine.end_read(self._pairs)
 
     def get(self, key: bytes) -> bytes | None:
+        self._engine.count_read()
         return self._pairs.values.get(key)
 
     def first(self, start: bytes, end: bytes) -> tuple[bytes, bytes] | None:
@@ -478,7 +480,9 @@ class SimReader:
     ) -> Iterator[tuple[bytes, bytes]]:
         keys, values = self._pairs.keys, self._pairs.values
         found = keys[bisect_left(keys, start) : None if end is None else bisect_left(keys, end)]
+        self._engine.count_read()
         for key in reversed(found) if reverse else found:
+            self._engine.count_read()
             yield key, values[key]
 
     def scan_file(self, start: bytes) -> Iterator[list[tuple[bytes, bytes]]]:
@@ -546,6 +550,9 @@ class SimEngine:
         self._readers: dict[int, int] = {}  # number of open readers, by the ID of their map
         self._writing = False
         self._written = self._commits = 0
+
+    def count_read(self) -> None:
+        self._disk.reads_count += 1
 
     def read(self) -> SimReader:
         return SimReader(self)

@@ -76,11 +76,13 @@ from faunadb_sim.scheduler import (
     Violation,
 )
 from faunadb_sim.snapshots import SimSnapshots, Target
+from faunadb_sim.turn_clock import TurnClock
 from faunadb_sim.workers import SimWorkers
 
 CLUSTER = b"c" * 16
 LIMITS = WalLimits(segment_bytes=128 * 1024, start_bytes=16 * 1024, memory_bytes=8 * 1024)
 BATCH_US_MAX = 150  # how long an event loop iteration collects events
+TURN_US_MAX = 10 * US_PER_MS  # the same while an evaluation is paused
 LARGE_STEP_US = 12 * US_PER_MS  # a step of a large transaction, which ends its time slice
 STORING_STEPS = 8  # for each large transaction
 CRASH_DETECTED = 0.7  # probability that a peer promptly detects the end of a process
@@ -282,7 +284,8 @@ class Process:
             supported_feature_level=host.options.feature_level_at(host.scheduler.now_us),
             is_disk_behind=self.directory.checkpoints.is_behind,
         )
-        state.run_queue.guard.memory_bytes = lambda: 0
+        state.run_queue.evaluations.memory_bytes = lambda: 0
+        state.run_queue.evaluations.now_s = TurnClock(host.disk, host.scheduler, host.options).now_s
         state.clock = host.clock
         state.coverage = host.scheduler.coverage
         state.on_apply = partial(host.checker.applied, host.id)
@@ -575,6 +578,7 @@ class Host:
             return
         if (time := self.member.cluster_clock.estimate()) is not None:
             self._saved_time = time, self.clock.uptime_us()
+        self.process.state.run_queue.evaluations.close()
         self.process = None
         self._next_generation()
         for other in self.network.members.values():
@@ -639,8 +643,10 @@ class Host:
             self._is_batch_open = True
             scheduler = self.scheduler
             busy_us = max(0, self.clock.busy_until_us - scheduler.now_us)
+            has_paused = self.is_up and bool(self.member.state.run_queue.evaluations.paused)
+            scheduler.coverage["batch with a paused evaluation"] += has_paused
             scheduler.after(
-                busy_us + scheduler.uniform_us(0, BATCH_US_MAX),
+                busy_us + scheduler.uniform_us(0, TURN_US_MAX if has_paused else BATCH_US_MAX),
                 self._batch_label,
                 self._end_batch,
                 self._gate,

@@ -69,6 +69,7 @@ class Options(msgspec.Struct, frozen=True):
     think_ms: float
     burst_ms: int  # the requests of each such period reach one member together; 0 for no bursts
     without_request_id: float
+    turn_ends: float  # the probability that an evaluation pauses after a read of the store
     long_queries: float  # writes that exceed the event loop's step budget
 
     release_s: float  # virtual time between software releases; 0 for a single version
@@ -150,6 +151,7 @@ def generate_options(seed: int) -> Options:
         mode_changes_s=maybe(0.25, 3, 6),
         large_writes=maybe(0.2, 0.02, 0.05),
         loads_s=maybe(0.25, 4, 7),
+        turn_ends=maybe(0.5, 0.02, 0.3),
     )
     if 0 < options.index_builds < 0.4:  # a few of these seeds concentrate on large builds
         options = msgspec.structs.replace(options, index_builds=2.0, items=ITEMS_IN_PARTS)

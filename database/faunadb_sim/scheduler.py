@@ -132,8 +132,11 @@ class SimClock:
         """Let the current work take time. The member's next batch does not end before that."""
         self.busy_until_us = max(self.busy_until_us, self._scheduler.now_us) + duration_us
 
-    def working_s(self) -> float:
+    def cpu_s(self) -> float:
         return self.monotonic_s()
+
+    def disk_wait_s(self) -> float:
+        return 0.0
 
     def monotonic_s(self) -> float:
         return max(self._scheduler.now_us, self.busy_until_us) / US_PER_S

@@ -20,6 +20,7 @@ from mutation.model import Mutation
 from mutation.network import MUTATIONS as NETWORK
 from mutation.node import MUTATIONS as NODE
 from mutation.passwords import MUTATIONS as PASSWORDS
+from mutation.pauses import MUTATIONS as PAUSES
 from mutation.planner import MUTATIONS as PLANNER
 from mutation.prepared import MUTATIONS as PREPARED
 from mutation.raft import MUTATIONS as RAFT
@@ -33,6 +34,7 @@ MUTATIONS: tuple[Mutation, ...] = (
     *DISK,
     *NETWORK,
     *NODE,
+    *PAUSES,
     *STATE,
     *TRANSACTIONS,
     *BATCHES,

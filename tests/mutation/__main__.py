@@ -49,7 +49,7 @@ BASELINE_FACTOR = 5  # the run without a mutation has all the tests, and this mu
 EXCLUDED = ("e2e", "integration", "fauna_operator", "fauna_plugin", "devcluster", "mutation")
 PRELOADED = (
     *("aiohttp.web", "asyncio", "click", "crc32c", "cryptography.x509", "httpx", "lmdb", "pdb"),
-    *("pyuca", "sortedcontainers", "yaml", "_hypothesis_pytestplugin"),
+    *("greenlet", "pyuca", "sortedcontainers", "yaml", "_hypothesis_pytestplugin"),
 )
 OPTIONS = [
     *("-q", "-p", "no:cacheprovider"),

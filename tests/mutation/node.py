@@ -15,27 +15,6 @@ MEDIUM = f"{TESTS}/test_medium_queries.py"
 
 MUTATIONS = (
     Mutation(
-        name="costly evaluation sends no heartbeats",
-        file="node/overload/loop_guard.py",
-        old="guard.repeat_heartbeats()",
-        new="pass",
-        test=f"{MEDIUM}::test_heartbeats_leave_during_an_evaluation",
-    ),
-    Mutation(
-        name="former leader repeats its heartbeats",
-        file="node/effects.py",
-        old="self._heartbeats.clear()",
-        new="pass",
-        test=f"{MEDIUM}::test_former_leader_repeats_no_heartbeat",
-    ),
-    Mutation(
-        name="costly evaluations follow each other without a cooldown",
-        file="node/query/engine.py",
-        old="limit.finish()",
-        new="pass",
-        test=f"{MEDIUM}::test_small_read_does_not_wait_for_the_queued_queries_of_visitors",
-    ),
-    Mutation(
         name="steps are refilled however much the process has grown",
         file="fql/runtime/budget.py",
         old="if has_grown or ",
@@ -363,8 +342,8 @@ MUTATIONS = (
     Mutation(
         name="read in a worker skips the dead ranges of later snapshots",
         file="store/writes/dead_ranges.py",
-        old="return ranges.copy() if ranges else None",
-        new="return ranges",
+        old="return self._ranges.so_far() if",
+        new="return self._ranges if",
         test=f"{TESTS}/test_churn.py::test_delayed_reads_return_their_own_snapshots",
     ),
     Mutation(
@@ -440,8 +419,8 @@ MUTATIONS = (
     Mutation(
         name="unproven read runs in a worker that discards its writes",
         file="node/state/reads.py",
-        old="if self._is_read_only_at(read) else",
-        new="if True else",
+        old="elif self._is_read_only_at(read):",
+        new="elif True:",
         test=f"{BOUNDED}::test_large_schema_is_loaded_in_bounded_steps",
     ),
     Mutation(

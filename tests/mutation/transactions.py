@@ -66,8 +66,8 @@ MUTATIONS = (
     Mutation(
         name="effects from a worker are not validated",
         file="node/leader/leader.py",
-        old="if self._tip.still_valid(outcome, self.term) and not self._tip.expired(",
-        new="if not self._tip.expired(",
+        old="return self._tip.still_valid(evaluated, self.term) and not self._tip.expired(",
+        new="return not self._tip.expired(",
         test=f"{NODE}/test_member.py::test_long_write_with_conflict_is_evaluated_again",
     ),
     Mutation(

@@ -124,6 +124,7 @@ def run(
         raise stack_overflow() from None
     finally:
         del rt.planner
+        budget.has_plan = bool(rt.plan)
         if budget.sample and rt.plan:
             budget.sample.plan = plan_text(rt.plan)[:SAMPLE_CHARACTERS_MAX]
             budget.sample.hint = rt.hints.advice(rt, budget.sample.query)[:SAMPLE_CHARACTERS_MAX]

@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from faunadb.errors import RateLimited, TooManyPending
 from faunadb.node.call import Call
+from faunadb.node.overload.costs import ceiling_s
 from faunadb.node.routing.router import Admitter
 from faunadb.node.run_queue import RunQueue
 from faunadb.node.state.callers import Callers
@@ -83,9 +84,10 @@ class Admission(Admitter):
         """
         if self._run_queue.backlog.count and (refusal := self._run_queue.refusal(call)):
             return refusal
-        may_wait = self._workers.waiting_count and call.query.attempt == 1
-        if may_wait and self._run_queue.costs.expects_worker(call):
-            return self._workers.refusal(call.query)
+        query = call.query
+        if self._workers.waiting_count and query.attempt == 1:
+            expected_s = self._run_queue.costs.expected_s(query, call.shape) or 0.0
+            return self._workers.refusal(query) if expected_s >= ceiling_s(query) else None
         return None
 
     def _charge(self, call: Call, rates: Sequence[tuple[int, int]]) -> TooManyPending | None:

@@ -69,7 +69,7 @@ class Call(msgspec.Struct, eq=False):
     hashed: HashResult | None = None  # of its password; see `state/password_offload.py`
 
     # Evaluate
-    is_costly: bool = False  # It has held the event loop for long; see `overload/loop_guard.py`.
+    lacked_place: bool = False  # An evaluation of it could not pause; see `overload/pauses.py`.
 
     # Evaluate, on the leader
     has_waited: bool = False  # for a reservation; see `leader/reservations.py`

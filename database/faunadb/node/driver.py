@@ -57,7 +57,6 @@ class MemberDriver:
         self._cpu_time_s = cpu_time_s
         self._pipeline = pipeline or Pipeline()
         self.member = member
-        member.state.run_queue.guard.send_queued = self._pipeline.run_replicate
         self._clock = clock
         self._fatal = fatal
         self._loop = asyncio.get_running_loop()
@@ -125,6 +124,7 @@ class MemberDriver:
             self._timer.cancel()
         self._begin_poll()
         self.member.router.close()
+        self.member.state.run_queue.evaluations.close()
         self._pipeline.send_output()
         try:
             self.member.state.flush()  # for the last checkpoint, and to end an open transaction

@@ -17,7 +17,7 @@ from typing import Protocol
 
 from faunadb.ports import Log, Peers
 from faunadb.raft.core import Core
-from faunadb.raft.entries import Entry, MemberId, SnapshotMeta
+from faunadb.raft.entries import Entry, SnapshotMeta
 from faunadb.raft.events import (
     EMPTY,
     Applied,
@@ -33,9 +33,7 @@ from faunadb.raft.events import (
     Token,
     Update,
 )
-from faunadb.raft.messages import Heartbeat, HeartbeatResponse, Message
 
-_HEARTBEATS = (Heartbeat, HeartbeatResponse)
 EVENTS_WAITING_MAX = 100_000  # far more than one batch can cause, so exceeding it indicates a loop
 
 
@@ -84,7 +82,6 @@ class EffectRunner:
         self._submitted: Token | None = None  # the latest log write, until it is synced
         self._awaiting_sync: deque[tuple[Token, tuple[Outgoing, ...]]] = deque()
         self._applied: Applied | None = None
-        self._heartbeats: dict[MemberId, Message] = {}  # the last to each peer, in this role
 
     def step(self, event: Event) -> None:
         """Process an event and all its consequences. A reentrant call only queues the event."""
@@ -135,21 +132,10 @@ class EffectRunner:
             self._send(self._awaiting_sync.popleft()[1])
         self.step(Persisted(token))
 
-    def repeat_heartbeats(self) -> None:
-        """Send the last heartbeat, or the last response to one, to each peer again.
-
-        An evaluation calls this, while the core cannot take an event. Raft tolerates duplicates,
-        and they carry their old round, so they confirm no later read (safety rule 7).
-        """
-        for peer, message in self._heartbeats.items():
-            self._peers.send(peer, message)
-
     def _run_update(self, update: Update) -> None:
         if update is EMPTY:
             return
         self._write_and_send(update)
-        if update.role is not None:
-            self._heartbeats.clear()
         handler = self.handler
         if update.committed:
             handler.apply(update.committed)
@@ -193,7 +179,4 @@ class EffectRunner:
 
     def _send(self, messages: tuple[Outgoing, ...]) -> None:
         for outgoing in messages:
-            message = outgoing.message
-            if isinstance(message, _HEARTBEATS) and message.round:
-                self._heartbeats[outgoing.to] = message
-            self._peers.send(outgoing.to, message)
+            self._peers.send(outgoing.to, outgoing.message)

@@ -162,7 +162,6 @@ class Member(EffectHandler):
             self.state.unstored.is_flushing
             or self.state.unstored.is_due
             or self._stall_ticks
-            or self.state.run_queue.guard.is_cooling_down
             or self._is_starting_to_lead
             or self.router.has_unsent
             or self.coordinator.is_disk_check_urgent
@@ -196,7 +195,7 @@ class Member(EffectHandler):
             self.reads.drop_expired(self.clock.monotonic_s())
             self.reads.probe()
             self.password_approvals.tick()
-            self.state.run_queue.costs.forget_old()
+            self.state.run_queue.costs.expire(self.clock.monotonic_s())
             self.leadership.tick()
 
     def received(self, nonce: bytes, message: Message) -> None:

@@ -44,20 +44,15 @@ class Pipeline:
         self._add(self._replications, work)
 
     def send_output(self) -> None:
-        """Run the last two stages now."""
+        """Run the last two stages now.
+
+        The last one writes in reverse order, because Raft submits an entry before it sends it. The
+        WAL thread then wakes when the loop is about to sleep and to release the interpreter lock.
+        """
         if self._responses:
             self._run_stage(self._responses)
         if self._responses:  # An HTTP/2 connection writes all its responses together.
             self._run_stage(self._responses)
-        if self._replications:
-            self.run_replicate()
-
-    def run_replicate(self) -> None:
-        """Run the last stage now. It does not call the member, so an evaluation may do this.
-
-        The writes are made in reverse order, because Raft submits an entry before it sends it. The
-        WAL thread then wakes when the loop is about to sleep and to release the interpreter lock.
-        """
         while self._replications:
             self._replications.pop()()
 

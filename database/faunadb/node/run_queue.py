@@ -3,10 +3,10 @@
 Thousands of evaluations can become ready at once: a read point releases all reads of its batch, and
 a new leader receives all writes that waited for it. Work runs immediately until the current batch
 has used its time slice. The rest waits for later batches, so that ticks and Raft messages are
-handled in between (safety rule 29 in `docs/internals/safety.md`). The costly lane also waits during
-a cooldown (`overload/loop_guard.py`). Waiting tenants get equal time, and the cheap work of one
-tenant runs in order. A read or write that would wait too long is refused (`overload/backlog.py`).
-Other work is never refused.
+handled in between (safety rule 29 in `docs/internals/safety.md`). Waiting tenants get equal time.
+A call also waits while the paused evaluations of its group have taken all places, as a paused write
+does (`overload/pauses.py`). A read or write that would wait too long is refused
+(`overload/backlog.py`). Other work is never refused.
 
 Note: anything can happen while work waits, including the loss of leadership. Work must check its
 preconditions when it runs.
@@ -18,13 +18,12 @@ from functools import partial
 from faunadb.errors import Overloaded
 from faunadb.node.call import Call
 from faunadb.node.overload.backlog import TARGET_S, Backlog, Lane
-from faunadb.node.overload.costs import LoopCosts, lane_of_kind
-from faunadb.node.overload.loop_guard import LoopGuard
-from faunadb.node.tenants.fair_queue import QUANTUM_S, FairQueue
+from faunadb.node.overload.costs import WRITES, Costs, group_for, lane_of_kind
+from faunadb.node.overload.pauses import SLICE_S, Evaluations
+from faunadb.node.tenants.fair_queue import QUANTUM_S, FairQueue, Path
 from faunadb.node.tenants.tenant import TenantPath
 from faunadb.ports import Clock
 
-SLICE_S = 0.01
 Work = Callable[[], None]
 Stage = Callable[[Sequence[Call]], None]
 
@@ -32,12 +31,14 @@ Stage = Callable[[Sequence[Call]], None]
 class _Turn(list[Call]):
     """Calls of one lane and tenant that have waited together."""
 
-    def __init__(self, lane: Lane, tenant: TenantPath, since_s: float, *, may_refuse: bool) -> None:
+    def __init__(
+        self, lane: Lane, tenant: TenantPath, path: Path, since_s: float, *, may_refuse: bool
+    ) -> None:
         self.may_refuse = may_refuse
         self.lane = lane
         self.tenant = tenant
         self.since_s = since_s
-        self.path = tenant if lane is Lane.CHEAP else (lane, *tenant)  # in the `FairQueue`
+        self.path = path  # in the `FairQueue`
         self.rest: Sequence[Call] = ()  # those that did not fit into the turn
 
 
@@ -48,16 +49,14 @@ class RunQueue:
         self._now_s = clock.monotonic_s
         self._waiting = FairQueue[Work]()
         self.backlog = Backlog("the event loop")
-        self.costs = LoopCosts(clock.monotonic_s)
-        self.guard = LoopGuard(clock)
+        self.costs = Costs()
+        self.evaluations = Evaluations(clock, self.costs)
         self._left_s = SLICE_S
         self._until_s: float | None = None  # the end of the slice, while work is running
 
     def __len__(self) -> int:
-        """Return the number of items that the next slice may run."""
-        if self.guard.is_cooling_down:
-            return self._waiting.count - self._waiting.count_of(Lane.COSTLY)
-        return self._waiting.count
+        """Return the number of waiting items and paused evaluations."""
+        return self._waiting.count + len(self.evaluations.paused)
 
     def run(self, work: Work, tenant: TenantPath = ()) -> None:
         """Run `work` now if the slice has time left, and otherwise in a later batch.
@@ -65,7 +64,7 @@ class RunQueue:
         Work that continues the running work does not wait behind the queue a second time.
         """
         if self._until_s is None:
-            if self._waiting.count or self._left_s <= 0:
+            if self._has_ready() or self._left_s <= 0:
                 self.defer(work, tenant)
             else:
                 self._run(work)
@@ -87,10 +86,11 @@ class RunQueue:
         With `may_refuse`, a call can be refused instead, through its `done` in a later slice.
         """
         now_s = self._now_s
+        taken = self.evaluations.taken
         outer_until_s = self._until_s
         count = 0
         is_continuation = outer_until_s is not None and (len(calls) == 1 or type(calls) is _Turn)
-        if is_continuation or not self._waiting.count:
+        if is_continuation or not self._has_ready():
             started_s = now_s()
             at_s = started_s
             until_s = outer_until_s or started_s + self._left_s
@@ -101,10 +101,12 @@ class RunQueue:
                 for call in calls:
                     if at_s >= until_s:
                         break
-                    if self.guard.is_cooling_down and may_refuse and self.costs.is_costly(call):
-                        self.enqueue([call], resume)
-                    else:
+                    if not (taken and may_refuse and self._lacks_place(call)):
                         yield call
+                    elif type(calls) is _Turn and self.evaluations.is_full(calls.path[0]):
+                        break
+                    else:
+                        self.enqueue([call], resume)
                     count = count + 1
                     at_s = now_s()
             finally:
@@ -127,20 +129,36 @@ class RunQueue:
         """Queue `work` without running it."""
         self._waiting.push(tenant, work)
 
+    def hold_writes(self, write: Call) -> Work:
+        """Let the writes of a group wait as if `write` had paused, until the result is called."""
+        group = group_for(write.query, WRITES)
+        self.evaluations.taken[group] += 1
+        return partial(self.evaluations.release, group)
+
     def next_slice(self) -> None:
-        """Begin a new time slice and run the waiting work that fits into it."""
+        """Continue the paused evaluations, and run the waiting work that fits into a new slice."""
         self._left_s = SLICE_S
-        guard = self.guard
-        if guard.is_cooling_down:
-            guard.advance_cooldown()
-        while self._waiting.count and self._left_s > 0 and len(self):
-            tenant, work = self._waiting.pop((Lane.COSTLY,) if guard.is_cooling_down else ())
+        if self.evaluations.paused:
+            self.evaluations.take_turns(self._charge_if_contended)
+        while self._left_s > 0 and self._has_ready():
+            path, work = self._waiting.pop(self.evaluations.is_full)
             before_s = self._left_s
             self._run(work)
-            self._waiting.charge(tenant, before_s - self._left_s)
+            self._waiting.charge(path, before_s - self._left_s)
+
+    def _has_ready(self) -> bool:
+        return self._waiting.count > 0 and self._waiting.has_ready(self.evaluations.is_full)
+
+    def _lacks_place(self, call: Call) -> bool:
+        return self.evaluations.is_full(self.costs.path(call, *self.costs.place(call))[0])
+
+    def _charge_if_contended(self, path: Path, seconds: float) -> None:
+        """Let a turn delay the next calls of its tenant, unless no other work was waiting."""
+        if self._waiting.count:
+            self._waiting.charge(path, seconds)
 
     def _admit(self, calls: Sequence[Call], *, may_refuse: bool) -> list[_Turn]:
-        turns: dict[tuple[Lane, TenantPath], _Turn] = {}
+        turns: dict[Path, _Turn] = {}
         now_s = self._now_s()
         for call in calls:
             query = call.query
@@ -149,12 +167,14 @@ class RunQueue:
                 if refusal := self.backlog.refusal(lane, tenant, query, now_s):
                     self.defer(partial(call.done, refusal), (Lane.RESERVED,))
                     continue
+                path = self.costs.path(call, lane, tenant)
             else:
                 lane = lane_of_kind(query)
                 tenant = query.tenant.path
-            if (turn := turns.get((lane, tenant))) is None:
-                turn = _Turn(lane, tenant, now_s, may_refuse=may_refuse)
-                turns[lane, tenant] = turn
+                path = group_for(query, lane), *tenant
+            if (turn := turns.get(path)) is None:
+                turn = _Turn(lane, tenant, path, now_s, may_refuse=may_refuse)
+                turns[path] = turn
             turn.append(call)
             self.backlog.enter(lane, tenant, now_s)
         return list(turns.values())

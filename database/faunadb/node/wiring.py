@@ -148,7 +148,6 @@ def create_member(
     engine.totals.in_use = router.shapes_in_use
     engine.passwords.approve = password_approvals.approve_on_loop
     workers.ask_leader = password_approvals.ask
-    run_queue.costs.suits_worker = workers.suits
-    run_queue.guard.repeat_heartbeats = effects.repeat_heartbeats
+    workers.costs = run_queue.costs
     peers.set_peers(core.configuration.value)
     return member

@@ -390,15 +390,16 @@ def _queue_metrics(running: RunningMember) -> Iterator[Metric]:
     yield gauge("workers_busy", "Worker processes that run a job.", workers.busy_count)
     yield gauge("workers_limit", "Maximum number of worker processes.", workers.workers_max)
     yield counter("worker_busy_seconds", "Time that workers spent on jobs.", workers.busy_s_total)
-    yield counter(
-        "queries_predicted_long",
-        "Queries that were not tried on the event loop, because they were known to take long.",
-        run_queue.costs.skips_total,
+    evaluations = run_queue.evaluations
+    yield gauge(
+        "evaluations_paused",
+        "Evaluations on the event loop that wait for their next turn.",
+        len(evaluations.paused),
     )
     yield counter(
-        "event_loop_cooldown_seconds",
-        "Time that was kept free for short queries after costly queries.",
-        run_queue.guard.cooldown_s_total,
+        "evaluation_pauses",
+        "Evaluations on the event loop that have paused at least once.",
+        evaluations.pauses_total,
     )
     yield from _password_metrics(running)
 

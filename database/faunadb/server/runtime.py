@@ -160,7 +160,7 @@ class RunningMember:
             "credential_locked", database=attempt.database, credential=str(attempt.credential)
         )
         member.on_audited = self._audit_writer.committed
-        self.state.run_queue.guard.memory_bytes = anonymous_bytes
+        self.state.run_queue.evaluations.memory_bytes = anonymous_bytes
         check = GrowthCollector().check
         self.driver = MemberDriver(
             member, clock, self.fatal, time.thread_time, pipeline, check_memory=check

@@ -103,7 +103,6 @@ class SchemaCache:
         self._schemas = SizedCache[_Key, Schema](SCHEMAS_CACHED_BYTES_MAX)
         self._loads = SizedCache[_Key, _SchemaLoad](SCHEMA_BYTES_MAX)
         self._latest: dict[int, int] = {}  # The newest version of each database.
-        self.interrupted_loads = 0
 
     def at(self, reader: Reader, scope: int, ts: int) -> Schema:
         """Return the schema of database `scope` in the snapshot at `ts` microseconds."""
@@ -115,12 +114,18 @@ class SchemaCache:
         `ts` must not precede any transaction in `reader`, and the caller must call `forget_latest`
         after every schema change.
         """
-        version = self._latest.get(scope)
+        latest = self._latest  # `forget_latest` replaces it if the schema changes during the read.
+        version = latest.get(scope)
         if version is None:
-            if len(self._latest) >= _VERSIONS_CACHED_MAX:
-                self._latest.clear()
-            version = self._latest[scope] = schema_version(reader, scope, ts)
+            if len(latest) >= _VERSIONS_CACHED_MAX:
+                latest.clear()
+            version = latest[scope] = schema_version(reader, scope, ts)
         return self._schemas.get((scope, version)) or self._load(reader, (scope, version))
+
+    def as_of(self, reader: Reader, last_ts: int, ts: int, scope: int) -> Schema:
+        """Return the result of `at`, which is usually that of `latest` for `last_ts`."""
+        schema = self.latest(reader, scope, last_ts)
+        return schema if schema.version <= ts else self.at(reader, scope, ts)
 
     def cached_latest(self, scope: int) -> Schema | None:
         """Return the result of `latest` if that needs no read, and otherwise None."""
@@ -133,7 +138,7 @@ class SchemaCache:
         )
 
     def forget_latest(self) -> None:
-        self._latest.clear()
+        self._latest = {}
 
     def shrink(self, size_bytes: int) -> None:
         """Evict schemas until they take at most `size_bytes`."""
@@ -151,7 +156,6 @@ class SchemaCache:
             try:
                 schema = load.finish(reader)
             except BaseException:
-                self.interrupted_loads += 1
                 self._loads.put(key, load, load.size_bytes)
                 raise
             objects = 2 + len(schema.collections) + len(schema.functions) + len(schema.roles)

@@ -10,14 +10,14 @@ from typing import Self
 
 from faunadb.model.limits import STORAGE_BYTES, limits_on_path
 from faunadb.model.schema import DATABASES, CollectionDefinition, Document, Schema
-from faunadb.model.values import Fields, Time
+from faunadb.model.values import Fields, Time, Value
 from faunadb.store.catalog.databases import NUMBER_MAX, descendant_numbers, path_definitions
 from faunadb.store.catalog.definitions import bump_schema_version
 from faunadb.store.catalog.duplicates import queue_search, searchable_constraints
 from faunadb.store.catalog.loads import LoadWriter
 from faunadb.store.catalog.usage import used_bytes
 from faunadb.store.catalog.writer import CatalogWriter
-from faunadb.store.document_writer import DocumentWriter
+from faunadb.store.document_writer import TIME_PROBE_OFFSET_US, DocumentWriter
 from faunadb.store.documents import decode_without_data
 from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.mvcc import COMPRESSED_FROM_BYTES
@@ -233,6 +233,17 @@ class QueryView(ReadView):
     def is_unused(self, coll: int, doc_id: int) -> bool:
         """Return True if no version of any age has this ID. Ascending IDs share one lookup."""
         return self._writer.is_unused(coll, doc_id)
+
+    def _compute(
+        self, coll: CollectionDefinition, name: str, document: Document, now_us: int
+    ) -> Value:
+        """Tie the query to its snapshot's time if an indexed value depends on the commit time."""
+        value = super()._compute(coll, name, document, now_us)
+        is_provisional = document.ts is None and self._writer.is_time_final
+        probe_us = now_us + TIME_PROBE_OFFSET_US
+        if is_provisional and value != super()._compute(coll, name, document, probe_us):
+            self._buffer.valid_before = self.snapshot_ts + 1
+        return value
 
     # ------------------------------------------------------------ writing definitions
 

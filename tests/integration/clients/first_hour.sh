@@ -14,7 +14,7 @@ start() {
 expect() { test "$1" = "$(faunadb shell --endpoint "http://$host:$port" --secret secret "$2")"; }
 
 start --members 3 --demo --data-dir cluster
-expect 200000 'Set.sequence(0, 200000).fold(0, (sum, n) => sum + 1)' # in a query worker
+expect 200000 'Set.sequence(0, 200000).fold("a".indexOfRegex("(a*)*")!, (sum, n) => sum + 1)' # in a query worker
 faunadb workload run teams --endpoint "http://$host:$port" --secret secret --duration 2s --clients 2
 
 # The last member is a follower, so these commands have to find the others.

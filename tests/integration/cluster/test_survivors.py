@@ -48,7 +48,7 @@ SHORT_LIVED = {
     *("Transfer", "BlockRead", "Block", "Receiver", "OutgoingSnapshot"),
 }
 # These hold no buffers. The errors of a peer connection keep its link, and a type check its limit.
-MAY_BE_IN_CYCLES = {"_OutboundLink", "FrameQueue", "TimeLimit", "EvaluationLimit"}
+MAY_BE_IN_CYCLES = {"_OutboundLink", "FrameQueue", "TimeLimit"}
 
 
 def use_connections(member: MemberProcess, *, is_http2: bool) -> None:

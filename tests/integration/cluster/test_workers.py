@@ -615,7 +615,8 @@ def test_job_that_cannot_finish_in_time_is_not_started(root: Path) -> None:
 
     async def run() -> None:
         pool = Pool(root)
-        pool.pool._costs.record(pool.pool._costs.key(query(ENDLESS)), DEADLINE_S)
+        endless = query(ENDLESS)
+        pool.pool.costs.record(endless, pool.totals.find(endless), DEADLINE_S, is_complete=True)
         late, other = (pool.submit(text, timeout_ms=1000) for text in (ENDLESS, NEEDS_WORKER))
         await asyncio.sleep(0.3)
         async with running(pool):

@@ -3,14 +3,14 @@
 python: '3.11'
 operations:
   read by ID:
-    reason: Members measure their load and count the requests of each connection. The operator also checks the policy of the archiver and failed expansions.
-    counts: {allocated_bytes: 53648, bytecodes: 11406, syncs: 0.05, system_calls: 5.075}
-    bytecodes_by_package: {api: 1882, cache: 143, disk: 349, errors: 1, fql: 2081, histogram: 90, model: 23, net: 167, node: 4779, other: 243, ports: 2, raft: 785, server: 46, state_machine: 13, store: 750,
+    reason: Each evaluation runs on a greenlet, whose switch copies a part of the stack.
+    counts: {allocated_bytes: 56641, bytecodes: 11555, syncs: 0.05, system_calls: 5.075}
+    bytecodes_by_package: {api: 1892, cache: 143, disk: 349, errors: 1, fql: 2108, histogram: 90, model: 23, net: 167, node: 4859, other: 248, ports: 2, raft: 785, server: 46, state_machine: 13, store: 778,
       syscalls: 50}
   read by index:
-    reason: Members measure their load and count the requests of each connection. The operator also checks the policy of the archiver and failed expansions.
-    counts: {allocated_bytes: 62134, bytecodes: 13126, syncs: 0.05, system_calls: 5.075}
-    bytecodes_by_package: {api: 1882, cache: 143, disk: 550, errors: 1, fql: 2950, histogram: 91, model: 53, net: 167, node: 4840, other: 333, ports: 2, raft: 785, server: 46, state_machine: 13, store: 1218,
+    reason: Each evaluation runs on a greenlet, whose switch copies a part of the stack.
+    counts: {allocated_bytes: 65098, bytecodes: 13272, syncs: 0.05, system_calls: 5.075}
+    bytecodes_by_package: {api: 1892, cache: 143, disk: 550, errors: 1, fql: 2977, histogram: 91, model: 53, net: 167, node: 4918, other: 338, ports: 2, raft: 785, server: 46, state_machine: 13, store: 1246,
       syscalls: 50}
   page with a projection:
     reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
@@ -18,10 +18,10 @@ operations:
     bytecodes_by_package: {api: 1736, cache: 143, disk: 2979, errors: 1, fql: 9678, histogram: 92, model: 178, net: 63, node: 5597, other: 367, ports: 2, raft: 785, server: 44, state_machine: 13, store: 3707,
       syscalls: 50}
   covered page:
-    reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
-    counts: {allocated_bytes: 169484, bytecodes: 22194, syncs: 0.2, system_calls: 8.1}
-    bytecodes_by_package: {api: 1741, cache: 154, disk: 924, errors: 5, failures: 4, fql: 8790, histogram: 150, model: 168, net: 63, node: 5870, other: 444, ports: 8, raft: 1237, server: 137, state_machine: 16,
-      store: 2410, syscalls: 75}
+    reason: Each evaluation runs on a greenlet, whose switch copies a part of the stack.
+    counts: {allocated_bytes: 173855, bytecodes: 22908, syncs: 0.2, system_calls: 8.1}
+    bytecodes_by_package: {api: 1896, cache: 154, disk: 934, errors: 5, failures: 4, fql: 8763, histogram: 150, model: 148, net: 167, node: 6339, other: 464, ports: 8, raft: 1238, server: 142, state_machine: 16,
+      store: 2407, syscalls: 75}
   count within an index:
     reason: Reads use prepared plans.
     counts: {allocated_bytes: 261052, bytecodes: 23387, syncs: 0.2, system_calls: 8.1}
@@ -33,9 +33,9 @@ operations:
     bytecodes_by_package: {api: 1741, cache: 154, disk: 4169, errors: 5, failures: 4, fql: 7171, histogram: 150, model: 122, net: 63, node: 7000, other: 484, ports: 8, raft: 1237, server: 137, state_machine: 16,
       store: 4065, syscalls: 75}
   16 concurrent reads:
-    reason: Queries of up to 50 ms run on the event loop, with prepared plans. Each evaluation is counted, and measures its time more exactly.
-    counts: {allocated_bytes: 39425, bytecodes: 7922, syncs: 0.025, system_calls: 2.612}
-    bytecodes_by_package: {api: 1820, cache: 125, disk: 190, fql: 2081, histogram: 68, model: 20, net: 116, node: 2431, other: 224, raft: 116, server: 28, state_machine: 7, store: 688, syscalls: 7}
+    reason: Each evaluation runs on a greenlet, whose switch copies a part of the stack.
+    counts: {allocated_bytes: 42516, bytecodes: 8079, syncs: 0.025, system_calls: 2.612}
+    bytecodes_by_package: {api: 1850, cache: 125, disk: 190, fql: 2108, histogram: 68, model: 20, net: 116, node: 2498, other: 229, raft: 116, server: 29, state_machine: 7, store: 715, syscalls: 7}
   scan with a filter:
     reason: Queries of up to 50 ms run on the event loop, with prepared plans. Each evaluation is counted, and measures its time more exactly.
     counts: {allocated_bytes: 4028410, bytecodes: 202181, syncs: 1.0, system_calls: 46.0}
@@ -67,13 +67,13 @@ operations:
     bytecodes_by_package: {api: 1862, cache: 259, disk: 1685, errors: 7, fql: 2953, histogram: 126, model: 110, net: 167, node: 6941, other: 240, ports: 59, raft: 1677, server: 145, state_machine: 4, store: 2711,
       syscalls: 63}
   16 concurrent creates:
-    reason: Members measure their load and count the requests of each connection. The operator also checks the policy of the archiver and failed expansions.
-    counts: {allocated_bytes: 66385, bytecodes: 11982, syncs: 0.075, system_calls: 3.013}
-    bytecodes_by_package: {api: 1840, cache: 132, disk: 288, fql: 2953, histogram: 69, model: 103, net: 116, node: 3527, other: 225, ports: 40, raft: 164, server: 35, store: 2479, syscalls: 7}
+    reason: Each evaluation runs on a greenlet, whose switch copies a part of the stack.
+    counts: {allocated_bytes: 69166, bytecodes: 12225, syncs: 0.075, system_calls: 3.013}
+    bytecodes_by_package: {api: 1850, cache: 132, disk: 288, fql: 2978, histogram: 69, model: 164, net: 116, node: 3660, other: 229, ports: 40, raft: 169, server: 35, store: 2486, syscalls: 7}
   read under a role predicate:
-    reason: Members measure their load and count the requests of each connection. The operator also checks the policy of the archiver and failed expansions.
-    counts: {allocated_bytes: 59281, bytecodes: 12959, syncs: 0.05, system_calls: 5.05}
-    bytecodes_by_package: {api: 1898, cache: 227, disk: 350, errors: 1, fql: 3355, histogram: 92, model: 107, net: 167, node: 4859, other: 259, ports: 2, raft: 785, server: 46, state_machine: 13, store: 746,
+    reason: Each evaluation runs on a greenlet, whose switch copies a part of the stack.
+    counts: {allocated_bytes: 62243, bytecodes: 13093, syncs: 0.05, system_calls: 5.05}
+    bytecodes_by_package: {api: 1908, cache: 227, disk: 350, errors: 1, fql: 3382, histogram: 92, model: 107, net: 167, node: 4925, other: 264, ports: 2, raft: 785, server: 46, state_machine: 13, store: 774,
       syscalls: 50}
   scan under a role predicate:
     reason: Queries of up to 50 ms run on the event loop, with prepared plans. Each evaluation is counted, and measures its time more exactly.
@@ -96,10 +96,10 @@ operations:
     bytecodes_by_package: {api: 1862, cache: 259, disk: 3640, errors: 7, failures: 3, fql: 2953, histogram: 259, model: 136, net: 3403, node: 12637, other: 377, ports: 135, raft: 7485, server: 609, state_machine: 6,
       store: 2714, syscalls: 92}
   'three members: create on a follower':
-    reason: Queries of up to 50 ms run on the event loop, with prepared plans. Each evaluation is counted, and measures its time more exactly.
-    counts: {allocated_bytes: 347098, bytecodes: 40962, syncs: 3.075, system_calls: 49.425}
-    bytecodes_by_package: {api: 1862, cache: 191, disk: 3644, errors: 7, failures: 3, fql: 3474, histogram: 263, model: 136, net: 4820, node: 14664, other: 413, ports: 135, raft: 7836, server: 711, state_machine: 6,
-      store: 2717, syscalls: 78}
+    reason: Each evaluation runs on a greenlet, whose switch copies a part of the stack.
+    counts: {allocated_bytes: 364920, bytecodes: 41527, syncs: 3.075, system_calls: 49.425}
+    bytecodes_by_package: {api: 1892, cache: 191, disk: 3644, errors: 7, failures: 3, fql: 3508, histogram: 263, model: 136, net: 4820, node: 15096, other: 428, ports: 135, raft: 7878, server: 711, state_machine: 6,
+      store: 2730, syscalls: 78}
   'three members: idle second':
     reason: Members measure their load and count the requests of each connection. The operator also checks the policy of the archiver and failed expansions.
     counts: {allocated_bytes: 3876077, bytecodes: 241109, system_calls: 373.6}

@@ -9,16 +9,13 @@ from faunadb.fql.runtime.budget import Budget
 from faunadb.model.codec import QueryResponse
 from faunadb.model.times import format_time
 from faunadb.model.values import Time
-from faunadb.node.call import Call
-from faunadb.node.overload.loop_guard import EvaluationLimit, LoopGuard
-from faunadb.node.query.metered_reader import MeteredReader
 from faunadb.node.query.sliced_reader import SlicedReader
 from faunadb.node.requests import Caller, Fql, Query
 from faunadb.server.process.system import SystemClock
 from faunadb.store.keyspace.ports import Reader
 from faunadb.store.writes.effects import Effects
 from support.fql.engine_store import SECOND_US, EngineStore
-from support.node.cluster import Clock
+from support.node.evaluations import evaluation_reader
 from support.store import LEADER_TERM
 
 SCHEMA = """
@@ -128,10 +125,8 @@ def evaluate_on_loop(
     store: EngineStore, text: str, who: str = "admin"
 ) -> tuple[QueryResponse, Effects]:
     """Like `evaluate`, with the limits of the event loop, except that on time."""
-    guard = LoopGuard(Clock(float))
-    guard.memory_bytes = lambda: 0
     with store.world.kv.read() as stored:
-        reader = MeteredReader(stored, float, EvaluationLimit(guard, Call()))
+        reader = evaluation_reader(stored)
         return _evaluate_with(store, text, who, reader, reader.budget)
 
 

@@ -68,8 +68,11 @@ class Clock:
         self._now_s = now_s
         self.skew_us = 0
 
-    def working_s(self) -> float:
+    def cpu_s(self) -> float:
         return self.monotonic_s()
+
+    def disk_wait_s(self) -> float:
+        return 0.0
 
     def monotonic_s(self) -> float:
         return self._now_s()
@@ -460,7 +463,7 @@ class Cluster:
     """A cluster of `size` voters. Call `elect` before submitting queries.
 
     Each message takes `delay_ticks` to arrive. Time stands still during an evaluation, so queries
-    have no reserve of steps unless a test sets `LoopGuard.memory_bytes`.
+    have no reserve of steps unless a test sets `Evaluations.memory_bytes`.
     """
 
     size: int = 1

@@ -48,7 +48,7 @@ class Site:
         self.cluster.tick(20)
         self.hashes.clear()
         for host in self.cluster.hosts:
-            host.state.run_queue.guard.memory_bytes = lambda: 0  # for the reserve of steps
+            host.state.run_queue.evaluations.memory_bytes = lambda: 0  # for the reserve of steps
             host.workers.has_started = True
 
     def add_functions(self, bodies: dict[str, str]) -> None:

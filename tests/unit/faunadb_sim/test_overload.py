@@ -11,6 +11,7 @@ import pytest
 from faunadb.fql.runtime.budget import OverBudget
 from faunadb.node.call import Call
 from faunadb.node.overload.backlog import Backlog, Lane
+from faunadb.node.overload.pauses import Evaluation
 from faunadb.node.requests import Outcome, Query
 from faunadb.node.tenants.tenant import USERS, Tenant, TenantPath
 from faunadb.node.workers.scheduler import Scheduled, WorkerScheduler
@@ -78,21 +79,23 @@ class OneWorker(SimWorkers):
 
 def charge_evaluations(host: Host) -> None:
     """Let a `costly` query block the event loop, and a `long` one overrun its budget there."""
-    costs, clock = host.member.state.run_queue.costs, host.clock
-    attempt = costs.attempt
+    evaluations, clock = host.member.state.run_queue.evaluations, host.clock
+    start = evaluations.start
     assert isinstance(clock, BusyClock)
 
-    def charged(query: Query, evaluate: Any, *arguments: Any) -> Any:
-        is_long = b"long:" in query.kind.body
-        if is_long or b"costly:" in query.kind.body:
-            now_us = max(clock.busy_until_us, host.scheduler.now_us)
-            clock.busy_until_us = host.paused_until_us = now_us + COST_US // (4 if is_long else 1)
+    def charged(work: Any, evaluation: Evaluation[Any], *arguments: Any) -> Any:
+        call = evaluation.call
+        is_long = b"long:" in call.query.kind.body
+        if not is_long and b"costly:" not in call.query.kind.body:
+            return work(evaluation, *arguments)
+        now_us = max(clock.busy_until_us, host.scheduler.now_us)
+        clock.busy_until_us = host.paused_until_us = now_us + COST_US // (4 if is_long else 1)
         if is_long:
             raise OverBudget
-        return evaluate(*arguments)
+        return work(evaluation, *arguments)
 
-    vars(costs)["attempt"] = lambda call, cache, *rest: attempt(
-        call, cache, charged, call.query, *rest
+    vars(evaluations)["start"] = lambda call, stored, work, *rest, **options: start(
+        call, stored, partial(charged, work), *rest, **options
     )
 
 
@@ -117,6 +120,7 @@ class World:
             disk_ms=0.5,
             latency_ms=0.5,
             index_builds=0,
+            turn_ends=0,
         )
         self.simulation = Simulation(1, options=options)
         self.simulation._bootstrap()

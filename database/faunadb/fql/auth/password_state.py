@@ -5,7 +5,8 @@ that is identified by exactly these inputs is therefore valid on every member an
 safety rules 44 and 45 in `docs/internals/safety.md`.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from hashlib import sha256
 
 import msgspec
@@ -65,6 +66,17 @@ class PasswordState(msgspec.Struct):
     is_speculative: bool = False
     request: object = None
     approve: Approve = lambda _: None
+
+    @contextmanager
+    def set_aside(self) -> Iterator[None]:
+        """Let other evaluations use this object in the block, during a pause of the current one."""
+        saved = self.checks, self.supplied, self.request
+        self.checks = {}
+        self.supplied = None
+        try:
+            yield
+        finally:
+            self.checks, self.supplied, self.request = saved
 
     def supplied_match(self, digest: bytes) -> bool | None:
         """Return the outcome of the comparison of these inputs, or None if unknown."""

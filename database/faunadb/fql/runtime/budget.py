@@ -37,7 +37,7 @@ RECURSION_LIMIT_DEEP = 60_000  # 2,048 FQL frames of at most 20 Python frames ea
 STACK_BYTES_DEEP = (512 if sys.version_info < (3, 14) else 64) * 1024 * 1024
 FRAMES_MAX = 2048  # The maximum call depth, as in Fauna.
 STEPS_ON_LOOP = 4_000  # What an evaluation on the event loop holds at a time: about 1 ms.
-RESERVE_STEPS = 600_000  # A query draws further steps from these. Its time usually ends first.
+RESERVE_STEPS = 3_000_000  # A query draws further steps from these. Its time usually ends first.
 OVERDRAFT_STEPS = 16_000  # What one operation, which cannot be interrupted, may take in advance.
 DATA_STEPS_MAX = 32_000  # For whole values, whose copy or text can be allocated later and at once.
 GROWTH_BYTES_MAX = 12 * 1024 * 1024  # Of the process, while a query draws from the reserve.
@@ -132,7 +132,7 @@ def _never_late() -> bool:
 class Budget(msgspec.Struct, eq=False, gc=False):
     """The limits of one evaluation. `spent` is set when it ends, whether or not it succeeded.
 
-    `check_time` is set only on the event loop. It raises `OverBudget` when the time has run out.
+    `check_time` is set only on the event loop. It may pause the evaluation or raise `OverBudget`.
     In a worker, `is_late` returns true when a feed page, a build step or a bulk batch should end.
     A `sample` is filled in at the same time as `spent`. `memory_bytes` returns the memory of the
     process. Only a budget that has this function has a reserve, of which it has used `refilled`.
@@ -146,6 +146,7 @@ class Budget(msgspec.Struct, eq=False, gc=False):
     sample: PlanSample | None = None
     memory_bytes: Callable[[], int] | None = None
     refilled: int = 0
+    has_plan: bool = False  # The query has read a set of documents.
     first_memory_bytes: int = 0  # at the first refill
     login: "LoginBudget | None" = None  # a further limit, if the request is a login
 

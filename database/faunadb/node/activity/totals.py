@@ -38,10 +38,7 @@ _Alias = tuple[Scope, int]  # has only the hash of a template or a text, which c
 
 
 class ShapeEntry(msgspec.Struct, eq=False, gc=False):
-    """A shape with what this member has learned about it. Admission puts it into each `Call`.
-
-    It is also the key of the predicted costs (`overload/costs.py`).
-    """
+    """A shape with what this member has learned about it. Admission puts it into each `Call`."""
 
     shape: Shape
     scope: Scope
@@ -73,7 +70,6 @@ class ShapeTotals:
         self._window_end_s = 0.0
         self.in_use: Callable[[], set[ShapeEntry | None]] = set
         self.evictions_total = 0
-        self._began_s = 0.0  # the CPU time when the current evaluation began
 
     def find(self, query: Query) -> ShapeEntry:
         """Return the entry for the shape and the database of `query`."""
@@ -87,18 +83,10 @@ class ShapeTotals:
         except KeyError:
             return self._look_up(query, template)
 
-    def begin(self, entry: ShapeEntry) -> None:
-        """Count an evaluation on the event loop, and start to measure it."""
+    def add_evaluation(self, entry: ShapeEntry, cpu_s: float, keys: int) -> bool:
+        """Add an evaluation on the event loop, even a failed one. Return whether to sample it."""
         entry.shape.evaluations += 1
-        self._began_s = self._cpu_time_s()
-
-    def current_cpu_s(self) -> float:
-        """Return the CPU time of that evaluation so far."""
-        return self._cpu_time_s() - self._began_s
-
-    def end(self, entry: ShapeEntry, keys: int) -> bool:
-        """Add the cost of that evaluation, even if it failed. Return whether to sample it."""
-        entry.shape.cpu_s += self._cpu_time_s() - self._began_s
+        entry.shape.cpu_s += cpu_s
         entry.shape.keys += keys
         if keys >= LARGE_KEYS:
             entry.is_large = True

@@ -1,15 +1,16 @@
 """The leader's write path: evaluating writes, proposing them and releasing responses.
 
 A `Leader` exists for one term. It evaluates a write at the tip (the applied state plus all later
-log entries) and appends the result without yielding to the event loop. No other write can
-intervene, so no validation is needed (safety rule 1). A query that exceeds its budget there runs in
-a worker process instead. Its effects are checked for conflicts with the writes made meanwhile, and
-it is evaluated again on a conflict, by default up to five times in total. For those attempts it
-reserves what it has read, and conflicting writes wait (`reservations.py`).
+log entries). If that ends in one turn, no other write can intervene, so it appends the result
+without validation (safety rule 1). A longer evaluation pauses, and its result is validated (safety
+rule 51). A query that exceeds its budget there runs in a worker process instead. Its effects are
+validated too, and it is evaluated again on a conflict, by default up to five times in total. For
+those attempts it reserves what it has read, and conflicting writes wait (`reservations.py`).
 
     write ─┬─ known request ID ─────────────► stored response, after ReadIndex
            ├─ at the tip ─┬─ no effects ────► response after ReadIndex (safety rule 4)
-           │              └─ effects ───────► log entry ──► response after commit
+           │              ├─ effects ───────► log entry ──► response after commit
+           │              └─ pauses ── conflict check ──► log entry
            └─ over budget ── worker ── conflict check ──► log entry
 
 The writes of one batch are evaluated in turn. Each is added to the tip at once, so the next one
@@ -85,7 +86,7 @@ from faunadb.node.leader.write_errors import (
     response_error,
     too_large_for_disk,
 )
-from faunadb.node.overload.loop_guard import CoolingDown
+from faunadb.node.overload.pauses import Evaluation, Failure, NoPlace
 from faunadb.node.query.responses import fill_txn_time
 from faunadb.node.requests import Done, Evaluated, NotLeader, Outcome, Query
 from faunadb.node.run_queue import RunQueue, Work
@@ -118,6 +119,9 @@ UNLOGGED_RESPONSES_BYTES_MAX = 2 * 1024 * 1024
 SPACE_WAIT_MARGIN_S = 0.25
 UNSTAGED_BYTES_MAX = 4 * 1024 * 1024  # A larger transaction is encoded in a step of its own.
 KEYS_PER_READ = 8  # A member stages at least this many keys in the time that one read takes.
+# The elapsed time for `_evaluate_alone`, and the reads that can overtake its write.
+ALONE_S_MAX = 0.1
+READS_WHILE_ALONE = 2000
 
 
 class _WriteWaitingForSpace(msgspec.Struct):
@@ -167,7 +171,8 @@ class Leader:
         self.removal_index = Index(0)  # the entry of the latest removal step
         self.role = tip.role  # before the entry at `final_index`
         self.final_index = Index(0)  # the `RoleEntry` after which this object is replaced
-        self._is_staging = False  # a large transaction, or that entry
+        self._is_staging = False  # a large transaction, that entry, or see `_evaluate_alone`
+        self._next_alone_s = 0.0
         self._waiting_for_space: list[_WriteWaitingForSpace] = []
         # A client that fails over from a slow login must still get its token from the retry.
         self._unlogged_responses = SizedCache[RequestId, QueryResponse](
@@ -185,7 +190,7 @@ class Leader:
         for write in writes:
             if self.successor is not None:
                 self.successor([write])
-            elif self._resigned:
+            elif self._resigned or self._core.transferring_to:
                 write.done(NotLeader())
             elif self._clock.monotonic_s() >= write.deadline_s:
                 write.done(DeadlineExceeded("The deadline passed before the query began."))
@@ -205,37 +210,57 @@ class Leader:
     ) -> None:
         """Make one attempt, at the tip if possible.
 
-        An attempt after a conflict also starts here. The worker may have loaded the pages or found
-        the dead ranges that made the query too slow, and an evaluation at the tip cannot conflict.
+        An attempt after a worker's conflict also starts here, but gets only one turn. The worker
+        may have loaded the pages or found the dead ranges that made the query too slow.
         """
-        query = write.query
-        reservations = self.reservations
         try:
-            if not self.timestamps.accepts_client_timestamp(query.last_txn_ts):
+            if not self.timestamps.accepts_client_timestamp(write.query.last_txn_ts):
                 write.done(NotLeader())
                 return
-            ts = self.timestamps.issue(now_us)
-            evaluated = self._tip.evaluate(write, ts, after_conflict=conflict is not None)
-        except (InvalidRequest, TooManyPending) as error:
+        except InvalidRequest as error:
             write.done(error)
-        except OverBudget as over:
+            return
+        ts = self.timestamps.issue(now_us)
+        outcome = self._tip.evaluate(write, ts, may_pause=conflict is None)
+        if isinstance(outcome, Evaluation):
+            self.proposals.close_entry()  # Validation finds only the writes of later entries.
             attempt = Attempt(write, attempts_left, self._clock.monotonic_s())
-            if conflict is not None:
-                reservations.request(attempt, conflict)
-            elif isinstance(over, CoolingDown):
-                self._run_queue.enqueue([write], self._write_in_turn)
-            else:
-                ts = self.timestamps.issue(now_us)
-                done = partial(self._on_worker_result, attempt)
-                self._tip.evaluate_in_worker(query, ts, write.deadline_s, done)
+            outcome.done = partial(self._validate_paused, attempt)
         else:
+            self._on_evaluated(write, outcome, ts, attempts_left, conflict)
+
+    def _on_evaluated(
+        self,
+        write: Call,
+        outcome: Evaluated | Failure,
+        ts: int,
+        attempts_left: int,
+        conflict: Conflict | None = None,
+    ) -> None:
+        """Continue with the outcome of an evaluation at the tip, which is valid at `ts`."""
+        reservations = self.reservations
+        if isinstance(outcome, Evaluated):
             if reservations.is_active and reservations.hold(
-                write, evaluated, ts, self._clock.monotonic_s()
+                write, outcome, ts, self._clock.monotonic_s()
             ):
                 self.advance_reservations()
             else:
-                evaluated = _with_retry_count(evaluated, query.attempts_max - attempts_left)
+                evaluated = _with_retry_count(outcome, write.query.attempts_max - attempts_left)
                 self._check_and_propose(write, evaluated, ts)
+        elif not isinstance(outcome, OverBudget):
+            write.done(outcome)
+        elif conflict is None and isinstance(outcome, NoPlace):
+            self._run_queue.enqueue([write], self._write_in_turn)
+        else:
+            write.hashed = None  # A worker hashes the password itself.
+            attempt = Attempt(write, attempts_left, self._clock.monotonic_s())
+            if conflict is None:
+                ts = self.timestamps.issue(self._cluster_clock.now_us())
+                done = partial(self._on_worker_result, attempt)
+                self._tip.evaluate_in_worker(write.query, ts, write.deadline_s, done)
+            else:
+                reservations.request(attempt, conflict)
+                self.advance_reservations()
 
     def _check_and_propose(self, write: Call, evaluated: Evaluated, ts: int) -> None:
         query = write.query
@@ -470,6 +495,58 @@ class Leader:
         for resume in held:
             resume()
 
+    # -------------------------------------------------------------- writes that have paused
+
+    def _validate_paused(self, attempt: Attempt, outcome: Evaluated | Failure) -> None:
+        """Commit a write after the reads and writes of its pauses, unless it conflicts."""
+        write = attempt.write
+        if self._is_staging:
+            self._held.append(partial(self._validate_paused, attempt, outcome))
+        elif self._resigned:
+            self.write([write])
+        elif self._core.transferring_to:
+            write.done(NotLeader())
+        elif not self._handle_retry(write, now_us := self._cluster_clock.now_us()):
+            reads_count = _reads_during_staging(outcome) if isinstance(outcome, Evaluated) else 0
+            ts = self.timestamps.issue_after_gap(now_us, reads_count)
+            if not isinstance(outcome, Evaluated) or self._is_valid(outcome, ts):
+                self._on_evaluated(write, outcome, ts, attempt.attempts_left)
+            elif self._clock.monotonic_s() < self._next_alone_s:
+                self._run_queue.enqueue([write], self._write_in_turn)
+            else:
+                ts = self.timestamps.issue_after_gap(now_us, reads_count + READS_WHILE_ALONE)
+                self._evaluate_alone(attempt, ts)
+
+    def _evaluate_alone(self, attempt: Attempt, ts: int) -> None:
+        """Evaluate a write again, and issue no later timestamp until it has ended.
+
+        It cannot conflict then. Otherwise a write could fail for as long as the documents that it
+        reads keep expiring. All writes wait, so such attempts get at most half of the time.
+        """
+        write = attempt.write
+        began_s = self._clock.monotonic_s()
+
+        def finish(outcome: Evaluated | Failure) -> None:
+            now_s = self._clock.monotonic_s()
+            self._next_alone_s = now_s + (now_s - began_s)
+            self._is_staging = False
+            if self._resigned:
+                self.write([write])
+            else:
+                self._on_evaluated(write, outcome, ts, attempt.attempts_left)
+                self._resume_held()
+
+        outcome = self._tip.evaluate(write, ts)
+        if isinstance(outcome, Evaluation):
+            self._is_staging = True
+            outcome.leave_s = began_s + ALONE_S_MAX
+            outcome.done = finish
+        else:
+            finish(outcome)
+
+    def _is_valid(self, evaluated: Evaluated, ts: int) -> bool:
+        return self._tip.still_valid(evaluated, self.term) and not self._tip.expired(evaluated, ts)
+
     # -------------------------------------------------------------- retries, workers, large writes
 
     def _handle_retry(self, write: Call, now_us: int | None) -> bool:
@@ -584,7 +661,7 @@ class Leader:
             )
         elif self.reservations.blocks(write, outcome, ts):
             self._evaluate(write, now_us, attempts_left, conflict)  # waiting uses up no attempt
-        elif self._tip.still_valid(outcome, self.term) and not self._tip.expired(outcome, ts):
+        elif self._is_valid(outcome, ts):
             if query.kind.yields_to_writes:
                 outcome = self._tip.without_overwritten(outcome)
             if outcome.effects.later_parts:
@@ -659,6 +736,7 @@ class Leader:
 
         def finish(writes: Writes) -> None:
             self._memory.backlog.release(*share)
+            release_writes()
             if self._resigned:
                 write.done(NotLeader())
             else:
@@ -668,6 +746,7 @@ class Leader:
 
         self._is_staging = True
         self._memory.backlog.take(*share)
+        release_writes = self._run_queue.hold_writes(write)  # They keep their order in its queue.
         self._run_queue.defer(partial(self._stage_next, parts, [], finish))
 
     def _stage_next(

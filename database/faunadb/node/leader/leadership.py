@@ -110,7 +110,8 @@ class Leadership(LeaderRole, Proposer):
             self.leader.write(self._state.run_queue.in_slice(writes, self.write))
 
     def cancel(self, query: Query) -> None:
-        """Stop the write of this very `query` object if it waits for a reservation or a worker."""
+        """Stop the write of this very `query` object if it has paused or left the event loop."""
+        self._state.run_queue.evaluations.cancel(query)
         self._workers.cancel(query)
         if self.leader is not None:
             self.leader.reservations.cancel(query)

@@ -11,6 +11,7 @@ itself (the first entry of a term, configuration changes) appear as gaps and con
 
 from collections import Counter, deque
 from collections.abc import Callable, Generator, Iterator
+from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 
 import msgspec
@@ -19,9 +20,10 @@ from faunadb.errors import FaunaError, QuotaExceeded
 from faunadb.fql.runtime.budget import OverBudget
 from faunadb.model.codec import Command, QueryResponse, RemoveVersions, Standby, Transaction
 from faunadb.model.role import Role
+from faunadb.model.schema import Schema
 from faunadb.node.call import Call
 from faunadb.node.freeing import free_later
-from faunadb.node.overload.loop_guard import CoolingDown
+from faunadb.node.overload.pauses import Evaluation, Failure
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.query.metered_reader import MeteredReader
 from faunadb.node.requests import Evaluated, Query
@@ -98,45 +100,35 @@ class LeaderTip:
         self._evictions = EvictionPlanner()
         self._eviction_index = 0  # of the last empty transaction that evicts idempotency records
         self._open_view: _TipView | None = None
+        self._is_closed = False
         # The writes that count against a storage quota and are not in the store yet.
         self._claims: deque[tuple[int, int, int]] = deque()  # (log index, database, bytes)
         self._claimed_bytes = Counter[int]()
 
-    def evaluate(self, write: Call, ts: int, *, after_conflict: bool = False) -> Evaluated:
-        """Evaluate a query on the event loop. Raises `OverBudget` if that takes too long.
-
-        A query that is known to need a worker is tried only `after_conflict`, or if another member
-        has hashed its password.
-        """
-        if write.hashed is not None:
-            return self._evaluate_with_hash(write, ts)
-        if after_conflict:
-            return self._evaluate(write, ts)
-        return self._state.run_queue.costs.attempt(write, self._schemas, self._evaluate, write, ts)
-
-    def _evaluate_with_hash(self, write: Call, ts: int) -> Evaluated:
-        try:
-            return self._evaluate(write, ts)
-        except OverBudget as over:
-            if not isinstance(over, CoolingDown):
-                write.hashed = None  # A worker hashes the password itself.
-            raise
-
-    def _evaluate(self, write: Call, ts: int) -> Evaluated:
-        engine = self._engine
+    def evaluate(
+        self, write: Call, ts: int, *, may_pause: bool = True
+    ) -> Evaluated | Failure | Evaluation[Evaluated]:
+        """Start to evaluate a write on the event loop. If it pauses, set the result's `done`."""
+        evaluations = self._state.run_queue.evaluations
         tip = self._view().tip
+        outcome = evaluations.start(write, tip, self._evaluate, ts, may_pause=may_pause)
+        if isinstance(outcome, Evaluation):
+            outcome.open_store = self._open_store
+        return outcome
+
+    def _evaluate(self, evaluation: Evaluation[Evaluated], ts: int) -> Evaluated:
+        engine = self._engine
         root_of = partial(self._root, ts=ts)
         (response, effects), _ = engine.metered(
-            write,
-            tip,
-            self._state.run_queue.guard,
-            root_of,
-            engine.execute_with_effects,
-            self._overlay.last,
-            self._term,
+            evaluation, root_of, engine.execute_with_effects, self._overlay.last, self._term
         )
         self._overlay.add_dead_ranges(effects)
         return Evaluated(response, effects)
+
+    def _open_store(self) -> AbstractContextManager[Reader]:
+        if self._is_closed:  # The entries that the paused write has seen may never commit.
+            raise OverBudget("time")
+        return nullcontext(self._view().tip)
 
     def pending_builds(self) -> list[PendingBuild]:
         """Return the next slice of the queue of index builds."""
@@ -285,12 +277,16 @@ class LeaderTip:
     def stage(self, evaluated: Evaluated, ts: int) -> Iterator[Writes]:
         """Yield the result of `seal` in parts, and add each part to the tip.
 
-        The tip must not be read again until the transaction has been appended.
+        Until the transaction has been appended, only a paused write may read the tip, because its
+        snapshot is earlier.
         """
+        has_schema_change = False
         for part in seal_in_parts(evaluated.effects, ts):
             self._overlay.stage(part)
-            self._check_schema(part)
+            has_schema_change |= changes_schema(part)
             yield part
+        if has_schema_change:  # Until now, a paused write could cache the previous version.
+            self._schemas.forget_latest()
 
     def append(self, index: Index, payload: Command | None) -> None:
         """Add a proposed command to the tip."""
@@ -303,11 +299,8 @@ class LeaderTip:
         if index != self._overlay.last_index:
             self.append(index, None)
         self._overlay.extend(transaction)
-        if len(transaction.writes) <= PART_PAIRS_MAX:  # A larger one has passed `stage`.
-            self._check_schema(transaction.writes)
-
-    def _check_schema(self, writes: Writes) -> None:
-        if changes_schema(writes):
+        is_staged = len(transaction.writes) > PART_PAIRS_MAX
+        if not is_staged and changes_schema(transaction.writes):
             self._schemas.forget_latest()
 
     def find(self, query: Query) -> IdempotencyRecord | None:
@@ -346,14 +339,18 @@ class LeaderTip:
         Running jobs keep this object alive, so it drops its writes here.
         """
         self.end_view()
+        self._is_closed = True
         self._overlay = Overlay(self._state.record, window_bytes=0)
         self._engine.forget_uncommitted()
 
     def _root(self, reader: Reader, ts: int) -> QueryView:
         """Return a view of the root database. `reader` must read the tip."""
-        schema_of = partial(self._schemas.latest, reader, ts=ts)
-        known_dead = self._overlay.dead_ranges
+        schema_of = partial(self._schema, reader, ts)
+        known_dead = self._overlay.dead_ranges.so_far()
         return self._engine.view(reader, schema_of, ts, self._generate_id, known_dead=known_dead)
+
+    def _schema(self, reader: Reader, ts: int, scope: int) -> Schema:
+        return self._schemas.as_of(reader, max(ts, self._overlay.last_ts), ts, scope)
 
     def _view(self) -> "_TipView":
         if self._open_view is None:

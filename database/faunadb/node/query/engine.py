@@ -12,7 +12,7 @@ import sys
 from collections.abc import Callable
 from contextlib import suppress
 from functools import lru_cache, partial
-from typing import TypeVar, TypeVarTuple
+from typing import Any, TypeVar, TypeVarTuple
 
 import msgspec
 
@@ -33,8 +33,7 @@ from faunadb.model.limits import DISABLED, mode_on_path
 from faunadb.model.schema import ROOT, CollectionDefinition, Schema, SystemCollection
 from faunadb.node.activity.models import Shape
 from faunadb.node.activity.totals import ShapeTotals
-from faunadb.node.call import Call
-from faunadb.node.overload.loop_guard import CoolingDown, EvaluationLimit, LoopGuard
+from faunadb.node.overload import pauses
 from faunadb.node.query.audit_record import with_audit_record, with_denial
 from faunadb.node.query.caller_cache import CallerCache, WatchedView
 from faunadb.node.query.feeds import CachedChanges
@@ -100,7 +99,7 @@ class QueryEngine:
         self._context_for = lru_cache(CONTEXTS_CACHED_MAX)(
             lambda role, hints: make_context(role=role, hints=hints)
         )
-        self._last_context = make_context()  # that of the current request
+        self._last_context = make_context()  # that of the current request in a worker
         self.on_internal_error = on_internal_error
         self.programs = ProgramCache(on_internal_error, programs_max, cache_bytes_max)
         self.callers = CallerCache(cache_bytes_max)
@@ -245,37 +244,40 @@ class QueryEngine:
 
     def metered(
         self,
-        call: Call,
-        stored: Reader,
-        guard: LoopGuard,
+        evaluation: pauses.Evaluation[Any],
         root_of: Callable[[Reader], QueryView],
         evaluate: Callable[[Query, QueryView, Budget, *Arguments], T],
         *arguments: *Arguments,
     ) -> tuple[T, QueryView]:
         """Call `evaluate` within the limits of the event loop, and count it for the call's shape.
 
-        Return its result, and its view of the root database. Raises `OverBudget` or `CoolingDown`.
+        Return its result, and its view of the root database. Raises `OverBudget`.
         """
-        entry = call.shape or self.totals.find(call.query)
-        limit = EvaluationLimit(guard, call, self.totals.current_cpu_s)
-        reader = MeteredReader(stored, limit.now_s, limit)
-        self.totals.begin(entry)
+        call = evaluation.call
+        query = call.query
+        entry = call.shape or self.totals.find(query)
+        reader = MeteredReader(evaluation.stored, evaluation.now_s, evaluation)
+        evaluation.around_pause = partial(self._around_pause, reader)
         self.passwords.supplied = call.hashed
-        self.passwords.request = call.query.request or call.query.login_id
+        self.passwords.request = query.request or query.login_id
+        is_complete = False
         try:
             root = root_of(reader)
-            return evaluate(call.query, root, reader.budget, *arguments), root
-        except OverBudget as over:
-            if not limit.may_wait(over):
-                raise
-            call.is_costly = True
-            raise CoolingDown(over.resource) from None
+            result = evaluate(query, root, reader.budget, *arguments)
+            is_complete = True
+            return result, root
         finally:
             self.passwords.supplied = None
-            limit.finish()
-            if self.totals.end(entry, reader.keys_read):
-                reader = MeteredReader(stored, limit.now_s)
-                self.sample(call.query, entry.shape, reader.budget, partial(root_of, reader))
+            cpu_s = evaluation.cpu_s()
+            evaluation.owner.costs.record(query, entry, cpu_s, is_complete=is_complete)
+            is_due = self.totals.add_evaluation(entry, cpu_s, reader.keys_read)
+            if is_due and evaluation.stop is None and (reader.budget.has_plan or not is_complete):
+                reader = MeteredReader(evaluation.stored, evaluation.owner.clock.monotonic_s)
+                self.sample(query, entry.shape, reader.budget, partial(root_of, reader))
+
+    def _around_pause(self, reader: MeteredReader, pause: Callable[[], Reader]) -> None:
+        with self.passwords.set_aside():
+            reader.move_to(pause())
 
     def sample(
         self, query: Query, into: Shape, budget: Budget, root: Callable[[], QueryView]

@@ -3,15 +3,16 @@
 Steps count the work that a query asks for. They do not count the keys that a scan visits only to
 skip them, such as deleted, expired and superseded versions, nor the time spent waiting for a page
 that is not in the page cache. `MeteredReader` lies below all of that code, so no read can bypass
-it. It raises `OverBudget`, which moves the query to a worker (safety rule 29 in
-`docs/internals/safety.md`).
+it. Any read can pause the evaluation, or raise `OverBudget`, which moves the query to a worker
+(safety rule 29 in `docs/internals/safety.md`).
 """
 
 from collections.abc import Callable, Iterator, Sequence
+from typing import Any
 
 from faunadb.fql.runtime.budget import STEPS_ON_LOOP, Budget, OverBudget
 from faunadb.model.values import Value
-from faunadb.node.overload.loop_guard import EvaluationLimit, TimeLimit
+from faunadb.node.overload.pauses import Evaluation, TimeLimit
 from faunadb.store.keyspace.blocks import Block, BlockSource, blocks_of
 from faunadb.store.keyspace.ports import Reader
 from faunadb.store.meter import (
@@ -28,7 +29,7 @@ BYTES_PER_KEY = 4096  # A value counts as one more key for each page that it fil
 BLOCK_BYTES_ON_LOOP = 16 * 1024  # A block is read without checking the time, so it has few pages.
 MEMORY_ON_LOOP_BYTES = 4 * 1024 * 1024  # For decoded documents and computed index entries.
 # The evaluation of a request has more time than other work, and higher limits to match.
-EVALUATION_KEYS_MAX = 40_000
+EVALUATION_KEYS_MAX = 200_000
 EVALUATION_BYTES_MAX = 16 * 1024 * 1024
 # Finding the tenant of a request that is not admitted yet has the lowest limits.
 ADMISSION_KEYS_MAX = 500
@@ -56,15 +57,17 @@ class MeteredReader(Meter, BlockSource):
         "_unestimated",
         "budget",
         "keys_read",
+        "moves",
     )
 
     def __init__(
         self,
         reader: Reader,
         now_s: Callable[[], float],
-        limit: EvaluationLimit | None = None,
+        limit: Evaluation[Any] | None = None,
     ) -> None:
         self._reader = reader
+        self.moves = 0
         self._now_s = now_s
         self._limit = limit or TimeLimit(now_s)
         self._keys_max = EVALUATION_KEYS_MAX if limit else KEYS_ON_LOOP
@@ -74,7 +77,13 @@ class MeteredReader(Meter, BlockSource):
         self._overestimated: list[bytes] = []  # These may have text that is not ASCII.
         self.keys_read = 0
         self.budget = Budget(STEPS_ON_LOOP, check_time=self._limit.check)
-        self.budget.memory_bytes = limit.memory_bytes if limit else None
+        if limit and limit.owner.memory_bytes:
+            self.budget.memory_bytes = limit.memory_bytes
+
+    def move_to(self, reader: Reader) -> None:
+        """Continue with `reader` after a pause. Scans resume after their last key."""
+        self._reader = reader
+        self.moves += 1
 
     def get(self, key: bytes) -> bytes | None:
         found = self._reader.get(key)
@@ -89,20 +98,35 @@ class MeteredReader(Meter, BlockSource):
     def scan(
         self, start: bytes, end: bytes | None, *, reverse: bool = False
     ) -> Iterator[tuple[bytes, bytes]]:
-        for pair in self._reader.scan(start, end, reverse=reverse):
-            self._charge(pair[1])
-            yield pair
-        self._charge(b"")  # The key that ended the scan.
+        while True:
+            moves = self.moves
+            for pair in self._reader.scan(start, end, reverse=reverse):
+                self._charge(pair[1])
+                yield pair
+                if moves != self.moves:
+                    break
+            else:
+                self._charge(b"")  # The key that ended the scan.
+                return
+            start, end = (start, pair[0]) if reverse else (pair[0] + b"\0", end)
 
     def scan_blocks(
         self, start: bytes, end: bytes | None, count: int, bytes_max: int = BLOCK_BYTES_ON_LOOP
     ) -> Iterator[Block]:
         bytes_max = min(bytes_max, BLOCK_BYTES_ON_LOOP)
-        for block in blocks_of(self._reader, start, end, count, bytes_max):
-            self.keys_read += len(block.keys) + sum(map(len, block.raws)) // BYTES_PER_KEY - 1
-            self._charge(b"")
-            yield block
-        self._charge(b"")
+        while True:
+            moves = self.moves
+            for block in blocks_of(self._reader, start, end, count, bytes_max):
+                self.keys_read += len(block.keys) + sum(map(len, block.raws)) // BYTES_PER_KEY - 1
+                self._charge(b"")
+                yield block
+                if moves != self.moves:
+                    break
+            else:
+                self._charge(b"")
+                return
+            start = block.keys[-1] + b"\0"
+            count = max(count, len(block.keys))
 
     def check_time(self) -> None:
         self._limit.check()
@@ -144,8 +168,8 @@ class MeteredReader(Meter, BlockSource):
         self.keys_read += 1 + len(value) // BYTES_PER_KEY
         if self.keys_read > self._keys_max:
             raise OverBudget("keys")
-        if (now_s := self._now_s()) >= self._limit.until_s:
-            self._limit.overrun(now_s)
+        if self._now_s() >= self._limit.until_s:
+            self._limit.overrun()
 
 
 class AdmissionReader(MeteredReader):

@@ -45,6 +45,7 @@ class SlicedReader(BlockReader):
         self._reader: Reader | None = None
         self._opened_s = 0.0
         self.keys_read = 0
+        self.moves = 0  # see `mvcc._moves`
         self.is_interrupted = False
 
     def get(self, key: bytes) -> bytes | None:
@@ -114,6 +115,7 @@ class SlicedReader(BlockReader):
             self._context.__exit__(None, None, None)
             self._context = None
             self._reader = None
+            self.moves += 1
 
     def _current_reader(self) -> Reader:
         if self.is_interrupted:

@@ -39,7 +39,8 @@ from faunadb.model.codec import (
 )
 from faunadb.model.schema import Schema
 from faunadb.node.freeing import free_later
-from faunadb.node.run_queue import SLICE_S, RunQueue, Work
+from faunadb.node.overload.pauses import SLICE_S
+from faunadb.node.run_queue import RunQueue, Work
 from faunadb.node.state.flush_queue import Decoded, FlushQueue, StoreSteps
 from faunadb.node.state.read_watches import ReadWatches
 from faunadb.node.state.recent_mismatches import RecentMismatches
@@ -81,6 +82,7 @@ class AppliedState:
     True, except in `flush`.
 
     `revision` is replaced with a new object whenever `read` may begin to show other data.
+    `generation` increases whenever the store is replaced.
     """
 
     def __init__(
@@ -111,11 +113,13 @@ class AppliedState:
         self.watches = ReadWatches(self, clock)
         self._change_cache = ChangeCache(change_cache_keys)
         self._conflict_window_bytes = conflict_window_bytes
+        self.generation = 0
         self.reopen(kv)
 
     def reopen(self, kv: KeyValue) -> None:
         """Switch to the store `kv`, for example after a snapshot was installed."""
         self.kv = kv
+        self.generation += 1
         self.revision = object()
         self._machine = StateMachine(kv, self.supported_feature_level, self._on_hash_changes)
         # The last applied entry, which may not have reached the store yet.
@@ -370,8 +374,7 @@ class AppliedState:
 
     def schema(self, reader: Reader, ts: int, scope: int) -> Schema:
         """Return a database's schema at `ts`. It is usually the latest one, which is cached."""
-        schema = self.schemas.latest(reader, scope, self._machine.record.last_ts)
-        return schema if schema.version <= ts else self.schemas.at(reader, scope, ts)
+        return self.schemas.as_of(reader, self._machine.record.last_ts, ts, scope)
 
 
 def _is_deferrable(entry: Entry) -> bool:

@@ -11,7 +11,7 @@ from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 
 from faunadb.failures import mark_fatal
 from faunadb.model.codec import Transaction, is_transaction, written_pairs_count
-from faunadb.node.run_queue import SLICE_S
+from faunadb.node.overload.pauses import SLICE_S
 from faunadb.node.state.large_entry import LargeEntry
 from faunadb.node.tenants.budget import KEY_BYTES, WRITE_BYTES_MAX
 from faunadb.raft.entries import Entry, EntryKind

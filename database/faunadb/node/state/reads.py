@@ -1,12 +1,12 @@
 """The evaluation of read-only queries against a member's applied state.
 
 A read waits until the member has applied the log entry of its read point. It then runs on the event
-loop. If it exceeds its budget there, it runs in a worker once the store has that entry. The safety
-rules are listed in `docs/internals/safety.md`.
+loop, where it can pause. If it exceeds its budget there, it runs in a worker once the store has
+that entry. The safety rules are listed in `docs/internals/safety.md`.
 """
 
-import contextlib
 from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager, suppress
 from functools import partial
 from itertools import islice
 
@@ -16,7 +16,7 @@ from faunadb.fql.runtime.budget import Budget, OverBudget
 from faunadb.model.codec import QueryResponse
 from faunadb.model.schema import Schema
 from faunadb.node.call import Call
-from faunadb.node.overload.loop_guard import CoolingDown, TimeLimit
+from faunadb.node.overload.pauses import Evaluation, Failure, NoPlace, TimeLimit
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.query.internal_error import INTERNAL_ERROR_RESPONSE, INTERNAL_ERRORS
 from faunadb.node.query.metered_reader import MeteredReader
@@ -36,6 +36,8 @@ from faunadb.store.replicated.metadata import read_metadata
 from faunadb.store.transaction import QueryView
 
 DATABASES_REPORTED_MAX = 500
+_STATE_REPLACED = "This member replaced its state while the query ran. Nothing was applied. Retry."
+_Result = QueryResponse | NotReadOnly
 
 
 def no_state_error() -> TooManyPending:
@@ -114,7 +116,7 @@ class LocalReads(ReadEvaluator):
         return self._is_read_only_in(schema, call)
 
     def cancel(self, query: Query) -> None:
-        """Stop a read if it is in a worker or waits for one. Any other read cannot be stopped."""
+        """Stop a read if it is in a worker or waits for one. A paused read stops by itself."""
         self._workers.cancel(query)
 
     def read_at(self, index: int, reads: Sequence[Call]) -> None:
@@ -149,7 +151,7 @@ class LocalReads(ReadEvaluator):
         """Return the path and stored bytes of child databases, as many as can be read briefly."""
         found: list[tuple[str, int]] = []
         self._state.start_flush()  # The overlay has no usage counters.
-        with self._state.kv.read() as stored, contextlib.suppress(OverBudget):
+        with self._state.kv.read() as stored, suppress(OverBudget):
             reader = MeteredReader(stored, lambda: 0.0)
             found.extend(islice(usage_by_path(reader), DATABASES_REPORTED_MAX))
         return found
@@ -182,6 +184,9 @@ class LocalReads(ReadEvaluator):
             return schema is not None and self._is_read_only_in(schema, call)
         except (OverBudget, InvalidRequest):
             return False
+        except Exception as error:  # noqa: BLE001 - a failure boundary
+            FAILURES.contain(Boundary.QUERY, error)
+            return False
 
     def _read_applied(self, reads: Sequence[Call]) -> None:
         self._state.when_readable(partial(self._read_batch, reads), reads[0].query.tenant.path)
@@ -198,27 +203,46 @@ class LocalReads(ReadEvaluator):
             return
         revision = self._state.revision
         due = self._state.run_queue.in_slice(reads, self._read_batch)
-        outcomes: list[tuple[Call, Outcome | NotReadOnly | None]] = []
+        outcomes: list[tuple[Call, _Result | Failure | Evaluation[_Result]]] = []
         try:
             with self._state.read() as stored:
                 for read in due:
-                    try:
-                        outcomes.append((read, self._try_read(stored, revision, read)))
-                    except CoolingDown:
-                        self._state.run_queue.enqueue([read], self._read_batch)
-                    except Exception as error:  # noqa: BLE001 - a failure boundary
-                        FAILURES.contain(Boundary.QUERY, error)
-                        outcomes.append((read, INTERNAL_ERROR_RESPONSE))
+                    outcomes.append((read, self._start(read, stored, revision)))  # noqa: PERF401
         except Exception as error:  # noqa: BLE001 - the shared reader has failed
             FAILURES.contain(Boundary.QUERY, error)
             outcomes += [(read, INTERNAL_ERROR_RESPONSE) for read in due]
         for read, outcome in outcomes:
-            if outcome is None:
-                self._read_in_worker(read)
-            elif self._fits(read.query, outcome):
-                read.done(outcome)
-            else:
-                read.done(self._memory.refuse(Refusal.RESULT))
+            if not isinstance(outcome, Evaluation):
+                self._on_outcome(read, outcome)
+
+    def _start(
+        self, read: Call, stored: Reader, revision: object
+    ) -> _Result | Failure | Evaluation[_Result]:
+        if self._clock.monotonic_s() >= read.deadline_s:
+            return DeadlineExceeded("The deadline passed before the query began.")
+        outcome = self._state.run_queue.evaluations.start(read, stored, self._read, revision)
+        if isinstance(outcome, Evaluation):
+            outcome.open_store = partial(self._open_store, read, self._state.generation)
+            outcome.done = partial(self._on_outcome, read)
+        return outcome
+
+    def _open_store(self, read: Call, generation: int) -> AbstractContextManager[Reader]:
+        """Open a reader for a paused read. Another state may lack the history of its snapshot."""
+        if self.is_suspended or generation != self._state.generation:
+            raise TooManyPending(_STATE_REPLACED, retry_after_s=1)
+        check_snapshot_is_kept(self._state.record, read.ts)
+        return self._state.read()
+
+    def _on_outcome(self, read: Call, outcome: _Result | Failure) -> None:
+        if not isinstance(outcome, OverBudget):
+            fits = self._fits(read.query, outcome)
+            read.done(outcome if fits else self._memory.refuse(Refusal.RESULT))
+        elif isinstance(outcome, NoPlace):
+            self._state.run_queue.enqueue([read], self._read_batch)
+        elif self._is_read_only_at(read):
+            self._read_in_worker(read)
+        else:
+            read.done(NotReadOnly())
 
     def _read_in_worker(self, read: Call) -> None:
         done = partial(self._on_worker_outcome, read, self._suspensions)
@@ -237,40 +261,29 @@ class LocalReads(ReadEvaluator):
             return True
         return self._memory.fits_result(query.tenant.path, len(outcome.data))
 
-    def _try_read(
-        self, stored: Reader, revision: object, read: Call
-    ) -> Outcome | NotReadOnly | None:
-        """Return the outcome of a read, or None if it needs a worker. Raises `CoolingDown`."""
-        if self._clock.monotonic_s() >= read.deadline_s:
-            return DeadlineExceeded("The deadline passed before the query began.")
-        try:
-            check_snapshot_is_kept(self._state.record, read.ts)
-            costs = self._state.run_queue.costs
-            schemas = self._state.schemas
-            return costs.attempt(read, schemas, self._read, stored, revision, read)
-        except CoolingDown:
-            raise
-        except OverBudget:
-            return None if self._is_read_only_at(read) else NotReadOnly()
-        except (InvalidRequest, NotReadOnly, TooManyPending) as error:
-            error.__context__ = None  # The frames refer to the batch, which keeps this outcome.
-            return error.with_traceback(None)
-
-    def _read(self, stored: Reader, revision: object, read: Call) -> QueryResponse:
+    def _read(self, evaluation: Evaluation[_Result], revision: object) -> _Result:
+        """Evaluate a read. Raises `OverBudget`, `InvalidRequest` and `TooManyPending`."""
         state = self._state
         engine = self._engine
+        read = evaluation.call
         root_of = partial(self._root, read)
-        guard = state.run_queue.guard
         try:
+            check_snapshot_is_kept(state.record, read.ts)
             response, root = engine.metered(
-                read, stored, guard, root_of, engine.read, state.cached_changes, revision
+                evaluation, root_of, engine.read, state.cached_changes, revision
             )
             if root.found_dead:
                 state.dead_ranges.add(root.found_dead, read.ts)
+            return fill_txn_time(response, read.ts) if read.query.kind.has_txn_time else response
+        except NotReadOnly:
+            return NotReadOnly()
+        except (OverBudget, InvalidRequest, TooManyPending):
+            raise
         except INTERNAL_ERRORS as error:
             engine.on_internal_error(error)
-            response = INTERNAL_ERROR_RESPONSE
-        return fill_txn_time(response, read.ts) if read.query.kind.has_txn_time else response
+        except Exception as error:  # noqa: BLE001 - a failure boundary
+            FAILURES.contain(Boundary.QUERY, error)
+        return INTERNAL_ERROR_RESPONSE
 
     def _root(self, read: Call, reader: Reader) -> QueryView:
         ts = read.ts

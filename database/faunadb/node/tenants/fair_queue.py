@@ -6,20 +6,19 @@ sending one long item at a time gains nothing. The items of one tenant stay in o
 """
 
 from collections import OrderedDict, deque
-from collections.abc import Container
-from typing import Generic, TypeVar
-
-from faunadb.node.tenants.tenant import TenantPath
+from collections.abc import Callable, Hashable
+from typing import Any, Generic, TypeVar
 
 QUANTUM_S = 0.005
 T = TypeVar("T")
+Path = tuple[Any, ...]  # a tenant, which other names can precede or follow
 
 
 class _Node(Generic[T]):
     __slots__ = ("children", "count", "credit_s", "items")
 
     def __init__(self) -> None:
-        self.children: OrderedDict[int | None, _Node[T]] = OrderedDict()  # None holds own items
+        self.children: OrderedDict[Hashable, _Node[T]] = OrderedDict()  # None holds own items
         self.items: deque[T] = deque()
         self.credit_s = QUANTUM_S
         self.count = 0  # of its items and those of its descendants
@@ -35,7 +34,7 @@ class FairQueue(Generic[T]):
     def __len__(self) -> int:
         return self.count
 
-    def push(self, path: TenantPath, item: T, *, first: bool = False) -> None:
+    def push(self, path: Path, item: T, *, first: bool = False) -> None:
         """Queue an item behind the tenant's other items or, with `first`, before them."""
         node = self._top
         for name in (*path, None):
@@ -51,27 +50,24 @@ class FairQueue(Generic[T]):
             node.items.append(item)
         self.count += 1
 
-    def count_of(self, name: int) -> int:
-        """Return the number of items whose path begins with `name`."""
-        child = self._top.children.get(name)
-        return 0 if child is None else child.count
+    def has_ready(self, is_skipped: Callable[[Hashable], bool]) -> bool:
+        """Return whether `pop` would find an item."""
+        children = self._top.children.items()
+        return any(child.count and not is_skipped(name) for name, child in children)
 
-    def pop(self, skipped: Container[int | None] = ()) -> tuple[TenantPath, T]:
-        """Remove and return the next item and its tenant.
-
-        The queue must have an item whose path does not begin with one of `skipped`.
-        """
+    def pop(self, is_skipped: Callable[[Hashable], bool] = lambda _: False) -> tuple[Path, T]:
+        """Remove and return the next item and its path, whose first name must not be skipped."""
         node = self._top
-        path: list[int] = []
+        path: list[Hashable] = []
         while node.children:
             name, child = next(iter(node.children.items()))
-            if child.credit_s <= 0:
+            if node is self._top and is_skipped(name):
+                node.children.move_to_end(name)
+            elif child.credit_s <= 0:
                 child.credit_s += QUANTUM_S
                 node.children.move_to_end(name)
             elif not child.count:
                 del node.children[name]
-            elif not path and name in skipped:
-                node.children.move_to_end(name)
             else:
                 node = child
                 node.count -= 1
@@ -80,7 +76,7 @@ class FairQueue(Generic[T]):
         self.count -= 1
         return tuple(path), node.items.popleft()
 
-    def charge(self, path: TenantPath, seconds: float) -> None:
+    def charge(self, path: Path, seconds: float) -> None:
         """Charge time to a tenant and its ancestors."""
         node = self._top
         for name in (*path, None):

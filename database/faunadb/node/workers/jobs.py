@@ -23,6 +23,7 @@ from faunadb.fql.runtime.budget import (
 )
 from faunadb.model.codec import QueryResponse
 from faunadb.model.schema import IndexStatus
+from faunadb.node.overload.costs import Costs
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.query.internal_error import INTERNAL_ERROR_RESPONSE, INTERNAL_ERRORS
 from faunadb.node.query.load.steps import StepEvaluation
@@ -72,6 +73,7 @@ class Workers(ABC):
     """
 
     ask_leader: Callable[[PasswordAttempt, VerdictDone], None]  # set by `wiring.create_member`
+    costs: Costs  # likewise
 
     @property
     def waiting_count(self) -> int:
@@ -84,10 +86,6 @@ class Workers(ABC):
 
     def is_available(self) -> bool:
         """Return whether a started worker has no long job, and start one if there is none."""
-        return False
-
-    def suits(self, query: Query) -> bool:  # noqa: ARG002 - no process is waiting
-        """Return whether a worker should take a read that could also run on the event loop."""
         return False
 
     def write(
@@ -146,7 +144,7 @@ class Workers(ABC):
                     response = INTERNAL_ERROR_RESPONSE
                 done(response)
 
-        known_dead = None if dead_ranges is None else dead_ranges.copy_at(ts)
+        known_dead = None if dead_ranges is None else dead_ranges.at(ts)
         self.submit(query, ts, 0, deadline_s, on_result, known_dead=known_dead)
 
     @abstractmethod

@@ -50,8 +50,9 @@ import msgspec
 from faunadb.errors import Corrupt, DeadlineExceeded, FaunaError, Malformed, TooManyPending
 from faunadb.failures import FAILURES, Boundary
 from faunadb.fql.auth.password_state import PasswordAttempt
-from faunadb.node.activity.totals import ShapeTotals
-from faunadb.node.overload.costs import OFFLOADED_S_MIN, JobCosts, JobKey
+from faunadb.node.activity.totals import ShapeEntry, ShapeTotals
+from faunadb.node.overload.backlog import Lane
+from faunadb.node.overload.costs import COSTLY_S, Costs, lane_of_kind
 from faunadb.node.requests import CANCELLED, Query
 from faunadb.node.routing.error_codec import decode_refusal, encode_refusal
 from faunadb.node.tenants.budget import SMALL_BYTES, WRITE_BYTES_MAX, MemoryBudget, Refusal
@@ -84,7 +85,7 @@ from faunadb.syscalls import allowed_cpus, restrict_cpus
 START_TIMEOUT_S = 120.0  # a start needs about 0.4 s of CPU time
 RESULT_WAIT_S = 2.0
 RESULT_POLL_S = 0.01
-RUN_TIME_MARGIN = 1.5  # A recorded time can be that of a job that was stopped at its deadline.
+RUN_TIME_MARGIN = 1.5  # An estimate is CPU time, and can come from a job that was stopped.
 INTERRUPT_S_MAX = 0.3  # for a preempted job to stop, even if its process is throttled
 READ_BYTES = 256 * 1024  # about as much of a result is buffered before it is admitted
 T = TypeVar("T")
@@ -109,7 +110,7 @@ class _Task(Scheduled, eq=False):
     is_pinned: bool
     known_dead: DeadRanges | None
     is_speculative: bool
-    cost_key: JobKey
+    shape: ShapeEntry
     nonce: bytes
     timer: asyncio.TimerHandle | None = None  # fires at the deadline; None once `done` was called
     timeout: asyncio.Timeout | None = None  # ends the job while a worker runs it
@@ -159,7 +160,7 @@ class WorkerPool(Workers):
         self._memory = memory
         self._scheduler = WorkerScheduler[_Task](workers_max, self._expected_s)
         self.backlog = self._scheduler.backlog
-        self._costs = JobCosts(totals)
+        self.costs = Costs()
         self.workers_max = workers_max
         self.busy_s_total = 0.0
         self._tasks: dict[int, _Task] = {}  # those without an outcome, by the identity of the query
@@ -181,18 +182,14 @@ class WorkerPool(Workers):
         return self.backlog.count
 
     def refusal(self, query: Query) -> TooManyPending | None:
-        return self._scheduler.refusal(self._costs.lane(query), query, self._clock.monotonic_s())
+        lane = self._lane(query, self._totals.find(query))
+        return self._scheduler.refusal(lane, query, self._clock.monotonic_s())
 
     def is_available(self) -> bool:
         self.warm_up()
         now_s = self._clock.monotonic_s()
         long_count = sum(now_s - each.since_s >= LONG_S for each in self._scheduler.running)
         return len(self._ready_pids) > long_count
-
-    def suits(self, query: Query) -> bool:
-        """Return `is_available`, unless the read has become short."""
-        is_short = 0 < self._costs.expected_s(self._costs.key(query)) < OFFLOADED_S_MIN
-        return self.is_available() and not is_short
 
     def submit(
         self,
@@ -208,6 +205,7 @@ class WorkerPool(Workers):
     ) -> None:
         now_s = self._clock.monotonic_s()
         remaining_s = deadline_s - now_s
+        shape = self._totals.find(query)
         task = _Task(
             query,
             ts,
@@ -217,12 +215,12 @@ class WorkerPool(Workers):
             is_pinned,
             known_dead,
             is_speculative,
-            self._costs.key(query),
+            shape,
             secrets.token_bytes(16),
             tenant=query.tenant.path,
             since_s=now_s,
             age_s=max(0.0, query.timeout_ms / 1000 - remaining_s),
-            lane=self._costs.lane(query),
+            lane=self._lane(query, shape),
         )
         task.timer = asyncio.get_running_loop().call_later(remaining_s, self._expire, task)
         if remaining_s > 0:
@@ -279,11 +277,18 @@ class WorkerPool(Workers):
             " Retry later or raise the query timeout. `faunadb query list` shows the other queries."
         )
 
+    def _lane(self, query: Query, shape: ShapeEntry) -> Lane:
+        """Return the lane of a job. A query is costly unless it is known not to be."""
+        lane = lane_of_kind(query)
+        is_short = (self.costs.expected_s(query, shape) or COSTLY_S) < COSTLY_S
+        return Lane.COSTLY if lane is Lane.CHEAP and not is_short else lane
+
     def _expected_s(self, task: _Task) -> float:
-        """Predict a job's time from the finished jobs of its shape, or else a running copy."""
+        """Return the estimate for a job, or the time of a running copy if that is longer."""
         now_s = self._clock.monotonic_s()
         alike = [each for each in self._scheduler.running if each.query.kind == task.query.kind]
-        return self._costs.expected_s(task.cost_key) or (now_s - alike[0].since_s if alike else 0.0)
+        expected_s = self.costs.expected_s(task.query, task.shape) or 0.0
+        return max(expected_s, now_s - alike[0].since_s) if alike else expected_s
 
     async def _preempt_periodically(self) -> None:
         while True:
@@ -374,7 +379,8 @@ class WorkerPool(Workers):
         """Refuse a waiting job that would probably not finish in time, and return whether so."""
         now_s = self._clock.monotonic_s()
         query = task.query
-        spare_s = task.deadline_s - now_s - RUN_TIME_MARGIN * self._costs.expected_s(task.cost_key)
+        expected_s = self.costs.expected_s(query, task.shape) or 0.0
+        spare_s = task.deadline_s - now_s - RUN_TIME_MARGIN * expected_s
         if refusal := self.backlog.late_refusal(task.lane, query, now_s - task.since_s, spare_s):
             self._scheduler.discard(task)
             self._deliver(task, refusal)
@@ -386,8 +392,6 @@ class WorkerPool(Workers):
         task.writer = None
         self._scheduler.finish(task, self._clock.monotonic_s())
         self.busy_s_total += run_s
-        if task not in self._preempted:
-            self._costs.record(task.cost_key, run_s)
         was_interrupted = task in self._preempted and isinstance(outcome, DeadlineExceeded)
         self._preempted.discard(task)
         if was_interrupted and task.timer is not None:
@@ -476,7 +480,9 @@ class WorkerPool(Workers):
             message = WORKER_FAILED
         finally:
             with contextlib.suppress(OSError):  # the worker may have exited
-                self._totals.add_job(query, self.cpu_time_s(worker.process.pid) - cpu_s, keys)
+                cpu_s = self.cpu_time_s(worker.process.pid) - cpu_s
+                self._totals.add_job(query, cpu_s, keys)
+                self.costs.record(query, task.shape, cpu_s, is_complete=not worker.is_exhausted)
         return WorkerDied(message)
 
     async def _receive(self, worker: "_Worker", task: _Task) -> JobResult | FaunaError:

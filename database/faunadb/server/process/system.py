@@ -16,10 +16,11 @@ class SystemClock:
     """Implements `ports.Clock`."""
 
     monotonic_s = staticmethod(time.monotonic)
+    cpu_s = staticmethod(time.thread_time)
     uptime_us = staticmethod(syscalls.uptime_us)
 
-    def working_s(self) -> float:
-        return time.thread_time() + PAGE_FAULT_S * resource.getrusage(_THREAD).ru_majflt
+    def disk_wait_s(self) -> float:
+        return PAGE_FAULT_S * resource.getrusage(_THREAD).ru_majflt
 
     def wall_us(self) -> int:
         return time.time_ns() // 1000

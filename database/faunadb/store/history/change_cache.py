@@ -78,7 +78,7 @@ class ChangeCache:
 
         Return None if the cache does not reach back to `after`. An inactive cache starts recording
         after `last_ts`, the last applied transaction. `charge` is called with the number of steps
-        spent.
+        spent, and must not pause the query.
         """
         self._idle_transactions = 0
         if self._since is None:

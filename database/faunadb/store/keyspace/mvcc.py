@@ -263,10 +263,13 @@ def _backward(reader: Reader, start: bytes, end: bytes, ts: int) -> Iterator[Pai
     first = suffix(ts)
     found: Pair | None = None
     while start < end:
-        current, seen = b"", 0
+        current, seen, moves = b"", 0, _moves(reader)
         for pair in reader.scan(start, end, reverse=True):
             prefix, tail = pair[0][_PREFIX], pair[0][_SUFFIX]
             if prefix != current:
+                if current and moves != _moves(reader):
+                    found, end = reader.first(current + first, after(current)), current
+                    break
                 if found is not None:
                     yield found
                 found, current, seen = None, prefix, 0
@@ -276,6 +279,17 @@ def _backward(reader: Reader, start: bytes, end: bytes, ts: int) -> Iterator[Pai
             if tail >= first:
                 found = pair
         else:
+            if current and moves != _moves(reader):
+                found = reader.first(current + first, after(current))
             break
     if found is not None:
         yield found
+
+
+def _moves(reader: Reader) -> int:
+    """Return how often a reader has moved to a later state of the store, if it can do that.
+
+    A backward scan meets the oldest version first. After a move, that version may have been removed
+    together with the deletion that hid it (safety rule 12), so the scan must look it up again.
+    """
+    return getattr(reader, "moves", 0)

@@ -41,8 +41,9 @@ class DeadRanges(msgspec.Struct, array_like=True):
     def __len__(self) -> int:
         return len(self._starts)
 
-    def copy(self) -> "DeadRanges":
-        return DeadRanges(self._starts.copy(), self._ends.copy())
+    def so_far(self) -> "DeadRanges | None":
+        """Return the ranges without those added later, which need not hold for this snapshot."""
+        return DeadRanges(self._starts, self._ends) if self._starts else None
 
     def hold_for(self, applied: tuple[int, int], last_ts: int, ts: int) -> bool:
         """Return whether a leader's ranges hold for a snapshot of a stored state at the time `ts`.
@@ -62,7 +63,8 @@ class DeadRanges(msgspec.Struct, array_like=True):
             start, end = min(start, starts[first]), max(end, ends[last - 1])
         elif len(starts) >= RANGES_MAX:
             first, last = 0, len(starts)
-        starts[first:last], ends[first:last] = [start], [end]
+        self._starts = [*starts[:first], start, *starts[last:]]  # `so_far` shares the old lists.
+        self._ends = [*ends[:first], end, *ends[last:]]
 
     def written(self, prefixes: Iterable[bytes]) -> None:
         """Remove the documents or index entries with these key prefixes from the ranges."""
@@ -112,12 +114,7 @@ class StoredDeadRanges:
 
     def at(self, ts: int) -> DeadRanges | None:
         """Return the ranges for a read at `ts`, or None if they do not hold for that snapshot."""
-        return self._ranges if ts >= self._ranges.found_ts else None
-
-    def copy_at(self, ts: int) -> DeadRanges | None:
-        """Like `at`, for a read that runs later, when newer snapshots may have added ranges."""
-        ranges = self.at(ts)
-        return ranges.copy() if ranges else None
+        return self._ranges.so_far() if ts >= self._ranges.found_ts else None
 
     def add(self, ranges: Sequence[Range], ts: int) -> None:
         """Add the ranges that a read at `ts` has found, unless too much was written since then."""

@@ -36,8 +36,7 @@ from faunadb.fql.syntax import nodes
 from faunadb.fql.wire.tagged import Format
 from faunadb.model.codec import QueryResponse
 from faunadb.model.values import Uuid
-from faunadb.node.call import Call
-from faunadb.node.overload.loop_guard import EvaluationLimit, LoopGuard, TimeLimit
+from faunadb.node.overload.pauses import TimeLimit
 from faunadb.node.query.handlers import Evaluation, _run_prepared
 from faunadb.node.query.metered_reader import MeteredReader
 from faunadb.node.query.program_cache import PreparedQuery
@@ -46,7 +45,7 @@ from faunadb.text import MESSAGE, SUMMARY
 from support.fql import shapes
 from support.fql.engine_store import EngineStore, caller_of
 from support.fql.requests import fql_query
-from support.node.cluster import Clock
+from support.node.evaluations import evaluation_reader
 
 ALLOCATED_BYTES_MAX = 6 * 1024 * 1024
 REFILLED_BYTES_MAX = 32 * 1024 * 1024  # for a query that refills its steps
@@ -169,11 +168,11 @@ def small_store() -> EngineStore:
 
 @contextlib.contextmanager
 def on_loop(
-    store: EngineStore, limit: EvaluationLimit | None = None
+    store: EngineStore, meter: Callable[[Any], MeteredReader] | None = None
 ) -> Iterator[tuple[Any, MeteredReader]]:
     """Yield a view of the root database and its reader, with the limits of the event loop."""
     with store.world.kv.read() as stored:
-        reader, ts = MeteredReader(stored, limit.now_s if limit else float, limit), store.now_us + 1
+        reader, ts = meter(stored) if meter else MeteredReader(stored, float), store.now_us + 1
         schema_of = partial(store.world.schemas.at, stored, ts=ts)
         yield store.engine.view(reader, schema_of, ts, store.world.ids.generate), reader
 
@@ -370,12 +369,13 @@ def refilled_excesses(
 ) -> dict[str, str]:
     """Like `excesses`, with the reserve of steps and the other limits of a request."""
     found = {}
+    meter = partial(
+        evaluation_reader,
+        cpu_s=lambda: time.thread_time() / TRACING_SLOWDOWN,
+        memory_bytes=lambda: tracemalloc.get_traced_memory()[0],
+    )
     for text in dict.fromkeys(texts):
-        limit = EvaluationLimit(
-            LoopGuard(Clock(lambda: time.thread_time() / TRACING_SLOWDOWN)), Call()
-        )
-        with on_loop(store, limit) as (view, reader):
-            reader.budget.memory_bytes = lambda: tracemalloc.get_traced_memory()[0]
+        with on_loop(store, meter) as (view, reader):
             action = evaluation(store, text, form, view, reader.budget)
             if problem := excess(action, STEPS_ON_LOOP * REFILLED_BYTES_MAX // ALLOCATED_BYTES_MAX):
                 found[text[:300]] = problem

@@ -19,6 +19,7 @@ from faunadb.model.codec import (
 )
 from faunadb.node.call import Call
 from faunadb.node.leader.proposals import SHARED_COST_MAX
+from faunadb.node.overload.pauses import SLICE_S
 from faunadb.node.requests import Outcome, Query
 from faunadb.node.routing.messages import (
     BATCH_BYTES_MAX,
@@ -28,7 +29,7 @@ from faunadb.node.routing.messages import (
     decode_node_message,
     encode_in_batches,
 )
-from faunadb.node.run_queue import SLICE_S, RunQueue
+from faunadb.node.run_queue import RunQueue
 from faunadb.node.tenants.tenant import Tenant
 from faunadb.raft.entries import Entry, Index
 from faunadb.store.history.changes import Change, KeyRange

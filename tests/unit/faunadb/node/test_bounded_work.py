@@ -17,12 +17,12 @@ from faunadb.model.codec import QueryResponse, Transaction
 from faunadb.node.call import Call
 from faunadb.node.leader import leadership
 from faunadb.node.member import FLUSH_AFTER_TICKS, TICK_S
-from faunadb.node.overload.loop_guard import FULL
+from faunadb.node.overload.costs import CEILING_S
+from faunadb.node.overload.pauses import SLICE_S
 from faunadb.node.query import metered_reader
 from faunadb.node.query.metered_reader import KEYS_ON_LOOP
 from faunadb.node.requests import Outcome
 from faunadb.node.routing.messages import ReadPointRequest
-from faunadb.node.run_queue import SLICE_S
 from faunadb.node.state.flush_queue import BACKLOG_ENTRIES_MAX
 from faunadb.state_machine import STEP_PAIRS_MAX
 from faunadb.store.catalog import duplicates, index_backfill
@@ -40,7 +40,6 @@ DEAD = KEYS_ON_LOOP + 500
 FIRST_DEAD = 1000
 CONSUME = "let job = Job.all().first()\nlet n = job?.n\njob?.delete()\nn"
 FAULT_S = 0.001
-EVALUATION_S = FULL.unmeasured_s + FULL.work_s
 
 
 @pytest.fixture(autouse=True)
@@ -111,9 +110,6 @@ def finish(host: Host, outcomes: list[Outcome]) -> Any:
     """Run the worker jobs of a submitted query and return its value."""
     host.cluster.pump()
     while not outcomes:
-        if any(each.state.run_queue.guard.is_cooling_down for each in host.cluster.hosts):
-            host.cluster.tick()
-            continue
         worker = next(other for other in host.cluster.hosts if other.workers.jobs)
         worker.workers.evaluate()()
         host.cluster.pump()
@@ -301,11 +297,11 @@ def test_query_that_waits_for_disk_moves_to_worker() -> None:
     leader = start()
     leader.data("Set.sequence(0, 100).forEach(n => Job.create({n: n}))")
     assert 100 == leader.data("Job.all().count()")
-    store(leader).key_s = FAULT_S
+    store(leader).key_s = 5 * FAULT_S
 
     outcomes, visited = submit_counted(leader, "Job.all().count()")
 
-    assert visited * FAULT_S <= EVALUATION_S + 0.01
+    assert visited * 5 * FAULT_S <= CEILING_S + 0.1
     assert leader.workers.jobs
     assert 100 == finish(leader, outcomes)
 
@@ -321,6 +317,7 @@ def test_one_preemption_does_not_move_query_to_worker(monkeypatch: pytest.Monkey
         counting.waited_s += pauses_s.pop() if pauses_s else 0.0
 
     monkeypatch.setattr(counting, "visit", visit)
+    monkeypatch.setattr(leader.clock, "cpu_s", float)
 
     assert 100 == leader.data("Job.all().count()")
     assert not pauses_s
@@ -422,20 +419,24 @@ def test_applying_pauses_while_store_is_behind(monkeypatch: pytest.MonkeyPatch) 
     assert leader.state.applied == slow.state.applied
 
 
-def test_large_schema_is_loaded_in_bounded_steps() -> None:
-    """Queries, including writes, are correct in a worker until the load has finished."""
+@pytest.mark.parametrize("keys_max", [30, KEYS_ON_LOOP])
+def test_large_schema_is_loaded_in_bounded_steps(
+    monkeypatch: pytest.MonkeyPatch, keys_max: int
+) -> None:
+    """A write pauses for the load, or is correct in a worker until the load has finished."""
     leader = start()
     run(leader, "Job.create({id: 1, n: 0})")
     define = 'Function.create({name: "f#{i}", body: "() => 1"})'
     run(leader, for_each_id(define, 120))
     leader.state.flush()
     store(leader).key_s = FAULT_S
+    monkeypatch.setattr(metered_reader, "EVALUATION_KEYS_MAX", keys_max)
     increment = "Job.byId(1)!.update({n: Job.byId(1)!.n + 1})!.n"
 
     for expected in range(1, 11):
         before_s = store(leader).waited_s
         outcomes = leader.submit(query(increment))
-        assert store(leader).waited_s - before_s <= EVALUATION_S + 0.03
+        assert store(leader).waited_s - before_s <= 3 * SLICE_S
         assert expected == finish(leader, outcomes)
 
     assert 11 == leader.data(increment)

@@ -1,36 +1,34 @@
-"""Queries of up to 50 ms, which are evaluated once on the event loop (safety rules 1 and 29).
+"""Queries of up to 350 ms, which take turns on the event loop (safety rules 29 and 51).
 
 Each created or scanned document takes a fixed amount of virtual CPU time.
 """
 
 from collections import Counter
 from collections.abc import Iterator
-from contextlib import suppress
 from typing import Any
-from unittest.mock import Mock
 
 import pytest
 
 from faunadb.fql.auth.credentials import decode_secret
 from faunadb.fql.executor.scans import CollectionScan
-from faunadb.fql.runtime.budget import OverBudget
-from faunadb.node.call import Call
-from faunadb.node.overload.loop_guard import HEARTBEAT_INTERVAL_S, EvaluationLimit, LoopGuard
+from faunadb.node.overload import pauses
+from faunadb.node.overload.costs import CEILING_S, LIMITED_CEILING_S
+from faunadb.node.overload.pauses import OTHER_PLACES, PAUSED_BYTES_MAX, SLICE_S
 from faunadb.node.requests import Caller, Outcome
 from faunadb.node.tenants.fair_queue import FairQueue
-from faunadb.raft.messages import Heartbeat, HeartbeatResponse
 from faunadb.store.transaction import QueryView
 from support.node import Cluster
-from support.node.cluster import Clock, query
+from support.node.cluster import query
 from support.node.helpers import SECONDS, statuses, value
 
-DOCUMENT_S = 0.0002
+DOCUMENT_S = 0.001
 INVOICE = """let shop = Shop.byId(1)!
 shop.update({next: shop.next + 1})
 Array.sequence(0, %d).forEach(n => Line.create({invoice: shop.next}))
 shop.next"""
-SUM = "Item.all().fold(0, (sum, item) => sum + item.n)"  # 45 ms
+SUM = "Item.all().take(%d).fold(0, (sum, item) => sum + item.n)"
 SMALL = "Shop.byId(1)!.id"
+VISIT = "Shop.byId(1)!.update({visited: true}).next"
 
 
 class World:
@@ -41,12 +39,12 @@ class World:
         self.share = 1.0
         self.cpu_s = 0.0
         for host in self.cluster.hosts:
-            host.state.run_queue.guard.memory_bytes = lambda: 0
-            monkeypatch.setattr(host.clock, "working_s", lambda: self.cpu_s)
+            host.state.run_queue.evaluations.memory_bytes = lambda: 0
+            monkeypatch.setattr(host.clock, "cpu_s", lambda: self.cpu_s)
         self.leader = leader = self.cluster.elect()
         leader.data('["Shop", "Line", "Item"].forEach(name => Collection.create({name: name}))')
         leader.data("Shop.create({id: 1, next: 0})")
-        leader.data("Set.sequence(0, 225).forEach(id => Item.create({id: id, n: 1}))")
+        leader.data("Set.sequence(0, 400).forEach(id => Item.create({id: id, n: 1}))")
         leader.data("""Role.create({name: "user", membership: {resource: "Item"}, privileges:
             ["Shop", "Line", "Item"].map(name =>
               {resource: name, actions: {read: true, write: true, create: true}})})""")
@@ -82,6 +80,27 @@ class World:
                 self.cluster.tick()
         return [outcome for (outcome,) in sent]
 
+    def iterate(self) -> float:
+        """Run one iteration of each member's event loop, and return the time that they took."""
+        began_s = self.cluster.now_s
+        for host in self.cluster.hosts:
+            host.deliver()
+            host.sync()
+            host.member.end_batch()
+        return self.cluster.now_s - began_s
+
+    def latency_s(self, text: str, **options: Any) -> float:
+        """Send a query to the leader, and return the time until it has succeeded."""
+        began_s = self.cluster.now_s
+        outcomes = self.leader.submit(query(text, **options))
+        while not outcomes:
+            self.iterate()
+        assert [200] == statuses([*outcomes])
+        return self.cluster.now_s - began_s
+
+    def send(self, text: str, count: int, **options: Any) -> list[list[Outcome]]:
+        return self.leader.submit_all([query(text, **options) for _ in range(count)])
+
     def evaluations(self, word: str) -> int:
         shapes = self.leader.engine.totals.snapshot(()).values()
         return sum(shape.evaluations for shape in shapes if word in shape.query)
@@ -92,64 +111,48 @@ def world(monkeypatch: pytest.MonkeyPatch) -> World:
     return World(monkeypatch)
 
 
-@pytest.mark.parametrize("is_user", [False, True])
 @pytest.mark.parametrize("share", [1, 0.25])
-@pytest.mark.parametrize("lines", [50, 100, 245])
+@pytest.mark.parametrize(("lines", "is_user"), [(10, False), (250, False), (50, True)])
 def test_contended_write_is_evaluated_once(
     world: World, lines: int, share: float, is_user: bool
 ) -> None:
-    caller = world.user(1) if is_user else Caller()
+    options = {"caller": world.user(1) if is_user else Caller(), "timeout_ms": 60_000}
     world.share = share
-    sent = [host.submit(query(INVOICE % lines, caller=caller)) for host in world.cluster.hosts * 3]
+    sent = [host.submit(query(INVOICE % lines, **options)) for host in world.cluster.hosts * 2]
 
-    assert set(range(1, 10)) == set(map(value, world.finish(sent)))
-    assert 9 == world.evaluations("invoice")
+    assert set(range(1, 7)) == set(map(value, world.finish(sent)))
+    assert 6 == world.evaluations("invoice")
 
 
 def test_writes_of_many_users_are_evaluated_once(world: World) -> None:
     users = [world.user(number) for number in range(40)]
     world.share = 0.25
-    world.finish([world.leader.submit(query(INVOICE % 150, caller=user)) for user in users])
+    sent = [world.leader.submit(query(INVOICE % 25, caller=user)) for user in users]
 
-    assert world.evaluations("invoice") <= 42
-
-
-def test_work_after_the_last_check_is_followed_by_heartbeats_and_a_cooldown() -> None:
-    now_s = 0.0
-    guard = LoopGuard(Clock(lambda: now_s))
-    guard.repeat_heartbeats = Mock()
-    limit = EvaluationLimit(guard, Call(), lambda: now_s)
-    now_s = 0.06
-    limit.finish()
-
-    assert guard.is_cooling_down
-    guard.repeat_heartbeats.assert_called_once()
+    assert [200] * 40 == statuses([*world.finish(sent)])
+    assert 40 == world.evaluations("invoice")
 
 
-@pytest.mark.parametrize("through_follower", [False, True])
-@pytest.mark.parametrize(("text", "jobs"), [(SUM, 1), (INVOICE % 225, 0)], ids=["read", "write"])
-def test_only_a_read_goes_straight_to_a_free_worker(
-    world: World, text: str, jobs: int, through_follower: bool
-) -> None:
-    for each in world.cluster.hosts:
-        each.state.run_queue.costs.suits_worker = lambda _: True
-    host = world.cluster.others(world.leader)[0] if through_follower else world.leader
-    for _ in range(3):
-        world.finish([host.submit(query(text))])
-    before_s = world.cpu_s
-    host.submit(query(text))
-    world.cluster.tick(5)
-
-    assert jobs == sum(len(each.workers.jobs) for each in world.cluster.hosts)
-    assert bool(jobs) == (world.cpu_s == before_s)
-
-
-def test_longer_write_moves_to_a_worker(world: World) -> None:
-    world.leader.submit(query(INVOICE % 1000))
+@pytest.mark.parametrize("text", [SUM, INVOICE], ids=["read", "write"])
+@pytest.mark.parametrize("is_user", [False, True])
+def test_longer_query_moves_to_a_worker(world: World, text: str, is_user: bool) -> None:
+    caller = world.user(1) if is_user else Caller()
+    world.cpu_s = 0.0
+    world.leader.submit(query(text % 400, caller=caller))
     world.cluster.pump()
 
     assert 1 == len(world.leader.workers.jobs)
-    assert world.cpu_s < 0.065
+    assert pytest.approx(LIMITED_CEILING_S if is_user else CEILING_S, abs=0.01) == world.cpu_s
+
+
+@pytest.mark.parametrize("costly", [25, 400])
+def test_cheap_call_of_a_costly_shape_runs_on_the_event_loop(world: World, costly: int) -> None:
+    for _ in range(6):
+        world.leader.submit(query(SUM % costly))
+        world.cluster.pump()
+    world.leader.workers.jobs.clear()
+
+    assert [7] * 4 == list(map(value, world.finish(world.send(SUM % 7, 4))))
 
 
 @pytest.mark.parametrize(
@@ -166,36 +169,71 @@ def test_steps_do_not_end_a_query_that_has_time(world: World, text: str) -> None
     assert world.leader.data(text)
 
 
-@pytest.mark.parametrize("is_leader", [True, False])
-def test_heartbeats_leave_during_an_evaluation(world: World, is_leader: bool) -> None:
-    follower = world.cluster.others(world.leader)[0]
-    host, peer = (world.leader, follower) if is_leader else (follower, world.leader)
-    world.cluster.tick(SECONDS)
-    world.share = 0.1
-    sent: list[type] = []
+@pytest.mark.parametrize("text", [SUM, INVOICE], ids=["read", "write"])
+def test_no_iteration_is_long_beside_costly_queries(world: World, text: str) -> None:
+    world.share = 0.25
+    sent = world.send(text % 100, 6)
+    times_s = []
+    while not all(sent):
+        times_s.append(world.iterate())
 
-    def send_queued() -> None:
-        assert peer.inbox
-        sent.append(type(peer.inbox.pop()[1]))
-
-    host.state.run_queue.guard.send_queued = send_queued
-
-    assert 225 == host.data(SUM)
-    assert {Heartbeat if is_leader else HeartbeatResponse} == set(sent)
-    assert len(sent) >= 0.45 // (1.5 * HEARTBEAT_INTERVAL_S)
+    assert max(times_s) < 5 * SLICE_S
 
 
-def test_former_leader_repeats_no_heartbeat(world: World) -> None:
-    old = world.leader
-    world.cluster.tick(SECONDS)
-    old.member.transfer_leadership()
-    world.cluster.elect(after=old)
-    old.state.run_queue.guard.repeat_heartbeats()
+@pytest.mark.parametrize("text", [SUM, INVOICE], ids=["read", "write"])
+def test_small_read_waits_for_only_a_few_turns(world: World, text: str) -> None:
+    sent = world.send(text % 100, 4)
+    latencies_s = []
+    while not all(sent):
+        latencies_s.append(world.latency_s(SMALL))
 
-    assert Heartbeat not in {type(each) for host in world.cluster.hosts for _, each in host.inbox}
+    assert sorted(latencies_s)[len(latencies_s) // 2] <= 0.015
 
 
-@pytest.mark.parametrize("text", [SUM, INVOICE % 225], ids=["read", "write"])
+@pytest.mark.parametrize("has_new_shapes", [False, True])
+def test_small_write_waits_for_one_long_write(world: World, has_new_shapes: bool) -> None:
+    world.latency_s(VISIT)
+    world.latency_s("let v0 = 1\n" + INVOICE % 100)
+    texts = [f"let v{number * has_new_shapes} = 1\n{INVOICE % 100}" for number in range(1, 7)]
+    sent = world.leader.submit_all([*map(query, texts)])
+    latencies_s = []
+    while not all(sent):
+        latencies_s.append(world.latency_s(VISIT))
+
+    assert max(latencies_s) <= 0.13
+    assert [200] * 6 == statuses([*world.finish(sent)])
+
+
+def test_small_writes_do_not_starve_a_long_one(world: World) -> None:
+    world.latency_s(INVOICE % 100)
+    world.latency_s(VISIT)
+    small = world.send(VISIT, 1000)
+    world.latency_s(INVOICE % 100)
+
+    assert sum(map(bool, small)) < 200
+
+
+def test_paused_write_delays_no_write_of_another_database(world: World) -> None:
+    other = Caller(path=("other",))
+    world.leader.data('Database.create({name: "other"}).name')
+    world.leader.data('Collection.create({name: "Note"}).name', caller=other)
+    sent = world.send(INVOICE % 250, 2)
+
+    assert world.latency_s("Note.create({}).id", caller=other) <= 0.02
+    assert not any(sent)
+
+
+def test_paused_write_gets_half_of_a_saturated_member(world: World) -> None:
+    (sent,) = world.send(INVOICE % 100, 1)
+    began_s = world.cluster.now_s
+    world.send(SUM % 2, 1000)
+    while not sent:
+        world.iterate()
+
+    assert world.cluster.now_s - began_s <= 0.3
+
+
+@pytest.mark.parametrize("text", [SUM % 50, INVOICE % 50], ids=["read", "write"])
 @pytest.mark.parametrize("has_new_shapes", [False, True])
 def test_small_read_does_not_wait_for_the_queued_queries_of_visitors(
     world: World, text: str, has_new_shapes: bool
@@ -206,65 +244,93 @@ def test_small_read_does_not_wait_for_the_queued_queries_of_visitors(
         world.leader.submit(query(f"let v{number * has_new_shapes} = 1\n{text}", caller=account))
         for number, account in enumerate(accounts)
     ]
-    world.cluster.pump()
-    began_s = world.cluster.now_s
-    world.finish([world.leader.submit(query(SMALL, caller=user))])
 
-    assert world.cluster.now_s - began_s < 0.25
+    assert world.latency_s(SMALL, caller=user) < 0.25
     assert not all(hostile)
     assert [200] * 8 == statuses([*world.finish(hostile)])
 
 
-def test_visitor_cannot_make_the_shape_of_another_user_wait(world: World) -> None:
-    user, visitor = world.user(1), world.user(2)
-    world.share = 0.25
-    world.leader.data(f'Item.byId("#{{{SUM} - 1}}")!.n', caller=visitor)
+def test_visitors_together_get_the_share_of_one_key(world: World) -> None:
+    users = [world.user(number) for number in range(8)]
+    hostile = [each for user in users for each in world.send(INVOICE % 40, 4, caller=user)]
+    world.latency_s(INVOICE % 40)
+    before = sum(map(bool, hostile))
+    sent = world.send(INVOICE % 40, 8)
+    while not all(sent):
+        world.iterate()
 
-    assert world.leader.state.run_queue.guard.is_cooling_down
-    assert 1 == world.leader.data('Item.byId("7")!.n', caller=user)
-
-
-@pytest.mark.parametrize("recovers", [True, False])
-def test_throttled_user_gets_one_more_attempt_before_a_worker(world: World, recovers: bool) -> None:
-    caller = world.user(1)
-    world.share = 0.1
-    outcomes = world.leader.submit(query(INVOICE % 225, caller=caller))
-    world.share = 0.25 if recovers else 0.1
-    world.cluster.tick(SECONDS)
-
-    assert ([200] if recovers else []) == statuses([*outcomes])
-    assert (0 if recovers else 1) == len(world.leader.workers.jobs)
+    assert sum(map(bool, hostile)) - before <= 2 * 8 + 2
 
 
-def test_postponed_writes_move_to_the_next_leader(world: World) -> None:
-    world.share = 0.25
-    sent = [world.leader.submit(query(f"let v{n} = 1\n{INVOICE % 225}")) for n in range(4)]
-    world.cluster.pump()
-    assert not all(sent)
+def test_waiting_writes_move_to_the_next_leader(world: World) -> None:
+    sent = world.send(INVOICE % 100, 4)
+    world.iterate()
+    assert not any(sent)
     world.leader.member.transfer_leadership()
 
     assert {1, 2, 3, 4} == set(map(value, world.finish(sent)))
 
 
-@pytest.mark.parametrize(("share", "expected_ms"), [(1, 60), (0.25, 210), (0.01, 510)])
-def test_preempted_query_gets_more_time_up_to_a_limit(
-    share: float, expected_ms: int, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("paused_max", [3, 64])
+def test_paused_evaluations_are_bounded(
+    world: World, monkeypatch: pytest.MonkeyPatch, paused_max: int
 ) -> None:
-    elapsed_ms = 0
-    clock = Clock(lambda: elapsed_ms / 1000)
-    monkeypatch.setattr(clock, "working_s", lambda: share * elapsed_ms / 1000)
-    limit = EvaluationLimit(LoopGuard(clock), Call())
+    monkeypatch.setattr(pauses, "PAUSED_MAX", paused_max)
+    sent = world.send(SUM % 100, 20)
+    counts = []
+    while not all(sent):
+        world.iterate()
+        counts.append(len(world.leader.state.run_queue.evaluations.paused))
+        if world.leader.workers.jobs:
+            world.leader.workers.evaluate()()
 
-    with suppress(OverBudget):
-        while (elapsed_ms := elapsed_ms + 1) < 1000:
-            limit.check()
+    assert min(paused_max, OTHER_PLACES) <= max(counts) <= min(paused_max, OTHER_PLACES + 4)
+    assert [100] * 20 == [value(outcome) for (outcome,) in sent]
 
-    assert pytest.approx(expected_ms, abs=3) == elapsed_ms
+
+def test_small_write_does_not_wait_for_a_member_that_is_full_of_paused_reads(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(pauses, "PAUSED_MAX", 2)
+    sent = world.send(SUM % 250, 2)
+    world.iterate()
+
+    assert world.latency_s(VISIT) < 0.05
+    assert not any(sent)
+
+
+def test_queries_that_are_expected_to_pause_wait_before_they_start(world: World) -> None:
+    world.latency_s(SUM % 50)
+    before = world.evaluations("fold")
+    world.finish(world.send(SUM % 50, 20))
+
+    assert 20 == world.evaluations("fold") - before
+
+
+@pytest.mark.parametrize(("count", "jobs"), [(1, 0), (2, 1)])
+def test_memory_of_paused_evaluations_is_bounded(world: World, count: int, jobs: int) -> None:
+    bytes_per_s = 0.6 * PAUSED_BYTES_MAX / 0.1
+    world.leader.state.run_queue.evaluations.memory_bytes = lambda: int(world.cpu_s * bytes_per_s)
+    world.send(SUM % 100, count)
+    world.cluster.pump()
+
+    assert jobs == len(world.leader.workers.jobs)
+
+
+def test_memory_of_other_work_does_not_stop_a_paused_evaluation(world: World) -> None:
+    sizes_bytes = [0]
+    world.leader.state.run_queue.evaluations.memory_bytes = lambda: sizes_bytes[0]
+    (sent,) = world.send(SUM % 250, 1)
+    while not (sent or world.leader.workers.jobs):
+        world.iterate()
+        sizes_bytes[0] += PAUSED_BYTES_MAX
+
+    assert [200] == statuses([*sent])
 
 
 def test_tenant_with_one_long_item_at_a_time_gets_an_equal_share() -> None:
     queue = FairQueue[float]()
-    spent_ms = Counter[int]()
+    spent_ms = Counter[object]()
     queue.push((1,), 0.05)
     queue.push((2,), 0.001)
     for _ in range(2000):

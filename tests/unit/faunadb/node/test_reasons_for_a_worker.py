@@ -54,7 +54,7 @@ def article(language: str, size_bytes: int) -> str:
 def start(size: int) -> Host:
     cluster = Cluster(size)
     for host in cluster.hosts:
-        host.state.run_queue.guard.memory_bytes = lambda: 0
+        host.state.run_queue.evaluations.memory_bytes = lambda: 0
     leader = cluster.elect()
     leader.data('Collection.create({name: "A", indexes: {byN: {terms: [{field: ".n"}]}}}).name')
     return leader

@@ -68,12 +68,8 @@ class FakeTip:
         self.removal_steps: list[Evaluated | RemoveVersions] = []
         self.entries: list[tuple[Index, Payload]] = []
 
-    def evaluate(self, write: Call, ts: int, *, after_conflict: bool = False) -> Evaluated:
-        if self.result is None:
-            raise OverBudget
-        if isinstance(self.result, FaunaError):
-            raise self.result
-        return self.result
+    def evaluate(self, write: Call, ts: int, *, may_pause: bool = True) -> Evaluated | Exception:
+        return self.result or OverBudget()
 
     def evaluate_in_worker(
         self,
@@ -122,8 +118,11 @@ class Clock:
     def __init__(self) -> None:
         self.s = 100.0
 
-    def working_s(self) -> float:
+    def cpu_s(self) -> float:
         return self.monotonic_s()
+
+    def disk_wait_s(self) -> float:
+        return 0.0
 
     def monotonic_s(self) -> float:
         return self.s
@@ -136,6 +135,7 @@ class LeaderHarness:
     """A `Leader` whose clock, log and disk space the test controls."""
 
     term = TERM
+    transferring_to = 0
 
     def __init__(self, *, granted: bool = True) -> None:
         self.clock, self.wall_us, self.log_last = Clock(), NOW_US, BASE

@@ -33,7 +33,7 @@ def test_retry_gets_its_stored_result_while_the_workers_refuse(
     created = one.data("A.create({}).id", request=request(one))
     monkeypatch.setattr(type(one.workers), "waiting_count", 1)
     monkeypatch.setattr(one.workers, "refusal", lambda _: REFUSAL)
-    monkeypatch.setattr(one.state.run_queue.costs, "expects_worker", lambda _: True)
+    monkeypatch.setattr(one.state.run_queue.costs, "expected_s", lambda *_: 1.0)
 
     assert REFUSAL is one.execute("A.create({}).id")
     assert created == one.data("A.create({}).id", request=request(one), attempt=2)

@@ -14,7 +14,7 @@ from faunadb.fql.catalog import system_collections
 from faunadb.fql.runtime.budget import OverBudget
 from faunadb.model.codec import PasswordCheck
 from faunadb.node.call import Call
-from faunadb.node.overload.loop_guard import EvaluationLimit
+from faunadb.node.overload.pauses import NoPlace
 from faunadb.node.requests import Caller
 from faunadb.node.state.password_offload import PAUSE_S
 from faunadb.node.workers.jobs import WorkerDied
@@ -152,12 +152,12 @@ def test_password_that_was_not_supplied_is_checked_in_a_worker(
     assert 1 == outcome.password_checks.count(PasswordCheck("/", 1, matched=False))
 
 
-@pytest.mark.parametrize("next_attempt", ["in a worker", "after a cooldown"])
+@pytest.mark.parametrize("next_attempt", ["in a worker", "when it has a place"])
 def test_abandoned_evaluation_reports_its_wrong_password_once(
     site: Site, monkeypatch: pytest.MonkeyPatch, next_attempt: str
 ) -> None:
     add_secret = system_collections.add_secret
-    failures = [OverBudget("time")]
+    failures = [OverBudget("time") if next_attempt == "in a worker" else NoPlace("time")]
 
     def fail_once(*arguments: Any) -> Any:
         if failures:
@@ -165,7 +165,6 @@ def test_abandoned_evaluation_reports_its_wrong_password_once(
         return add_secret(*arguments)
 
     monkeypatch.setattr(system_collections, "add_secret", fail_once)
-    monkeypatch.setattr(EvaluationLimit, "may_wait", lambda *_: next_attempt != "in a worker")
     text = "Credential(1)!.verify('wrong')\nKey.create({ role: 'server' })"
     outcome = site.run(site.follower, query(text))
     later = site.run(site.follower, query("User.create({})"))

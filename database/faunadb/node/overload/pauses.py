@@ -1,0 +1,329 @@
+"""Evaluations that pause, so that the event loop can do other work between their turns.
+
+Each evaluation runs on a greenlet. The query engine only calls `TimeLimit.check`, which switches
+back to the event loop when the turn is over. Most queries end in their first turn. A paused one
+holds no reader of the store: it opens a new one in each turn, and reads at its original timestamp.
+See safety rules 29 and 51 in `docs/internals/safety.md`.
+
+Note: anything can happen during a pause. An evaluation must not change state that it shares with
+others across a check, nor iterate over such state.
+"""
+
+import math
+from collections import Counter
+from collections.abc import Callable, Hashable
+from contextlib import AbstractContextManager, ExitStack
+from typing import Any, Generic, NoReturn, TypeVar, TypeVarTuple, cast
+
+from greenlet import getcurrent, greenlet
+
+from faunadb.errors import DeadlineExceeded, FaunaError, InvalidRequest, TooManyPending
+from faunadb.fql.runtime.budget import OverBudget
+from faunadb.node.call import Call
+from faunadb.node.overload.backlog import Lane
+from faunadb.node.overload.costs import WRITES, Costs, Group, ceiling_s
+from faunadb.node.requests import CANCELLED, Query
+from faunadb.node.tenants.fair_queue import FairQueue, Path
+from faunadb.ports import Clock
+from faunadb.store.keyspace.ports import Reader
+
+SLICE_S = 0.01  # the time for one kind of work in an iteration of the event loop
+FIRST_TURN_S = 0.005
+TURN_S = 0.002
+# The paused evaluations that a group may have. When it has that many, its other calls wait.
+PLACES: dict[Hashable, int] = {WRITES: 1, Lane.MODERATE: 4, Lane.COSTLY: 4}
+OTHER_PLACES = 8  # These groups never wait, because their calls are not expected to pause.
+PAUSED_MAX = 128  # Further evaluations move to a worker.
+PAUSED_BYTES_MAX = 16 * 1024 * 1024
+_TOO_SLOW = (
+    "The query did not finish within its timeout. Nothing was applied. Process less data per "
+    "query, or raise the query timeout."
+)
+T = TypeVar("T")
+Arguments = TypeVarTuple("Arguments")
+Failure = OverBudget | FaunaError
+
+
+class TimeLimit:
+    """The limit on work that cannot pause. `now_s` is a monotonic clock.
+
+    The operating system can preempt the process at any moment, and short work should not fail
+    because of that. The first overrun therefore only restarts the limit.
+    """
+
+    __slots__ = ("_has_restarted", "now_s", "until_s")
+
+    def __init__(self, now_s: Callable[[], float]) -> None:
+        self.now_s = now_s
+        self.until_s = now_s() + SLICE_S
+        self._has_restarted = False
+
+    def check(self) -> None:
+        """Call `overrun` if the time has run out."""
+        if self.now_s() >= self.until_s:
+            self.overrun()
+
+    def overrun(self) -> None:
+        """Postpone `until_s`, or raise `OverBudget` if no time is left."""
+        if self._has_restarted:
+            raise OverBudget("time")
+        self._has_restarted = True
+        self.until_s = self.now_s() + SLICE_S
+
+
+class NoPlace(OverBudget):
+    """An evaluation could not pause. Its call should wait in the queue, and start again."""
+
+
+class _NoReader:
+    """The reader of a stopped evaluation, whose code may catch `OverBudget` and try another way."""
+
+    def __getattr__(self, _: str) -> NoReturn:
+        raise OverBudget("time")
+
+
+class Evaluation(TimeLimit, Generic[T]):
+    """One evaluation of `call` on the event loop. `stored` is the reader of its current turn.
+
+    The engine sets `around_pause`, which must call its argument to pause and to get the next
+    reader. The owner of a paused evaluation sets two functions. `open_store` opens that reader, or
+    raises `OverBudget` or `TooManyPending` if the snapshot is gone. `done` gets the outcome.
+    """
+
+    around_pause: Callable[[Callable[[], Reader]], None] | None = None
+    open_store: Callable[[], AbstractContextManager[Reader]]
+    done: Callable[[T | Failure], None]
+    stack: greenlet
+    path: Path  # in the queues, once it has paused
+    ceiling_s = math.inf  # for its CPU time and its waits for the disk together
+    leave_s = math.inf  # It moves to a worker at this monotonic time.
+    stop: Failure | None = None  # the outcome, once it must not continue
+    size_bytes = 0  # by which the process has grown in its turns
+    _outcome: T | Failure | None = None
+    _opened: ExitStack | None = None
+    _work_s = 0.0
+    # These measurements of the whole thread move forward by what others use during the pauses.
+    _disk_from_s: float | None = None
+    _others_bytes = 0
+
+    def __init__(self, owner: "Evaluations", call: Call, stored: Reader) -> None:
+        self.owner = owner
+        self.call = call
+        self.stored = stored
+        self.now_s = owner.now_s
+        self.until_s = self.now_s() + FIRST_TURN_S
+        self._cpu_from_s = owner.clock.cpu_s()
+        # Measuring the memory before every evaluation would slow the short ones.
+        self._first_bytes = self.memory_bytes() if owner.paused else 0
+
+    def cpu_s(self) -> float:
+        """Return the CPU time of its turns so far."""
+        return self.owner.clock.cpu_s() - self._cpu_from_s
+
+    def memory_bytes(self) -> int:
+        """Return the memory of the process, without its growth during the pauses."""
+        measure = self.owner.memory_bytes
+        return measure() - self._others_bytes if measure else 0
+
+    def overrun(self) -> None:
+        """Pause until the next turn. Raises `OverBudget` after a `stop`, and at the ceiling."""
+        if self.stop is None:
+            assert self.around_pause is not None
+            self.around_pause(self._pause)
+        if self.stop is not None or self._work_s >= self.ceiling_s:
+            self.until_s = 0.0
+            raise OverBudget("time")
+
+    def run(self, work: Callable[..., T], arguments: tuple[Any, ...]) -> None:
+        """Do all of `work`. This runs on `stack`."""
+        try:
+            result = work(self, *arguments)
+            self._outcome = self.stop or result
+        except (OverBudget, InvalidRequest, TooManyPending) as error:
+            error.__context__ = None  # Its frames refer to the objects that keep this outcome.
+            self._outcome = self.stop or error.with_traceback(None)
+        finally:
+            self.around_pause = None  # It refers to this object.
+            if self._opened is not None:
+                self._opened.close()
+
+    def switch(self, *arguments: object) -> "T | Failure | Evaluation[T]":
+        """Run one turn. Return the outcome, or this object if it has paused."""
+        self.stack.switch(*arguments)
+        outcome, self._outcome = self._outcome, None
+        return self if outcome is None else outcome
+
+    def _pause(self) -> Reader:
+        self._opened = self._opened or ExitStack()
+        self._opened.close()
+        self.stored = cast("Reader", _NoReader())
+        self._wait_for_turn()
+        if self.stop is None:
+            try:
+                self.stored = self._opened.enter_context(self.open_store())
+            except (OverBudget, TooManyPending) as error:
+                self.stop = error.with_traceback(None)
+        return self.stored
+
+    def _wait_for_turn(self) -> None:
+        """Switch to the event loop, and leave what it uses meanwhile out of the measurements."""
+        clock = self.owner.clock
+        cpu_s = self.cpu_s()
+        disk_s = 0.0 if self._disk_from_s is None else clock.disk_wait_s() - self._disk_from_s
+        own_bytes = self.memory_bytes()
+        self._work_s = cpu_s + disk_s
+        self._first_bytes = self._first_bytes or own_bytes
+        self.size_bytes = max(0, own_bytes - self._first_bytes)
+        _switch_back()
+        self.until_s = self.now_s() + TURN_S
+        self._cpu_from_s = clock.cpu_s() - cpu_s
+        self._disk_from_s = clock.disk_wait_s() - disk_s
+        self._others_bytes += self.memory_bytes() - own_bytes
+
+
+class Evaluations:
+    """Starts the evaluations of one member, and gives turns to those that have `paused`.
+
+    `now_s` is the clock that ends turns. `memory_bytes` returns the memory of the process. Without
+    it, a query has no reserve of steps. `taken` counts the places of each group that are in use.
+    """
+
+    def __init__(self, clock: Clock, costs: Costs) -> None:
+        self.clock = clock
+        self.costs = costs
+        self.now_s = clock.monotonic_s
+        self.memory_bytes: Callable[[], int] | None = None
+        self.paused: list[Evaluation[Any]] = []
+        self.taken = Counter[Group]()
+        self.pauses_total = 0
+        self._turns = FairQueue[Evaluation[Any]]()
+        self._idle: greenlet | None = None
+        self._idle_since_s = 0.0  # the end of the last turn
+
+    def start(
+        self,
+        call: Call,
+        stored: Reader,
+        work: Callable[[Evaluation[T], *Arguments], T],
+        *arguments: *Arguments,
+        may_pause: bool = True,
+    ) -> T | Failure | Evaluation[T]:
+        """Give `work` its first turn. Return its outcome, or the evaluation if it has paused."""
+        evaluation: Evaluation[T] = Evaluation(self, call, stored)
+        evaluation.stack = self._idle or _new_stack()
+        self._idle = None
+        outcome = evaluation.switch(evaluation, work, arguments)
+        if outcome is evaluation:
+            evaluation.path = self.costs.path(call, *self.costs.place(call))
+            may_pause &= len(self.paused) < PAUSED_MAX
+            if may_pause and self._has_place(evaluation.path[0]):
+                self._add(evaluation)
+                return outcome
+            call.lacked_place |= may_pause
+            evaluation.stop = NoPlace("time") if may_pause else OverBudget("time")
+            outcome = evaluation.switch()
+        self._idle = evaluation.stack
+        return outcome
+
+    def is_full(self, group: Hashable) -> bool:
+        """Return whether the calls of a group must wait for a paused evaluation to end."""
+        return isinstance(group, Group) and group.kind in PLACES and not self._has_place(group)
+
+    def release(self, group: Group) -> None:
+        """Free a place that was added to `taken`."""
+        self.taken[group] -= 1
+        if not self.taken[group]:
+            del self.taken[group]
+
+    def take_turns(self, charge: Callable[[Path, float], None]) -> None:
+        """Continue the paused evaluations, and `charge` each turn to its path.
+
+        They get one turn, or as much time as other work has had since their last one. A paused
+        write therefore ends soon even if the member is saturated.
+        """
+        self._stop_overdue()
+        now_s = self.now_s()
+        until_s = now_s + min(now_s - self._idle_since_s, SLICE_S)
+        while self.paused:
+            path, evaluation = self._turns.pop()
+            if evaluation not in self.paused:
+                continue
+            self._take_turn(evaluation)
+            self._idle_since_s = self.now_s()
+            self._turns.charge(path, self._idle_since_s - now_s)
+            charge(path, self._idle_since_s - now_s)
+            now_s = self._idle_since_s
+            if now_s + TURN_S > until_s:
+                break
+
+    def cancel(self, query: Query) -> None:
+        """Stop the paused evaluation of this very `query` object, if there is one."""
+        for evaluation in self.paused:
+            evaluation.call.is_cancelled |= evaluation.call.query is query
+
+    def close(self) -> None:
+        """Unwind all paused evaluations without an outcome, because the member has stopped."""
+        for evaluation in list(self.paused):
+            evaluation.stop = OverBudget("time")
+            evaluation.switch()
+            self._remove(evaluation)
+
+    def _has_place(self, group: Group) -> bool:
+        return self.taken[group] < PLACES.get(group.kind, OTHER_PLACES)
+
+    def _add(self, evaluation: Evaluation[Any]) -> None:
+        evaluation.ceiling_s = ceiling_s(evaluation.call.query)
+        if not self.paused:
+            self._idle_since_s = self.now_s()
+        self.paused.append(evaluation)
+        self.taken[evaluation.path[0]] += 1
+        self._turns.push(evaluation.path, evaluation)
+        self.pauses_total += 1
+
+    def _remove(self, evaluation: Evaluation[Any]) -> None:
+        self.paused.remove(evaluation)
+        self.release(evaluation.path[0])
+        self._idle = evaluation.stack
+        if not self.paused:
+            self._turns = FairQueue()
+
+    def _stop_overdue(self) -> None:
+        """End the evaluations that must not continue, without waiting for their turns."""
+        now_s = self.clock.monotonic_s()
+        if sum([each.size_bytes for each in self.paused]) > PAUSED_BYTES_MAX:
+            max(self.paused, key=lambda each: each.size_bytes).stop = OverBudget("memory")
+        for evaluation in list(self.paused):
+            if evaluation.call.is_cancelled:
+                evaluation.stop = DeadlineExceeded(CANCELLED)
+            elif now_s >= evaluation.call.deadline_s:
+                evaluation.stop = DeadlineExceeded(_TOO_SLOW)
+            elif now_s >= evaluation.leave_s:
+                evaluation.stop = OverBudget("time")
+            if evaluation.stop is not None:
+                self._take_turn(evaluation)
+
+    def _take_turn(self, evaluation: Evaluation[Any]) -> None:
+        outcome = evaluation.switch()
+        if outcome is evaluation:
+            self._turns.push(evaluation.path, evaluation)
+        else:
+            self._remove(evaluation)
+            evaluation.done(outcome)
+
+
+def _new_stack() -> greenlet:
+    stack = greenlet(_serve)
+    stack.switch()
+    return stack
+
+
+def _serve() -> None:
+    """Run one evaluation after another. An idle greenlet refers to none of their objects."""
+    while True:
+        Evaluation.run(*_switch_back())
+
+
+def _switch_back() -> Any:
+    parent = getcurrent().parent
+    assert parent is not None
+    return parent.switch()
