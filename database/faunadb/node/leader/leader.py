@@ -511,7 +511,9 @@ class Leader:
             ts = self.timestamps.issue_after_gap(now_us, reads_count)
             if not isinstance(outcome, Evaluated) or self._is_valid(outcome, ts):
                 self._on_evaluated(write, outcome, ts, attempt.attempts_left)
-            elif self._clock.monotonic_s() < self._next_alone_s:
+            elif not write.has_conflicted or self._clock.monotonic_s() < self._next_alone_s:
+                # If it moved to a worker at once, its result would send the next write there.
+                write.has_conflicted = True
                 self._run_queue.enqueue([write], self._write_in_turn)
             else:
                 ts = self.timestamps.issue_after_gap(now_us, reads_count + READS_WHILE_ALONE)

@@ -305,6 +305,8 @@ def test_write_that_is_evaluated_alone_holds_the_others_only_briefly(world: Worl
     world.evaluations.now_s = stepping_clock(1)
     world.leader.clock.cpu_s = float  # type: ignore[method-assign]
     world.leader.submit(query(COPY, caller=SHOP))
+    (write,) = world.leader.member.router.admitted()
+    write.has_conflicted = True
     world.cluster.now_s += 2
     while not leader._is_staging:
         world.leader.member.end_batch()
