@@ -57,6 +57,11 @@ spec:
         - rule: self.metadata.name.size() <= 63
           message: >-
             the name must be at most 63 characters long, because it is used as a label
+        - rule: >-
+            self.spec.clusterRef.name == oldSelf.spec.clusterRef.name || (has(oldSelf.status)
+            && has(oldSelf.status.cluster))
+          message: >-
+            clusterRef can be changed only after the operator has set status.cluster
         properties:
           apiVersion:
             description: The API group and version of this resource.
@@ -75,7 +80,10 @@ spec:
             properties:
               clusterRef:
                 description: >-
-                  The FaunaCluster that holds the database. It cannot be changed.
+                  The FaunaCluster that holds the database. Changing it completes a move, and
+                  takes effect only once a FaunaRestore with `source.readOnlySince` has put
+                  the database there. The operator then writes new keys to the Secrets, and
+                  disables the former database. It deletes no data.
                 type: object
                 required:
                 - name
@@ -97,9 +105,6 @@ spec:
                     - rule: self == ''
                       message: >-
                         remove this field, and write clusterRef.name as NAMESPACE/NAME
-                x-kubernetes-validations:
-                - rule: self == oldSelf
-                  message: clusterRef cannot be changed; create another FaunaDatabase
               name:
                 description: >-
                   The name of the child database. An existing database of this name is adopted.
@@ -155,8 +160,8 @@ spec:
               confirm:
                 description: >-
                   The code from `status.consent`, which allows one schema change that discards
-                  data, or gives up a database that is gone. It confirms nothing else and is
-                  valid for no other object, so it can stay in the manifest.
+                  data or follows a restore, or gives up a database that is gone. It confirms
+                  nothing else and is valid for no other object, so it can stay in the manifest.
                 type: string
                 maxLength: 48
                 pattern: ^[a-z][-a-z]*-[0-9a-f]{10}$
@@ -296,11 +301,25 @@ spec:
                 description: The `metadata.generation` that this status describes.
                 type: integer
                 format: int64
+              cluster:
+                description: >-
+                  The cluster that has the database. It differs from `spec.clusterRef` until
+                  a move is complete.
+                type: string
+                maxLength: 104
+                pattern: ^([a-z0-9]([-a-z0-9]*[a-z0-9])?/)?[a-z0-9]([-a-z0-9]*[a-z0-9])?$
               databaseID:
                 description: >-
                   The `global_id` of the database that this resource manages. The operator continues
-                  with another database of the same name only after `spec.confirm`.
+                  with another database of the same name only if a FaunaRestore has put it in
+                  that one's place, or after `spec.confirm`.
                 type: string
+              schemaHeld:
+                description: >-
+                  True from a restore of the database until its schema matches the files. Meanwhile,
+                  every schema change needs `spec.confirm`, because it may be the mistake that
+                  the restore has undone.
+                type: boolean
               mode:
                 description: 'The database''s own mode: ReadWrite, ReadOnly or Disabled.'
                 type: string

@@ -32,6 +32,10 @@ spec:
     - name: Age
       type: date
       jsonPath: .metadata.creationTimestamp
+    - name: Database
+      type: string
+      priority: 1
+      jsonPath: .status.database.path
     - name: Index
       type: integer
       priority: 1
@@ -59,9 +63,9 @@ spec:
     schema:
       openAPIV3Schema:
         description: >-
-          A FaunaRestore restores a backup, in place or into a new cluster, or recovers a cluster
-          that has lost its quorum from a surviving member. It runs once and never deletes a
-          volume.
+          A FaunaRestore restores a cluster in place or as a new cluster, restores one database
+          into a running cluster, or recovers a cluster that has lost its quorum from a surviving
+          member. It runs once and never deletes a volume or a database.
         type: object
         required:
         - spec
@@ -94,8 +98,8 @@ spec:
               source:
                 description: >-
                   The data to restore. Set exactly one of `backupRef`, `storeRef` and `survivingMember`.
-                  With only `storeRef`, an in-place restore uses the backups that have the target's
-                  name.
+                  With only `storeRef`, a restore in place or of a database uses the backups
+                  that have the name of the target cluster.
                 type: object
                 properties:
                   storeRef:
@@ -214,6 +218,29 @@ spec:
                       Seed a standby of the cluster in `storeRef` instead of restoring a primary.
                       The operator sets this to reseed a standby.
                     type: boolean
+                  database:
+                    description: >-
+                      The path of the one child database to restore with its descendants, such
+                      as `shop`, or `namespace_web/shop` for a tenant's. Requires `target.database`.
+                    type: string
+                    maxLength: 1024
+                    pattern: ^[A-Za-z_][A-Za-z0-9_]*(/[A-Za-z_][A-Za-z0-9_]*)*$
+                  readOnlySince:
+                    description: >-
+                      Makes the restore a move. Set it to `status.modeChangeTime` of the read-only
+                      FaunaDatabase. The restore waits until the store has that transaction,
+                      and fails if the mode has changed since. The result accepts the JWTs of
+                      its source, and is read-only until the FaunaDatabase changes to it.
+                    type: string
+                    format: date-time
+                  tenantUID:
+                    description: >-
+                      The UID of the namespace that owned the database at the restored time.
+                      You need it only to give a tenant the data of another namespace with the
+                      same name, such as its predecessor.
+                    type: string
+                    maxLength: 36
+                    pattern: ^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$
                 x-kubernetes-validations:
                 - rule: >-
                     [has(self.backupRef), has(self.storeRef), has(self.survivingMember)].exists_one(x,
@@ -232,9 +259,19 @@ spec:
                     !has(self.survivingMember) || (!has(self.targetTime) && !has(self.targetIndex))
                   message: >-
                     targetTime and targetIndex require a backup and cannot be used with survivingMember
+                - rule: >-
+                    has(self.database) || (!has(self.readOnlySince) && !has(self.tenantUID))
+                  message: readOnlySince and tenantUID require database
+                - rule: >-
+                    !has(self.readOnlySince) || (has(self.storeRef) && !has(self.backupID) &&
+                    !has(self.manifestSHA256) && !has(self.targetTime) && !has(self.targetIndex))
+                  message: >-
+                    readOnlySince requires storeRef, and cannot be combined with backupID, manifestSHA256,
+                    targetTime or targetIndex
               target:
                 description: >-
-                  Where to restore the data. Set exactly one of `inPlace` and `newCluster`.
+                  Where to restore the data. Set exactly one of `inPlace`, `newCluster` and
+                  `database`.
                 type: object
                 properties:
                   inPlace:
@@ -306,14 +343,60 @@ spec:
                           It never allows an earlier cluster of the same name to be selected.
                         type: boolean
                         default: false
+                  database:
+                    description: >-
+                      Load `source.database` into a running cluster, without its keys and tokens.
+                      Replacing an existing database requires `spec.confirm`. That database
+                      is renamed, disabled and kept until you delete it.
+                    type: object
+                    required:
+                    - clusterRef
+                    properties:
+                      clusterRef:
+                        description: >-
+                          The FaunaCluster that gets the database. It must be a primary at feature
+                          level 2.
+                        type: object
+                        required:
+                        - name
+                        properties:
+                          name:
+                            description: The name of a FaunaCluster in the same namespace.
+                            type: string
+                            pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                            minLength: 1
+                            maxLength: 40
+                      path:
+                        description: >-
+                          The path that the database gets. The default is `source.database`.
+                          Its parent must exist, except that of a namespace which `spec.sharing`
+                          of the cluster allows.
+                        type: string
+                        maxLength: 1024
+                        pattern: ^[A-Za-z_][A-Za-z0-9_]*(/[A-Za-z_][A-Za-z0-9_]*)*$
+                      allowSourceJWTs:
+                        description: >-
+                          Lets a copy accept the JWTs that were issued for its source. A move
+                          and a database that returns to its own path always accept them.
+                        type: boolean
+                        default: false
+                      acceptDataLoss:
+                        description: >-
+                          Lets a restore of `latest` leave out known writes that cannot be restored.
+                          It does not allow a database to be replaced.
+                        type: boolean
+                        default: false
                 x-kubernetes-validations:
-                - rule: has(self.inPlace) != has(self.newCluster)
-                  message: target must set exactly one of inPlace and newCluster
+                - rule: >-
+                    [has(self.inPlace), has(self.newCluster), has(self.database)].exists_one(x,
+                    x)
+                  message: >-
+                    target must set exactly one of inPlace, newCluster and database
               confirm:
                 description: >-
-                  The code from `status.consent`, which an in-place restore waits for. A FaunaRestore
-                  that is created with a code fails, so a manifest that is applied again has
-                  no effect.
+                  The code from `status.consent`, which a restore needs to replace a cluster's
+                  data or a database. A FaunaRestore that is created with a code fails, so a
+                  manifest that is applied again has no effect.
                 type: string
                 maxLength: 48
                 pattern: ^[a-z][-a-z]*-[0-9a-f]{10}$
@@ -343,9 +426,12 @@ spec:
               message: >-
                 confirm cannot be changed once it is set; to cancel, delete the FaunaRestore
             - rule: >-
-                !has(self.confirm) || (has(self.target.inPlace) && !self.dryRun)
+                !has(self.confirm) || (!has(self.target.newCluster) && !self.dryRun)
               message: >-
-                confirm requires target.inPlace, and cannot be combined with dryRun
+                confirm requires target.inPlace or target.database, and cannot be combined with
+                dryRun
+            - rule: has(self.source.database) == has(self.target.database)
+              message: source.database and target.database must be set together
             - rule: >-
                 !has(self.source.survivingMember) || has(self.target.inPlace)
               message: source.survivingMember requires target.inPlace
@@ -372,6 +458,7 @@ spec:
                 - AwaitingConsent
                 - SafetyBackup
                 - Creating
+                - Loading
                 - Accepted
                 - Fencing
                 - Restoring
@@ -392,8 +479,8 @@ spec:
                 format: date-time
               consent:
                 description: >-
-                  What an in-place restore would lose, and the code for `spec.confirm` that
-                  lets it proceed.
+                  What the restore would replace, and the code for `spec.confirm` that lets
+                  it proceed.
                 type: object
                 required:
                 - code
@@ -430,9 +517,9 @@ spec:
                     format: date-time
               startBy:
                 description: >-
-                  The time after which the restore fails instead of stopping the members. It
-                  is the expiry of the consent, and is extended for a safety backup that is
-                  running.
+                  The time after which the restore fails instead of stopping the members or
+                  starting to load a database. It is the expiry of the consent, and is extended
+                  for a safety backup that is running.
                 type: string
                 format: date-time
               source:
@@ -505,6 +592,34 @@ spec:
                 description: >-
                   The name of the FaunaBackup that was taken before the data was replaced.
                 type: string
+              database:
+                description: The database that is restored, and the one that it replaces.
+                type: object
+                properties:
+                  path:
+                    description: The path of the database in the target cluster.
+                    type: string
+                  id:
+                    description: >-
+                      The `global_id` of the restored database, once it has been published.
+                    type: string
+                  audience:
+                    description: The audience of the JWTs that the restored database accepts.
+                    type: string
+                  replacedID:
+                    description: >-
+                      The `global_id` of the database that had the path when the restore started.
+                      No other database is replaced.
+                    type: string
+                  replacedName:
+                    description: >-
+                      The name under which the replaced database is kept, in the same parent.
+                    type: string
+                  tenantUID:
+                    description: >-
+                      The UID of the namespace that owns the target, if that is a tenant's.
+                      The restore fails if the owner changes.
+                    type: string
               conditions:
                 description: >-
                   The restore's conditions. Ready is true once it has completed. Until then,

@@ -17,7 +17,7 @@ from devcluster.commands import wait_for
 from devcluster.deploy import Database
 from devcluster.paths import REPOSITORY
 from fauna_operator.model.conditions import ready_condition
-from fauna_operator.runtime.tenant_ownership import parent_name
+from fauna_operator.model.tenant_ownership import parent_name
 
 pytestmark = pytest.mark.e2e
 

@@ -37,7 +37,11 @@ _OUTLINE = {
         "deletionPolicy": None,
         "deletionProtection": None,
         "name": None,
-        "target": {"inPlace": {"clusterRef": _NAME}, "newCluster": _NAME},
+        "target": {
+            "inPlace": {"clusterRef": _NAME},
+            "newCluster": _NAME,
+            "database": {"clusterRef": _NAME},
+        },
         "template": {"spec": {"clusterRef": _NAME}},
     },
     "status": {"phase": None, "clusterID": None, "databaseID": None, "internal": {"primary": None}},

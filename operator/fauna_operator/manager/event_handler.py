@@ -21,6 +21,7 @@ from fauna_operator.model.enums import RestorePhase
 from fauna_operator.model.names import BACKUP, CLUSTER, JOB_NAME, SCHEDULE
 from fauna_operator.model.objects import Key, Object
 from fauna_operator.model.references import STORE_KIND
+from fauna_operator.model.restores import target_cluster
 from fauna_operator.runtime.change_tracker import ChangeTracker, ObjectRef
 from fauna_operator.runtime.workqueue import WorkQueue
 
@@ -167,8 +168,7 @@ def _cluster_key(kind: str, item: Mapping[str, Any]) -> Key:
         case "FaunaScheduledBackup":
             name = spec["template"]["spec"]["clusterRef"]["name"]
         case "FaunaRestore":
-            target = spec["target"]
-            name = (target.get("newCluster") or target["inPlace"]["clusterRef"])["name"]
+            name = target_cluster(spec["target"])
         case _:
             name = metadata.get("labels", {}).get(CLUSTER, NO_CLUSTER)
     return metadata["namespace"], name

@@ -21,6 +21,7 @@ from fauna_operator.controllers.cluster.fleet import Fleet
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.controllers.database.reconciler import DatabaseReconciler
 from fauna_operator.controllers.job.reconciler import JobReconciler
+from fauna_operator.controllers.restore.destination import read_destination
 from fauna_operator.controllers.restore.reconciler import RestoreReconciler
 from fauna_operator.controllers.role_change.reconciler import RoleChangeReconciler
 from fauna_operator.controllers.schedule.reconciler import ScheduleReconciler
@@ -145,7 +146,15 @@ def _work_queue(
             ),
             "FaunaBackup": lambda key: BackupReconciler(kube, locks, key, clock, policy=policy),
             "FaunaObjectStore": lambda key: StoreReconciler(kube, key, policy=policy),
-            "FaunaRestore": lambda key: RestoreReconciler(kube, key, queue.wake, policy=policy),
+            "FaunaRestore": lambda key: RestoreReconciler(
+                kube,
+                key,
+                queue.wake,
+                read_destination=partial(
+                    read_destination, DatabaseClient(admin_session, key[0]), gate
+                ),
+                policy=policy,
+            ),
             "FaunaRoleChange": lambda key: RoleChangeReconciler(kube, key, clock, policy=policy),
             "FaunaScheduledBackup": lambda key: ScheduleReconciler(kube, key, clock, policy=policy),
             "Job": lambda key: JobReconciler(kube, key, policy=policy),

@@ -53,6 +53,17 @@ class PersistIdentity(msgspec.Struct, frozen=True, tag=True):
         return f"persist identity ({state}, next member ID {identity.next_member_id})"
 
 
+class IssueClientCertificate(msgspec.Struct, frozen=True, tag=True):
+    """Issue the client certificate for one role into the Secret `name`."""
+
+    name: str
+    cluster_id: str
+    role: str
+
+    def __str__(self) -> str:
+        return f"issue certificate {self.name}"
+
+
 class UpdateRestoreStatus(msgspec.Struct, frozen=True, tag=True):
     """Write the status of a FaunaRestore, if it is unchanged since it was observed."""
 

@@ -9,8 +9,9 @@ import msgspec
 
 RENEW_BEFORE_S = 30 * 86_400.0  # certificates last 90 days and are renewed 30 days before expiry
 
-# The roles of client certificates. Members let BACKUP read the data, and REPLAY feed a standby.
-CLIENT_ROLES = BACKUP, REPLAY = ("backup", "replay")
+# The roles of client certificates. Members let BACKUP read the data, REPLAY feed a standby, and
+# LOAD restore one database.
+CLIENT_ROLES = BACKUP, REPLAY, LOAD = ("backup", "replay", "load")
 
 # To a client that asks for this name, the client port presents the member's own certificate instead
 # of the user's.

@@ -15,6 +15,7 @@ from fauna_operator.model.api.common import decode_status, stored_status
 from fauna_operator.model.api.consent import Consent, Loss
 from fauna_operator.model.api.restore import (
     DataLoss,
+    RestoredDatabase,
     RestoreSpec,
     RestoreStatus,
 )
@@ -51,6 +52,12 @@ class BackupInUse(msgspec.Struct, frozen=True):
     cluster_id: str = ""
     backup_id: str = ""
     backup_name: str = ""  # of a FaunaBackup in the reader's namespace
+
+
+def target_cluster(target: Object) -> str:
+    """Return the name of the FaunaCluster in a `spec.target`, which may be only an outline."""
+    existing = target.get("inPlace") or target.get("database")
+    return str((existing["clusterRef"] if existing else target["newCluster"])["name"])
 
 
 def backup_in_use(reader: Object) -> BackupInUse:
@@ -116,8 +123,19 @@ class RestoreRequest(msgspec.Struct, frozen=True):
 
         An in-place restore reports the loss in its consent, or as the result of its dry run.
         """
-        new_cluster = self.spec.target.new_cluster
-        return new_cluster is None or new_cluster.accept_data_loss
+        target = self.spec.target.new_cluster or self.spec.target.database
+        return target is None or target.accept_data_loss
+
+    @property
+    def database_path(self) -> str:
+        """Return the path of the target database, or "" if a whole cluster is restored."""
+        target = self.spec.target.database
+        return target.path or self.spec.source.database if target else ""
+
+    @property
+    def replaced_id(self) -> str:
+        """Return the ID of the database that the restore replaces, or ""."""
+        return self.status.database.replaced_id if self.status.database else ""
 
     @property
     def is_confirmed(self) -> bool:
@@ -127,7 +145,8 @@ class RestoreRequest(msgspec.Struct, frozen=True):
     def subject(self, history: History, role_id: str) -> Subject:
         """Return what the consent is bound to, given the cluster's current history and role."""
         operation = "recover" if self.from_survivor else "restore"
-        return Subject(operation, self.uid, history, role_id, self.status.cluster_uid)
+        target = self.status.cluster_uid + self.replaced_id
+        return Subject(operation, self.uid, history, role_id, target)
 
     def consent_error(self, history: History, role_id: str) -> str:
         """Return why `spec.confirm` or the offered consent can never take effect, or ""."""
@@ -145,7 +164,7 @@ class RestoreRequest(msgspec.Struct, frozen=True):
         return ""
 
     def deadline_error(self, now: float) -> str:
-        """Return why it is too late to stop the members, or ""."""
+        """Return why it is too late to stop the members or to start a load, or ""."""
         start_by = self.status.start_by
         if not start_by or now < epoch(start_by):
             return ""
@@ -165,10 +184,11 @@ class RestoreRequest(msgspec.Struct, frozen=True):
     @property
     def cluster(self) -> str:
         """Return the name of the target FaunaCluster."""
-        if self.spec.target.in_place is not None:
-            return self.spec.target.in_place.cluster_ref.name
-        assert self.spec.target.new_cluster is not None, "the CRD requires exactly one"
-        return self.spec.target.new_cluster.name
+        target = self.spec.target
+        if existing := target.in_place or target.database:
+            return existing.cluster_ref.name
+        assert target.new_cluster is not None, "the CRD requires exactly one"
+        return target.new_cluster.name
 
 
 class RestoreChanges(TypedDict, total=False):
@@ -199,6 +219,7 @@ class RestoreChanges(TypedDict, total=False):
     state_hash: str
     possible_data_loss: DataLoss | None
     safety_backup_name: str
+    database: RestoredDatabase | None
 
 
 def awaiting_consent(subject: Subject, loss: Loss, terms: str, now: float) -> RestoreChanges:

@@ -7,10 +7,12 @@ is owned by its FaunaBackup and is deleted with it.
 import json
 import math
 from collections.abc import Iterable, Mapping
+from fractions import Fraction
 from typing import Any
 
 from fauna_operator.model import ClusterIdentity, Desired, names
 from fauna_operator.model.api.backup import Record, RecordedRetention
+from fauna_operator.model.api.cluster.members import Storage
 from fauna_operator.model.api.cluster.status import cluster_status
 from fauna_operator.model.api.common import has_foreign_status
 from fauna_operator.model.api.stores import BackupStore
@@ -107,16 +109,21 @@ def backup_job(backup: Backup, cluster: SourceCluster, remaining_s: float) -> Ma
 
 
 def _scratch_volume(backup: Backup, cluster: SourceCluster) -> Manifest:
-    """Return the space for the snapshot, and for a second copy if the Job restores one.
+    """Return the space for the snapshot, and for a second copy if the Job restores one."""
+    copies = 2 if backup.spec.verify == "Restore" or _checks_archive(backup, cluster) else 1
+    return scratch_volume(cluster.scratch, copies * quantity(cluster.volume_size))
+
+
+def scratch_volume(volumes: Storage | None, size_bytes: Fraction) -> Manifest:
+    """Return a Job's temporary space: a PVC of the class in `volumes`, or else an `emptyDir`.
 
     The PVC has no cluster label, which would protect it from deletion like that of a member.
     """
-    if cluster.scratch is None:
+    if volumes is None:
         return {"name": "scratch", "emptyDir": {}}
-    copies = 2 if backup.spec.verify == "Restore" or _checks_archive(backup, cluster) else 1
-    size = f"{math.ceil(copies * quantity(cluster.volume_size) / 2**20)}Mi"
     metadata = {"labels": {names.COMPONENT: "scratch"}}
-    claim = {"metadata": metadata, "spec": claim_spec(cluster.scratch, size)}
+    size = f"{math.ceil(size_bytes / 2**20)}Mi"
+    claim = {"metadata": metadata, "spec": claim_spec(volumes, size)}
     return {"name": "scratch", "ephemeral": {"volumeClaimTemplate": claim}}
 
 

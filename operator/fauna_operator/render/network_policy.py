@@ -2,8 +2,8 @@
 
     members, client port   any source, or the operator and `clientPeers`
     members, peer port     the cluster's members
-    members, admin port    the cluster's members, backup Jobs, log archiver and replayer, the
-                           operator, `monitoringPeers` and `extraPeers`
+    members, admin port    the cluster's members, backup and load Jobs, log archiver and replayer,
+                           the operator, `monitoringPeers` and `extraPeers`
     archiver               the operator, `monitoringPeers` and `extraPeers`
 
 No other pod of a cluster listens on a port. The policies say nothing about egress, because a rule
@@ -18,7 +18,7 @@ from typing import Any
 from fauna_operator.model import Desired, names
 from fauna_operator.model.objects import Manifest
 
-ADMIN_COMPONENTS = ("archive", "backup", "member", "replay")
+ADMIN_COMPONENTS = ("archive", "backup", "load", "member", "replay")
 OPERATOR_NAMESPACE = f"{names.GROUP}/operator-namespace"  # an annotation of each policy
 
 # The NetworkPolicyPeers that may connect to a port. None admits every source.

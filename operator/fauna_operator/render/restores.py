@@ -1,11 +1,13 @@
-"""The manifests of the restore Job and of the new PVC that it writes to.
+"""The manifests of the restore Job and its new PVC, and of the Job that loads one database.
 
-The Job is safe to retry. It refuses a data directory that is already initialized, and its commit
-point is the atomic rename of the IDENTITY file.
+The restore Job is safe to retry. It refuses a data directory that is already initialized, and its
+commit point is the atomic rename of the IDENTITY file.
 
 The Job uses the members' node selector and tolerations and has no service account token. Its labels
 differ from a member's, so Services and the PodDisruptionBudget do not select it.
 """
+
+import json
 
 import msgspec
 
@@ -16,13 +18,15 @@ from fauna_operator.model.api.sources import (
     ExternalBackup,
     StandbySource,
 )
-from fauna_operator.model.api.units import whole_seconds
+from fauna_operator.model.api.units import quantity, whole_seconds
+from fauna_operator.model.certificates import LOAD
 from fauna_operator.model.objects import Manifest, Object
 from fauna_operator.model.restores import LATEST, RestoreRequest
 from fauna_operator.model.role_changes import RoleChange
+from fauna_operator.render.backups import SCRATCH, SCRATCH_JOB_TTL_S, scratch_volume
 from fauna_operator.render.customize import pod_template
 from fauna_operator.render.identity import member_pvc
-from fauna_operator.render.pods import DATA_DIR, member_resources
+from fauna_operator.render.pods import DATA_DIR, TLS_DIR, member_resources
 from fauna_operator.render.stores import store_access
 from fauna_operator.render.workloads import PodSettings, command_pod, job
 
@@ -45,6 +49,19 @@ class RestoreJobSpec(msgspec.Struct, frozen=True):
     finished_ttl_s: int | None = None  # None keeps a finished Job
     standby: bool = False  # seed a standby
     is_named: bool = True  # whether the role that the source's store has for this name may count
+
+
+class LoadJobSpec(msgspec.Struct, frozen=True):
+    """The parameters of a Job that loads one database, beyond those in its FaunaRestore."""
+
+    name: str
+    cluster_id: str  # of the target
+    volume_size: str  # of the target's members; "" for the size in its spec
+    # The fields that `Database` documents must have, by path.
+    expected_source: Manifest
+    expected_target: Manifest
+    settings: Manifest  # the fields to override in the restored `Database` document
+    dry_run: bool
 
 
 def restore_pvc(
@@ -227,6 +244,87 @@ def trial_job(desired: Desired, job_spec: RestoreJobSpec) -> Manifest:
     }
     volume: Manifest = {"name": "data", "emptyDir": {"sizeLimit": "64Mi"}}
     return _job(desired, job_spec, arguments, volume)
+
+
+def load_job(desired: Desired, request: RestoreRequest, job_spec: LoadJobSpec) -> Manifest:
+    """Return the Job that loads one database into a running cluster.
+
+    Its pods may overlap, because they continue the same load.
+    """
+    spec, source = desired.spec, request.status.source
+    assert source is not None, "the source is stored when the restore leaves Pending"
+    access = store_access(source.storage.with_keys_of(spec.backup.storage).as_dict, writes=False)
+    flags = [*_source_flags(desired, source), *_load_flags(desired, request, job_spec)]
+    has_pvc = spec.backup.scratch_volume == "StorageClass"
+    size_bytes = quantity(job_spec.volume_size or spec.storage.size)
+    tls = {"secretName": names.client_secret(desired.name, LOAD), "defaultMode": 0o440}
+    pod = command_pod(
+        PodSettings.of_members(spec),
+        ["backup", "restore-database", *access.arguments, *flags],
+        resources=member_resources(spec),
+        volumes=[
+            {"name": "tls", "secret": tls},
+            scratch_volume(spec.storage if has_pvc else None, size_bytes),
+            {"name": "tmp", "emptyDir": {"sizeLimit": "256Mi"}},
+            *access.volumes,
+        ],
+        mounts=[
+            {"name": "tls", "mountPath": TLS_DIR, "readOnly": True},
+            {"name": "scratch", "mountPath": SCRATCH},
+            {"name": "tmp", "mountPath": "/tmp"},  # noqa: S108 - a path inside the pod
+            *access.mounts,
+        ],
+    )
+    metadata = {
+        "name": job_spec.name,
+        "namespace": desired.namespace,
+        "labels": names.labels(desired, component=LOAD),
+        "annotations": {names.PVC_UID: request.uid},
+        "ownerReferences": [names.controller_owner("FaunaRestore", request.name, request.uid)],
+    }
+    return job(
+        metadata,
+        pod,
+        pod_template(spec, "restore"),
+        may_overlap=True,
+        deadline_s=whole_seconds(request.spec.timeout),
+        finished_ttl_s=SCRATCH_JOB_TTL_S if has_pvc else None,
+        fails_fast=True,
+        survives_disruption=True,
+    )
+
+
+def _load_flags(desired: Desired, request: RestoreRequest, job_spec: LoadJobSpec) -> list[str]:
+    source, target = request.spec.source, request.spec.target.database
+    assert target is not None, "only a database is loaded"
+    values = {
+        "--target-index": request.target_index,
+        "--target-time": request.target_time,
+        "--move-at": source.read_only_since,
+        "--from-database": source.database,
+        "--database": request.database_path,
+        "--members": f"{desired.members_host}:{names.ADMIN_PORT}",
+        "--tls-dir": TLS_DIR,
+        "--cluster-id": job_spec.cluster_id,
+        "--scratch-dir": SCRATCH,
+        "--operation-id": request.uid,
+        "--replace": request.replaced_id,
+    }
+    objects = {
+        "--expect-source": job_spec.expected_source,
+        "--expect-target": job_spec.expected_target,
+        "--settings": job_spec.settings,
+    }
+    switches = {
+        "--keep-audiences": target.allow_source_jwts,
+        "--accept-data-loss": target.accept_data_loss,
+        "--dry-run": job_spec.dry_run,
+    }
+    return [
+        *(f"{flag}={value}" for flag, value in values.items() if value),
+        *(f"{flag}={json.dumps(value)}" for flag, value in objects.items() if value),
+        *(flag for flag, is_set in switches.items() if is_set),
+    ]
 
 
 def spec_version(desired: Desired) -> str:

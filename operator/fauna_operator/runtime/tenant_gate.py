@@ -15,10 +15,10 @@ from fauna_operator.clients.slots import CallSlots
 from fauna_operator.errors import TooLarge
 from fauna_operator.model import names
 from fauna_operator.model.objects import Key, Object
+from fauna_operator.model.tenant_ownership import Namespace, sharing_of
 from fauna_operator.policy import OperatorPolicy
 from fauna_operator.runtime.guard import NamespaceGuard
 from fauna_operator.runtime.read_cache import ReadCache
-from fauna_operator.runtime.tenant_ownership import Namespace, sharing_of
 
 # These requests count against the share of the cluster's namespace in `Kube`, and must leave most
 # of it to the cluster's own reconcilers. Each tenant has one turn at a time.

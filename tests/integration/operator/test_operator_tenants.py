@@ -22,12 +22,12 @@ from fauna_operator.errors import OperatorError, Refused, Unreachable
 from fauna_operator.manager.event_handler import EventHandler
 from fauna_operator.model.conditions import ready_condition
 from fauna_operator.model.objects import Object
+from fauna_operator.model.tenant_ownership import OWNER
 from fauna_operator.policy import DEFAULT_POLICY
 from fauna_operator.runtime.change_tracker import ChangeTracker
 from fauna_operator.runtime.read_cache import KEY_SECRETS_AGE_S_MAX, ReadCache
 from fauna_operator.runtime.reconciler import Reconciler
 from fauna_operator.runtime.tenant_gate import TenantGate
-from fauna_operator.runtime.tenant_ownership import OWNER
 from fauna_operator.runtime.workqueue import ReconcileLoop, WorkQueue
 from faunadb.cli.connection import Connection
 from faunadb.cli.schema.client import SchemaClient

@@ -38,7 +38,7 @@ class Kubernetes(BackupEnvironment):
         return manifest
 
     async def patch(self, manifest: Manifest, *, apply: bool, status: bool = False) -> Manifest:
-        if manifest["kind"] != "Secret":
+        if manifest["kind"] != "Secret" or apply:
             return await super().patch(manifest, apply=apply, status=status)
         live = self.objects["Secret", manifest["metadata"]["name"]]
         data = {key: value for key, value in (live["data"] | manifest["data"]).items() if value}

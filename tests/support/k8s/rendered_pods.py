@@ -6,7 +6,7 @@ import msgspec
 
 from fauna_operator.controllers.backup.model import Observation
 from fauna_operator.controllers.backup.plan import plan
-from fauna_operator.model import ClusterIdentity, Pvc
+from fauna_operator.model import ClusterIdentity, Pvc, RestoreRequest
 from fauna_operator.model.api.cluster.members import DEFAULT_IMAGE
 from fauna_operator.model.api.sources import ExternalBackup
 from fauna_operator.model.api.stores import BackupStore, S3Store
@@ -24,7 +24,14 @@ from fauna_operator.render.backups import (
     replay_deployment,
 )
 from fauna_operator.render.inspection import inspection_job
-from fauna_operator.render.restores import RestoreJobSpec, backup_check_job, restore_job, trial_job
+from fauna_operator.render.restores import (
+    LoadJobSpec,
+    RestoreJobSpec,
+    backup_check_job,
+    load_job,
+    restore_job,
+    trial_job,
+)
 from support.k8s import fake_jobs
 from support.k8s.stores import CATALOG, desired_of, store_ref
 
@@ -33,6 +40,16 @@ Object = dict[str, Any]
 IDENTITY = ClusterIdentity(fake_jobs.CLUSTER_ID, 1, 1, 4, bootstrapped=True)
 SOURCE = ExternalBackup(BackupStore(s3=S3Store("backups")), "c", "b")
 RESTORE = RestoreJobSpec("r", "pvc", 1, "c", 1, SOURCE, None, "", 0, "1h", None)
+LOAD_REQUEST = RestoreRequest.from_resource(
+    {
+        "metadata": {"name": "r", "namespace": "default", "uid": "u"},
+        "spec": {
+            "source": {"database": "shop"},
+            "target": {"database": {"clusterRef": {"name": fake_jobs.CLUSTER}}},
+        },
+        "status": {"source": msgspec.to_builtins(SOURCE)},
+    }
+)
 
 
 def cluster(**spec: Any) -> Object:
@@ -66,6 +83,9 @@ def workloads(**spec: Any) -> dict[str, Object]:
         "delete": delete_job(backup, None),
         "restore": restore_job(desired, RESTORE),
         "validate": trial_job(desired, RESTORE),
+        "load": load_job(
+            desired, LOAD_REQUEST, LoadJobSpec("l", "c", "", {}, {}, {}, dry_run=False)
+        ),
         "inspect": inspection_job(desired, Pvc(1, "data-orders-1", "pvc", "1")),
         "archive": archive_deployment(desired, source),
     }

@@ -4,30 +4,16 @@ Members depend on none of these, so they are reconciled separately from the clus
 are pure.
 """
 
-import msgspec
-
 from fauna_operator.controllers.archive.base_backups import plan_base_backups
 from fauna_operator.controllers.archive.model import Observation
 from fauna_operator.model import Apply, Create, Delete
-from fauna_operator.model.actions import Expire
-from fauna_operator.model.certificates import BACKUP, RENEW_BEFORE_S, REPLAY
+from fauna_operator.model.actions import Expire, IssueClientCertificate
+from fauna_operator.model.certificates import BACKUP, LOAD, RENEW_BEFORE_S, REPLAY
 from fauna_operator.model.names import TEMPLATE_HASH, client_secret
 from fauna_operator.model.objects import Object
 from fauna_operator.render.backups import archive_deployment, replay_deployment
 from fauna_operator.render.customize import template_error
 from fauna_operator.render.ownership import is_owned_by
-
-
-class IssueClientCertificate(msgspec.Struct, frozen=True, tag=True):
-    """Issue the client certificate for one role into the Secret `name`."""
-
-    name: str
-    cluster_id: str
-    role: str
-
-    def __str__(self) -> str:
-        return f"issue certificate {self.name}"
-
 
 Action = IssueClientCertificate | Apply | Create | Delete | Expire
 
@@ -42,14 +28,15 @@ def plan(observed: Observation, now: float) -> tuple[Action, ...]:
         return ()
     replay = _plan_certificate(observed, REPLAY, now) or _plan_replayer(observed)
     backup = _plan_certificate(observed, BACKUP, now) or _plan_archiver(observed)
-    return (*(backup or plan_base_backups(observed, now)), *replay)
+    load = _plan_certificate(observed, LOAD, now)
+    return (*(backup or plan_base_backups(observed, now)), *replay, *load)
 
 
 def _plan_certificate(observed: Observation, role: str, now: float) -> tuple[Action, ...]:
     """Issue a needed certificate. One that exists is kept current, for the sake of CA rotations."""
     source, certificate, ca = observed.source, observed.certificates.get(role), observed.ca
-    if certificate is None:
-        is_due = observed.uses_backups if role == BACKUP else observed.needs_replayer
+    if certificate is None:  # The restore controller issues the first one for LOAD.
+        is_due = {BACKUP: observed.uses_backups, REPLAY: observed.needs_replayer}.get(role, False)
     else:
         is_current = ca and certificate.follows(ca) and certificate.cluster_id == source.cluster_id
         is_due = not is_current or certificate.not_after - now <= RENEW_BEFORE_S

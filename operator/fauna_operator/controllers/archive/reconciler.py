@@ -10,12 +10,11 @@ import msgspec
 from fauna_operator.clients.archiver_api import ReadReport
 from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.clients.lookups import read_referents
-from fauna_operator.controllers.archive.act import issue_certificate
 from fauna_operator.controllers.archive.base_backups import started_event
 from fauna_operator.controllers.archive.expiry import BackupExpiry
 from fauna_operator.controllers.archive.model import Observation
 from fauna_operator.controllers.archive.observe import observe
-from fauna_operator.controllers.archive.plan import Action, IssueClientCertificate, plan
+from fauna_operator.controllers.archive.plan import Action, plan
 from fauna_operator.controllers.archive.status import (
     events_for_transition,
     is_routine,
@@ -23,7 +22,7 @@ from fauna_operator.controllers.archive.status import (
 )
 from fauna_operator.errors import Refused, TooLarge, Unreachable
 from fauna_operator.model import Apply, Create, Delete, Desired, names
-from fauna_operator.model.actions import Event, Expire, action_key
+from fauna_operator.model.actions import Event, Expire, IssueClientCertificate, action_key
 from fauna_operator.model.api.cluster.status import ClusterStatus, cluster_status
 from fauna_operator.model.api.units import epoch
 from fauna_operator.model.backups import ArchiverReport, SourceCluster
@@ -35,6 +34,7 @@ from fauna_operator.model.problems import Problem, Refusals
 from fauna_operator.policy import DEFAULT_POLICY, OperatorPolicy
 from fauna_operator.render.backups import parse_cluster, tls_secret
 from fauna_operator.runtime.change_tracker import CACHE_TTL_S, ChangeTracker
+from fauna_operator.runtime.client_certificates import issue_certificate
 from fauna_operator.runtime.metrics import Metrics
 from fauna_operator.runtime.reconciler import Reconciler
 from fauna_operator.runtime.writer import ResourceWriter

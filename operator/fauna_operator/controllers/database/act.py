@@ -18,6 +18,7 @@ from fauna_operator.controllers.database.model import (
     KEY_ID,
     KEY_REQUEST,
     MANAGER,
+    MOVED_TO,
     RECORDS,
     SECRET_ENTRY,
     STAMP,
@@ -28,6 +29,7 @@ from fauna_operator.controllers.database.model import (
     Database,
     DeleteDatabase,
     DeleteSecret,
+    DisableSource,
     IssueKey,
     Key,
     KeyRecord,
@@ -52,6 +54,14 @@ from fauna_operator.runtime.writer import ResourceWriter
 CREATE_DATABASE = "Database.create(Object.assign({ name: name }, settings)).name"
 UPDATE_DATABASE = "Database.byName(name)!.update(settings).name"
 DELETE_DATABASE = "Database.byName(name)?.delete(); null"
+DISABLE_SOURCE = """
+let database = Database.byName(name)!
+if (database.global_id != id || database.mode_ts != Time(mode_ts)) abort("the source has changed")
+let time = if (database.mode == "disabled") database.mode_ts else TransactionTime()
+let departure = { cluster: cluster, id: target_id, time: time }
+database.update({ mode: "disabled", data: Object.fromEntries([[field, departure]]) })
+null
+"""
 CREATE_KEY = """
 let key = Key.create({ role: role, data: { managedBy: manager, name: name } })
 { id: key.id.toString(), secret: key.secret }
@@ -88,6 +98,8 @@ class Actor:
                 await self._query("", UPDATE_DATABASE, name=spec.name, settings=spec.settings)
             case SetMode():
                 await self._write_or_stall(UPDATE_DATABASE, {"mode": MODES[action.mode]})
+            case DisableSource():
+                await self._disable_source(action)
             case DeleteDatabase():
                 await self._query("", DELETE_DATABASE, name=spec.name)
             case StageSchema():
@@ -114,11 +126,23 @@ class Actor:
 
     async def _set_finalizer(self, stamp: str) -> None:
         """Set the finalizer with its stamp, or remove it if `stamp` is empty."""
-        if not self.database.spec.cluster_ref.shared:
+        if not self.database.cluster_ref.shared:
             annotations = {STAMP: stamp} if stamp else None
             await self.writer.set_finalizer(FINALIZER, present=bool(stamp), annotations=annotations)
         elif not self.database.is_gone:
             await self.writer.set_status({**self.writer.status, "internal": {STATUS_STAMP: stamp}})
+
+    async def _disable_source(self, action: DisableSource) -> None:
+        await self._query(
+            "",
+            DISABLE_SOURCE,
+            name=self.database.spec.name,
+            id=action.id,
+            mode_ts=action.mode_change_time,
+            cluster=action.cluster,
+            target_id=action.target_id,
+            field=MOVED_TO,
+        )
 
     async def _write_or_stall(self, fql: str, settings: Mapping[str, object]) -> None:
         """Write the `Database` document. Raises `DatabaseRefused` if a retry cannot help."""

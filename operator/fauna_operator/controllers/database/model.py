@@ -20,7 +20,12 @@ import msgspec
 from fauna_operator.model import Blocked, names
 from fauna_operator.model.api.cluster.status import stored_consent
 from fauna_operator.model.api.consent import Consent
-from fauna_operator.model.api.database import DatabaseSpec, DuplicatesStatus, KeySpec
+from fauna_operator.model.api.database import (
+    DatabaseClusterRef,
+    DatabaseSpec,
+    DuplicatesStatus,
+    KeySpec,
+)
 from fauna_operator.model.api.units import epoch
 from fauna_operator.model.consent import History
 
@@ -32,6 +37,7 @@ KEY_ID = f"{names.GROUP}/key-id"  # on a Secret: the ID of the key that it holds
 KEY_REQUEST = f"{names.GROUP}/rotation-requested-at"  # on a Secret: the request for its key
 MANAGER = "fauna-operator"  # the value of `data.managedBy` in the keys that the operator creates
 RECORDS = "faunaOperatorKeys"  # the field of a database's `data` that has a `KeyRecord` for each ID
+MOVED_TO = "faunaOperatorMovedTo"  # the field of a database's `data` that has its `Departure`
 SECRET_ENTRY, ENDPOINT_ENTRY, CA_ENTRY = "FAUNA_SECRET", "FAUNA_ENDPOINT", "ca.crt"
 
 # ---------------------------------------------------------------- desired state
@@ -52,6 +58,8 @@ class Database(msgspec.Struct, frozen=True):
     is_gone: bool = False  # the resource no longer exists, and this was its last state
     database_id: str = ""  # "" until a database has been observed
     collections: tuple[str, ...] = ()  # those of the last schema that was applied
+    cluster: str = ""  # as in `status.cluster`; "" until the first reconcile
+    is_schema_held: bool = False
 
     @classmethod
     def from_resource(cls, resource: Mapping[str, Any]) -> "Database":
@@ -60,7 +68,7 @@ class Database(msgspec.Struct, frozen=True):
         deleted_at = metadata.get("deletionTimestamp")
         spec = msgspec.convert(resource["spec"], DatabaseSpec)
         status = resource.get("status") or {}
-        if spec.cluster_ref.shared:
+        if DatabaseClusterRef(current_cluster(resource)).shared:
             stamp = status.get("internal", {}).get(STATUS_STAMP, "")
             has_finalizer = bool(stamp)
         else:
@@ -78,6 +86,25 @@ class Database(msgspec.Struct, frozen=True):
             consent=stored_consent(status),
             database_id=status.get("databaseID", ""),
             collections=tuple(status.get("collections", ())),
+            cluster=status.get("cluster", ""),
+            is_schema_held=status.get("schemaHeld", False),
+        )
+
+    @property
+    def cluster_ref(self) -> DatabaseClusterRef:
+        """The cluster that has the database. During a move, that is the source."""
+        return DatabaseClusterRef(self.cluster or self.spec.cluster_ref.name)
+
+    @property
+    def is_moving(self) -> bool:
+        """Whether the spec names another cluster than the one that has the database."""
+        return self.cluster not in ("", self.spec.cluster_ref.name)
+
+    @property
+    def in_target(self) -> "Database":
+        """The resource as far as it can be observed in the target of a move, without its schema."""
+        return msgspec.structs.replace(
+            self, cluster="", spec=msgspec.structs.replace(self.spec, schema=None)
         )
 
     @property
@@ -88,6 +115,12 @@ class Database(msgspec.Struct, frozen=True):
     def secret_name(self, key: KeySpec) -> str:
         """Return the name of the Secret that holds a key."""
         return key.secret_name or f"{self.name}-{key.name}"
+
+
+def current_cluster(resource: Mapping[str, Any]) -> str:
+    """Return the name in `Database.cluster_ref`, without parsing the whole resource."""
+    recorded = (resource.get("status") or {}).get("cluster")
+    return str(recorded or resource["spec"]["clusterRef"]["name"])
 
 
 # ---------------------------------------------------------------- observed state
@@ -151,6 +184,27 @@ class SchemaDiff(msgspec.Struct, frozen=True):
     vanished: tuple[str, ...] = ()
 
 
+class Origin(msgspec.Struct, frozen=True):
+    """The field `restored` of a database that a restore has published. No query can write it."""
+
+    ts: str = ""  # the time of the publication
+    source: str = ""  # the ID of the database whose data it has
+    replaced: str = ""  # the ID of the database that had its name, if any
+    moved_at: str = ""  # after a move, the time at which the source became read-only
+
+
+class Departure(msgspec.Struct, frozen=True):
+    """The record that a database was disabled because it has moved.
+
+    It counts only while `time` is that of the last change of the mode, so the cluster's owner ends
+    it by changing the mode.
+    """
+
+    cluster: str  # as in `spec.clusterRef.name`
+    id: str  # of the database there
+    time: str
+
+
 class Contents(msgspec.Struct, frozen=True):
     """The state of the child database.
 
@@ -168,6 +222,8 @@ class Contents(msgspec.Struct, frozen=True):
     id: str = ""  # the `global_id`
     mode: str = "ReadWrite"  # as in `spec.mode`
     mode_change_time: str = ""
+    origin: Origin | None = None
+    departure: Departure | None = None
 
 
 class Observation(msgspec.Struct, frozen=True):
@@ -239,6 +295,18 @@ class SetMode(msgspec.Struct, frozen=True):
 
     def __str__(self) -> str:
         return f"set the database's mode to {self.mode}"
+
+
+class DisableSource(msgspec.Struct, frozen=True):
+    """Disable the source of a move and record its `Departure`, unless its mode has changed."""
+
+    id: str
+    mode_change_time: str
+    cluster: str  # the target
+    target_id: str
+
+    def __str__(self) -> str:
+        return f"disable the former database, which has moved to FaunaCluster {self.cluster}"
 
 
 class DeleteDatabase(msgspec.Struct, frozen=True):
@@ -341,6 +409,7 @@ Action = (
     | RetainDatabase
     | WriteDatabase
     | SetMode
+    | DisableSource
     | DeleteDatabase
     | StageSchema
     | CommitSchema
@@ -361,3 +430,6 @@ class Plan(msgspec.Struct, frozen=True):
     blockers: tuple[Blocked, ...] = ()
     consent: Consent | None = None  # the value of `status.consent`
     database_id: str = ""  # the value of `status.databaseID`
+    cluster: str = ""  # the value of `status.cluster`
+    is_schema_held: bool = False  # the value of `status.schemaHeld`
+    is_for_target: bool = False  # the actions apply to the target of a move, not to its source

@@ -19,16 +19,20 @@ from fauna_operator.controllers.database.model import (
     KEY_REQUEST,
     KIND,
     MANAGER,
+    MOVED_TO,
     RECORDS,
     SECRET_ENTRY,
     Contents,
     Database,
     DataLoss,
+    Departure,
     Key,
     KeyRecord,
     KeySecret,
     Observation,
+    Origin,
     SchemaDiff,
+    current_cluster,
 )
 from fauna_operator.controllers.database.parents import enter_parent
 from fauna_operator.errors import OperatorError, Refused, Stale
@@ -40,10 +44,10 @@ from fauna_operator.model.consent import History, reported_history
 from fauna_operator.model.enums import Reason
 from fauna_operator.model.objects import Object, secret_data
 from fauna_operator.model.root_secrets import stored_root_secrets
+from fauna_operator.model.tenant_ownership import OWNER
 from fauna_operator.render.ownership import if_own, is_owned_by, is_part_of
 from fauna_operator.runtime.read_cache import ReadCache
 from fauna_operator.runtime.tenant_gate import Grant, TenantGate
-from fauna_operator.runtime.tenant_ownership import OWNER
 
 SETTINGS_QUERY = """
 let database = Database.byName(name)
@@ -54,6 +58,8 @@ if (!database.exists()) null else ({
   typechecked: database!.typechecked,
   protected: database!.protected,
   records: database!.data?.[records],
+  restored: database!.restored,
+  moved_to: database!.data?.[moved_to],
   is_parent: database!.data?.[owner] != null,
   limits: {
     requests_per_second: database!.limits?.requests_per_second,
@@ -121,7 +127,7 @@ class Observer:
         self._kube = kube
         self._client = client
         self._gate = gate
-        self._last_in_sync: tuple[History, SchemaDiff] | None = None
+        self._last_in_sync: tuple[tuple[History, str], SchemaDiff] | None = None
 
     async def observe(self, database: Database) -> tuple[Observation, Connection | None]:
         """Return the current state and the connection to the cluster, or None if it is unavailable.
@@ -166,7 +172,7 @@ class Observer:
     ) -> tuple[Observation, Connection | None]:
         if observed.is_standby:
             why = (
-                f"FaunaCluster {database.spec.cluster_ref.name} is a standby; the spec is applied "
+                f"FaunaCluster {database.cluster_ref.name} is a standby; the spec is applied "
                 "after its promotion. Until then, deleting this resource keeps the database"
             )
             standby = Blocked(Reason.CLUSTER_IS_STANDBY, why)
@@ -178,8 +184,8 @@ class Observer:
 
     async def _cluster(self, database: Database) -> _Cluster | Blocked:
         """Return the cluster, or the reason that no database of it can belong to this resource."""
-        name = database.spec.cluster_ref.name
-        if shared := database.spec.cluster_ref.shared:
+        name = database.cluster_ref.name
+        if shared := database.cluster_ref.shared:
             async with self._gate.enter(database.namespace, shared, self._cache) as grant:
                 if grant is not None:
                     connected = await connect(grant.kube, Desired.from_resource(grant.cluster))
@@ -226,8 +232,8 @@ class Observer:
                 item["metadata"]["name"],
             )
             for item in await self._kube.find(KIND, database.namespace)
-            if (item["spec"]["clusterRef"]["name"], item["spec"]["name"])
-            == (spec.cluster_ref.name, spec.name)
+            if (current_cluster(item), item["spec"]["name"])
+            == (database.cluster_ref.name, spec.name)
         ]
         *_, oldest = min(claims, default=(False, "", database.name))
         if oldest == database.name:
@@ -241,7 +247,7 @@ class Observer:
         self, connection: Connection, database: Database, observed: Observation
     ) -> Contents | Blocked | None:
         name = database.spec.name
-        fields = {"records": RECORDS, "owner": OWNER}
+        fields = {"records": RECORDS, "owner": OWNER, "moved_to": MOVED_TO}
         found = await self._client.query(connection, "", SETTINGS_QUERY, name=name, **fields)
         if (settings := found["data"]) is None:
             return None
@@ -272,7 +278,7 @@ class Observer:
             admins = others.admins
         database_id = settings.get("id", "")
         if database_id != database.database_id:
-            database = msgspec.structs.replace(database, collections=())
+            database = msgspec.structs.replace(database, database_id=database_id, collections=())
         return Contents(
             settings=settings,
             roles=frozenset(response["data"]["roles"]),
@@ -285,6 +291,8 @@ class Observer:
             id=database_id,
             mode=_MODE_NAMES.get(settings.get("mode"), "Disabled"),
             mode_change_time=settings.get("mode_ts") or "",
+            origin=msgspec.convert(settings.get("restored"), Origin | None),
+            departure=_departure(settings.get("moved_to"), settings.get("mode_ts")),
         )
 
     async def _schema(
@@ -295,22 +303,23 @@ class Observer:
         A failure is returned, not raised. A leaked key can make the comparison fail, and must
         still be rotated.
         """
-        if database.spec.schema is None or database.deleting:
+        if database.spec.schema is None or database.deleting or database.is_moving:
             return None
+        identity = history, database.database_id
         try:
             files = await self._files(database.namespace, database.spec.schema.config_map_ref.name)
             if isinstance(files, Blocked):
                 return files
             if self._last_in_sync is not None:
                 known, diff = self._last_in_sync  # A new count of duplicates is a new version too.
-                if (known, diff.files, diff.version) == (history, files, version):
+                if (known, diff.files, diff.version) == (identity, files, version):
                     return diff
             diff = await self._diff(connection, database.spec.name, files)
             diff = await self._with_collections(connection, database, diff)
         except OperatorError as error:
             return _schema_failure(error)
         if not diff.summary and diff.staging == "none":
-            self._last_in_sync = history, diff
+            self._last_in_sync = identity, diff
         return diff
 
     async def _with_collections(
@@ -420,6 +429,14 @@ def _key_records(stored: object) -> dict[str, KeyRecord]:
         with suppress(msgspec.ValidationError):
             records[key_id] = msgspec.convert(fields, KeyRecord)
     return records
+
+
+def _departure(stored: object, mode_change_time: str | None) -> Departure | None:
+    try:
+        departure = msgspec.convert(stored, Departure)
+    except msgspec.ValidationError:
+        return None
+    return departure if departure.time == mode_change_time else None
 
 
 def _with_role(observed: Observation, status: ClusterStatus, grant: Grant | None) -> Observation:

@@ -1,4 +1,4 @@
-"""The admission of a tenant to its parent database. See `runtime/tenant_ownership.py`.
+"""The admission of a tenant to its parent database. See `model/tenant_ownership.py`.
 
 These are the only queries that run in the root database for a tenant, and it chooses none of their
 arguments. All others use the connection that `enter_parent` returns, which cannot leave the parent.
@@ -9,8 +9,7 @@ import msgspec
 from fauna_operator.clients.database_api import Connection, DatabaseClient
 from fauna_operator.model import Blocked
 from fauna_operator.model.enums import Reason, TenantState
-from fauna_operator.runtime.tenant_gate import Grant
-from fauna_operator.runtime.tenant_ownership import (
+from fauna_operator.model.tenant_ownership import (
     DISABLED,
     OWNER,
     Owner,
@@ -18,6 +17,7 @@ from fauna_operator.runtime.tenant_ownership import (
     sharing_of,
     tenant_state,
 )
+from fauna_operator.runtime.tenant_gate import Grant
 
 OWNER_QUERY = """
 let parent = Database.byName(name)

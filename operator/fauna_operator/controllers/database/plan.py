@@ -5,8 +5,10 @@ a leaked key. Key actions come first, because a role can be removed only when no
 
 Invariants:
 - A schema change that discards data is applied only with the consent to that change.
-- A database or a collection that has existed is replaced only with consent. Until then, the Secrets
-  stay as they are, and another database with the same name is neither changed nor deleted.
+- A database or a collection that has existed is replaced only with consent, or by a restore. Until
+  then, the Secrets stay as they are, and another database with the name is not changed or deleted.
+- After a restore, the schema is changed only with consent, until it has matched the files.
+- The source of a completed move and the target of an unfinished one are never changed or deleted.
 - The database is deleted only when its FaunaDatabase is deleted with `deletionPolicy: Delete`, and
   no other FaunaDatabase declares it.
 - A deletion never runs under another role or incarnation. The finalizer is stamped with those of
@@ -33,6 +35,7 @@ from fauna_operator.controllers.database.model import (
     Key,
     KeyRecord,
     Observation,
+    Origin,
     Plan,
     RecordKeys,
     RemoveFinalizer,
@@ -63,11 +66,16 @@ Steps = Iterator[Action | Blocked]
 
 def plan(database: Database, observed: Observation, now: float) -> Plan:
     """Return the next actions for a FaunaDatabase, and what blocks it. `now` is in Unix seconds."""
+    if observed.contents is not None and (cause := _closed_by_move(database, observed.contents)):
+        observed = msgspec.structs.replace(
+            observed, unavailable=cause, is_managed=False, address={}, contents=None
+        )
     replacement = _replacement_consent(database, observed, now)
     if replacement is not None and database.spec.confirm != replacement.code:
         missing = Blocked(Reason.DATABASE_MISSING, consent_request(replacement))
         observed = msgspec.structs.replace(observed, unavailable=missing, address={}, contents=None)
-    consent = _schema_consent(database, observed, now)
+    is_schema_held = _is_schema_held(database, observed.contents)
+    consent = _schema_consent(database, observed, now, is_held=is_schema_held)
     steps = list(_steps(database, observed, consent, now))
     adopted = None if database.deleting else observed.contents
     return Plan(
@@ -75,7 +83,28 @@ def plan(database: Database, observed: Observation, now: float) -> Plan:
         tuple(step for step in steps if isinstance(step, Blocked)),
         replacement or consent,
         adopted.id if adopted else database.database_id,
+        database.cluster_ref.name,
+        is_schema_held,
     )
+
+
+def _closed_by_move(database: Database, contents: Contents) -> Blocked | None:
+    """Return why a database must stay closed, as the other side of its move may accept writes."""
+    name, origin = database.spec.name, contents.origin or Origin()
+    if contents.departure is not None:
+        message = (
+            f"database {name} has moved to FaunaCluster {contents.departure.cluster}, and is "
+            "disabled here; set spec.clusterRef.name to that cluster"
+        )
+        return Blocked(Reason.DATABASE_MOVED, message)
+    is_unopened = origin.moved_at and origin.ts == contents.mode_change_time
+    if is_unopened and database.database_id not in (contents.id, origin.source):
+        message = (
+            f"database {name} is the target of a move; change spec.clusterRef of the source's "
+            "FaunaDatabase instead, or ask the cluster's owner to remove the database's mode"
+        )
+        return Blocked(Reason.MOVE_BLOCKED, message)
+    return None
 
 
 def _replacement_consent(database: Database, observed: Observation, now: float) -> Consent | None:
@@ -90,7 +119,9 @@ def _replacement_consent(database: Database, observed: Observation, now: float) 
         has_keys = any(secret.key_id for secret in observed.secrets.values())
         is_gone = bool(database.database_id) or has_keys
     else:
-        is_gone = _is_replaced(database, observed.contents)
+        origin = observed.contents.origin or Origin()
+        is_restored = database.database_id in (origin.source, origin.replaced)
+        is_gone = _is_replaced(database, observed.contents) and not is_restored
     if not is_gone:
         return None
     name = database.spec.name
@@ -124,7 +155,7 @@ def _steps(database: Database, observed: Observation, consent: Consent | None, n
     elif contents is None:
         yield WriteDatabase(create=True)
     else:
-        key_steps = list(_keys(database, observed, contents, int(now)))
+        key_steps = list(plan_keys(database, observed, contents, int(now)))
         yield from (step for step in key_steps if not isinstance(step, Blocked))
         yield from _settings_and_schema(database, contents, consent)
         # A schema problem is reported first, because it is the usual cause of a missing role.
@@ -191,7 +222,7 @@ def _deletion(database: Database, observed: Observation, age_s: float) -> Steps:
 
 def _reason_to_retain(database: Database, observed: Observation) -> str:
     """Return why the deletion must not reach the database, however long it waits, or ""."""
-    cluster = f"FaunaCluster {database.spec.cluster_ref.name}"
+    cluster = f"FaunaCluster {database.cluster_ref.name}"
     if observed.unavailable is not None and not observed.is_managed:
         return observed.unavailable.message
     if observed.contents is not None and _is_replaced(database, observed.contents):
@@ -208,7 +239,8 @@ def _reason_to_retain(database: Database, observed: Observation) -> str:
 # ---------------------------------------------------------------- keys
 
 
-def _keys(database: Database, observed: Observation, contents: Contents, now: int) -> Steps:
+def plan_keys(database: Database, observed: Observation, contents: Contents, now: int) -> Steps:
+    """Yield the steps that give each declared key a Secret, and revoke the operator's others."""
     declared = {key.name: key for key in database.spec.keys}
     yield from (RevokeKey(key, 0) for key in contents.keys if key.name not in declared)
     records = _records(database, observed, contents, now)
@@ -327,8 +359,10 @@ def _schema(database: Database, contents: Contents, consent: Consent | None) -> 
         )
         yield Blocked(Reason.SCHEMA_WARNINGS, f"{message}:\n{listed}")
     elif consent is not None and database.spec.confirm != consent.code:
+        is_lossy = diff.data_loss or diff.vanished
+        cause = "discards data" if is_lossy else "may repeat the mistake that a restore has undone"
         message = (
-            "the schema was not applied, because it discards data. To proceed, set spec.confirm "
+            f"the schema was not applied, because it {cause}. To proceed, set spec.confirm "
             f"to {consent.code}. {consent.message}"
         )
         yield Blocked(Reason.DATA_LOSS_NOT_CONFIRMED, message)
@@ -345,8 +379,21 @@ def _schema(database: Database, contents: Contents, consent: Consent | None) -> 
         yield Blocked(Reason.INDEX_BUILD_FAILED, f"{message}:\n{diff.staging_summary}")
 
 
-def _schema_consent(database: Database, observed: Observation, now: float) -> Consent | None:
-    """Return the consent that the schema needs, or None if it discards no data.
+def _is_schema_held(database: Database, contents: Contents | None) -> bool:
+    """Return whether the schema has differed from the files ever since a restore."""
+    if contents is None or database.deleting:
+        return database.is_schema_held
+    if contents.schema is None:
+        return False
+    is_just_restored = contents.origin is not None and _is_replaced(database, contents)
+    may_differ = isinstance(contents.schema, Blocked) or bool(contents.schema.summary)
+    return may_differ and (is_just_restored or database.is_schema_held)
+
+
+def _schema_consent(
+    database: Database, observed: Observation, now: float, *, is_held: bool
+) -> Consent | None:
+    """Return the consent that the schema needs, or None if it is not held and discards no data.
 
     A code covers exactly these losses from these files. It does not cover a new collection with the
     same name, or the same change after another push. The stored consent is kept while the schema
@@ -355,11 +402,15 @@ def _schema_consent(database: Database, observed: Observation, now: float) -> Co
     diff = observed.contents.schema if observed.contents else observed.unavailable
     if isinstance(diff, Blocked):
         return database.consent
-    if diff is None or not (diff.data_loss or diff.vanished):
+    if diff is None or not (diff.data_loss or diff.vanished or is_held):
         return None
-    changes = diff.files, diff.data_loss, *diff.vanished
+    # A code from before a restore must not confirm the same change again.
+    restored = [observed.contents.id] if is_held and observed.contents else []
+    changes = diff.files, diff.data_loss, *diff.vanished, *restored
     subject = Subject("schema", database.uid, observed.history, observed.primary, changes)
     items = [each.description for each in diff.data_loss]
     items += [f"replace the missing collection {name} with an empty one" for name in diff.vanished]
-    loss = Loss(items=tuple(items))
-    return subject.renew(database.consent, loss, f"The schema would {', '.join(loss.items)}.", now)
+    message = f"The schema would {', '.join(items)}."
+    if not items:
+        message = f"The files would change the restored schema:\n{diff.summary.rstrip()}"
+    return subject.renew(database.consent, Loss(items=tuple(items)), message, now)

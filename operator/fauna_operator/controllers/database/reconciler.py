@@ -26,6 +26,7 @@ from fauna_operator.controllers.database.model import (
     SetMode,
     UpdateSecret,
 )
+from fauna_operator.controllers.database.move import plan_move
 from fauna_operator.controllers.database.observe import Observer
 from fauna_operator.controllers.database.plan import plan
 from fauna_operator.controllers.database.status import (
@@ -96,18 +97,25 @@ class DatabaseReconciler(Reconciler):
         if database.deleting and not database.has_finalizer:
             return None
         observed, connection = await _observe(self._observer, database)
-        planned = plan(database, observed, self._clock())
+        address = observed.address
+        if database.is_moving:
+            target, target_connection = await _observe(self._observer, database.in_target)
+            planned = plan_move(database, observed, target, self._clock())
+            if planned.is_for_target:
+                connection, address = target_connection, target.address
+        else:
+            planned = plan(database, observed, self._clock())
         writer = self._writer_for(resource)
         if not database.is_gone:
             await self._update_status(writer, database, observed, planned)
-        actor = Actor(writer, self._client, connection, database, observed.address)
+        actor = Actor(writer, self._client, connection, database, address)
         perform = partial(self._perform, actor)
         await self._perform_all(planned.actions, perform, self._clock(), _is_independent)
         self._last_error = None
         if database.is_gone and not planned.blockers:
             return None
         delay_s = self._repeat_backoff_s(planned.actions)
-        if planned.actions:
+        if planned.actions or planned.cluster != database.cluster_ref.name:
             return delay_s
         self._was_idle = observed.is_managed and not database.deleting
         return _poll_delay_s(planned)
@@ -121,6 +129,8 @@ class DatabaseReconciler(Reconciler):
         if resource is None or isinstance(resource, Oversized):
             return None
         database = Database.from_resource(resource)
+        if database.is_moving:
+            return None
         observed, _ = await _observe(self._cached_observer, database)
         now = self._clock()
         planned = plan(database, observed, now)
@@ -152,12 +162,15 @@ class DatabaseReconciler(Reconciler):
     async def _update_status(
         self, writer: ResourceWriter, database: Database, observed: Observation, planned: Plan
     ) -> None:
-        """Write the status if it has changed, and emit an Event for a new admin key or stall."""
+        """Write the status if it has changed, and emit the Events for its changes."""
         before = cast(DatabaseStatus, writer.status)
         after = status(
             database, observed, planned, self._last_error, before=before, now=self._clock()
         )
         await writer.set_status(after)
+        if database.database_id not in ("", planned.database_id):
+            message = f"continuing with database {planned.database_id} in {planned.cluster}"
+            await self._emit(writer, Event(EventReason.DATABASE_ADOPTED, message))
         reported = before.get("unmanagedAdminKeys", ())
         if new := [each for each in after.get("unmanagedAdminKeys", ()) if each not in reported]:
             event = Event(EventReason.UNMANAGED_ADMIN_KEYS, describe_admin_keys(new), warning=True)

@@ -10,6 +10,7 @@ from fauna_operator.controllers.database.model import (
     CommitSchema,
     Database,
     DeleteDatabase,
+    DisableSource,
     IssueKey,
     KeySecret,
     Observation,
@@ -33,11 +34,13 @@ STALLED_REASONS = frozenset(
         Reason.CREATE_REFUSED,
         Reason.DATA_LOSS_NOT_CONFIRMED,
         Reason.DATABASE_MISSING,
+        Reason.DATABASE_MOVED,
         Reason.DATABASE_NOT_WRITABLE,
         Reason.DATABASE_REFUSED,
         Reason.DUPLICATE_DATABASE,
         Reason.INDEX_BUILD_FAILED,
         Reason.INVALID_SCHEMA,
+        Reason.MOVE_BLOCKED,
         Reason.NAMESPACE_NOT_ALLOWED,
         Reason.NAMESPACE_NOT_APPROVED,
         Reason.SCHEMA_WARNINGS,
@@ -48,6 +51,7 @@ SUSPENDED_REASONS = (Reason.CLUSTER_HIBERNATED, Reason.CLUSTER_IS_STANDBY)
 EVENT_REASONS: dict[type[Action], EventReason] = {
     WriteDatabase: EventReason.DATABASE_APPLIED,
     SetMode: EventReason.DATABASE_APPLIED,
+    DisableSource: EventReason.SOURCE_DISABLED,
     DeleteDatabase: EventReason.DATABASE_DELETED,
     RetainDatabase: EventReason.DATABASE_RETAINED,
     CommitSchema: EventReason.SCHEMA_APPLIED,
@@ -69,7 +73,7 @@ def status(
     """Return the complete status. `error` is that of the previous reconcile, if it failed."""
     found = observed.contents.other_admin_keys if observed.contents else observed.unavailable
     admin_keys = before.get("unmanagedAdminKeys") if isinstance(found, Blocked) else found
-    ready = _ready(planned, error, admin_keys or ())
+    ready = _ready(database, planned, error, admin_keys or ())
     subject = KIND, database.namespace, database.name
     suspended = ready[1] in SUSPENDED_REASONS and not database.deleting
     states = readiness(
@@ -77,6 +81,7 @@ def status(
     )
     result: DatabaseStatus = {
         "observedGeneration": database.generation,
+        "cluster": planned.cluster,
         "conditions": conditions(states, stored_conditions(before), database.generation, now),
     }
     result.update(_managed_database(database, observed, planned))
@@ -106,9 +111,11 @@ def _managed_database(database: Database, observed: Observation, planned: Plan) 
     if not planned.database_id:
         return {}
     result: DatabaseStatus = {"databaseID": planned.database_id}
+    if planned.is_schema_held:
+        result["schemaHeld"] = True
     collections = database.collections if planned.database_id == database.database_id else ()
     contents = observed.contents
-    if contents is not None and contents.id == planned.database_id:
+    if contents is not None and contents.id == planned.database_id and not contents.departure:
         result["mode"] = contents.mode
         if contents.mode_change_time:
             result["modeChangeTime"] = contents.mode_change_time
@@ -134,7 +141,9 @@ def describe_admin_keys(ids: Sequence[str]) -> str:
     return f"the operator did not issue the admin keys with the IDs {', '.join(ids)}"
 
 
-def _ready(planned: Plan, error: Blocked | None, admin_keys: Sequence[str]) -> ConditionState:
+def _ready(
+    database: Database, planned: Plan, error: Blocked | None, admin_keys: Sequence[str]
+) -> ConditionState:
     has_work = planned.actions or planned.blockers
     if error is not None and has_work:
         return "False", error.reason, error.message
@@ -142,6 +151,8 @@ def _ready(planned: Plan, error: Blocked | None, admin_keys: Sequence[str]) -> C
         return "False", Reason.APPLYING, f"next step: {planned.actions[0]}"
     if planned.blockers:
         return "False", planned.blockers[0].reason, planned.blockers[0].message
+    if database.is_moving:
+        return "False", Reason.APPLYING, f"next step: apply the spec in {planned.cluster}"
     if admin_keys:
         return "True", Reason.APPLIED, f"the spec is applied, but {describe_admin_keys(admin_keys)}"
     return "True", Reason.APPLIED, "the database, its schema and its keys match the spec"

@@ -1,12 +1,18 @@
 """API reads for a FaunaRestore. Only the objects that its current phase needs are read."""
 
+import msgspec
+
 from fauna_operator.clients.kube import KubernetesReader
 from fauna_operator.clients.lookups import read_referents, read_store
 from fauna_operator.controllers.job.observe import read_job
-from fauna_operator.controllers.restore.plan import Observation, TargetCluster, validation_job_name
-from fauna_operator.model import Desired, RestoreRequest
+from fauna_operator.controllers.restore.database import load_job_name
+from fauna_operator.controllers.restore.destination import ReadDestination
+from fauna_operator.controllers.restore.model import Observation, TargetCluster
+from fauna_operator.controllers.restore.plan import validation_job_name
+from fauna_operator.model import Desired, RestoreRequest, names
 from fauna_operator.model.api.cluster.status import cluster_status
 from fauna_operator.model.backups import Backup
+from fauna_operator.model.certificates import LOAD
 from fauna_operator.model.conditions import find_condition, has_quorum
 from fauna_operator.model.enums import ConditionType, RestorePhase
 from fauna_operator.model.objects import Object
@@ -15,6 +21,7 @@ from fauna_operator.model.restores import (
     CLUSTER_OWNED_PHASES,
 )
 from fauna_operator.policy import OperatorPolicy
+from fauna_operator.render.ownership import if_own
 
 
 async def observe(
@@ -57,6 +64,32 @@ async def observe(
         else (),
         cluster_statuses=tuple(cluster_status(each) for each in clusters),
     )
+
+
+async def observe_database(
+    kube: KubernetesReader,
+    read_destination: ReadDestination,
+    request: RestoreRequest,
+    observed: Observation,
+) -> Observation:
+    """Add the inputs of a restore of one database. Raises `OperatorError` if a read fails."""
+    namespace, phase = request.namespace, request.status.phase
+    if phase == RestorePhase.LOADING:
+        job = await read_job(kube, namespace, load_job_name(request), request.cluster)
+        observed = msgspec.structs.replace(observed, load_job=job)
+        if job is not None and job.state != "Failed" and job.pvc_uid == request.uid:
+            return observed
+    elif phase == RestorePhase.PENDING:
+        secret = await kube.get("Secret", namespace, names.client_secret(request.cluster, LOAD))
+        has_certificate = if_own(secret, request.cluster) is not None
+        observed = msgspec.structs.replace(observed, has_load_certificate=has_certificate)
+    else:
+        return observed
+    if observed.target is None:
+        return observed
+    # This follows the read of the Job, so that it includes every effect of a Job that has ended.
+    destination = await read_destination(kube, request, observed.target.desired)
+    return msgspec.structs.replace(observed, destination=destination)
 
 
 def _parse_target(resource: Object, policy: OperatorPolicy, referents: Referents) -> TargetCluster:

@@ -4,6 +4,7 @@
     Pending → Validating → AwaitingConsent → [SafetyBackup] → Accepted    in place, from a backup
     Pending → Accepted → AwaitingConsent → Accepted                       in place, from a survivor
     Pending → [Validating] → Creating → Completed                         into a new cluster
+    Pending → [Validating → [AwaitingConsent]] → Loading → Completed      one database
 
 `plan` is pure. Each step either writes a new status or creates one object, and the inputs of a step
 are stored in the status before it runs.
@@ -17,23 +18,30 @@ same point even if the store changes.
 import re
 from collections.abc import Callable
 from functools import partial
-from typing import Unpack
 
 import msgspec
 
+from fauna_operator.controllers.restore import database
+from fauna_operator.controllers.restore.model import (
+    Observation,
+    Step,
+    TargetCluster,
+    fail,
+    run_job,
+    update_status,
+    wait,
+)
 from fauna_operator.model import Desired, Job, names
 from fauna_operator.model.api.cluster.data import Bootstrap
 from fauna_operator.model.api.cluster.status import ClusterStatus, internal
 from fauna_operator.model.api.consent import Loss
-from fauna_operator.model.api.restore import RestoreStatus
 from fauna_operator.model.api.sources import COPY_SUBPATH, BackupSource, ExternalBackup
 from fauna_operator.model.api.stores import BackupStore
 from fauna_operator.model.api.units import epoch, iso
 from fauna_operator.model.backups import Backup
 from fauna_operator.model.conditions import archive_health, find_condition, ready_condition
-from fauna_operator.model.consent import History, consent_request, reported_history
+from fauna_operator.model.consent import consent_request
 from fauna_operator.model.enums import (
-    AnyReason,
     BackupPhase,
     ConditionType,
     Reason,
@@ -41,7 +49,7 @@ from fauna_operator.model.enums import (
     RestorePhase,
 )
 from fauna_operator.model.objects import Manifest
-from fauna_operator.model.references import NO_REFERENTS, Referents, store_not_found
+from fauna_operator.model.references import store_not_found
 from fauna_operator.model.restores import (
     CLUSTER_OWNED_PHASES,
     LATEST,
@@ -49,12 +57,9 @@ from fauna_operator.model.restores import (
     RestoreChanges,
     RestoreRequest,
     awaiting_consent,
-    updated_restore_status,
 )
 from fauna_operator.model.results.jobs import ValidationResult
 from fauna_operator.policy import OperatorPolicy
-from fauna_operator.render.customize import supersedes, template_error
-from fauna_operator.render.ownership import conflict_message
 from fauna_operator.render.restores import (
     RestoreJobSpec,
     is_automatic,
@@ -68,40 +73,6 @@ STALLED_S = 60.0  # a shorter fault of the archiver may only be its restart
 START_S_MIN = 600  # the time to stop the members that is left after a long safety backup
 
 
-class TargetCluster(msgspec.Struct, frozen=True):
-    """The FaunaCluster that a restore targets."""
-
-    desired: Desired
-    status: ClusterStatus
-    spec: Manifest = {}  # the stored spec, unparsed
-
-    @property
-    def situation(self) -> tuple[History, str]:
-        """Return the history and the role ID that a consent is bound to."""
-        return reported_history(self.status), internal(self.status).get("confirmationCode", "")
-
-
-class Observation(msgspec.Struct, frozen=True):
-    """The objects related to a restore. None means missing, or not needed in this phase."""
-
-    target: TargetCluster | None = None
-    backup: Backup | None = None  # the one named by spec.source.backupRef
-    store: BackupStore | None = None  # the one named by spec.source.storeRef
-    referents: Referents = NO_REFERENTS  # those of the target, even before it is created
-    safety_backup: Backup | None = None
-    validation_job: Job | None = None
-    other_restores: tuple[str, ...] = ()  # in progress on the same cluster
-    cluster_statuses: tuple[ClusterStatus, ...] = ()  # of the namespace, if consent may be missing
-
-
-class Step(msgspec.Struct, frozen=True):
-    """A status to write, an object to create or a Job to delete. With none, the restore waits."""
-
-    status: RestoreStatus | None = None
-    create: Manifest | None = None
-    delete: Job | None = None
-
-
 def plan(
     request: RestoreRequest, observed: Observation, now: float, policy: OperatorPolicy
 ) -> Step:
@@ -110,18 +81,19 @@ def plan(
     if phase in TERMINAL_PHASES:
         return Step()
     rejection = _rejection(request, observed)
+    if phase == RestorePhase.LOADING:
+        return database.load(request, observed, rejection, now)
     if (phase == RestorePhase.PENDING or rejection) and (
         step := _skip_if_applied(request, observed, now)
     ):
         return step
     if rejection:
-        return _update_status(request, now, phase=RestorePhase.FAILED, message=rejection)
+        return fail(request, now, rejection)
     if phase in CLUSTER_OWNED_PHASES:
         return Step()
-    if phase == RestorePhase.VALIDATING:
-        return _validate(request, observed, now, _desired(request, observed, policy))
     steps: dict[RestorePhase, Callable[[RestoreRequest, Observation, float], Step]] = {
         RestorePhase.PENDING: partial(_start, policy=policy),
+        RestorePhase.VALIDATING: partial(_validate, policy=policy),
         RestorePhase.AWAITING_CONSENT: _await_consent,
         RestorePhase.SAFETY_BACKUP: _await_safety_backup,
         RestorePhase.CREATING: _create_cluster,
@@ -135,18 +107,18 @@ def _skip_if_applied(request: RestoreRequest, observed: Observation, now: float)
     Returns None for any other restore.
     """
     target = observed.target
-    if target is None or request.spec.dry_run:
+    if target is None or request.spec.dry_run or request.database_path:
         return None
     if _was_applied(request, target):
         message = (
             f"this restore was already applied to FaunaCluster {request.cluster} and was not "
             "repeated; to restore again, use a different name"
         )
-        return _update_status(request, now, phase=RestorePhase.COMPLETED, message=message)
+        return update_status(request, now, phase=RestorePhase.COMPLETED, message=message)
     is_in_place = request.spec.target.in_place is not None
     if not target.status.get("clusterID") and (is_in_place or _rejection(request, observed)):
         # The cluster may be about to adopt volumes that record this restore.
-        return _wait(request, now, f"FaunaCluster {request.cluster} has no identity yet")
+        return wait(request, now, f"FaunaCluster {request.cluster} has no identity yet")
     return None
 
 
@@ -156,7 +128,7 @@ def _was_applied(request: RestoreRequest, target: TargetCluster) -> bool:
 
 def _rejection(request: RestoreRequest, observed: Observation) -> str:
     """Return why the restore can never succeed, or "". This is checked before every step."""
-    if request.spec.target.in_place is None:
+    if request.spec.target.new_cluster is not None:
         return _new_cluster_rejection(request, observed)
     target = observed.target
     if target is None:
@@ -168,7 +140,8 @@ def _rejection(request: RestoreRequest, observed: Observation) -> str:
         return f"FaunaCluster {request.cluster} was deleted and created again"
     if request.status.phase in CLUSTER_OWNED_PHASES:
         return ""  # the cluster controller checks the consent up to the point of no return
-    return request.consent_error(*target.situation)
+    unsuitable = database.cluster_error(request, target) if request.database_path else ""
+    return unsuitable or request.consent_error(*target.situation)
 
 
 def _new_cluster_rejection(request: RestoreRequest, observed: Observation) -> str:
@@ -200,27 +173,33 @@ def _start(
     if isinstance(source, Step):
         return source
     if source is not None and (forbidden := policy.restrictions.store_error(source.storage)):
-        return _wait(request, now, forbidden, Reason.NOT_ALLOWED)
-    if request.spec.target.in_place is not None and observed.target is None:
-        return _wait(request, now, f"FaunaCluster {request.cluster} not found")
+        return wait(request, now, forbidden, Reason.NOT_ALLOWED)
+    if step := _await_target(request, observed, now):
+        return step
+    changes = _first_phase(request, source) | {"source": source}
+    if request.spec.target.new_cluster is None and observed.target is not None:
+        changes["cluster_uid"] = observed.target.desired.uid
+    return update_status(request, now, **changes)
+
+
+def _await_target(request: RestoreRequest, observed: Observation, now: float) -> Step | None:
+    """Return the next step until the target is ready for the restore, and then None."""
+    if request.spec.target.new_cluster is None and observed.target is None:
+        return wait(request, now, f"FaunaCluster {request.cluster} not found")
     needs_members = request.from_survivor or not request.spec.dry_run
     if needs_members and observed.target is not None and observed.target.desired.spec.hibernated:
         why = f"FaunaCluster {request.cluster} is hibernated; resume it to continue"
-        return _wait(request, now, why, Reason.CLUSTER_HIBERNATED)
+        return wait(request, now, why, Reason.CLUSTER_HIBERNATED)
     if observed.other_restores:
-        return _wait(request, now, f"waiting for FaunaRestore {', '.join(observed.other_restores)}")
-    changes = _first_phase(request, source) | {"source": source}
-    if request.spec.target.in_place is not None and observed.target is not None:
-        changes["cluster_uid"] = observed.target.desired.uid
-    return _update_status(request, now, **changes)
+        return wait(request, now, f"waiting for FaunaRestore {', '.join(observed.other_restores)}")
+    return database.prepare(request, observed, now) if request.database_path else None
 
 
 def _first_phase(request: RestoreRequest, source: ExternalBackup | None) -> RestoreChanges:
     """Return the status fields for the phase that follows Pending."""
     spec = request.spec
-    if source is not None and (
-        spec.dry_run or spec.target.in_place is not None or _needs_selection(request, source)
-    ):
+    replaces = spec.target.in_place is not None or request.replaced_id
+    if source is not None and (spec.dry_run or replaces or _needs_selection(request, source)):
         return {
             "phase": RestorePhase.VALIDATING,
             "message": f"Job {validation_job_name(request)} is validating the backup",
@@ -232,8 +211,9 @@ def _needs_selection(request: RestoreRequest, source: ExternalBackup) -> bool:
     """Return whether the point to restore depends on what the store holds.
 
     A standby needs no fixed point, because it continues from whichever point it is given.
+    Neither does a move, because its source no longer changes.
     """
-    if request.spec.source.standby:
+    if request.spec.source.standby or request.spec.source.read_only_since:
         return False
     return not (source.cluster_id and source.backup_id) or request.target_time == LATEST
 
@@ -247,7 +227,7 @@ def _store_selection(request: RestoreRequest, source: ExternalBackup, job: Job, 
     result = job.result(ValidationResult)
     if not (result.backup_id and result.from_cluster_id and result.index):
         why = f"the result of Job {job.name} is no longer available; create another FaunaRestore"
-        return _update_status(request, now, phase=RestorePhase.FAILED, message=why)
+        return fail(request, now, why)
     keeps_time = request.target_time not in ("", LATEST) and not result.target_index
     storage = source.storage.below(result.subfolder)
     selected = ExternalBackup(
@@ -256,7 +236,7 @@ def _store_selection(request: RestoreRequest, source: ExternalBackup, job: Job, 
         result.backup_id,
         manifest_sha256=source.manifest_sha256,
     )
-    return _update_status(
+    return update_status(
         request,
         now,
         message=f"selected backup {selected.backup_id} and entry {result.index}",
@@ -270,6 +250,8 @@ def _store_selection(request: RestoreRequest, source: ExternalBackup, job: Job, 
 def _phase_after_validation(request: RestoreRequest) -> RestoreChanges:
     """Return the status fields for the next phase of a restore that may proceed."""
     in_place = request.spec.target.in_place
+    if request.database_path:
+        return {"phase": RestorePhase.LOADING, "message": f"loading {request.database_path}"}
     if in_place is None:
         return {"phase": RestorePhase.CREATING, "message": "creating the cluster"}
     if request.from_survivor or not in_place.safety_backup:
@@ -299,7 +281,7 @@ def _resolve_source(
         return _resolve_backup(request, observed.backup, now)
     if (storage := _store(request, observed)) is None:
         why = store_not_found("spec.source.storeRef", requested.store_ref.name)
-        return _wait(request, now, why, Reason.STORE_NOT_FOUND)
+        return wait(request, now, why, Reason.STORE_NOT_FOUND)
     return _with_default_name(request, requested.in_store(storage))
 
 
@@ -308,12 +290,12 @@ def _resolve_backup(
 ) -> ExternalBackup | Step:
     subject = f"FaunaBackup {request.spec.source.backup_name}"
     if backup is None:
-        return _wait(request, now, f"{subject} not found")
+        return wait(request, now, f"{subject} not found")
     if backup.is_deleting or backup.record.phase == BackupPhase.FAILED:
         why = f"{subject} {'is being deleted' if backup.is_deleting else 'failed'}"
-        return _update_status(request, now, phase=RestorePhase.FAILED, message=why)
+        return fail(request, now, why)
     if (data := backup.record.as_source) is None:
-        return _wait(request, now, f"{subject} is {backup.progress}")
+        return wait(request, now, f"{subject} is {backup.progress}")
     return request.spec.source.in_backup(data)
 
 
@@ -333,34 +315,26 @@ def _store(request: RestoreRequest, observed: Observation) -> BackupStore | None
 
 
 def _with_default_name(request: RestoreRequest, source: ExternalBackup) -> ExternalBackup:
-    """Never let an in-place restore that names no source cluster pick another cluster's data."""
+    """Never let a restore that names no source give an existing cluster the data of another."""
     is_named = source.cluster_name or source.cluster_id or source.backup_id
-    if is_named or request.spec.target.in_place is None:
+    if is_named or request.spec.target.new_cluster is not None:
         return source
     return msgspec.structs.replace(source, cluster_name=f"{request.namespace}/{request.cluster}")
 
 
-def _validate(request: RestoreRequest, observed: Observation, now: float, desired: Desired) -> Step:
+def _validate(
+    request: RestoreRequest, observed: Observation, now: float, policy: OperatorPolicy
+) -> Step:
     """Run a Job that reads the backup. A dry run then reports the restore point and data loss."""
-    job = observed.validation_job
-    if job is None:
-        return _create_validation_job(request, desired, now)
-    if job.pvc_uid != request.uid:
-        why = f"Job {job.name} from an earlier restore with this name still exists; delete it"
-        conflict = conflict_message("Job", job.name, request.cluster)
-        return _wait(request, now, why if job.pvc_uid else conflict)
-    if job.state == "Failed":
-        return _update_status(
-            request, now, phase=RestorePhase.FAILED, message=f"Job {job.name} failed: {job.message}"
-        )
-    if job.blocked_hash and supersedes(_trial_job(request, desired), job.blocked_hash):
-        return Step(delete=job)
-    if job.state != "Complete":
-        return _wait(request, now, job.progress("validating the backup"), job.cause)
-    return _after_validation(request, observed, job, now)
+    job, desired = observed.validation_job, _desired(request, observed, policy)
+    if job is not None and job.pvc_uid == request.uid and job.state == "Complete":
+        return _after_validation(request, observed, job, now)
+    return run_job(request, job, desired, partial(_trial_job, request, observed, desired), now)
 
 
-def _trial_job(request: RestoreRequest, desired: Desired) -> Manifest:
+def _trial_job(request: RestoreRequest, observed: Observation, desired: Desired) -> Manifest:
+    if request.database_path:
+        return database.job_manifest(request, observed, validation_job_name(request), dry_run=True)
     source = request.status.source
     assert source is not None, "the source is stored when the restore leaves Pending"
     # The Job for a standby ignores the backups that have the ID of the cluster to be seeded.
@@ -381,12 +355,6 @@ def _trial_job(request: RestoreRequest, desired: Desired) -> Manifest:
         standby=request.spec.source.standby,
     )
     return trial_job(desired, job_spec)
-
-
-def _create_validation_job(request: RestoreRequest, desired: Desired, now: float) -> Step:
-    if error := template_error(desired.spec, "restore"):
-        return _wait(request, now, error, Reason.INVALID_POD_TEMPLATE)
-    return Step(create=_trial_job(request, desired))
 
 
 def _is_ahead_of_archive(status: ClusterStatus, now: float) -> bool:
@@ -421,7 +389,7 @@ def _missing_consent(request: RestoreRequest, observed: Observation, job: Job, n
             return (
                 "the source cluster is running but its log is not being archived, so its writes "
                 f"after {last} would be left out; correct its Recoverable condition, or add "
-                "--accept-data-loss (target.newCluster.acceptDataLoss in a manifest)"
+                "--accept-data-loss (acceptDataLoss in the target of a manifest)"
             )
     return ""
 
@@ -432,16 +400,18 @@ def _after_validation(request: RestoreRequest, observed: Observation, job: Job, 
     assert source is not None, "the source is stored when the restore leaves Pending"
     if _needs_selection(request, source):
         if why := _missing_consent(request, observed, job, now):
-            return _update_status(request, now, phase=RestorePhase.FAILED, message=why)
+            return fail(request, now, why)
         return _store_selection(request, source, job, now)
+    if request.database_path and (step := database.report(request, observed, job, now)):
+        return step
     result = job.result(ValidationResult)
     if needs_consent(request):
         return _offer_consent(request, observed, result, now)
     if not request.spec.dry_run:
-        return _update_status(request, now, **_phase_after_validation(request))
+        return update_status(request, now, **_phase_after_validation(request))
     index, micros = result.index, result.txn_ts
     loss = request.possible_loss(micros, now)
-    return _update_status(
+    return update_status(
         request,
         now,
         phase=RestorePhase.COMPLETED,
@@ -473,7 +443,7 @@ def _offer_consent(
     if request.spec.source.standby:
         terms += " It will be a read-only standby."
     subject = request.subject(*target.situation)
-    return _update_status(request, now, **awaiting_consent(subject, loss, terms, now))
+    return update_status(request, now, **awaiting_consent(subject, loss, terms, now))
 
 
 def _await_consent(request: RestoreRequest, observed: Observation, now: float) -> Step:
@@ -484,11 +454,11 @@ def _await_consent(request: RestoreRequest, observed: Observation, now: float) -
     if request.from_survivor and is_available:
         why = f"FaunaCluster {request.cluster} is available again, so there is nothing to recover"
     if why:
-        return _update_status(request, now, phase=RestorePhase.FAILED, message=why)
+        return fail(request, now, why)
     if not request.is_confirmed:
         assert request.status.consent is not None, "it is stored together with the phase"
-        return _wait(request, now, consent_request(request.status.consent))
-    return _update_status(request, now, **_phase_after_validation(request))
+        return wait(request, now, consent_request(request.status.consent))
+    return update_status(request, now, **_phase_after_validation(request))
 
 
 def validation_job_name(request: RestoreRequest) -> str:
@@ -513,7 +483,7 @@ def _await_safety_backup(request: RestoreRequest, observed: Observation, now: fl
     name, safety_backup = request.status.safety_backup_name, observed.safety_backup
     has_started = safety_backup is not None and safety_backup.record.phase != BackupPhase.PENDING
     if not has_started and (why := request.deadline_error(now)):
-        return _update_status(request, now, phase=RestorePhase.FAILED, message=why)
+        return fail(request, now, why)
     if safety_backup is None:
         return Step(create=_safety_backup_manifest(request, observed))
     if (
@@ -523,15 +493,15 @@ def _await_safety_backup(request: RestoreRequest, observed: Observation, now: fl
         or safety_backup.spec.cluster_ref.name != request.cluster
     ):
         why = f"FaunaBackup {name} is not from this restore; use another restore name"
-        return _update_status(request, now, phase=RestorePhase.FAILED, message=why)
+        return fail(request, now, why)
     record = safety_backup.record
     if record.phase == BackupPhase.FAILED:
         why = f"FaunaBackup {name} failed: {record.error}; safetyBackup: false skips it"
-        return _update_status(request, now, phase=RestorePhase.FAILED, message=why)
+        return fail(request, now, why)
     if record.phase != BackupPhase.COMPLETED:
         message = f"FaunaBackup {name} is {safety_backup.progress}"
-        return _wait(request, now, message, safety_backup.reason)
-    return _update_status(
+        return wait(request, now, message, safety_backup.reason)
+    return update_status(
         request,
         now,
         phase=RestorePhase.ACCEPTED,
@@ -581,7 +551,7 @@ def _create_cluster(request: RestoreRequest, observed: Observation, now: float) 
         return Step(create={**kind, "metadata": metadata, "spec": spec})
     ready = ready_condition(target.status)
     if ready.get("reason") == Reason.RESTORE_FAILED:
-        return _update_status(
+        return update_status(
             request, now, phase=RestorePhase.FAILED, message=str(ready.get("message", ""))
         )
     restored = target.status.get("restored") or {}
@@ -590,7 +560,7 @@ def _create_cluster(request: RestoreRequest, observed: Observation, now: float) 
             f"the backup was not restored, because FaunaCluster {request.cluster} adopted existing "
             "volumes with data; restore in place to replace that data, or use another cluster name"
         )
-        return _update_status(request, now, phase=RestorePhase.FAILED, message=message)
+        return fail(request, now, message)
     changes: RestoreChanges = {
         "new_cluster_id": str(target.status.get("clusterID", "")),
         "old_cluster_id": source.cluster_id,
@@ -605,7 +575,7 @@ def _create_cluster(request: RestoreRequest, observed: Observation, now: float) 
         parts = target.status.get("phase", "Pending"), ready.get("message")
         message = ": ".join(filter(None, parts))
         changes |= {"message": message, "cause": ready.get("reason")}
-    return _update_status(request, now, **changes)
+    return update_status(request, now, **changes)
 
 
 def _bootstrap(request: RestoreRequest, source: ExternalBackup) -> Manifest:
@@ -627,15 +597,3 @@ def _bootstrap(request: RestoreRequest, source: ExternalBackup) -> Manifest:
             backup_id=source.backup_id,
         )
     return {"source": msgspec.to_builtins(point), "timeout": request.spec.timeout}
-
-
-def _wait(
-    request: RestoreRequest, now: float, message: str, cause: AnyReason | None = None
-) -> Step:
-    return _update_status(request, now, message=message, cause=cause)
-
-
-def _update_status(request: RestoreRequest, now: float, **changes: Unpack[RestoreChanges]) -> Step:
-    """Return a step that writes the changed status, or an empty step if nothing changes."""
-    updated = updated_restore_status(request, now, **changes)
-    return Step(updated) if updated != request.status else Step()

@@ -9,10 +9,14 @@ import time
 from collections.abc import Callable
 
 from fauna_operator.clients.kube import Kubernetes
-from fauna_operator.controllers.restore.observe import observe
-from fauna_operator.controllers.restore.plan import Step, plan
+from fauna_operator.controllers.restore.destination import ReadDestination
+from fauna_operator.controllers.restore.model import Observation, Step
+from fauna_operator.controllers.restore.observe import observe, observe_database
+from fauna_operator.controllers.restore.plan import plan
 from fauna_operator.errors import Stale
-from fauna_operator.model import RestoreRequest
+from fauna_operator.model import RestoreRequest, names
+from fauna_operator.model.actions import Event
+from fauna_operator.model.enums import EventReason, RestorePhase
 from fauna_operator.model.objects import Key
 from fauna_operator.model.restores import (
     CLUSTER_OWNED_PHASES,
@@ -20,7 +24,7 @@ from fauna_operator.model.restores import (
     updated_restore_status,
 )
 from fauna_operator.policy import DEFAULT_POLICY, OperatorPolicy
-from fauna_operator.render.customize import SUPERSEDED
+from fauna_operator.runtime.client_certificates import issue_certificate
 from fauna_operator.runtime.reconciler import Reconciler
 from fauna_operator.runtime.writer import ResourceWriter
 
@@ -28,12 +32,18 @@ log = logging.getLogger(__name__)
 
 WAITING_S = 1.0  # poll interval while the restore is in progress
 FINISHED_S = 600.0
+# The Events of a restore of one database. The cluster controller emits those of other restores.
+PHASE_EVENTS = {
+    RestorePhase.LOADING: EventReason.RESTORE_STARTED,
+    RestorePhase.COMPLETED: EventReason.RESTORE_FINISHED,
+    RestorePhase.FAILED: EventReason.RESTORE_FAILED,
+}
 
 WakeCallback = Callable[[str, str, str], None]  # kind, namespace, name
 
 
 class RestoreReconciler(Reconciler):
-    """Reconciles one FaunaRestore."""
+    """Reconciles one FaunaRestore. Only a restore of one database needs `read_destination`."""
 
     def __init__(
         self,
@@ -41,10 +51,12 @@ class RestoreReconciler(Reconciler):
         key: Key,
         wake: WakeCallback,
         *,
+        read_destination: ReadDestination | None = None,
         policy: OperatorPolicy = DEFAULT_POLICY,
     ) -> None:
         super().__init__(kube, key, policy=policy)
         self._wake = wake
+        self._read_destination = read_destination
 
     async def reconcile(self) -> float | None:
         """Take the next step of the restore, and return the seconds until the next reconcile.
@@ -63,15 +75,23 @@ class RestoreReconciler(Reconciler):
         if await self._report_last_error(writer, request, now):
             return 0.0
         observed = await observe(self._kube, request, self._policy)
+        if request.database_path and self._read_destination is not None:
+            observed = await observe_database(self._kube, self._read_destination, request, observed)
         step = plan(request, observed, now, self._policy)
-        await self._perform(writer, step)
+        await self._perform(writer, observed, step)
+        if request.database_path and (event := _event(request, step)):
+            await writer.emit(event, {names.CLUSTER: request.cluster}, now)
         if step.status is not None and step.status.phase in CLUSTER_OWNED_PHASES:
             self._wake("FaunaCluster", self._namespace, request.cluster)
         acted = step != Step()
         return 0.0 if acted and request.status.phase not in CLUSTER_OWNED_PHASES else WAITING_S
 
-    async def _perform(self, writer: ResourceWriter, step: Step) -> None:
+    async def _perform(self, writer: ResourceWriter, observed: Observation, step: Step) -> None:
         """Perform one step. Raises `Stale`, `Refused` or `Unreachable`."""
+        if step.issue is not None and observed.target is not None:
+            log.info("%s/%s: %s", *self._key, step.issue)
+            desired = observed.target.desired
+            await issue_certificate(self._kube, writer, desired, step.issue, self._clock())
         if step.create is not None:
             kind, name = step.create["kind"], step.create["metadata"]["name"]
             log.info("%s/%s: create %s %s", *self._key, kind, name)
@@ -80,7 +100,7 @@ class RestoreReconciler(Reconciler):
             except Stale as error:
                 raise Stale(f"{kind} {name}: {error}") from error
         if (job := step.delete) is not None:
-            log.info("%s/%s: delete Job %s: %s", *self._key, job.name, SUPERSEDED)
+            log.info("%s/%s: delete Job %s, which is outdated", *self._key, job.name)
             await writer.delete("Job", job)
         if step.status is not None:
             log.info("%s/%s: %s: %s", *self._key, step.status.phase, step.status.message)
@@ -101,3 +121,11 @@ class RestoreReconciler(Reconciler):
             return False
         await writer.replace_status(updated.as_dict)
         return True
+
+
+def _event(request: RestoreRequest, step: Step) -> Event | None:
+    status = step.status
+    if status is None or status.phase == request.status.phase or status.phase not in PHASE_EVENTS:
+        return None
+    is_failure = status.phase == RestorePhase.FAILED
+    return Event(PHASE_EVENTS[status.phase], status.message, warning=is_failure)

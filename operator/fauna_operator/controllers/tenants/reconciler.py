@@ -28,11 +28,11 @@ from fauna_operator.model.api.cluster.status import cluster_status, internal
 from fauna_operator.model.conditions import has_quorum
 from fauna_operator.model.enums import EventReason, TenantState
 from fauna_operator.model.objects import Key, Object
+from fauna_operator.model.tenant_ownership import DISABLED, parent_name, sharing_of, tenant_state
 from fauna_operator.policy import DEFAULT_POLICY, OperatorPolicy
 from fauna_operator.runtime.change_tracker import CACHE_TTL_S
 from fauna_operator.runtime.reconciler import Reconciler
 from fauna_operator.runtime.tenant_gate import TenantGate
-from fauna_operator.runtime.tenant_ownership import DISABLED, parent_name, sharing_of, tenant_state
 from fauna_operator.runtime.writer import ResourceWriter
 
 log = logging.getLogger(__name__)

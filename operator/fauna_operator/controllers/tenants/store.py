@@ -16,7 +16,7 @@ from fauna_operator.controllers.database.act import DELETE_KEY, UPDATE_DATABASE
 from fauna_operator.controllers.database.model import RECORDS
 from fauna_operator.controllers.database.parents import parse_owner
 from fauna_operator.errors import Refused
-from fauna_operator.runtime.tenant_ownership import DISABLED, OWNER, Owner, Withdrawal
+from fauna_operator.model.tenant_ownership import DISABLED, OWNER, Owner, Withdrawal
 
 PAGE_SIZE = 100  # so many databases with the most keys fit in one response
 PARENTS_QUERY = """

@@ -42,6 +42,9 @@ ObjectName = Annotated[str, Pattern("^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$"), Length(
 ObjectNameOrEmpty = Annotated[str, Length(max=253), Pattern("^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$")]
 DnsLabel = Annotated[str, Pattern("^[a-z0-9]([-a-z0-9]*[a-z0-9])?$")]
 ClusterId = Annotated[str, Pattern("^[0-9a-f]{32}$")]
+NamespaceUid = Annotated[
+    str, Length(max=36), Pattern("^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$")
+]
 BackupId = Annotated[str, Length(min=1, max=100), Pattern("^[A-Za-z0-9][-A-Za-z0-9._]*$")]
 Sha256 = Annotated[str, Length(max=64), Pattern("^[0-9a-f]{64}$")]
 TargetTime = Annotated[

@@ -35,6 +35,7 @@ from fauna_operator.model.objects import Key, Object
 # The `mode` of the `Database` document for each value of `spec.mode`.
 MODES = {"ReadWrite": None, "ReadOnly": "read_only", "Disabled": "disabled"}
 _LABEL = "[a-z0-9]([-a-z0-9]*[a-z0-9])?"
+_CLUSTER = f"^({_LABEL}/)?{_LABEL}$"
 
 
 class DatabaseClusterRef(msgspec.Struct, frozen=True):
@@ -43,7 +44,7 @@ class DatabaseClusterRef(msgspec.Struct, frozen=True):
     The two forms cannot be confused, because no cluster can have a name with a slash.
     """
 
-    name: Annotated[str, Length(min=1, max=104), Pattern(f"^({_LABEL}/)?{_LABEL}$")]
+    name: Annotated[str, Length(min=1, max=104), Pattern(_CLUSTER)]
     """The name of a FaunaCluster in the same namespace, or `NAMESPACE/NAME` for a cluster whose
     `spec.sharing` allows this namespace. With the second form, the resource reaches only the
     databases of its own namespace."""
@@ -149,11 +150,10 @@ class DatabaseSpec(msgspec.Struct, frozen=True, rename="camel"):
     A setting of None is left as it is in the database.
     """
 
-    cluster_ref: Annotated[
-        DatabaseClusterRef,
-        Rule("self == oldSelf", "clusterRef cannot be changed; create another FaunaDatabase"),
-    ]
-    """The FaunaCluster that holds the database. It cannot be changed."""
+    cluster_ref: DatabaseClusterRef
+    """The FaunaCluster that holds the database. Changing it completes a move, and takes effect only
+    once a FaunaRestore with `source.readOnlySince` has put the database there. The operator then
+    writes new keys to the Secrets, and disables the former database. It deletes no data."""
 
     name: Annotated[
         str,
@@ -180,9 +180,9 @@ class DatabaseSpec(msgspec.Struct, frozen=True, rename="camel"):
     ways. If this field is absent, the operator does not change the schema."""
 
     confirm: Annotated[ConsentCode, OPTIONAL] = ""
-    """The code from `status.consent`, which allows one schema change that discards data, or gives
-    up a database that is gone. It confirms nothing else and is valid for no other object, so it can
-    stay in the manifest."""
+    """The code from `status.consent`, which allows one schema change that discards data or
+    follows a restore, or gives up a database that is gone. It confirms nothing else and is valid
+    for no other object, so it can stay in the manifest."""
 
     keys: Annotated[tuple[KeySpec, ...], Length(max=32), KeyedBy("name"), OPTIONAL] = ()
     """The keys of the database's applications. Removing an entry revokes the key at once and
@@ -252,9 +252,19 @@ class DatabaseStatus(TypedDict, total=False):
     observedGeneration: Int64
     """The `metadata.generation` that this status describes."""
 
+    cluster: Annotated[str, Length(max=104), Pattern(_CLUSTER)]
+    """The cluster that has the database. It differs from `spec.clusterRef` until a move is
+    complete."""
+
     databaseID: str
     """The `global_id` of the database that this resource manages. The operator continues with
-    another database of the same name only after `spec.confirm`."""
+    another database of the same name only if a FaunaRestore has put it in that one's place, or
+    after `spec.confirm`."""
+
+    schemaHeld: bool
+    """True from a restore of the database until its schema matches the files. Meanwhile, every
+    schema change needs `spec.confirm`, because it may be the mistake that the restore has
+    undone."""
 
     mode: str
     """The database's own mode: ReadWrite, ReadOnly or Disabled."""
@@ -301,6 +311,12 @@ FAUNA_DATABASE = CustomResource(
         Rule(
             "self.metadata.name.size() <= 63",
             "the name must be at most 63 characters long, because it is used as a label",
+        ),
+        # Without this record, the operator would take the new cluster for the first one.
+        Rule(
+            "self.spec.clusterRef.name == oldSelf.spec.clusterRef.name"
+            " || (has(oldSelf.status) && has(oldSelf.status.cluster))",
+            "clusterRef can be changed only after the operator has set status.cluster",
         ),
     ),
     columns=(

@@ -11,6 +11,7 @@ from fauna_operator.model.api.common import (
     DnsLabel,
     Duration,
     Int64,
+    NamespaceUid,
     Time,
     as_json,
 )
@@ -25,6 +26,7 @@ from fauna_operator.model.api.markers import (
     KeyedBy,
     Keywords,
     Length,
+    Pattern,
     Rule,
     marked,
 )
@@ -32,6 +34,9 @@ from fauna_operator.model.api.sources import BACKUP_SOURCE_RULES, BackupSource, 
 from fauna_operator.model.api.units import iso
 from fauna_operator.model.enums import RestorePhase
 from fauna_operator.model.objects import Manifest
+
+DATABASE_PATH = "[A-Za-z_][A-Za-z0-9_]*(/[A-Za-z_][A-Za-z0-9_]*)*"
+DatabasePath = Annotated[str, Length(max=1024), Pattern(f"^{DATABASE_PATH}$")]
 
 
 @marked(Rule("has(self.name) != (has(self.auto) && self.auto)", "set either name or auto"))
@@ -56,6 +61,16 @@ class SurvivingMember(msgspec.Struct, frozen=True, rename="camel"):
         "!has(self.survivingMember) || (!has(self.targetTime) && !has(self.targetIndex))",
         "targetTime and targetIndex require a backup and cannot be used with survivingMember",
     ),
+    Rule(
+        "has(self.database) || (!has(self.readOnlySince) && !has(self.tenantUID))",
+        "readOnlySince and tenantUID require database",
+    ),
+    Rule(
+        "!has(self.readOnlySince) || (has(self.storeRef) && !has(self.backupID)"
+        " && !has(self.manifestSHA256) && !has(self.targetTime) && !has(self.targetIndex))",
+        "readOnlySince requires storeRef, and cannot be combined with backupID, manifestSHA256, "
+        "targetTime or targetIndex",
+    ),
 )
 class RestoreSource(BackupSource, frozen=True, rename="camel", omit_defaults=True):
     """The source of the data."""
@@ -68,6 +83,20 @@ class RestoreSource(BackupSource, frozen=True, rename="camel", omit_defaults=Tru
     standby: Annotated[bool, OPTIONAL] = False
     """Seed a standby of the cluster in `storeRef` instead of restoring a primary. The operator sets
     this to reseed a standby."""
+
+    database: Annotated[DatabasePath, OPTIONAL] = ""
+    """The path of the one child database to restore with its descendants, such as `shop`, or
+    `namespace_web/shop` for a tenant's. Requires `target.database`."""
+
+    read_only_since: Annotated[Time, OPTIONAL] = ""
+    """Makes the restore a move. Set it to `status.modeChangeTime` of the read-only FaunaDatabase.
+    The restore waits until the store has that transaction, and fails if the mode has changed since.
+    The result accepts the JWTs of its source, and is read-only until the FaunaDatabase changes to
+    it."""
+
+    tenant_uid: Annotated[NamespaceUid, OPTIONAL] = msgspec.field(name="tenantUID", default="")
+    """The UID of the namespace that owned the database at the restored time. You need it only to
+    give a tenant the data of another namespace with the same name, such as its predecessor."""
 
 
 class InPlace(msgspec.Struct, frozen=True, rename="camel"):
@@ -126,10 +155,29 @@ class NewCluster(msgspec.Struct, frozen=True, rename="camel"):
     earlier cluster of the same name to be selected."""
 
 
+class DatabaseTarget(msgspec.Struct, frozen=True, rename="camel"):
+    """A child database of a running cluster."""
+
+    cluster_ref: ClusterRef
+    """The FaunaCluster that gets the database. It must be a primary at feature level 2."""
+
+    path: Annotated[DatabasePath, OPTIONAL] = ""
+    """The path that the database gets. The default is `source.database`. Its parent must exist,
+    except that of a namespace which `spec.sharing` of the cluster allows."""
+
+    allow_source_jwts: bool = msgspec.field(name="allowSourceJWTs", default=False)
+    """Lets a copy accept the JWTs that were issued for its source. A move and a database that
+    returns to its own path always accept them."""
+
+    accept_data_loss: bool = False
+    """Lets a restore of `latest` leave out known writes that cannot be restored. It does not allow
+    a database to be replaced."""
+
+
 @marked(
     Rule(
-        "has(self.inPlace) != has(self.newCluster)",
-        "target must set exactly one of inPlace and newCluster",
+        "[has(self.inPlace), has(self.newCluster), has(self.database)].exists_one(x, x)",
+        "target must set exactly one of inPlace, newCluster and database",
     )
 )
 class RestoreTarget(msgspec.Struct, frozen=True, rename="camel"):
@@ -143,6 +191,11 @@ class RestoreTarget(msgspec.Struct, frozen=True, rename="camel"):
     new_cluster: NewCluster | None = None
     """Create a FaunaCluster for the restored data. It gets its own cluster ID."""
 
+    database: DatabaseTarget | None = None
+    """Load `source.database` into a running cluster, without its keys and tokens. Replacing an
+    existing database requires `spec.confirm`. That database is renamed, disabled and kept until you
+    delete it."""
+
 
 @marked(
     Rule(
@@ -155,8 +208,12 @@ class RestoreTarget(msgspec.Struct, frozen=True, rename="camel"):
         "confirm cannot be changed once it is set; to cancel, delete the FaunaRestore",
     ),
     Rule(
-        "!has(self.confirm) || (has(self.target.inPlace) && !self.dryRun)",
-        "confirm requires target.inPlace, and cannot be combined with dryRun",
+        "!has(self.confirm) || (!has(self.target.newCluster) && !self.dryRun)",
+        "confirm requires target.inPlace or target.database, and cannot be combined with dryRun",
+    ),
+    Rule(
+        "has(self.source.database) == has(self.target.database)",
+        "source.database and target.database must be set together",
     ),
     Rule(
         "!has(self.source.survivingMember) || has(self.target.inPlace)",
@@ -174,14 +231,16 @@ class RestoreSpec(msgspec.Struct, frozen=True, rename="camel"):
 
     source: RestoreSource
     """The data to restore. Set exactly one of `backupRef`, `storeRef` and `survivingMember`.
-    With only `storeRef`, an in-place restore uses the backups that have the target's name."""
+    With only `storeRef`, a restore in place or of a database uses the backups that have the name
+    of the target cluster."""
 
     target: RestoreTarget
-    """Where to restore the data. Set exactly one of `inPlace` and `newCluster`."""
+    """Where to restore the data. Set exactly one of `inPlace`, `newCluster` and `database`."""
 
     confirm: Annotated[ConsentCode, OPTIONAL] = ""
-    """The code from `status.consent`, which an in-place restore waits for. A FaunaRestore that is
-    created with a code fails, so a manifest that is applied again has no effect."""
+    """The code from `status.consent`, which a restore needs to replace a cluster's data or a
+    database. A FaunaRestore that is created with a code fails, so a manifest that is applied again
+    has no effect."""
 
     timeout: Duration = "12h"
     """The time limit of the Job that reads the backup."""
@@ -209,6 +268,30 @@ class DataLoss(msgspec.Struct, frozen=True, rename="camel"):
 
     def __str__(self) -> str:
         return f"any writes between {self.after} and {self.until}"
+
+
+class RestoredDatabase(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
+    """The target of a restore of one database."""
+
+    path: str = ""
+    """The path of the database in the target cluster."""
+
+    id: str = ""
+    """The `global_id` of the restored database, once it has been published."""
+
+    audience: str = ""
+    """The audience of the JWTs that the restored database accepts."""
+
+    replaced_id: str = msgspec.field(name="replacedID", default="")
+    """The `global_id` of the database that had the path when the restore started. No other database
+    is replaced."""
+
+    replaced_name: str = ""
+    """The name under which the replaced database is kept, in the same parent."""
+
+    tenant_uid: str = msgspec.field(name="tenantUID", default="")
+    """The UID of the namespace that owns the target, if that is a tenant's. The restore fails if
+    the owner changes."""
 
 
 @marked(
@@ -240,15 +323,16 @@ class RestoreStatus(msgspec.Struct, frozen=True, rename="camel", omit_defaults=T
     """The time when the restore completed or failed."""
 
     cluster_uid: Annotated[str, INTERNAL] = msgspec.field(name="clusterUID", default="")
-    """The `metadata.uid` of the FaunaCluster whose data is replaced. The restore fails if that
+    """The `metadata.uid` of the FaunaCluster that receives the data. The restore fails if that
     object is replaced."""
 
     consent: Consent | None = None
-    """What an in-place restore would lose, and the code for `spec.confirm` that lets it proceed."""
+    """What the restore would replace, and the code for `spec.confirm` that lets it proceed."""
 
     start_by: Time = ""
-    """The time after which the restore fails instead of stopping the members. It is the expiry of
-    the consent, and is extended for a safety backup that is running."""
+    """The time after which the restore fails instead of stopping the members or starting to load a
+    database. It is the expiry of the consent, and is extended for a safety backup that is
+    running."""
 
     source: Annotated[ExternalBackup, UNVALIDATED] | None = None
     """The location of the backup, as resolved when the restore was accepted."""
@@ -298,6 +382,9 @@ class RestoreStatus(msgspec.Struct, frozen=True, rename="camel", omit_defaults=T
     safety_backup_name: str = ""
     """The name of the FaunaBackup that was taken before the data was replaced."""
 
+    database: RestoredDatabase | None = None
+    """The database that is restored, and the one that it replaces."""
+
     conditions: Annotated[tuple[Condition, ...], KeyedBy("type")] = ()
     """The restore's conditions. Ready is true once it has completed. Until then, Stalled or
     Reconciling is true."""
@@ -312,9 +399,9 @@ FAUNA_RESTORE = CustomResource(
     kind="FaunaRestore",
     short_name="frestore",
     description=(
-        "A FaunaRestore restores a backup, in place or into a new cluster, or recovers a cluster "
-        "that has lost its quorum from a surviving member. It runs once and never deletes a "
-        "volume."
+        "A FaunaRestore restores a cluster in place or as a new cluster, restores one database "
+        "into a running cluster, or recovers a cluster that has lost its quorum from a surviving "
+        "member. It runs once and never deletes a volume or a database."
     ),
     spec=RestoreSpec,
     status=RestoreStatus,
@@ -333,6 +420,7 @@ FAUNA_RESTORE = CustomResource(
         Column("Phase", ".status.phase"),
         Column("Restored", ".status.restoredTime", "date"),
         Column("Age", ".metadata.creationTimestamp", "date"),
+        Column("Database", ".status.database.path", wide=True),
         Column("Index", ".status.restoredIndex", "integer", wide=True),
         Column("Lost After", ".status.possibleDataLoss.after", wide=True),
         Column("Lost Until", ".status.possibleDataLoss.until", wide=True),

@@ -37,6 +37,7 @@ class RestorePhase(StrEnum):
     AWAITING_CONSENT = "AwaitingConsent"  # a quorum recovery has it after a first `ACCEPTED`
     SAFETY_BACKUP = "SafetyBackup"
     CREATING = "Creating"  # only for a new cluster
+    LOADING = "Loading"  # only for one database
     ACCEPTED = "Accepted"  # the cluster controller writes the status from here on
     FENCING = "Fencing"  # the old members are being stopped
     RESTORING = "Restoring"

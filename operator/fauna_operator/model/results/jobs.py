@@ -49,6 +49,16 @@ class ValidationResult(msgspec.Struct, frozen=True):
     txn_ts: int = 0  # as in `BackupResult`
 
 
+class DatabaseRestoreResult(ValidationResult, frozen=True):
+    """The result of `faunadb backup restore-database`, with or without `--dry-run`."""
+
+    global_id: str = ""  # "" in a dry run, like `audience`
+    audience: str = ""
+    kept_as: str = ""  # the new name of the replaced database, if there is one
+    databases: int = 0
+    size_bytes: int = 0
+
+
 class RestoreResult(msgspec.Struct, frozen=True):
     """The result of `faunadb backup restore`."""
 

@@ -53,7 +53,7 @@ def test_specific_template_overrides_all_and_only_members_affect_the_hash() -> N
         chosen = {kind: {"metadata": {"labels": {"a": "b"}}} for kind in kinds}
         return template_hash(desired_of(cluster(podTemplates=chosen)))
 
-    assert ["all", "backup", "backup", "restore", "restore", "restore", "archive"] == accounts
+    assert ["all", *["backup"] * 2, *["restore"] * 4, "archive"] == accounts
     assert digest() == digest(*KINDS[1:]) != digest("member")
 
 
@@ -72,7 +72,7 @@ def test_every_pod_has_a_cpu_limit_if_the_members_have_one(limit: object, inheri
     found = pods(resources={"limits": {"cpu": limit}})
     limits = [container_spec(pod)["resources"]["limits"]["cpu"] for pod in found.values()]
 
-    assert [limit, inherited, inherited, limit, limit, limit, inherited] == limits
+    assert [limit, inherited, inherited, limit, limit, limit, limit, inherited] == limits
 
 
 def test_every_pod_follows_the_scheduling_settings() -> None:

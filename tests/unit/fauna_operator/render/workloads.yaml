@@ -1,5 +1,5 @@
 encrypted: {archive: ca502d4313ca, backup: c9579f966e04, delete: 0d2d323b5dd8, inspect: a1485c007b3d,
-  listing: a72b1d57994a, restore: 7d72adb1c4ad, validate: daafa637beab}
+  listing: a72b1d57994a, load: 2020f6f188e9, restore: 7d72adb1c4ad, validate: daafa637beab}
 minimal:
   archive:
     apiVersion: apps/v1
@@ -311,6 +311,77 @@ minimal:
       volumes:
       - name: store
         secret: {defaultMode: 292, secretName: s3}
+  load:
+    apiVersion: batch/v1
+    kind: Job
+    metadata:
+      annotations: {fauna.dev/may-overlap: 'true', fauna.dev/pvc-uid: u, fauna.dev/template-hash: 241df6ed91bc}
+      labels: {app.kubernetes.io/managed-by: fauna-operator, fauna.dev/cluster: orders, fauna.dev/component: load}
+      name: l
+      namespace: default
+      ownerReferences:
+      - {apiVersion: fauna.dev/v1beta1, controller: true, kind: FaunaRestore, name: r, uid: u}
+    spec:
+      activeDeadlineSeconds: 43200
+      backoffLimit: 3
+      podFailurePolicy:
+        rules:
+        - action: FailJob
+          onExitCodes:
+            containerName: faunadb
+            operator: In
+            values: [64, 65]
+        - action: Ignore
+          onPodConditions:
+          - {status: 'True', type: DisruptionTarget}
+      podReplacementPolicy: Failed
+      template:
+        metadata:
+          labels: {app.kubernetes.io/managed-by: fauna-operator, fauna.dev/cluster: orders, fauna.dev/component: load}
+        spec:
+          automountServiceAccountToken: false
+          containers:
+          - args: [backup, restore-database, '--store=s3://backups', --from-cluster-id=c, --backup-id=b,
+              --from-database=shop, --database=shop, '--members=orders-members.default.svc:8444', --tls-dir=/etc/faunadb/tls,
+              --cluster-id=c, --scratch-dir=/scratch, --operation-id=u]
+            env:
+            - {name: FAUNADB_PERMANENT_EXIT_CODE, value: '65'}
+            image: faunadb:latest
+            imagePullPolicy: IfNotPresent
+            name: faunadb
+            resources:
+              limits: {memory: 1Gi}
+              requests: {cpu: 500m, ephemeral-storage: 64Mi, memory: 1Gi}
+            securityContext:
+              allowPrivilegeEscalation: false
+              capabilities:
+                drop: [ALL]
+              readOnlyRootFilesystem: true
+            terminationMessagePolicy: FallbackToLogsOnError
+            volumeMounts:
+            - {mountPath: /etc/faunadb/tls, name: tls, readOnly: true}
+            - {mountPath: /scratch, name: scratch}
+            - {mountPath: /tmp, name: tmp}
+          enableServiceLinks: false
+          restartPolicy: Never
+          securityContext:
+            fsGroup: 65532
+            fsGroupChangePolicy: OnRootMismatch
+            runAsGroup: 65532
+            runAsNonRoot: true
+            runAsUser: 65532
+            seccompProfile: {type: RuntimeDefault}
+          terminationGracePeriodSeconds: 10
+          tolerations:
+          - {effect: NoExecute, key: node.kubernetes.io/not-ready, operator: Exists, tolerationSeconds: 15}
+          - {effect: NoExecute, key: node.kubernetes.io/unreachable, operator: Exists, tolerationSeconds: 15}
+          volumes:
+          - name: tls
+            secret: {defaultMode: 288, secretName: orders-load-tls}
+          - emptyDir: {}
+            name: scratch
+          - emptyDir: {sizeLimit: 256Mi}
+            name: tmp
   restore:
     apiVersion: batch/v1
     kind: Job
@@ -437,8 +508,8 @@ minimal:
           - emptyDir: {sizeLimit: 256Mi}
             name: tmp
 scheduled: {archive: 075d0d1fa80c, backup: af1df9c1d9bd, delete: aec590914d88, inspect: 12a1b4e2ba8b,
-  listing: 47bf0e1776b4, restore: 7b315460b9cf, validate: 8d7de0908fb9}
+  listing: 47bf0e1776b4, load: 88c0112adcf9, restore: 7b315460b9cf, validate: 8d7de0908fb9}
 templated: {archive: 0cb8903da997, backup: f9c3c0e73b46, delete: 4f00abba3385, inspect: c25679e82985,
-  listing: 09bc72ad3d79, restore: 602a45a075cf, validate: fedaf5857ae6}
+  listing: 09bc72ad3d79, load: 7a52cd34efdb, restore: 602a45a075cf, validate: fedaf5857ae6}
 volume: {archive: 595da3879180, backup: 99ca5d2851ae, delete: 02fb8ff83a11, inspect: a1485c007b3d, listing: ce9c5ed329cf,
-  restore: e1b11421d115, validate: 5718bd043ef8}
+  load: bd9fe50304a4, restore: e1b11421d115, validate: 5718bd043ef8}

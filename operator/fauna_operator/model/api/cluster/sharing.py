@@ -5,7 +5,7 @@ from typing import Annotated, TypedDict
 
 import msgspec
 
-from fauna_operator.model.api.common import DnsLabel, Int32
+from fauna_operator.model.api.common import DnsLabel, Int32, NamespaceUid
 from fauna_operator.model.api.database import LimitsSpec
 from fauna_operator.model.api.markers import (
     OPTIONAL,
@@ -13,16 +13,11 @@ from fauna_operator.model.api.markers import (
     UNVALIDATED,
     Length,
     OneOf,
-    Pattern,
     Range,
     Rule,
     marked,
 )
 from fauna_operator.model.enums import TenantState
-
-NamespaceUid = Annotated[
-    str, Length(max=36), Pattern("^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$")
-]
 
 
 @marked(

@@ -20,10 +20,10 @@ from fauna_operator.errors import NotAllowed, TooLarge, Unreachable
 from fauna_operator.model.api.cluster.sharing import Sharing
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.objects import Object
+from fauna_operator.model.tenant_ownership import Namespace, Owner, parent_name, tenant_state
 from fauna_operator.policy import DEFAULT_POLICY, OperatorPolicy
 from fauna_operator.runtime.metrics import Metrics
 from fauna_operator.runtime.tenant_gate import TENANTS_AT_ONCE_MAX, TenantGate
-from fauna_operator.runtime.tenant_ownership import Namespace, Owner, parent_name, tenant_state
 from support.k8s.fake_databases import Namespaces
 
 CLUSTER = "databases", "orders"

@@ -17,6 +17,7 @@ READERS: dict[type[msgspec.Struct], tuple[str, ...]] = {
     jobs.BackupResult: ("backup", "verify"),
     jobs.ValidationResult: ("dry run",),
     jobs.RestoreResult: ("restore",),
+    jobs.DatabaseRestoreResult: ("database restore",),
     jobs.SearchResult: ("find-cluster",),
     jobs.InspectionResult: ("inspect",),
     jobs.KeepResult: ("keep",),
@@ -24,7 +25,7 @@ READERS: dict[type[msgspec.Struct], tuple[str, ...]] = {
     jobs.PruneResult: ("prune",),
     Failure: ("failure",),
 }
-UNREAD = ("expire", "mark-moved", "database")  # only the state of their Jobs matters
+UNREAD = ("expire", "mark-moved", "database abandonment")  # only the state of their Jobs matters
 
 
 def examples(result_type: type[msgspec.Struct], results: dict[str, Any]) -> list[dict[str, object]]:

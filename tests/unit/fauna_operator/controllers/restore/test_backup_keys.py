@@ -10,6 +10,7 @@ import pytest
 
 from fauna_operator.controllers.backup import plan as backup_plan
 from fauna_operator.controllers.backup.model import Observation
+from fauna_operator.controllers.restore import model as restore_model
 from fauna_operator.controllers.restore import plan as restore_plan
 from fauna_operator.model import ClusterIdentity, Desired, Job, RestoreRequest
 from fauna_operator.model.api.stores import BackupStore, S3Store
@@ -83,7 +84,7 @@ def key_secret(manifest: dict[str, Any]) -> str:
     )
 
 
-def created_objects(spec: dict[str, Any], observed: restore_plan.Observation) -> list[Any]:
+def created_objects(spec: dict[str, Any], observed: restore_model.Observation) -> list[Any]:
     """Plan a restore until it waits, and return what it creates. Its validation Job succeeds."""
     resource, created = {"metadata": METADATA, "spec": spec, "status": {}}, []
     result = {"from_cluster_id": ID, "backup_id": "b1", "index": 7}
@@ -134,8 +135,8 @@ def test_backup_to_any_store_uses_the_keys_of_its_cluster(spec: dict[str, Any]) 
     ],
 )
 def test_restore_into_a_cluster_with_keys_always_uses_keys(source: dict[str, Any]) -> None:
-    target = restore_plan.TargetCluster(desired(ENCRYPTED), {"clusterID": ID})
-    observed = restore_plan.Observation(
+    target = restore_model.TargetCluster(desired(ENCRYPTED), {"clusterID": ID})
+    observed = restore_model.Observation(
         target, completed(PLAIN), msgspec.convert(PLAIN, BackupStore)
     )
 
@@ -151,7 +152,7 @@ def test_digest_survives_the_selection_of_the_latest_point(storage: dict[str, An
         "target": NEW_CLUSTER,
     }
 
-    job, cluster = created_objects(spec, restore_plan.Observation(backup=completed(storage)))
+    job, cluster = created_objects(spec, restore_model.Observation(backup=completed(storage)))
 
     restore = cluster["spec"]["bootstrap"]["source"]
     assert DIGEST == options(job)["--manifest-sha256"] == restore["manifestSHA256"]

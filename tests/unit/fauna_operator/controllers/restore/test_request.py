@@ -10,7 +10,8 @@ from typing import Any, get_args
 import msgspec
 import pytest
 
-from fauna_operator.controllers.restore.plan import Observation, Step, TargetCluster, plan
+from fauna_operator.controllers.restore.model import Observation, Step, TargetCluster
+from fauna_operator.controllers.restore.plan import plan
 from fauna_operator.model import ClusterIdentity, Desired, Job, RestoreOrigin, RestoreRequest
 from fauna_operator.model.api.consent import Loss
 from fauna_operator.model.api.markers import INTERNAL

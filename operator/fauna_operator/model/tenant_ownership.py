@@ -6,6 +6,8 @@ keys. Its `Database` document records the owner. That document belongs to the ro
 key of the tenant can change it, and it is restored and replayed together with the data.
 """
 
+import re
+
 import msgspec
 
 from fauna_operator.model.api.cluster.sharing import Sharing
@@ -55,6 +57,16 @@ def parent_name(namespace: str) -> str:
     'namespace_web_shop'
     """
     return f"namespace_{namespace.replace('-', '_')}"
+
+
+def namespace_of(path: str) -> str:
+    """Return the namespace whose parent has this path, or "" if no parent can have it.
+
+    >>> namespace_of("namespace_web_shop"), namespace_of("namespace_web/shop")
+    ('web-shop', '')
+    """
+    found = re.fullmatch("namespace_([a-z0-9_]{1,63})", path)
+    return found[1].replace("_", "-") if found else ""
 
 
 def sharing_of(cluster: Object) -> Sharing:

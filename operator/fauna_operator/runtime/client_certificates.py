@@ -4,9 +4,9 @@ from base64 import b64encode
 
 from fauna_operator import pki
 from fauna_operator.clients.kube import KubernetesReader
-from fauna_operator.controllers.archive.plan import IssueClientCertificate
 from fauna_operator.errors import Stale
 from fauna_operator.model import Desired, names
+from fauna_operator.model.actions import IssueClientCertificate
 from fauna_operator.model.objects import secret_data
 from fauna_operator.render.ownership import belongs_to_cluster
 from fauna_operator.runtime.writer import ResourceWriter
