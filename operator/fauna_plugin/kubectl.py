@@ -21,6 +21,7 @@ from fauna_operator.model.objects import Manifest
 
 BACKUP = "faunabackups.fauna.dev"
 CLUSTER = "faunaclusters.fauna.dev"
+DATABASE = "faunadatabases.fauna.dev"
 RESTORE = "faunarestores.fauna.dev"
 STORE = "faunaobjectstores.fauna.dev"
 ROLE_CHANGE = "faunarolechanges.fauna.dev"

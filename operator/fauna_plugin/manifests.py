@@ -98,6 +98,12 @@ def restore_to_new(name: str, source: Manifest, cluster: str, spec: Manifest) ->
     return _resource("FaunaRestore", name, {"source": source, "target": target})
 
 
+def restore_database(name: str, source: Manifest, target: Manifest, *, dry_run: bool) -> Manifest:
+    """Return a FaunaRestore for one database. `target` is its `spec.target.database`."""
+    spec = {"source": source, "target": {"database": target}, "dryRun": dry_run}
+    return _resource("FaunaRestore", name, spec)
+
+
 def copied_spec(cluster: Object) -> Manifest:
     """Return the part of a FaunaCluster's spec that a new cluster inherits."""
     spec = {key: value for key, value in cluster["spec"].items() if key not in NOT_COPIED}

@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from fauna_operator.model.objects import Manifest
+from fauna_operator.model.restores import target_cluster
 from fauna_plugin import output
 from fauna_plugin.kubectl import STORE, Kubectl, Refused
 
@@ -205,7 +206,7 @@ def _referring(kubectl: Kubectl, kind: str, cluster: str) -> list[Manifest]:
     def cluster_of(spec: Manifest) -> str:
         spec, target = spec.get("template", {}).get("spec", spec), spec.get("target")
         if isinstance(target, dict):
-            return str((target.get("newCluster") or target["inPlace"]["clusterRef"])["name"])
+            return target_cluster(target)
         return str(spec.get("clusterRef", {}).get("name"))
 
     found = kubectl.find(f"{kind}.fauna.dev")

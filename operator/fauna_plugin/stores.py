@@ -122,7 +122,7 @@ class StoreOptions:
         spec = self.spec(kubectl, name)
         if self._has_url:
             return {**spec, "backup": {"storage": self._given_storage()}}
-        stores = _live_stores(kubectl) | self._declared_stores(kubectl)
+        stores = live_stores(kubectl) | self._declared_stores(kubectl)
         chosen = self.store or (self.filename and referenced_name(spec, "backup", "storeRef"))
         if chosen and chosen not in stores:
             raise Refused(f"{STORE_KIND} {chosen} not found; create it, or pass --store URL")
@@ -151,7 +151,7 @@ class StoreOptions:
     def create_declared_stores(self, kubectl: Kubectl) -> None:
         """Create the FaunaObjectStores in `filename` that the namespace does not have."""
         declared = self._declared_stores(kubectl)
-        for name in sorted(declared.keys() - _live_stores(kubectl).keys()) if declared else ():
+        for name in sorted(declared.keys() - live_stores(kubectl).keys()) if declared else ():
             _create_store(kubectl, name, declared[name])
 
     def _declared_stores(self, kubectl: Kubectl) -> dict[str, BackupStore]:
@@ -193,7 +193,7 @@ def store_reference(kubectl: Kubectl, storage: Manifest) -> Manifest:
     """Return the fields with which a source refers to `storage`, creating its object if needed."""
     wanted = msgspec.convert(storage, BackupStore)
     folder = wanted.location.rpartition("/")[2]
-    for name, store in _live_stores(kubectl).items():
+    for name, store in live_stores(kubectl).items():
         if store == wanted:
             return {"storeRef": {"name": name}}
         if re.fullmatch(COPY_SUBPATH, folder) and store.below(folder) == wanted:
@@ -208,7 +208,8 @@ def _create_store(kubectl: Kubectl, name: str, store: BackupStore) -> None:
     click.echo(f"created {STORE_KIND} {name} for {store.address}", err=True)
 
 
-def _live_stores(kubectl: Kubectl) -> dict[str, BackupStore]:
+def live_stores(kubectl: Kubectl) -> dict[str, BackupStore]:
+    """Return the FaunaObjectStores of the namespace by name."""
     return _by_name(kubectl.find(STORE))
 
 

@@ -26,13 +26,13 @@ ONLY_IN = {
         *("volume inspect", "volume compact", "standby replay", "fencing remove"),
         *("backup verify", "backup keep", "backup expire", "backup archive", "backup find-cluster"),
         *("backup mark-moved", "schema generate", "backup abandon-restore"),
-        "backup restore-database",
     },
     "kubectl fauna": {
         *("console", "logs", "report", "namespace", "namespace finish-deletion"),
         *("cluster restart", "cluster hibernate", "cluster resume", "cluster maintenance"),
         *("cluster rotate-ca", "cluster rotate-root-secret", "member replace", "standby reseed"),
         *("volume set-class", "volume keep", "volume delete", "volume rebind"),
+        "backup move-database",
     },
 }
 # These run until they are stopped, or print text that is not theirs.

@@ -11,7 +11,9 @@ from fauna_operator.model.enums import BackupPhase
 from fauna_operator.model.objects import Object
 from fauna_plugin import manifests, output
 from fauna_plugin.arguments import names_of
+from fauna_plugin.commands.move_database import move_database
 from fauna_plugin.commands.restore import restore
+from fauna_plugin.commands.restore_database import restore_database
 from fauna_plugin.commands.stored_backups import delete_backup, list_backups, prune_backups
 from fauna_plugin.kubectl import BACKUP, CLUSTER, Kubectl, Refused
 from fauna_plugin.lifecycle import require_awake
@@ -65,10 +67,14 @@ from faunadb.cli.output import output_option, show_result
         # Replace the data of the cluster itself. The first command is a dry run.
         kubectl fauna backup restore first --in-place orders
         kubectl fauna backup restore first --in-place orders --accept-data-loss
+
+        # Copy one database, and move the database of a FaunaDatabase to another cluster.
+        kubectl fauna backup restore-database orders --from-database shop --database shop_copy
+        kubectl fauna backup move-database shop --to orders-east --switch
     """),
 )
 def commands() -> None:
-    """Create, list, restore and delete backups."""
+    """Create, list, restore and delete backups, and restore or move one database."""
 
 
 @commands.command()
@@ -111,5 +117,6 @@ def _backup_progress(kubectl: Kubectl, backup: Object) -> str:
     return ", ".join(parts)
 
 
-for _command in (list_backups, restore, delete_backup, prune_backups):
+_RESTORES = restore, restore_database, move_database
+for _command in (list_backups, *_RESTORES, delete_backup, prune_backups):
     commands.add_command(_command)

@@ -15,12 +15,12 @@ import click
 from fauna_operator.model import names
 from fauna_operator.model.objects import Object
 from fauna_plugin.commands.volume import delete_pvcs
-from fauna_plugin.kubectl import BACKUP, CLUSTER, ROLE_CHANGE, Kubectl, NotFound, Refused
+from fauna_plugin.kubectl import BACKUP, CLUSTER, DATABASE, ROLE_CHANGE, Kubectl, NotFound, Refused
 from fauna_plugin.specs import change_spec
 from faunadb.cli.groups import Group
 from faunadb.cli.output import output_option, show_result
 
-KINDS_WITH_FINALIZERS = (BACKUP, "faunadatabases.fauna.dev", ROLE_CHANGE)
+KINDS_WITH_FINALIZERS = (BACKUP, DATABASE, ROLE_CHANGE)
 
 
 @click.group("namespace", cls=Group)

@@ -1,5 +1,6 @@
-"""The `kubectl fauna backup restore` command."""
+"""The `kubectl fauna backup restore` command, and the parts that it shares with other restores."""
 
+from collections.abc import Callable
 from contextlib import nullcontext
 from dataclasses import fields
 from functools import partial
@@ -30,6 +31,49 @@ PREPARING_PHASES = (
 )
 
 
+POINT_OPTIONS = (
+    click.option("--from-cluster-id", default="", help="Consider only the cluster with this ID."),
+    click.option("--from-incarnation", default=0, help="Consider only this incarnation."),
+    click.option("--backup-id", default="", help="Start from this backup in the store."),
+    click.option(
+        "--target-time",
+        default="",
+        metavar="TIME|latest",
+        help="Replay the archived log up to this time, such as 2026-11-22T10:00:00Z.",
+    ),
+    click.option("--target-index", default=0, help="Replay the archived log up to this index."),
+    store_options,
+    click.option(
+        "--no-wait",
+        is_flag=True,
+        help="Print the name of the resource and exit once it is created and, if needed, "
+        "confirmed.",
+    ),
+)
+
+
+def point_options(command: Callable[..., Any]) -> Callable[..., Any]:
+    """Add `--no-wait`, and the options that `parse_source` reads."""
+    for option in reversed(POINT_OPTIONS):
+        command = option(command)
+    return command
+
+
+def parse_source(options: Manifest) -> tuple[manifests.RestoreSource, StoreOptions]:
+    """Return the point to restore, and the description of its store."""
+    source = manifests.RestoreSource(
+        backup=options["backup_name"],
+        survivor=options.get("survivor", ""),
+        time=options["target_time"],
+        index=options["target_index"],
+        cluster=options["from_cluster"],
+        cluster_id=options["from_cluster_id"],
+        incarnation=options["from_incarnation"],
+        backup_id=options["backup_id"],
+    )
+    return source, StoreOptions(**{each.name: options[each.name] for each in fields(StoreOptions)})
+
+
 @click.command()
 @click.argument("backup_name", metavar="[BACKUP]", default="", shell_complete=names_of(BACKUP))
 @click.option(
@@ -38,10 +82,7 @@ PREPARING_PHASES = (
     metavar="[NAMESPACE/]NAME",
     help="Restore this cluster from a store, by default to the latest recoverable point.",
 )
-@click.option("--from-cluster-id", default="", help="Consider only the cluster with this ID.")
-@click.option("--from-incarnation", default=0, help="Consider only this incarnation.")
-@click.option("--backup-id", default="", help="Start from this backup in the store.")
-@store_options
+@point_options
 @click.option(
     "--survivor",
     default="",
@@ -67,13 +108,6 @@ PREPARING_PHASES = (
 @click.option("--size", default="", help="With --to, the size of each volume, such as 20Gi.")
 @click.option("--replicas", default=0, help="With --to, the number of members.")
 @click.option(
-    "--target-time",
-    default="",
-    metavar="TIME|latest",
-    help="Replay the archived log up to this time, such as 2026-11-22T10:00:00Z.",
-)
-@click.option("--target-index", default=0, help="Replay the archived log up to this index.")
-@click.option(
     "--accept-data-loss",
     is_flag=True,
     help="Confirm an in-place restore, which discards all writes after the restore point. With "
@@ -83,11 +117,6 @@ PREPARING_PHASES = (
     "--no-safety-backup",
     is_flag=True,
     help="With --in-place, do not back up the current data first. Required if the cluster is down.",
-)
-@click.option(
-    "--no-wait",
-    is_flag=True,
-    help="Print the name of the resource and exit once it is created and, if needed, confirmed.",
 )
 @output_option
 @click.pass_obj
@@ -100,17 +129,7 @@ def restore(kubectl: Kubectl, /, *, in_place: str, to: str, no_wait: bool, **opt
     Without --accept-data-loss, an in-place restore is a dry run: it reports what would be lost and
     changes nothing. Ctrl-C withdraws an in-place restore until it stops the members.
     """
-    source = manifests.RestoreSource(
-        backup=options["backup_name"],
-        survivor=options["survivor"],
-        time=options["target_time"],
-        index=options["target_index"],
-        cluster=options["from_cluster"],
-        cluster_id=options["from_cluster_id"],
-        incarnation=options["from_incarnation"],
-        backup_id=options["backup_id"],
-    )
-    given = StoreOptions(**{field.name: options[field.name] for field in fields(StoreOptions)})
+    source, given = parse_source(options)
     if problems := source.problems() + _restore_problems(in_place, to, options):
         raise click.UsageError("\n".join(problems))
     source_name = source.cluster.rpartition("/")[2]

@@ -165,10 +165,10 @@ def write_mark(source: Cluster, text: str) -> int:
     return int(response.body["txn_ts"])
 
 
-def create_backup(source: Cluster, store: Store) -> int:
+def create_backup(source: Cluster, store: Store, *options: str) -> int:
     """Create a backup and return its log index."""
     admin = ",".join(f"{m.address.host}:{m.address.admin_port}" for m in source.alive)
-    args = ["--cluster-id", source.cluster_id, "--backup-id", "b1", *store_options(store)]
+    args = ["--cluster-id", source.cluster_id, "--backup-id", "b1", *store_options(store), *options]
     tls = str(source.folder / "tls" / "backup")
     completed = run_program("backup", "create", "--members", admin, "--tls-dir", tls, *args)
     return int(json.loads(completed.stdout)["index"])

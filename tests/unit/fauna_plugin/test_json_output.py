@@ -29,6 +29,8 @@ CASES = {
     "backup restore first --to copy": "status",
     "backup restore first --in-place orders": "status",
     "backup restore first --in-place orders --no-wait": "spec",
+    "backup restore-database orders --from-database shop --from-backup first": "status",
+    "backup move-database shop --to orders": "status",
     f"backup list {STORE}": "timelines",
     f"backup delete {CLUSTER_ID}/b {STORE}": "uri",
     f"backup delete {CLUSTER_ID}/b {STORE} --accept-data-loss": "uri",
@@ -95,6 +97,14 @@ CLAIM = {"name": "data-gone-1", "namespace": "shop"}
 VOLUME = {"persistentVolumeReclaimPolicy": "Retain", "claimRef": CLAIM}
 OBJECTS: dict[str, list[Object]] = {
     "faunaclusters": [ORDERS],
+    "faunadatabases": [
+        {
+            "kind": "FaunaDatabase",
+            "metadata": {"name": "shop"},
+            "spec": {"clusterRef": {"name": "orders"}},
+            "status": {"cluster": "orders", "mode": "ReadWrite"},
+        }
+    ],
     "namespace": [{"metadata": {"name": "shop", "deletionTimestamp": "2026-01-01T00:00:00Z"}}],
     "pvc": [{"metadata": {**CLAIM, "labels": LABELS}, "spec": {"volumeName": "pv-1"}}],
     "pv": [{"metadata": {"name": "pv-1"}, "spec": VOLUME}],
