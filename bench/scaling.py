@@ -148,11 +148,16 @@ def started(side: Side, checkout: Path) -> Iterator[Deployment]:
 
 
 @asynccontextmanager
-async def loaded(members: Cluster, kind: type[Application]) -> AsyncIterator[Application]:
-    """Load an application's data. Raises `AssertionError` if the block breaks an invariant."""
+async def loaded(
+    members: Cluster, kind: type[Application], database: str = ""
+) -> AsyncIterator[Application]:
+    """Load an application's data, by default into a database with its name.
+
+    Raises `AssertionError` if the block breaks an invariant.
+    """
     root = Connection(members.leader().address.endpoint, SECRET)
     schema = {f"{kind.name}.fsl": kind.source("schema.fsl")}
-    secret = await asyncio.to_thread(prepare_database, root, kind.name, schema)
+    secret = await asyncio.to_thread(prepare_database, root, database or kind.name, schema)
     async with open_client(root, secret) as client:
         application = kind(client, SCALES[kind], Random(0))
         await application.start()

@@ -2,15 +2,16 @@
 
     make bench NAME=sizing_report
 
-They are written from the results of `bench.sizing`, `bench.scrub`, `bench.large_member` and
-`bench.scaling`. A table replaces the one that has the same first heading. The data limits are
-computed by the code that enforces them.
+They are written from the results of `bench.sizing`, `bench.scrub`, `bench.large_member`,
+`bench.scaling` and `bench.two_clusters`. A table replaces the one that has the same first heading.
+The data limits are computed by the code that enforces them.
 """
 
 import json
 import re
 from collections.abc import Iterator, Sequence
 from pathlib import Path
+from statistics import fmean
 from typing import Any
 
 from bench import scaling_report
@@ -55,10 +56,27 @@ def pages() -> dict[Path, str]:
             list(_load(large)),
             list(_verification(sizing)),
         ],
-        CPU_GUIDE: [list(table) for table in scaling_report.tables(scaling_report.read())],
+        CPU_GUIDE: [
+            *map(list, scaling_report.tables(scaling_report.read())),
+            list(_clusters(_read("two-clusters.json")["runs"])),
+        ],
         DESIGN: [[row for row in _measurements(sizing, large) if row[1]]],
     }
     return {page: _with_tables(page.read_text(), each) for page, each in tables.items()}
+
+
+def _clusters(runs: Sequence[dict[str, Any]]) -> Iterator[Row]:
+    yield "Clusters", "Per second", "Gain", "Each leader, cores", "Cores used by other programs"
+    groups = [[run for run in runs if run["clusters"] == count] for count in (1, 2)]
+    rates = [fmean(run["per_second"] for run in group) for group in groups]
+    for group, rate in zip(groups, rates, strict=True):
+        yield (
+            str(group[0]["clusters"]),
+            f"{rate:.1f}",
+            f"{rate / rates[0]:.1f}",
+            f"{fmean(cores for run in group for cores in run['leader_cores']):.2f}",
+            f"{fmean(run['other_cores'] for run in group):.2f}",
+        )
 
 
 def _limits() -> Iterator[Row]:
