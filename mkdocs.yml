@@ -78,6 +78,7 @@ nav:
           - how-to/limit-tenants.md
           - how-to/declare-database.md
           - how-to/other-namespaces.md
+          - how-to/move-database.md
           - how-to/scheduled-work.md
           - how-to/import.md
           - how-to/export.md

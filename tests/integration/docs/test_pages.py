@@ -388,7 +388,7 @@ def test_export_guide(tmp_path: Path) -> None:
 
 
 def test_import_of_an_earlier_export_undoes_a_deletion(tmp_path: Path) -> None:
-    """The steps of "Undo a mistake" in `docs/how-to/restore.md`, from the export on."""
+    """The steps of "Keep the later writes" in `docs/how-to/restore.md`, from the export on."""
     steps = """faunadb shell 'Collection.create({ name: "Note" }).name'
     faunadb shell '["mistake", "purged", "edited"].forEach(text => Note.create({ text: text }))'
     faunadb shell 'Note.create({ text: "link", to: Note.firstWhere(.text == "mistake") }).text'

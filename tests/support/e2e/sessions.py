@@ -98,6 +98,10 @@ class ClientSession:
             if error.status == 400:
                 raise Refused(error.code) from error
             raise NotApplied(str(error)) from error
+        except fauna_client.Unauthorized as error:
+            if not error.certain:
+                raise Unknown(str(error)) from error
+            raise Refused("unauthorized") from error
         except fauna_client.Unavailable as error:
             raise NotApplied(str(error)) from error
         except fauna_client.OutcomeUnknown as error:
@@ -145,7 +149,7 @@ class DriverSession:
             if error.status_code == 400:
                 raise Refused(error.code) from error
             self._current += 1
-            raise Unknown(str(error)) from error
+            raise (NotApplied if error.status_code == 401 else Unknown)(str(error)) from error
         except (FaunaException, httpx.HTTPError, ValueError) as error:
             self._current += 1
             raise (NotApplied if _is_connect_error(error) else Unknown)(str(error)) from error

@@ -89,7 +89,8 @@ class Workload:
     """Client threads that run from `start` to `stop`, and the history that they record.
 
     Odd-numbered threads use the official driver. There are few registers and accounts, so that
-    clients conflict. `Pacing` describes `is_paced`.
+    clients conflict. `Pacing` describes `is_paced`. The error codes in `refusals` count as failed
+    operations, and any other that the queries do not provoke ends the workload.
     """
 
     def __init__(
@@ -103,7 +104,9 @@ class Workload:
         accounts: int = 4,
         seed: int = 0,
         is_paced: bool = False,
+        refusals: Sequence[str] = ("read_only_standby",),
     ) -> None:
+        self._refusals = refusals
         self._pacing = Pacing(is_paced=is_paced)
         self._endpoints, self._secret, self._ca_file = endpoints, secret, ca_file
         self._clients, self._seed = clients, seed
@@ -307,9 +310,7 @@ class Workload:
         rng = random.Random(self._seed * 1000 + number)
         try:
             with contextlib.closing(self._session(number)) as session:
-                client = _RecordingClient(
-                    session, f"client-{number}", self.history, self._pending_writes, self._causes
-                )
+                client = self._client(session, f"client-{number}")
                 while not self._stopped.is_set():
                     if not self._run_random_operation(client, rng):
                         self._stopped.wait(_RETRY_DELAY_S)
@@ -352,7 +353,7 @@ class Workload:
 
     def _read_everything(self, session: Session) -> None:
         """Read all registers, seats and balances, and resolve transfers with unknown outcomes."""
-        client = _RecordingClient(session, "last", self.history, self._pending_writes, self._causes)
+        client = self._client(session, "last")
         for register in self._registers:
             key = f"register-{register}"
             self._retry(partial(client.run, key, "read", None, _READ, id=register))
@@ -400,6 +401,11 @@ class Workload:
         except WaitTimeout as timeout:
             raise AssertionError(f"{timeout}: {self.report()}") from None
 
+    def _client(self, session: Session, name: str) -> "_RecordingClient":
+        return _RecordingClient(
+            session, name, self.history, self._pending_writes, self._causes, refusals=self._refusals
+        )
+
     def _session(self, number: int) -> Session:
         if number % 2:
             return DriverSession(self._endpoints, self._secret, self._ca_file, number)
@@ -416,7 +422,10 @@ class _RecordingClient:
         history: list[Operation],
         pending_writes: dict[str, int],
         causes: dict[int, str],
+        *,
+        refusals: Sequence[str],
     ) -> None:
+        self._refusals = refusals
         self._session, self._name, self._history = session, name, history
         self._pending_writes, self._causes = pending_writes, causes
         self.last_values: dict[str, Any] = {}  # the latest value observed for each key
@@ -434,7 +443,7 @@ class _RecordingClient:
             if kind == "insert":
                 result = True
         except Refused as refused:
-            if refused.code == "read_only_standby":
+            if refused.code in self._refusals:
                 outcome, self._causes[start] = Outcome.FAILED, refused.code
             elif (kind, refused.code) == ("insert", "constraint_failure"):
                 result, ts = False, 0
