@@ -246,7 +246,7 @@ def test_undo_gives_new_keys_and_does_not_repeat_the_mistake(world: TwoClusters)
 
     result = world.plugin(f"{undo} --accept-data-loss")
 
-    assert f"kept as {shop.name}_replaced_" in result.output, result.exception
+    assert f"was disabled and kept as {shop.name}_replaced_" in result.output, result.exception
     assert "DataLossNotConfirmed" == shop.change()
     assert 401 == world.query(SOURCE, "1", shop.first_key).status
     shop.check()

@@ -121,7 +121,10 @@ class TwoClusters:
                         await reconcilers[kind]((namespace, name)).reconcile()
 
     def _run_job(self, namespace: str, arguments: list[str]) -> tuple[int, str]:
-        self._archiver.wait_for(self._leaders[SOURCE].status()["commit"])
+        # The archiver flushes the entries of an idle cluster only rarely.
+        committed = self._leaders[SOURCE].status()["commit"]
+        self.query(SOURCE, 'Key.create({ role: "client" }).id')
+        self._archiver.wait_for(committed)
         address = self._leaders[namespace].address
         given = flags(arguments) | {
             "--store": f"file://{self._store}",
