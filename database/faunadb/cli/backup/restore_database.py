@@ -91,7 +91,10 @@ class _Leader:
         except MemberFailed as error:
             if error.code == "not_found":
                 raise LoadRefused("feature_level", _OLD_LEADER) from None
-            if error.code in ("request_size_exceeded", "role_forbidden"):
+            if error.code == "role_forbidden":
+                advice = "pass the --tls-dir of a certificate with the role load"
+                raise LoadRefused("invalid_load", f"{error}; {advice}") from None
+            if error.code == "request_size_exceeded":
                 raise LoadRefused("invalid_load", str(error)) from None
             raise
         if response.reason == "clock_behind":

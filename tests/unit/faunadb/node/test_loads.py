@@ -197,6 +197,7 @@ def test_load_is_refused_until_every_member_supports_it(site: Site) -> None:
         ("", "team/other", {}, "target_exists"),
         ("", "team/other", {"replace": "wrong"}, "target_changed"),
         ("", "team/new", {"replace": "wrong"}, "target_changed"),
+        ("", "team/shop", {"replace": "any", "keep_as": "other"}, "target_exists"),
         ("", "team/new", {"expected": {"team": {"data": {"uid": "a"}}}}, "target_changed"),
         ("", "team/new", {"expected": {"none": {}}}, "target_changed"),
         ("", "none/new", {}, "no_parent"),

@@ -108,6 +108,11 @@ class Publication:
                 f"database {target.database} exists; restore under another name, or replace it "
                 f"with --replace {found!s}",
             )
+        if target.keep_as and self.parent.child(target.keep_as) is not None:
+            raise LoadRefused(
+                "target_exists",
+                f"the parent already has a database {target.keep_as}; choose another --keep-as",
+            )
         if found != target.replace:
             actual = f"has the global_id {found!s}" if found else "does not exist"
             raise LoadRefused(
