@@ -195,6 +195,7 @@ def test_read_only_database_moves_to_another_cluster(source: Source) -> None:
         query(members, SHOP, change.replace("MODE", "null"))
         source.archive()
         assert "source_mismatch" == source.restore(target, *options, "--database=again")["reason"]
+        assert "no_database" == source.restore(target, "--from-database=none")["reason"]
 
 
 def test_interrupted_move_is_refused_after_its_source_was_reopened(source: Source) -> None:

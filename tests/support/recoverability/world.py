@@ -182,7 +182,7 @@ class World(ArchivedCluster):
         def fail(_code: int, reason: str, detail: str, **_fields: object) -> None:
             raise TargetUnreachable(reason, detail)
 
-        with mock.patch.multiple(run, _run=run_work, fail=fail, open_store=lambda *_: store):
+        with mock.patch.multiple(run, run_command=run_work, fail=fail, open_store=lambda *_: store):
             command.main(["--store=s3://backups", *args], standalone_mode=False)
         return result
 

@@ -12,6 +12,7 @@ import pytest
 from click.testing import CliRunner
 
 from fauna_operator.render.workloads import PERMANENT_CODE_ENV, PERMANENT_EXIT_CODE
+from faunadb.backup.archive_format import TargetUnreachable
 from faunadb.backup.snapshot_source import MemberRefused, NoMemberAvailable
 from faunadb.backup.stores.object_store import FolderObjectStore, StoreFailed, record_damage
 from faunadb.cli.backup import run as backup_commands
@@ -108,6 +109,9 @@ ERRORS: list[tuple[Exception, str, int, bool]] = [
     (CopyOutrun("too slow"), "backup_outrun", 1, TRANSIENT),
     (Corrupt("state_hash", "one member is damaged"), "state_hash", 78, TRANSIENT),
     (MemberRefused("forbidden", "another certificate"), "forbidden", 1, TRANSIENT),
+    # `integration/backup/test_restore_database.py` causes these two with real members.
+    (TargetUnreachable("no_database", "another path"), "no_database", 1, PERMANENT),
+    (TargetUnreachable("source_mismatch", "reopened"), "source_mismatch", 1, PERMANENT),
 ]
 
 
