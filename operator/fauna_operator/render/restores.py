@@ -315,7 +315,10 @@ def _load_flags(desired: Desired, request: RestoreRequest, job_spec: LoadJobSpec
         "--expect-target": job_spec.expected_target,
         "--settings": job_spec.settings,
     }
+    owner_uid = request.status.database.tenant_uid if request.status.database else ""
+    is_successor = source.tenant_uid not in ("", owner_uid) and not source.read_only_since
     switches = {
+        "--no-keep-audiences": is_successor and not target.allow_source_jwts,
         "--keep-audiences": target.allow_source_jwts,
         "--accept-data-loss": target.accept_data_loss,
         "--dry-run": job_spec.dry_run,

@@ -236,7 +236,8 @@ class _Move:
     def advice(self) -> str:
         """Return how to continue or abandon an unfinished move."""
         source = self.database["status"]["cluster"]
-        patch = {"spec": {"clusterRef": {"name": source}, "mode": "ReadWrite"}}
+        spec = {"clusterRef": {"name": source}, "mode": "ReadWrite"}
+        patch = {"metadata": {"annotations": {WAS_WRITABLE: None}}, "spec": spec}
         return (
             "The database may be read-only. To continue the move, run this command again. "
             f"To abandon it, run: {self._patch_command(patch)}"
@@ -248,7 +249,7 @@ class _Move:
         return [
             f"{self.target.name} has a complete, read-only copy. Writes resume when you switch.",
             "To switch, run this command again with --switch, or make this change, such as in Git:",
-            f"  {self._patch_command({'spec': patch['spec']})}",
+            f"  {self._patch_command(patch)}",
             "Then restart the applications, so that they read their new Secrets.",
         ]
 
@@ -286,7 +287,8 @@ def _is_closed(database: Object) -> bool:
 def _switch_patch(database: Object, to: str) -> Manifest:
     """Return the change to the target. It ends only a mode that the command has set."""
     spec: Manifest = {"clusterRef": {"name": to}}
-    if WAS_WRITABLE in database["metadata"].get("annotations", {}):
+    was_writable = WAS_WRITABLE in database["metadata"].get("annotations", {})
+    if was_writable and database["spec"].get("mode") == "ReadOnly":
         spec["mode"] = "ReadWrite"
     return {"metadata": {"annotations": {WAS_WRITABLE: None}}, "spec": spec}
 

@@ -27,9 +27,11 @@ from fauna_operator.controllers.database.model import (
     RetainDatabase,
     SetMode,
 )
-from fauna_operator.controllers.database.plan import plan_keys
+from fauna_operator.controllers.database.plan import plan_keys, withdrawn_keys
 from fauna_operator.model import Blocked
 from fauna_operator.model.enums import Reason
+
+_STRICTNESS = "ReadWrite", "ReadOnly", "Disabled"
 
 
 def plan_move(database: Database, source: Observation, target: Observation, now: float) -> Plan:
@@ -56,10 +58,11 @@ def _switch(
 ) -> Plan:
     """Return the next step before the point of no return."""
     destination, new = database.spec.cluster_ref.name, target.contents
-    if old.mode == "ReadWrite" and database.spec.mode not in ("", old.mode):
+    if _STRICTNESS.index(database.spec.mode or old.mode) > _STRICTNESS.index(old.mode):
         return _in_source(database, SetMode(database.spec.mode))
     if old.mode != "ReadWrite" and target.unavailable is not None:
-        return _in_source(database, target.unavailable)
+        # The Secrets may already have keys of the target, so only withdrawn keys are handled.
+        return _in_source(database, *withdrawn_keys(database, old), target.unavailable)
     if new is None or not _is_result(new, old):
         blocker = target.unavailable or _not_restored(database, old)
         return _in_source(database, *_key_actions(database, source, old, now), blocker)

@@ -98,7 +98,7 @@ def _closed_by_move(database: Database, contents: Contents) -> Blocked | None:
         )
         return Blocked(Reason.DATABASE_MOVED, message)
     is_unopened = origin.moved_at and origin.ts == contents.mode_change_time
-    if is_unopened and database.database_id not in (contents.id, origin.source):
+    if is_unopened and database.database_id != contents.id:
         message = (
             f"database {name} is the target of a move; change spec.clusterRef of the source's "
             "FaunaDatabase instead, or ask the cluster's owner to remove the database's mode"
@@ -239,10 +239,16 @@ def _reason_to_retain(database: Database, observed: Observation) -> str:
 # ---------------------------------------------------------------- keys
 
 
+def withdrawn_keys(database: Database, contents: Contents) -> list[RevokeKey]:
+    """Return the revocations of the operator's keys that the spec no longer declares."""
+    declared = {key.name for key in database.spec.keys}
+    return [RevokeKey(key, 0) for key in contents.keys if key.name not in declared]
+
+
 def plan_keys(database: Database, observed: Observation, contents: Contents, now: int) -> Steps:
     """Yield the steps that give each declared key a Secret, and revoke the operator's others."""
     declared = {key.name: key for key in database.spec.keys}
-    yield from (RevokeKey(key, 0) for key in contents.keys if key.name not in declared)
+    yield from withdrawn_keys(database, contents)
     records = _records(database, observed, contents, now)
     existing = {key.id for key in contents.keys}
     changes: dict[str, KeyRecord | None] = dict.fromkeys(contents.records.keys() - existing)

@@ -400,6 +400,17 @@ def test_publication_fails_if_the_target_has_changed(site: Site) -> None:
     assert "target_changed" == json.loads(outcomes[0].data)["reason"]
 
 
+def test_move_does_not_replace_a_database_that_was_reopened_during_the_load(site: Site) -> None:
+    site.run("Database.byName('other')!.update({ mode: 'disabled' })", "team")
+    target = {"replace": global_id(site, "other"), "moved_at": 5}
+    publish = site.backup().to(site, "team/shop", "team/other", **target).until(Publish)
+
+    site.run("Database.byName('other')!.update({ mode: null })", "team")
+
+    with pytest.raises(LoadRefused, match="accepts writes"):
+        site.send(publish)
+
+
 def accepted_by(site: Site, audience: str) -> list[int]:
     """Return the numbers of the databases in which a JWT with this audience can run a query."""
     payload = json.dumps({"iss": "id", "aud": audience, "exp": 2**40}).encode()

@@ -120,6 +120,12 @@ class Publication:
                 f"the request replaces the database with the global_id {target.replace}, but "
                 f"{target.database} {actual}; check the target and make a new request",
             )
+        if target.moved_at and existing is not None and mode_on_path(existing.ancestors) is None:
+            raise LoadRefused(
+                "target_changed",
+                f"database {target.database} accepts writes, so a move does not replace it; make "
+                "it read-only first",
+            )
         return existing
 
     def _inherited_audiences(self, root: QueryView, replaced: QueryView | None) -> list[str | None]:

@@ -20,6 +20,7 @@ from fauna_operator.controllers.database.model import (
     Plan,
     RemoveFinalizer,
     RetainDatabase,
+    RevokeKey,
     SchemaDiff,
     SetMode,
     StageSchema,
@@ -113,6 +114,14 @@ def test_no_state_opens_the_source_or_touches_a_database_that_was_not_moved() ->
             assert (CLOSED, ORIGIN) == (source, target.origin)
 
 
+def test_access_to_the_source_can_be_withdrawn_while_the_target_is_unavailable() -> None:
+    without_keys = replace(MOVING, spec=replace(SPEC, keys=()))
+    disabled = replace(MOVING, spec=replace(SPEC, mode="Disabled"))
+
+    assert (RevokeKey(CLOSED.keys[0], 0),) == step(CLOSED, DOWN, "1", without_keys).actions
+    assert (SetMode("Disabled"),) == step(CLOSED, DOWN, "1", disabled).actions
+
+
 def test_deletion_during_a_move_keeps_both_databases() -> None:
     held = replace(MOVING, has_finalizer=True, spec=replace(SPEC, deletion_policy="Delete"))
 
@@ -131,6 +140,7 @@ def test_resource_without_a_database_changes_its_cluster_at_once() -> None:
         (DEPARTED, "a", Reason.DATABASE_MOVED),
         (DEPARTED, "", Reason.DATABASE_MOVED),
         (ARRIVED, "", Reason.MOVE_BLOCKED),
+        (ARRIVED, "a", Reason.MOVE_BLOCKED),  # The target cluster is a clone of the source's.
         (replace(ARRIVED, origin=replace(ORIGIN, replaced="x")), "x", Reason.MOVE_BLOCKED),
     ],
 )

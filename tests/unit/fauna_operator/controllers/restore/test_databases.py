@@ -222,6 +222,7 @@ def test_job_verifies_the_owners(source: Manifest, path: str, expected_source: M
     given = flags(arguments(job))
     assert expected_source == json.loads(given.get("--expect-source", "{}"))
     assert owner("namespace_web", WEB) == json.loads(given["--expect-target"])
+    assert ("tenantUID" in source) == ("--no-keep-audiences" in arguments(job))
 
 
 def test_copy_of_a_tenants_parent_has_no_owner() -> None:
