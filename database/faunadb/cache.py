@@ -75,7 +75,8 @@ class SizedCache(Generic[K, V]):
     __slots__ = ("__weakref__", "_entries", "_entries_max", "_newest", "bytes_max", "size_bytes")
 
     def __init__(self, bytes_max: int, entries_max: int = sys.maxsize) -> None:
-        self.bytes_max, self._entries_max = bytes_max, entries_max
+        self.bytes_max = bytes_max
+        self._entries_max = entries_max
         self.size_bytes = 0
         self._entries: OrderedDict[K, tuple[V, int]] = OrderedDict()  # least recent first
         self._newest: tuple[V, int] | None = None  # the last entry, if `get` has put it there
@@ -104,7 +105,8 @@ class SizedCache(Generic[K, V]):
         if self.size_bytes + size_bytes > self.bytes_max or len(entries) >= self._entries_max:
             self._spare_oldest()
             self._evict(self.bytes_max - size_bytes, self._entries_max - 1)
-        entries[key], self._newest = (value, size_bytes), None
+        entries[key] = (value, size_bytes)
+        self._newest = None
         self.size_bytes += size_bytes
         CACHES.added(size_bytes)
 
@@ -131,12 +133,14 @@ class SizedCache(Generic[K, V]):
             self.size_bytes -= self._entries.popitem(last=False)[1][1]
 
     def _spare_oldest(self) -> None:
-        entries, self._newest = self._entries, None
+        entries = self._entries
+        self._newest = None
         for _ in range(min(SPARED_MAX, len(entries) // SPARED_MAX)):
             entries.move_to_end(next(iter(entries)))
 
     def _evict(self, size_bytes: int, count: int) -> None:
-        entries, self._newest = self._entries, None
+        entries = self._entries
+        self._newest = None
         while entries and (self.size_bytes > size_bytes or len(entries) > count):
             self.size_bytes -= entries.popitem(last=False)[1][1]
 
@@ -151,11 +155,14 @@ class LookupTable(dict[K, V]):
     def __init__(
         self, function: Callable[[K], V], size_of: Callable[[K], int], bytes_max: int
     ) -> None:
-        self._function, self._size_of, self._bytes_max = function, size_of, bytes_max
+        self._function = function
+        self._size_of = size_of
+        self._bytes_max = bytes_max
         self._size_bytes = 0
 
     def __missing__(self, key: K) -> V:
-        result, size_bytes = self._function(key), ENTRY_BYTES + self._size_of(key)
+        result = self._function(key)
+        size_bytes = ENTRY_BYTES + self._size_of(key)
         if self._size_bytes + size_bytes > self._bytes_max:
             self.clear()
         self[key] = result

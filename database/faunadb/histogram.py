@@ -28,7 +28,8 @@ class Histogram:
 
     def take_max_s(self) -> float:
         """Return the maximum duration since the previous call, and reset it."""
-        max_s, self._max_s = self._max_s, 0.0
+        max_s = self._max_s
+        self._max_s = 0.0
         return max_s
 
 

@@ -222,7 +222,8 @@ class StateMachine:
         is_offline: bool = False,
     ) -> None:
         self._new_batch = _OfflineBatch if is_offline else _Batch
-        self._kv, self._supported_level = kv, supported_level
+        self._kv = kv
+        self._supported_level = supported_level
         self._on_hash_changes = on_hash_changes
         with kv.read() as reader:
             self._record = read_metadata(reader)
@@ -289,13 +290,15 @@ def check_feature_level(level: int, supported_level: int) -> None:
 
 def check_replay(replay: Replay, after: Standby) -> None:
     """Raise `Malformed` if applying `replay` would stop a member or change a served snapshot."""
-    last_ts, read_ts = after.read_ts, replay.standby.read_ts
+    last_ts = after.read_ts
+    read_ts = replay.standby.read_ts
     if replay.standby == after or not 0 <= last_ts <= read_ts <= replay.ceiling <= TIME_US_MAX:
         raise Malformed("the position does not advance, or its times are out of range")
     for transaction in transactions_in(replay):
         if not last_ts < transaction.ts <= read_ts or transaction.ceiling > TIME_US_MAX:
             raise Malformed(f"the timestamp {transaction.ts} is not in ({last_ts}, {read_ts}]")
-        last_ts, suffix = transaction.ts, keys.suffix(transaction.ts)
+        last_ts = transaction.ts
+        suffix = keys.suffix(transaction.ts)
         replaced = replaced_versions(transaction)
         if not all(keys.is_document_key(key) or keys.is_total_key(key) for key in replaced):
             raise Malformed("a replaced version belongs to neither a document nor a total")
@@ -382,7 +385,8 @@ class _Batch:
     """
 
     def __init__(self, writer: Writer, record: StateMetadata, supported_level: int) -> None:
-        self._writer, self._supported_level = writer, supported_level
+        self._writer = writer
+        self._supported_level = supported_level
         self._record = record
         self._buffered_pairs_max = BUFFERED_PAIRS_MAX
         self._duplicates: list[Mismatch] = []
@@ -468,7 +472,8 @@ class _Batch:
     def _remove_versions(self, command: RemoveVersions) -> Generator[None, None, int]:
         """Return the number of removed pairs, and yield after each `STEP_PAIRS_MAX` spans."""
         yield from self._flush_usage()  # while the ancestors of every database are still recorded
-        spans, count = removed_spans(command), 0
+        spans = removed_spans(command)
+        count = 0
         for first in range(0, len(spans), STEP_PAIRS_MAX):
             pairs = {
                 key: raw
@@ -598,7 +603,8 @@ class _Batch:
 
     def _flush(self) -> Iterator[None]:
         """Write the buffered puts in key order, and yield after each `STEP_PAIRS_MAX`."""
-        pairs, self._puts = sorted(self._puts, key=key_of), []
+        pairs = sorted(self._puts, key=key_of)
+        self._puts = []
         next_keys: dict[bytes, bytes] = {}
         for first in range(0, len(pairs), STEP_PAIRS_MAX):
             step = pairs[first : first + STEP_PAIRS_MAX]

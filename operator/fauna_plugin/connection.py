@@ -19,7 +19,8 @@ from faunadb.cli.connection import Connection
 def forward_client_port(kubectl: Kubectl, cluster: Object, port: int = 0) -> Iterator[str]:
     """Yield the URL of a local port that leads to the client API. A `port` of 0 is a free one."""
     require_awake(cluster)
-    name, tls = cluster["metadata"]["name"], client_port_context(kubectl, cluster)
+    name = cluster["metadata"]["name"]
+    tls = client_port_context(kubectl, cluster)
     report = partial(click.echo, err=True)
     server_name = client_port_server_name(cluster)
     with tunnel(kubectl, name, tls, report, port, server_name=server_name) as local_port:

@@ -19,7 +19,8 @@ from fauna_operator.model.objects import Object, secret_data
 from fauna_plugin.kubectl import Kubectl, NotFound, Refused
 from fauna_plugin.specs import cluster_spec
 
-CLIENT_PORT, ADMIN_PORT = 8443, 8444
+CLIENT_PORT = 8443
+ADMIN_PORT = 8444
 TIMEOUT_S = 60.0
 
 
@@ -43,7 +44,8 @@ def _member_cas(cluster: Object) -> list[str]:
 
 def _server_certificate(kubectl: Kubectl, cluster: Object) -> str:
     """Return the PEM certificates to trust on the client port, or "" if TLS is disabled."""
-    name, tls = cluster["metadata"]["name"], cluster_spec(cluster).tls
+    name = cluster["metadata"]["name"]
+    tls = cluster_spec(cluster).tls
     match tls.mode:
         case "SelfSigned":
             try:

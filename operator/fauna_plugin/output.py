@@ -37,8 +37,11 @@ RANGES_MAX = 20  # the operator lists the oldest range and the newest ones
 
 def cluster_lines(cluster: Object, backups: Sequence[Object], now: float) -> Iterator[str]:
     """Yield the lines of `kubectl fauna status` for one cluster. `now` is Unix time."""
-    metadata, spec, status = cluster["metadata"], cluster_spec(cluster), cluster_status(cluster)
-    ready, desired = status.get("readyReplicas", 0), spec.replicas
+    metadata = cluster["metadata"]
+    spec = cluster_spec(cluster)
+    status = cluster_status(cluster)
+    ready = status.get("readyReplicas", 0)
+    desired = spec.replicas
     phase = status.get("phase", "not yet reconciled by the operator")
     yield f"{metadata['namespace']}/{metadata['name']}: {phase}, {ready} of {desired} members ready"
     if is_hibernated(cluster):
@@ -224,8 +227,10 @@ def _phase(resource: Object) -> BackupPhase | RestorePhase | None:
 
 def _role_lines(cluster: Object) -> Iterator[str]:
     """Yield what a standby follows, or when a primary was promoted."""
-    role, spec = stored_role(cluster_status(cluster)), cluster_spec(cluster)
-    standby, promotion = role.standby, role.promotion
+    role = stored_role(cluster_status(cluster))
+    spec = cluster_spec(cluster)
+    standby = role.standby
+    promotion = role.promotion
     if standby is None:
         if promotion:
             last = promotion.last_transaction_time
@@ -276,7 +281,8 @@ def _problems(conditions: Iterable[Condition]) -> list[str]:
 
 
 def _is_problem(condition: Condition) -> bool:
-    kind, reason = condition["type"], condition.get("reason")
+    kind = condition["type"]
+    reason = condition.get("reason")
     if kind in NOT_PROBLEMS or reason == Reason.HIBERNATED:
         return False
     healthy = condition_status(kind not in (ConditionType.DEGRADED, ConditionType.SUSPENDED))
@@ -284,7 +290,8 @@ def _is_problem(condition: Condition) -> bool:
 
 
 def _ca_rotation(rotation: CaRotationStatus) -> list[str]:
-    phase, details = rotation["phase"], []
+    phase = rotation["phase"]
+    details = []
     if waiting := rotation.get("waitingFor"):
         details.append(f"waiting for {', '.join(waiting)}")
     if phase == TRUSTING and (switch := rotation.get("switchAt")):

@@ -147,7 +147,8 @@ class Bundle:
     def add_logs(self, kubectl: Kubectl, pods: list[Manifest]) -> None:
         """Add the current log of each pod's own container, and the previous one if it restarted."""
         for pod in pods:
-            name, namespace = pod["metadata"]["name"], pod["metadata"]["namespace"]
+            name = pod["metadata"]["name"]
+            namespace = pod["metadata"]["namespace"]
             read = kubectl.with_options(namespace=namespace).text
             for container, suffix, flags in _logs_of(pod):
                 command = ("logs", name, "-c", container, f"--tail={self._log_lines}", *flags)

@@ -40,7 +40,9 @@ class RoleChangeRequest:
     """The FaunaRoleChange of one command. It is named first, so that it can always be withdrawn."""
 
     def __init__(self, kubectl: Kubectl, cluster: str, operation: RoleOperation) -> None:
-        self._kubectl, self._cluster, self._operation = kubectl, cluster, operation
+        self._kubectl = kubectl
+        self._cluster = cluster
+        self._operation = operation
         self._name = f"{cluster}-{operation.lower()}-{secrets.token_hex(3)}"
 
     def run(

@@ -90,7 +90,8 @@ def rotate_root_secret(
         return
 
     def is_loaded(current: Object) -> bool:
-        stored, status = _stored(kubectl, current), cluster_status(current)
+        stored = _stored(kubectl, current)
+        status = cluster_status(current)
         in_source = (kubectl.get("secret", source).get("data") or {}).get(key, "")
         if b64decode(in_source) != value.encode():
             raise Refused(f"Secret {source} was overwritten; rotate it in the tool that manages it")

@@ -226,7 +226,8 @@ def parse_image(reference: str) -> Manifest:
     name, _, digest = reference.partition("@")
     repository, _, tag = name.rpartition(":")
     if not repository or "/" in tag:
-        repository, tag = name, ""
+        repository = name
+        tag = ""
     fields = {"repository": repository, "tag": tag, "digest": digest}
     return {key: value for key, value in fields.items() if value}
 

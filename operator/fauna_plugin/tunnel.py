@@ -72,7 +72,10 @@ class _Relay:
         report: Callable[[str], None],
         server_name: str | None,
     ) -> None:
-        self._kubectl, self._name, self._tls, self._report = kubectl, name, tls, report
+        self._kubectl = kubectl
+        self._name = name
+        self._tls = tls
+        self._report = report
         self._server_name = server_name
         self._forward = contextlib.ExitStack()
         self._port = 0  # of the port forward; 0 if there is none

@@ -19,7 +19,8 @@ UNSEEN_S_MAX = 5.0  # a running operator writes a status sooner
 
 def is_observed(resource: Object) -> bool:
     """Return whether an operator has written a status for the current generation of the spec."""
-    status, generation = resource.get("status") or {}, resource["metadata"].get("generation")
+    status = resource.get("status") or {}
+    generation = resource["metadata"].get("generation")
     return bool(status) and status.get("observedGeneration", generation) == generation
 
 
@@ -35,7 +36,8 @@ def wait_with_progress(
     While the resource does not satisfy `is_seen`, the progress explains what the operator needs.
     """
     started_s = last_success_s = time.monotonic()
-    printed, printed_at_s = "", started_s
+    printed = ""
+    printed_at_s = started_s
     while True:
         try:
             resource = fetch()
@@ -55,7 +57,8 @@ def wait_with_progress(
         now = time.monotonic()
         if line != printed or now - printed_at_s >= PROGRESS_INTERVAL_S:
             click.echo(f"[{now - started_s:5.0f} s] {line}", err=True)
-            printed, printed_at_s = line, now
+            printed = line
+            printed_at_s = now
         time.sleep(POLL_S)
 
 

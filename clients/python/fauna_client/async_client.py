@@ -253,7 +253,8 @@ class AsyncClient(SessionAttributes):
         outcome = None
         with suppress(StopIteration):
             while True:
-                step, outcome = steps.send(outcome), None
+                step = steps.send(outcome)
+                outcome = None
                 if isinstance(step, Request):
                     outcome = await self._run(step.start())
                 elif isinstance(step, Emit):
@@ -307,7 +308,9 @@ class _Core:
 
     async def close(self) -> None:
         pool = self._pool if self._is_on_this_loop() else None
-        background, self._background, self._pool = self._background, None, None
+        background = self._background
+        self._background = None
+        self._pool = None
         for subscription in list(self.subscriptions):
             await subscription.close()
         if pool is None or background is None:
@@ -350,7 +353,8 @@ class _Core:
         """Create the connection pool and the tasks on the running loop."""
         if self._background is not None and not self._background.get_loop().is_closed():
             self._background.cancel()  # It ends if its loop ever runs again.
-        self._pool, self._active_requests = AsyncConnectionPool(self._session), 0
+        self._pool = AsyncConnectionPool(self._session)
+        self._active_requests = 0
         self._rediscover, self._discovered, self._request_finished = (
             asyncio.Event() for _ in range(3)
         )

@@ -271,7 +271,8 @@ class Client(SessionAttributes):
         outcome = None
         with contextlib.suppress(StopIteration):
             while True:
-                step, outcome = steps.send(outcome), None
+                step = steps.send(outcome)
+                outcome = None
                 if isinstance(step, Request):
                     outcome = self._run(step.start())
                 elif isinstance(step, Emit):

@@ -36,7 +36,8 @@ def discover(
     The probes share the `connect_s` seconds. With `first`, stop at the first endpoint that returns
     a member list.
     """
-    result, probed = DiscoveryResult(), set[str]()
+    result = DiscoveryResult()
+    probed = set[str]()
     deadline = now() + connect_s
     leader_known = False  # A member list that names a leader was already adopted.
     without_leader: list[str] = []

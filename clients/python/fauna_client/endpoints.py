@@ -23,7 +23,8 @@ from dataclasses import dataclass
 from fauna_client.retry_budget import budgets_by_secret
 
 # Latencies of up to twice the lowest latency plus 1 ms rank equally.
-NEAR_FACTOR, NEAR_S = 2.0, 0.001
+NEAR_FACTOR = 2.0
+NEAR_S = 0.001
 BUSY_S = 60.0  # for which a saturated leader is avoided
 
 
@@ -147,7 +148,8 @@ class EndpointDirectory:
         with self._lock:
             state = self._endpoints.get(endpoint)
             if state is not None:
-                state.responded_at, state.failed_at = now, None
+                state.responded_at = now
+                state.failed_at = None
                 state.latency_s = latency_s if latency_s is not None else state.latency_s
 
     def record_weight(self, endpoint: str, now: float, weight: float) -> None:

@@ -40,13 +40,16 @@ from fauna_client.retry_budget import RetryBudget
 from fauna_client.steps import Exchange, NoResponse, NotSent, Responded, Send, Wait
 from fauna_client.values import Result
 
-QUERY_PATH, FEED_PATH = "/query/1", "/feed/1"
-TIMEOUT_HEADER, ID_HEADER = "x-query-timeout-ms", "x-fauna-request-id"
+QUERY_PATH = "/query/1"
+FEED_PATH = "/feed/1"
+TIMEOUT_HEADER = "x-query-timeout-ms"
+ID_HEADER = "x-fauna-request-id"
 OVERDUE_S = 1.0
 FAILOVER_CONNECT_S = 1.0  # The time to connect if another member could take over.
 STALL_S = 0.5  # A timeout that is noticed this late suggests that the client was stalled.
 GRACE_S = 0.5  # Extra time after the deadline for a member to report the timeout itself.
-BACKOFF_S, BACKOFF_MAX_S = 0.02, 1.0
+BACKOFF_S = 0.02
+BACKOFF_MAX_S = 1.0
 BUDGET_JITTER_S = 0.25
 RETRY_WINDOW_S = 100.0  # The cluster deduplicates request IDs for 120 s.
 QUERY_TIMEOUT_MAX_S = 600.0
@@ -160,7 +163,8 @@ def _execute(
 
 def _end_round(state: _RetryState, jitter: float) -> float:
     """Return the seconds to wait before all endpoints are tried again."""
-    retry_after_s, state.retry_after_s = state.retry_after_s, 0.0
+    retry_after_s = state.retry_after_s
+    state.retry_after_s = 0.0
     state.tried.clear()
     return max(_backoff(state, jitter), retry_after_s * (1 + jitter / 2))
 
@@ -192,7 +196,8 @@ def _attempt(
 
     The attempt header shows the member whether an earlier attempt may still be applied.
     """
-    connect_s, overdue_s = min(call.connect_s, remaining_s), math.inf
+    connect_s = min(call.connect_s, remaining_s)
+    overdue_s = math.inf
     if not directory.is_single_member:
         overdue_s = state.overdue_s
         if directory.has_alternative and not state.was_stalled:

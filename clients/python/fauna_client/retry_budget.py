@@ -13,7 +13,8 @@ from functools import lru_cache
 
 BUDGETS_MAX = 1024
 TOKENS_MAX = 10.0
-TOKENS_PER_S, TOKENS_PER_SUCCESS = 2.0, 0.1
+TOKENS_PER_S = 2.0
+TOKENS_PER_SUCCESS = 0.1
 
 
 class RetryBudget:
@@ -21,7 +22,8 @@ class RetryBudget:
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._tokens, self._updated_at = TOKENS_MAX, -math.inf
+        self._tokens = TOKENS_MAX
+        self._updated_at = -math.inf
 
     def delay_s(self, now: float) -> float:
         """Return the time until there is a token, or 0 if there is one."""
@@ -36,7 +38,8 @@ class RetryBudget:
     def _add(self, tokens: float, now: float) -> float:
         with self._lock:
             refilled = min(TOKENS_MAX, self._tokens + (now - self._updated_at) * TOKENS_PER_S)
-            self._tokens, self._updated_at = max(0.0, refilled + tokens), now
+            self._tokens = max(0.0, refilled + tokens)
+            self._updated_at = now
             return self._tokens
 
 

@@ -56,7 +56,8 @@ class Session:
             self.directory = EndpointDirectory(self.settings.endpoints)
             self._lock = threading.Lock()
         else:
-            self.directory, self.on_failure = origin.directory, origin.on_failure
+            self.directory = origin.directory
+            self.on_failure = origin.on_failure
 
     @property
     def last_txn_ts(self) -> int:

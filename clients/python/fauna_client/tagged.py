@@ -32,7 +32,8 @@ from fauna_client.values import (
 )
 from fauna_client.values.serialization import dataclass_fields, is_dataclass_instance
 
-_INT_BITS, _LONG_BITS = 31, 63
+_INT_BITS = 31
+_LONG_BITS = 63
 # The types that are refused although they resemble one that is sent, with what to do instead.
 _REFUSED: dict[type | tuple[type, ...], str] = {
     Decimal: "FQL has no decimal type, so send an int of the smallest unit, a str or a float",

@@ -31,7 +31,8 @@ def fql(text: str, /, **values: Any) -> Template:
     """
     pieces: list[Any] = []
     used: set[str] = set()
-    literal, end = "", 0
+    literal = ""
+    end = 0
     for placeholder in _PLACEHOLDER.finditer(text):
         literal += text[end : placeholder.start()]
         end = placeholder.end()

@@ -132,7 +132,8 @@ class AdminServer:
         return await self._listener.start(host, port, context)
 
     async def close(self) -> None:
-        listener, self._listener = self._listener, None
+        listener = self._listener
+        self._listener = None
         if listener is not None:
             await listener.close()
 

@@ -162,7 +162,8 @@ class ArchiveListing(NamedTuple):
     def holes(self) -> list[Range]:
         """Return the missing index ranges that are not recorded as gaps."""
         covered = self._covered()
-        found, covered_to = [], covered[0].first - 1 if covered else 0
+        found = []
+        covered_to = covered[0].first - 1 if covered else 0
         for each in covered:
             if each.first > covered_to + 1:
                 found.append(Range(covered_to + 1, each.first - 1))
@@ -234,7 +235,8 @@ def encode_segment(
     if salt:
         block += struct.pack("<II", _SKIPPABLE_FRAME, len(salt)) + salt
     sha256 = hashlib.sha256(block).hexdigest()
-    first, last = entries[0].index, entries[-1].index
+    first = entries[0].index
+    last = entries[-1].index
     name = f"{first:020d}-{last:020d}-{sha256}.zst"
     return Segment(first, last, sha256, f"{folder}/{name}"), block
 

@@ -166,7 +166,8 @@ class Catalog(NamedTuple):
 
         They are its read point, and the archives that would replace it.
         """
-        folder, own = timeline.folder, timeline.incarnation
+        folder = timeline.folder
+        own = timeline.incarnation
         return [
             key
             for key in self.refused_in(folder)
@@ -176,7 +177,8 @@ class Catalog(NamedTuple):
 
     def without(self, manifest: Manifest, problem: str) -> "Catalog":
         """Return the catalog in which one of the usable backups has become unusable."""
-        timelines, unusable = [], list(self.unusable)
+        timelines = []
+        unusable = list(self.unusable)
         for timeline in self.timelines:
             kept = tuple(each for each in timeline.backups if each.manifest is not manifest)
             if len(kept) < len(timeline.backups):
@@ -220,7 +222,8 @@ def catalog_of(objects: ObjectStore, listed: Iterable[tuple[str, int]]) -> Catal
 
 def _read_subfolder(store: ObjectStore, subfolder: str, sizes: Mapping[str, int]) -> Catalog:
     """Return the unordered catalog of the objects in `sizes`, whose keys omit `subfolder`."""
-    objects, prefix = Subfolder(store, subfolder), f"{subfolder}/".lstrip("/")
+    objects = Subfolder(store, subfolder)
+    prefix = f"{subfolder}/".lstrip("/")
     tags: dict[tuple[str, str], str] = {}  # by cluster ID and backup ID
     other_prefixes: set[str] = set()
     archives: dict[tuple[str, Incarnation], list[str]] = defaultdict(list)
@@ -268,7 +271,8 @@ def _read_subfolder(store: ObjectStore, subfolder: str, sizes: Mapping[str, int]
 def _read_backup(
     objects: ObjectStore, sizes: Mapping[str, int], ids: tuple[str, str]
 ) -> _Found | UnusableBackup:
-    folder, unread = backup_folder(*ids), partial(UnusableBackup, *ids, has_unread_manifest=True)
+    folder = backup_folder(*ids)
+    unread = partial(UnusableBackup, *ids, has_unread_manifest=True)
     try:
         found = _manifest_or_summary(objects, ids) if f"{folder}/{MANIFEST}" in sizes else None
         if found is None:
@@ -353,7 +357,8 @@ class _SegmentTimes:
     """Finds the last transaction of a run of segments, reading each segment at most once."""
 
     def __init__(self, objects: ObjectStore, point: ReadPointRecord) -> None:
-        self._objects, self._point = objects, point
+        self._objects = objects
+        self._point = point
         self._last_ts = cache(self._read_last_ts)
         self.refusals: dict[Segment, str] = {}
 
@@ -390,10 +395,8 @@ def _with_window(
 ) -> Backup:
     covering = segments_covering(listing, manifest.index, None)
     path, archived_ts = reader.end_of(covering)
-    last_index, last_ts = (
-        path[-1].last if path else manifest.index,
-        max(manifest.last_ts, archived_ts),
-    )
+    last_index = path[-1].last if path else manifest.index
+    last_ts = max(manifest.last_ts, archived_ts)
     if len(path) < len(covering):
         limit = f"the archive segment after entry {last_index} is damaged"
     elif gap := gap_error_after(listing, last_index):

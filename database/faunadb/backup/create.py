@@ -159,7 +159,8 @@ def _find_or_make(options: BackupOptions, context: BackupContext) -> tuple[Manif
 
 def _prepare(options: BackupOptions, context: BackupContext) -> Manifest:
     """Store and verify everything but the manifest, and return that."""
-    objects, progress = context.objects, context.progress
+    objects = context.objects
+    progress = context.progress
     # A deletion that was interrupted leaves markers, which do not apply to the new backup.
     for name in {COMPARED, EXPIRED} & object_names(objects, options.cluster_id, options.backup_id):
         objects.delete(f"{backup_folder(options.cluster_id, options.backup_id)}/{name}")
@@ -237,7 +238,8 @@ def _upload(
     progress = context.progress
     progress.stage("upload", fetched.size_bytes, term=fetched.term, index=fetched.index)
     run = context.random_bytes(4).hex() + name_tag(options.cluster)
-    state_hash, parts = StateHash(), _PartUploader(options, context.objects, run)
+    state_hash = StateHash()
+    parts = _PartUploader(options, context.objects, run)
     for pairs in data_pairs(reader):
         state_hash.add(pairs)
         counts.add(pairs)
@@ -288,7 +290,8 @@ class _PartUploader:
     """Collects key-value pairs into parts and uploads each part when it is full."""
 
     def __init__(self, options: BackupOptions, objects: ObjectStore, run: str) -> None:
-        self._objects, self._run = objects, run
+        self._objects = objects
+        self._run = run
         self._folder = backup_folder(options.cluster_id, options.backup_id)
         self._part_bytes = options.part_bytes
         self._writer = PartWriter(1, run)

@@ -86,7 +86,8 @@ class EncryptedStore:
         root_name: str = "",
         log: Callable[..., None] | None = None,
     ) -> None:
-        self._objects, self._log = objects, log
+        self._objects = objects
+        self._log = log
         self._keys = None if key_dir is None else KeyFolder(key_dir)
         self._copy_prefix = f"{root_name}/" if _COPY_FOLDER.fullmatch(root_name) else ""
         self._authentic: set[tuple[str, frozenset[str]]] = set()  # segments, with the key IDs
@@ -150,7 +151,8 @@ class EncryptedStore:
 
     def _authenticated(self, sizes: dict[str, int]) -> Iterator[StoredObject]:
         """Yield the listed objects that still exist, and mark the refused ones."""
-        keyring, gone = self._keyring(), set[str]()
+        keyring = self._keyring()
+        gone = set[str]()
         key_ids = frozenset(keyring.keys if keyring else ())
         authentic = self._authentic = (
             self._authentic if len(self._authentic) < REMEMBERED_MAX else set()
@@ -207,7 +209,8 @@ class EncryptedStore:
         """Read the keys again, so that a running archiver follows a rotation."""
         if self._keys is None:
             return None
-        earlier, keyring = self._keys.warning, self._keys.read()
+        earlier = self._keys.warning
+        keyring = self._keys.read()
         if self._log and self._keys.warning not in ("", earlier):
             self._log("keys_rejected", level="warning", message=self._keys.warning)
         return keyring
@@ -269,7 +272,8 @@ def _refused_end(run: list[Segment], is_authentic: Callable[[Segment], bool]) ->
     step = 1
     while step < len(run) and not is_authentic(run[-1 - step]):
         step *= 2
-    low, high = max(len(run) - step, 0), len(run) - 1 - step // 2
+    low = max(len(run) - step, 0)
+    high = len(run) - 1 - step // 2
     return run[bisect_left(run, 1, low, high, key=lambda each: not is_authentic(each)) :]
 
 

@@ -66,7 +66,8 @@ class PartWriter:
     def finish(self) -> tuple[Part, bytearray]:
         """Return the part's manifest entry and its compressed contents."""
         self._compressed += self._compressor.flush()
-        block, self._compressed = self._compressed, bytearray()
+        block = self._compressed
+        self._compressed = bytearray()
         part = Part(
             name=self.name,
             pairs=self._pairs,
@@ -93,7 +94,9 @@ def check_part(part: Part, block: memoryview, location: str) -> None:
 def read_part(part: Part, block: memoryview, location: str) -> Iterator[list[Pair]]:
     """Yield a part's key-value pairs in batches. Raises `Corrupt` on any mismatch."""
     check_part(part, block, location)
-    rest, count, unpacked = b"", 0, 0
+    rest = b""
+    count = 0
+    unpacked = 0
     last = b""
     for chunk in _decompress(part, block, location):
         unpacked += len(chunk)

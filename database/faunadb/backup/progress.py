@@ -24,7 +24,9 @@ class Progress:
     """
 
     def __init__(self, log: LogEvent, every_s: float = EVERY_S, mib_s: float = 0) -> None:
-        self._log, self._every_s, self._bytes_s = log, every_s, mib_s * MIB
+        self._log = log
+        self._every_s = every_s
+        self._bytes_s = mib_s * MIB
         self._ended = threading.Event()
         self._thread = threading.Thread(target=self._run, name="progress", daemon=True)
         self._stage, self._done, self._total, self._started_s = "", 0, 0, time.monotonic()
@@ -39,7 +41,9 @@ class Progress:
 
     def stage(self, name: str, total_bytes: int = 0, **fields: object) -> None:
         """Start and log a new stage. `total_bytes` is 0 if the size is unknown."""
-        self._stage, self._done, self._total = name, 0, total_bytes
+        self._stage = name
+        self._done = 0
+        self._total = total_bytes
         self._started_s = time.monotonic()
         self._log(name, **fields)
 

@@ -264,7 +264,8 @@ def _check_reaches(
     ts_us: int,
 ) -> None:
     """Raise `TargetUnreachable` unless `path` contains a transaction at or after `ts_us`."""
-    last_ts, refused = manifest.last_ts, None
+    last_ts = manifest.last_ts
+    refused = None
     for segment in reversed(path):
         try:
             times = transaction_times(objects, segment)
@@ -308,7 +309,8 @@ def _later_incarnation_hint(objects: ObjectStore, manifest: Manifest) -> str:
 
 def _entries(plan: Plan, objects: ObjectStore, progress: Progress) -> Iterator[Sequence[Entry]]:
     """Yield the entries after the backup and up to the target, in batches."""
-    covered_to, last_ts = plan.manifest.index, plan.manifest.last_ts
+    covered_to = plan.manifest.index
+    last_ts = plan.manifest.last_ts
     if plan.path:
         progress.stage("replay", segments=len(plan.path), target=str(plan.target))
     for segment in plan.path:

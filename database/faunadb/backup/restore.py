@@ -63,7 +63,8 @@ from faunadb.store.keyspace.ports import KeyValue
 from faunadb.store.replicated.metadata import StateMetadata, metadata_pair
 
 RESTORED = "RESTORED"
-_MAGIC_OPTIONS, _MAGIC_RESULT = b"FaunaRSO", b"FaunaRSD"
+_MAGIC_OPTIONS = b"FaunaRSO"
+_MAGIC_RESULT = b"FaunaRSD"
 _STATE_NUMBER = 1
 _STATE = state_path(_STATE_NUMBER)
 _RESTORE_PREFIXES = (
@@ -147,7 +148,8 @@ class Restorer:
         limits: WalLimits = WalLimits(),  # noqa: B008 - frozen
     ) -> None:
         self._files, self._engines, self._options = files, engines, options
-        self._random_bytes, self._created_us = random_bytes, created_us
+        self._random_bytes = random_bytes
+        self._created_us = created_us
         self._limits = limits
 
     def find_completed(self) -> RestoreResult | None:

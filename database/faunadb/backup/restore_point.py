@@ -67,7 +67,8 @@ def select(catalog: Catalog, query: RestoreQuery) -> RestorePoint:
             warnings = _latest_warnings(catalog, timelines, backup)
     if refused := _refusal_warning(catalog, timelines, query):
         warnings.append(refused)
-    found, preferred = _label(timelines[0]), query.preferred_cluster
+    found = _label(timelines[0])
+    preferred = query.preferred_cluster
     if found not in (query.cluster, preferred) and preferred.endswith(f"/{query.cluster}"):
         warnings.append(
             f"the data is that of {found}, because the store has no usable backup of {preferred}"

@@ -58,7 +58,8 @@ def expire(
         for backup_id in expired_backups(manifests, now_s)
         if backup_id not in spared and not is_kept(sizes, backup_folder(cluster_id, backup_id))
     }
-    marked, deleted = [], []
+    marked = []
+    deleted = []
     for backup_id in sorted(due.union(_marked_backups(sizes))):
         folder = backup_folder(cluster_id, backup_id)
         marker = f"{folder}/{EXPIRED}"

@@ -33,7 +33,8 @@ from faunadb.store.keyspace.ports import AFTER_ALL_KEYS, KeyValue, Reader, Write
 PACK_BYTES = 64 * 1024  # on average; a removal of a single pair decodes its whole pack
 # These type bytes lie between those of the index entries and the metadata, so packs are appended.
 _PACK_TYPES = {keys.DOCUMENTS: b"j", keys.INDEXES: b"k"}
-_PACKS, _PACKS_END = b"j", b"l"
+_PACKS = b"j"
+_PACKS_END = b"l"
 _REMOVED = b"\xffremoved"  # No version begins with this byte.
 _decoder = msgspec.msgpack.Decoder(list[Pair])
 

@@ -180,7 +180,8 @@ class _Download:
     def __init__(
         self, client: AdminClient, folder: Path, progress: Progress, idle_timeout_s: float
     ) -> None:
-        self._client, self._progress = client, progress
+        self._client = client
+        self._progress = progress
         self._folder, self._idle_timeout_s = folder, idle_timeout_s
         self._engine, self._receiver = self._create_state()
         self._origin: Candidate | None = None  # the member that sent the first block
@@ -195,7 +196,9 @@ class _Download:
 
     async def run(self, source: Candidate) -> FetchedSnapshot:
         """Download from one member, with retries. See `MemberSnapshotSource.fetch` for errors."""
-        attempts, reason, refusal = 0, "", ""
+        attempts = 0
+        reason = ""
+        refusal = ""
         while attempts < ATTEMPTS_MAX:
             before = self._receiver.received.position
             try:
@@ -237,7 +240,8 @@ class _Download:
 
     async def _attempt(self, source: Candidate, after: Position) -> FetchedSnapshot:
         """Request the blocks after `after`, and write them until the snapshot is complete."""
-        parameters, watch = {"fresh": "true"}, OutrunWatch(after)
+        parameters = {"fresh": "true"}
+        watch = OutrunWatch(after)
         if after.is_started:
             parameters["after"] = encode(after).hex()
         else:
@@ -331,7 +335,8 @@ async def _raise_for_error(response: aiohttp.ClientResponse) -> None:
         error = json.loads(await response.text())["error"]
         code, message = str(error["code"]), str(error["message"])
     except (ValueError, KeyError, TypeError):
-        code, message = str(response.status), "the response contains no error message"
+        code = str(response.status)
+        message = "the response contains no error message"
     if response.status == HTTPStatus.SERVICE_UNAVAILABLE:
         raise _RetryLater(message)
     raise MemberRefused(code, message)

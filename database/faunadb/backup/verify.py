@@ -194,7 +194,8 @@ def find_damaged_part(objects: ObjectStore, manifest: Manifest) -> tuple[str, st
     """Return the first damaged part's key and the reason. Raises `StoreFailed` or `Refused`."""
     folder = backup_folder(manifest.cluster_id, manifest.backup_id)
     for part in manifest.parts:
-        key, check = f"{folder}/{part.name}", partial(check_part, part, location=folder)
+        key = f"{folder}/{part.name}"
+        check = partial(check_part, part, location=folder)
         if why := _find_damage(objects, key, STORED_BYTES_MAX, check):
             return key, why
     return None

@@ -427,7 +427,8 @@ def leader_status(endpoint: str, tls_dir: Path, server_name: str | None) -> dict
         if report["configuration"] is not None or not leader:
             break
         if leader["id"] != report["member_id"]:
-            endpoint, server_name = member_endpoint(endpoint, report, leader), None
+            endpoint = member_endpoint(endpoint, report, leader)
+            server_name = None
     if report["configuration"] is None:
         hint = f"member {leader['id']} at {leader['name']}" if leader else "unknown"
         fail(
@@ -452,7 +453,8 @@ def _call_with_redirects(
         if not leader or response["error"]["code"] != "not_leader":
             break
         report = call(endpoint, tls_dir, server_name, "/cluster")
-        endpoint, server_name = member_endpoint(endpoint, report, leader), None
+        endpoint = member_endpoint(endpoint, report, leader)
+        server_name = None
     return code, response
 
 

@@ -20,7 +20,8 @@ import msgspec
 from faunadb.cli.connection import Connection
 
 RESPONSE_TIMEOUT_S = 130.0  # The server gives up after 120 s.
-BACKOFF_S, BACKOFF_MAX_S = 0.05, 2.0
+BACKOFF_S = 0.05
+BACKOFF_MAX_S = 2.0
 _FINAL_CODES = ("query_cancelled", "too_many_wrong_passwords")
 _Result = TypeVar("_Result")
 Body = bytes | Iterator[bytes]  # An iterator is endless, and has a body for each attempt.
@@ -57,10 +58,12 @@ class ClusterClient:
     retried_statuses = frozenset({409, 429, 440, 502, 503, 504})
 
     def __init__(self, connection: Connection, patience_s: float) -> None:
-        self._connection, self._patience_s = connection, patience_s
+        self._connection = connection
+        self._patience_s = patience_s
         self._endpoints = [connection.endpoint]
         self._http = connection.client(RESPONSE_TIMEOUT_S)
-        self._lock, self._stopped = threading.Lock(), threading.Event()
+        self._lock = threading.Lock()
+        self._stopped = threading.Event()
         self._has_responded = False
 
     def in_database(self, database: tuple[str, ...]) -> Self:
@@ -110,7 +113,8 @@ class ClusterClient:
         self, method: str, path: str, body: Body, headers: Mapping[str, str]
     ) -> httpx.Response:
         """Return a successful response. Raises `RequestFailed`."""
-        give_up_s, backoff_s = None, BACKOFF_S
+        give_up_s = None
+        backoff_s = BACKOFF_S
         bodies = repeat(body) if isinstance(body, bytes) else body
         headers = {"authorization": f"Bearer {self._connection.scoped_secret}", **headers}
         while True:

@@ -10,7 +10,8 @@ from faunadb.cli.groups import examples
 SCRIPTS = {"bash": BashComplete, "zsh": ZshComplete, "fish": FishComplete}
 VARIABLE = "_FAUNADB_COMPLETE"  # Click derives this name from the program's.
 # The last line of an answer to kubectl. It says whether the shell also offers file names.
-WITH_FILES, WITHOUT_FILES = ":0", ":4"
+WITH_FILES = ":0"
+WITHOUT_FILES = ":4"
 
 shell_argument = click.argument("shell", type=click.Choice(list(SCRIPTS)))
 

@@ -59,7 +59,8 @@ def member_settings(base: MemberSettings, count: int) -> list[MemberSettings]:
 
     Exits if the address cannot be used.
     """
-    listen, port_max = base.client_listen, 2**16 - PORTS_PER_MEMBER * count
+    listen = base.client_listen
+    port_max = 2**16 - PORTS_PER_MEMBER * count
     is_exposed = listen.host in ALL_ADDRESSES
     host = "127.0.0.1" if is_exposed or listen.host == "localhost" else listen.host
     if not (_is_loopback(host) and 0 < listen.port <= port_max):
@@ -160,7 +161,8 @@ class _Supervisor:
     """Forms the cluster, restarts members that were stopped, and reports what happens."""
 
     def __init__(self, members: list[_Member], client: AdminClient) -> None:
-        self._members, self._client = members, client
+        self._members = members
+        self._client = client
         self._leader: int | None = None  # the ID that was last reported
 
     async def form(self) -> None:
@@ -302,7 +304,8 @@ def run_dev_cluster(
 async def _supervise(
     directory: Path, members: list[_Member], on_ready: Callable[[str], None]
 ) -> None:
-    started_s, task = time.monotonic(), asyncio.current_task()
+    started_s = time.monotonic()
+    task = asyncio.current_task()
     assert task is not None
     for signal_number in (signal.SIGTERM, signal.SIGINT):
         asyncio.get_running_loop().add_signal_handler(signal_number, task.cancel)
@@ -370,7 +373,8 @@ def _check_ports(members: list[_Member]) -> None:
 
 
 def _write_files(base: MemberSettings, members: list[_Member], secret: str) -> None:
-    directory, all_settings = base.data_dir, [member.settings for member in members]
+    directory = base.data_dir
+    all_settings = [member.settings for member in members]
     if not (directory / MEMBERS_FILE).exists():
         unfinished = directory / f"{MEMBERS_FILE}.new"
         unfinished.write_bytes(msgspec.json.encode([each.peer_listen for each in all_settings]))

@@ -55,7 +55,8 @@ def summarize_directory(data_dir: Path) -> InspectionResult:
     if found["state"] == "empty":
         return InspectionResult("empty")
     keys = ("cluster_id", "member_id", "incarnation", "incarnation_salt")
-    identity, log = {key: found[key] for key in keys}, found["log"]
+    identity = {key: found[key] for key in keys}
+    log = found["log"]
     if "corrupt" in log or _lacks_state(found["checkpoint"]):
         return InspectionResult("corrupt", **identity)
     return InspectionResult(

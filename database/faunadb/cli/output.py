@@ -10,7 +10,8 @@ from typing import Any
 
 import click
 
-LIVE_INTERVAL_S, LOG_INTERVAL_S = 0.1, 5.0
+LIVE_INTERVAL_S = 0.1
+LOG_INTERVAL_S = 5.0
 _JSON_STREAM = "json_stream"  # the key in `click.Context.meta` of the real standard output
 
 format_option = click.option(

@@ -440,7 +440,8 @@ def _read_standby_since_us(role_file: Path | None) -> int:
 
 
 def _parse_recovery(options: dict[str, Any]) -> RecoverSingle | None:
-    from_incarnation, to_incarnation = options["from_incarnation"], options["to_incarnation"]
+    from_incarnation = options["from_incarnation"]
+    to_incarnation = options["to_incarnation"]
     min_timestamp_us = options["min_timestamp"]
     if not options["recover_single"]:
         if (

@@ -60,7 +60,8 @@ def compact(*, local: bool, **connection: Any) -> None:
 
 def _member_connections(connection: dict[str, Any]) -> dict[int, dict[str, Any]]:
     """Return the connection to each member by its ID, with the leader last."""
-    status, found = leader_status(**connection), {}
+    status = leader_status(**connection)
+    found = {}
     report = call(**connection, path="/cluster")
     for member in sorted(status["members"], key=lambda each: each["id"] == status["member_id"]):
         endpoint = member_endpoint(connection["endpoint"], report, member)
@@ -80,7 +81,8 @@ def _compact_member(member_id: int, connection: dict[str, Any]) -> dict[str, int
     if report["completed"] <= first["completed"]:
         reason = report["error"] or "the member has restarted; run the command again"
         fail(1, "compaction_failed", f"member {member_id} was not compacted: {reason}")
-    before, after = first["state_bytes"], report["state_bytes"]
+    before = first["state_bytes"]
+    after = report["state_bytes"]
     click.echo(f"member {member_id}: compacted from {_mib(before)} to {_mib(after)}")
     return {"id": member_id, "bytes_before": before, "bytes_after": after}
 

@@ -120,7 +120,8 @@ class Checkpointer:
         self.archived, self.is_suspect = archived, is_suspect  # likewise
         self.is_confirmed = is_confirmed  # likewise
         self._is_scrubbed = False
-        self.lost, self.ranges = lost, ranges or RangeHashes()
+        self.lost = lost
+        self.ranges = ranges or RangeHashes()
         self._received: LiveState | None = None  # it is about to replace `state`
         self.durable = lost or Checkpoint()
         self._durable_page_bytes = 0  # the state's `page_bytes` at the durable checkpoint
@@ -156,7 +157,9 @@ class Checkpointer:
 
     def end_install(self) -> None:
         """Record that the log continues the received state, which has replaced the old one."""
-        self._received, self.is_received, self.lost = None, False, None
+        self._received = None
+        self.is_received = False
+        self.lost = None
         self.request()  # the mark would hide a later loss of the log
 
     def drop_state(self) -> None:
@@ -178,7 +181,8 @@ class Checkpointer:
         The state stays suspect until it has been written too, because only a write finds damage
         to the list of free pages.
         """
-        was_scrubbed, self._is_scrubbed = self._is_scrubbed, True
+        was_scrubbed = self._is_scrubbed
+        self._is_scrubbed = True
         if self.is_suspect and not was_scrubbed:
             self.request()
 
@@ -204,7 +208,9 @@ class Checkpointer:
 
     def _begin(self) -> None:
         self._is_running = True
-        checkpoint, requests, self._requests = self._pin(None), self._requests, []
+        checkpoint = self._pin(None)
+        requests = self._requests
+        self._requests = []
         self.run(
             partial(self._store, self._subject.engine, checkpoint),
             partial(self._finish, checkpoint, self._state.page_bytes(), requests),
@@ -217,7 +223,8 @@ class Checkpointer:
         with state.read() as reader:
             description = self._describe(reader)
         self._pins.append(pin := state.engine.pin())
-        ranges, self.ranges.has_progress = self.ranges.ranges(), False
+        ranges = self.ranges.ranges()
+        self.ranges.has_progress = False
         current = Checkpoint(
             state.number, pin.image, description, is_suspect=self.is_suspect, ranges=ranges
         )

@@ -73,7 +73,8 @@ class DataDirectory:
         self.wal: Wal = result.wal
         self.state: LiveState = result.state
         self.checkpoints: Checkpointer = result.checkpoints
-        self.notes, self.log_shortcut = result.notes, result.shortcut
+        self.notes = result.notes
+        self.log_shortcut = result.shortcut
         self.log_damage = DamageWatch(self.wal.frame_after, set())
         self._states: StateDirs = result.states
         self._replaced: list[BuiltState] = []

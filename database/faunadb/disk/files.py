@@ -108,7 +108,8 @@ class DirectoryFiles:
     """
 
     def __init__(self, root: Path, *, read_only: bool = False) -> None:
-        self.root, self._read_only = root, read_only
+        self.root = root
+        self._read_only = read_only
         self._lock = -1
         if read_only:
             if not (root / "LOCK").exists():

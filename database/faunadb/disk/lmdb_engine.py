@@ -188,7 +188,8 @@ class LmdbEngine:
         return int(info["last_pgno"] + 1) * int(self._env.stat()["psize"])
 
     def usage(self) -> Usage:
-        file_bytes, stat = self.data_bytes(), self._env.stat()
+        file_bytes = self.data_bytes()
+        stat = self._env.stat()
         pages = META_PAGES + stat["branch_pages"] + stat["leaf_pages"] + stat["overflow_pages"]
         return Usage(
             file_bytes=file_bytes,
@@ -234,7 +235,9 @@ class LmdbPin:
     """A read transaction that stays open. Implements `Pin`."""
 
     def __init__(self, env: Any, image: StateImage) -> None:
-        self._env, self._txn, self.image = env, env.begin(), image
+        self._env = env
+        self._txn = env.begin()
+        self.image = image
 
     def is_held(self) -> bool:
         slots = (line.split() for line in self._env.readers().splitlines())  # pid, thread, txnid
@@ -259,13 +262,17 @@ class LmdbReader(BlockSource):
     __slots__ = ("_cursor", "_env", "_faults", "_file", "_gap", "_txn")
 
     def __init__(self, env: Any, file: DirectoryFile | None = None, faults: int = 0) -> None:
-        self._env, self._file, self._faults = env, file, faults
+        self._env = env
+        self._file = file
+        self._faults = faults
         self._cursor: Any = None
         self._gap = _NO_GAP
 
     def __enter__(self) -> Self:
         try:
-            self._txn, self._cursor, self._gap = self._env.begin(), None, _NO_GAP
+            self._txn = self._env.begin()
+            self._cursor = None
+            self._gap = _NO_GAP
         except _CORRUPTION_ERRORS as error:
             raise _as_corrupt(error) from error
         return self
@@ -326,7 +333,8 @@ class LmdbReader(BlockSource):
             if (block := next(blocks, None)) is None:
                 return
             yield block
-            read_count, start = read_count + len(block), block.keys[-1]
+            read_count = read_count + len(block)
+            start = block.keys[-1]
         ahead = ReadAhead(self._file.fd, self._env.stat()["psize"], start, end)
         ahead.reached(start)
         for block in blocks:
@@ -354,7 +362,9 @@ class LmdbBulkReader(LmdbReader):
     def scan_file(self, start: bytes) -> Iterator[list[Pair]]:
         last = b""
         for fields in self._pages.blocks(start):
-            keys, crcs, values = fields[::3], fields[1::3], fields[2::3]
+            keys = fields[::3]
+            crcs = fields[1::3]
+            values = fields[2::3]
             _verify_block(last, keys, crcs, values)
             yield list(zip(keys, values, strict=True))
             last = keys[-1]
@@ -429,7 +439,8 @@ class LmdbWriter(LmdbReader):
                 is_last = self.first(keys[0], AFTER_ALL_KEYS) is None
                 if not is_last or cursor.putmulti(stored, append=True) != (len(keys), len(keys)):
                     raise _misplaced(keys[0])
-                places, next_keys = 1, {}
+                places = 1
+                next_keys = {}
         except _CORRUPTION_ERRORS as error:
             raise _as_corrupt(error) from error
         except lmdb.Error as error:
@@ -440,7 +451,8 @@ class LmdbWriter(LmdbReader):
 
     def _changed(self, count: int) -> None:
         """Record a change of the tree in `count` places, which ends what searches have verified."""
-        self._cursor, self._gap = None, _NO_GAP
+        self._cursor = None
+        self._gap = _NO_GAP
         if self._places < LIMITED_FROM_PLACES <= self._places + count:
             limit_dirty_pages(self._txn)
         self._places += count
@@ -461,7 +473,8 @@ class LmdbEngines:
     """Opens LMDB states under the data directory `root`."""
 
     def __init__(self, root: Path, *, map_bytes: int = CAPACITY_BYTES_MAX) -> None:
-        self._root, self._map_bytes = root, map_bytes
+        self._root = root
+        self._map_bytes = map_bytes
 
     def open(self, path: str) -> LmdbEngine:
         _create_lock_file(self._root / path)
@@ -536,7 +549,8 @@ def _scan_blocks(txn: Any, start: bytes, end: bytes, count: int, bytes_max: int)
             return
         has_more = cursor.next() if last else cursor.first()
         for block in growing_blocks(cursor.iternext() if has_more else iter(()), count, bytes_max):
-            keys, stored = block.keys, block.raws
+            keys = block.keys
+            stored = block.raws
             size = bisect_left(keys, end)
             del keys[size + 1 :], stored[size + 1 :]  # Only one pair beyond the range matters.
             values = list(map(_value_of, stored))
@@ -557,7 +571,9 @@ def _verify_block(
 ) -> None:
     """Raise `Corrupt` unless pairs match their checksums, and are in order after the key `last`."""
     checked = [_RESTART] * (4 * len(keys) - 1)  # key, value, CRC, restart, key, ...
-    checked[::4], checked[1::4], checked[2::4] = keys, values, crcs
+    checked[::4] = keys
+    checked[1::4] = values
+    checked[2::4] = crcs
     if crc32c(b"".join(checked)) != _RESIDUE:
         for key, crc, value in zip(keys, checked[2::4], values, strict=True):
             _verified_value(key, crc + value)

@@ -64,7 +64,8 @@ class PageScan:
     """
 
     def __init__(self, fd: int, page_bytes: int, transaction: int) -> None:
-        self._fd, self._page_bytes = fd, page_bytes
+        self._fd = fd
+        self._page_bytes = page_bytes
         meta = os.pread(fd, _META.size, transaction % 2 * page_bytes)
         self._root, last_page, found = _META.unpack(meta.ljust(_META.size, b"\xff"))
         if found != transaction:
@@ -140,7 +141,9 @@ class PageScan:
             is_in_run = last < len(extents) and extents[last][0] == offset + length
             if size >= (BATCH_BYTES if is_in_run else batch_bytes) or last == len(extents):
                 yield from self._read_batch(extents[first:last])
-                first, size, batch_bytes = last, 0, min(2 * batch_bytes, BATCH_BYTES)
+                first = last
+                size = 0
+                batch_bytes = min(2 * batch_bytes, BATCH_BYTES)
 
     def _read_batch(self, extents: list[_Extent]) -> Iterator[bytes]:
         """Yield the contents of each extent, with one request for each run of adjacent pages."""
@@ -227,8 +230,11 @@ class ReadAhead:
     """
 
     def __init__(self, fd: int, page_bytes: int, start: bytes, end: bytes) -> None:
-        self._fd, self._page_bytes, self._end = fd, page_bytes, end
-        self._window_pages, self._has_large_values = READ_AHEAD_PAGES_MIN, False
+        self._fd = fd
+        self._page_bytes = page_bytes
+        self._end = end
+        self._window_pages = READ_AHEAD_PAGES_MIN
+        self._has_large_values = False
         self._requests = self._request_from(start)
         # The requests that the scan has not passed: the key after each, and its number of pages.
         self._ahead: deque[tuple[bytes, int]] = deque()
@@ -242,7 +248,8 @@ class ReadAhead:
         """
         if not self._has_large_values and value_bytes > self._page_bytes // 2:
             self._has_large_values, self._requests = True, self._request_from(key)
-            self._ahead, self._ahead_pages = deque(), 0
+            self._ahead = deque()
+            self._ahead_pages = 0
         while self._ahead and self._ahead[0][0] <= key:
             self._ahead_pages -= self._ahead.popleft()[1]
         # The scan itself reports damage.
@@ -389,7 +396,8 @@ def _offsets_layout(end: int) -> struct.Struct:
 
 def _branch(page: bytes, offsets: Sequence[int]) -> tuple[list[int], list[bytes]]:
     """Return the pages below a branch, and their lowest keys. The first key is not stored."""
-    numbers, lowest_keys = [], []
+    numbers = []
+    lowest_keys = []
     for offset in offsets:
         low, high, key_bytes = _NODE.unpack_from(page, offset)
         numbers.append(low | high << 32)

@@ -88,7 +88,8 @@ def recover(
     """Recover and open a member's data directory. Raises `Corrupt` or OSError."""
     files.make_directory(DIRECTORY)
     files.fsync_directory("")
-    states, checkpoint = StateDirs(files, engines), read_checkpoint(files)
+    states = StateDirs(files, engines)
+    checkpoint = read_checkpoint(files)
     scan = _scan_needed_log(files, identity, limits, checkpoint)
     notes = [note for note in (scan.skipped, scan.torn_tail) if note]
     _remove_temporary_files(files)  # only now that the formats of the other files are known
@@ -322,7 +323,8 @@ class _StateOpener:
         has_peers: bool,
     ) -> None:
         self._files, self._engines, self._describe, self._notes = files, engines, describe, notes
-        self._states, self._has_peers = StateDirs(files, engines), has_peers
+        self._states = StateDirs(files, engines)
+        self._has_peers = has_peers
         self._on_progress = on_progress
 
     def open(
@@ -355,7 +357,8 @@ class _StateOpener:
 
     def _resume(self, checkpoint: Checkpoint, scan: LogScan, *, verify: bool) -> LiveState | str:
         """Return the state at its checkpoint, or the reason that it cannot be used."""
-        applied, crashed = checkpoint.description.applied.index, has_crashed(self._files)
+        applied = checkpoint.description.applied.index
+        crashed = has_crashed(self._files)
         if not checkpoint.state:
             return "the state has been deleted"
         if applied < _first_index(scan) - 1:

@@ -141,7 +141,8 @@ class SpaceDecision(msgspec.Struct, frozen=True, kw_only=True):
 
     def check(self, cost: WriteCost, *, only_deletes: bool) -> SpaceVerdict:
         """Decide about writes that the measurement does not include yet."""
-        space, overshoot = self.space, _overshoot_bytes(self.space.capacity)
+        space = self.space
+        overshoot = _overshoot_bytes(self.space.capacity)
         if not (self.deletes if only_deletes else self.available):
             return SpaceVerdict.REFUSED
         data = cost.stored + _tombstone_bytes(cost.pairs, cost.key_bytes)
@@ -187,8 +188,10 @@ def admit(space: Space, *, was_refusing: bool = False) -> SpaceDecision:
 
     After `was_refusing`, ordinary writes resume only with a margin, so that they do not flap.
     """
-    capacity, file = space.capacity, space.state.file_bytes
-    last_reserve, overshoot = last_reserve_bytes(capacity), _overshoot_bytes(capacity)
+    capacity = space.capacity
+    file = space.state.file_bytes
+    last_reserve = last_reserve_bytes(capacity)
+    overshoot = _overshoot_bytes(capacity)
     room = space.free - last_reserve - min(space.segment, capacity // 32) - space.uncopied
     needed = capacity // 24 + space.wanted
     compaction_fits = space.packed + last_reserve // 2 <= space.free + space.log_applied

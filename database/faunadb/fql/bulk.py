@@ -57,7 +57,8 @@ def _parse(body: bytes) -> BulkRequest:
 
 
 def _step(rt: Runtime, request: BulkRequest, budget: Budget) -> BulkProgress:
-    change, known = request.change, request.progress
+    change = request.change
+    known = request.progress
     coll = rt.schema.names.get(change.collection)
     if not isinstance(coll, CollectionDefinition):
         raise InvalidRequest(f"The collection {change.collection[:80]!r} does not exist.")
@@ -107,11 +108,13 @@ def _batch(
 ) -> BulkProgress:
     if start.next_id is None:
         return start
-    where, action = _function(rt, request.change.where), _function(rt, request.change.action)
+    where = _function(rt, request.change.where)
+    action = _function(rt, request.change.action)
     remaining = iterate(
         rt, all_documents(rt, coll.id, {"from": start.next_id, "to": start.last_id})
     )
-    examined, changed = start.examined, start.changed
+    examined = start.examined
+    changed = start.changed
     for doc in islice(remaining, request.batch_size):
         examined += 1
         try:

@@ -98,9 +98,11 @@ def run(
     if budget.memory_bytes is not None:
         rt.refill = budget.refill
     if context.live is not None:
-        rt.effect_limit, rt.effect_scope = READ, "live queries"
+        rt.effect_limit = READ
+        rt.effect_scope = "live queries"
     elif program.read_only:
-        rt.effect_limit, rt.effect_scope = READ, "a query that is proven to be read-only"
+        rt.effect_limit = READ
+        rt.effect_scope = "a query that is proven to be read-only"
     if explain:
         rt.explained = {}
         rt.exact_stats |= rt.is_explained_to_admin
@@ -157,7 +159,8 @@ def reported_stats(rt: Runtime, steps: int) -> Stats:
         accesses = ()
     if not rt.exact_stats:
         return Stats(1, rt.own_reads, rt.own_writes, 0, 0, plan, accesses)
-    compute_ops, view = 1 + steps // STEPS_PER_COMPUTE_OP, rt.view
+    compute_ops = 1 + steps // STEPS_PER_COMPUTE_OP
+    view = rt.view
     return Stats(
         compute_ops, rt.reads, rt.writes, view.bytes_read, view.bytes_written, plan, accesses
     )

@@ -138,7 +138,8 @@ def block_decoder(names: Sequence[str]) -> Callable[[list[bytes]], list[list[Val
     [[1, None]]
     """
     selected = _selected(names)
-    kind, getters = GenericAlias(list, selected), [*map(attrgetter, selected.__struct_fields__)]
+    kind = GenericAlias(list, selected)
+    getters = [*map(attrgetter, selected.__struct_fields__)]
     decode = msgspec.msgpack.Decoder(kind, ext_hook=_from_ext_resolved).decode
 
     def decode_block(objects: list[bytes]) -> list[list[Value]]:

@@ -29,7 +29,8 @@ COLLATED_CHARS_MAX = 256
 
 _END = b"\x01"
 _SECONDARY_SHIFT = 0x0200  # Keeps both bytes of the common weight 0x20 above the separator.
-_COMMON_SECONDARY, _COMMON_TERTIARY = b"\x02\x20", b"\x02"
+_COMMON_SECONDARY = b"\x02\x20"
+_COMMON_TERTIARY = b"\x02"
 _IGNORED = [chr(code) for code in (*range(9), *range(14, 32), 127)]
 _HANGUL = range(0xAC00, 0xD7A4)  # The table lists only the letters of these syllables.
 _SUPPLEMENTARY = re.compile("[\U00010000-\U0010ffff]")
@@ -131,7 +132,8 @@ def _weights(text: str) -> tuple[int, ...]:
     Only the characters of the table's Unicode version are normalized. Unicode never changes their
     decomposition or combining class, so the result does not depend on Python's Unicode data.
     """
-    collator, elements = _collator(), []
+    collator = _collator()
+    elements = []
     listed = collator.rules
     for is_known, codes in groupby(map(ord, text), lambda code: code in listed or code in _HANGUL):
         if is_known:

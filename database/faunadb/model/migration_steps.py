@@ -105,7 +105,8 @@ def apply_steps(
             case Split():
                 data = _split(data, step, check_time)
             case MoveConflicts(into=into):
-                data, conflicts = _merge_into(data, into, conflicts, check_time), {}
+                data = _merge_into(data, into, conflicts, check_time)
+                conflicts = {}
             case MoveWildcard(into=into, keep=keep):
                 names = set(keep)
                 extra = {name: value for name, value in data.items() if name not in names}
@@ -181,7 +182,8 @@ def _get(data: Value, path: FieldPath) -> Value:
 
 
 def _with(data: Fields, path: FieldPath, value: Value) -> Fields:
-    name, rest = path[0], path[1:]
+    name = path[0]
+    rest = path[1:]
     if rest:
         inner = data.get(name)
         value = _with(inner if isinstance(inner, dict) else {}, rest, value)
@@ -189,7 +191,8 @@ def _with(data: Fields, path: FieldPath, value: Value) -> Fields:
 
 
 def _without(data: Fields, path: FieldPath) -> Fields:
-    name, rest = path[0], path[1:]
+    name = path[0]
+    rest = path[1:]
     if name not in data:
         return data
     if not rest:

@@ -13,7 +13,8 @@ from msgspec.structs import replace
 from faunadb.model.times import TIME_US_MAX
 
 HISTORY_MAX = 16
-LEASE_S_MIN, LEASE_S_MAX = 20, 3600
+LEASE_S_MIN = 20
+LEASE_S_MAX = 3600
 SITE_CHARACTERS_MAX = 128
 Operation = Literal[
     "Demote", "Promote", "Failover", "UndoDemotion", "Fence", "SetFencing", "OverrideLease"

@@ -45,7 +45,8 @@ INDEX_MIN = 32768
 LEADING_TERMS_MAX = 3  # A lookup that does not give every term of an index can give this many.
 # The documents of a staged schema in `SCHEMA_SOURCE` (see `fql/runtime/staged_view.py`): the ID of
 # the one with the files, and the bits that a definition's own ID takes in the ID of the others.
-STAGED_FILES_ID, STAGED_ID_BITS = 0, 32
+STAGED_FILES_ID = 0
+STAGED_ID_BITS = 32
 COUNTED_TERM_LENGTH_MAX = 1024  # Of a string or bytes. Every version of a total repeats its terms.
 OTHER_TERM: Value = []  # Replaces each term of a total that is not `is_counted_term`.
 _COUNTED_TERMS = frozenset({int, Long, float, bool, Date, Uuid, Ref, type(None)})
@@ -392,7 +393,8 @@ class Schema(msgspec.Struct, frozen=True, dict=True):
         if found is None:
             if role not in self.roles:
                 return {}
-            found, listed = {}, self.roles[role].get("privileges")
+            found = {}
+            listed = self.roles[role].get("privileges")
             for privilege in listed if isinstance(listed, list) else [listed]:
                 match privilege:
                     case {"resource": str(resource), "actions": dict(actions)} if resource:

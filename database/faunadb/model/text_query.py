@@ -149,7 +149,9 @@ def _phrase_positions(
     text = f" {' '.join([word.spelling for word in words])} "
     ends = [*accumulate(len(word.spelling) + 1 for word in words)]  # Of each word in `text`.
     for phrase in phrases:
-        offset, length = -1, len(phrase.rstrip())
+        offset = -1
+        length = len(phrase.rstrip())
         while (offset := text.find(phrase, offset + 1)) >= 0:
-            first, last = bisect_right(ends, offset), bisect_left(ends, offset + length)
+            first = bisect_right(ends, offset)
+            last = bisect_left(ends, offset + length)
             yield words[first].start, words[last].end

@@ -115,7 +115,8 @@ def parse_date(text: str) -> Date | None:
     if match is None:
         return None
     year = _year(match[1])
-    month, day = int(match[2]), int(match[3])
+    month = int(match[2])
+    day = int(match[3])
     if year is None or not 1 <= month <= 12 or not 1 <= day <= month_days(year, month):
         return None
     return Date(date_to_days(year, month, day))
@@ -136,7 +137,8 @@ def parse_time(text: str) -> Time | None:
     if match is None:
         return None
     year = _year(match[1])
-    month, day = int(match[2]), int(match[3])
+    month = int(match[2])
+    day = int(match[3])
     if year is None or not 1 <= month <= 12 or not 1 <= day <= 31:
         return None
     nanos = int((match[7] or "").ljust(9, "0"))

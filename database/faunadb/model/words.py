@@ -24,7 +24,8 @@ from faunadb import unicode
 
 RULES_VERSION = 3  # Increase it with any change to the words or to the entries of a text index.
 WORD_CHARS_MAX = 64  # A longer word is truncated.
-DEFAULT_LANGUAGE, NO_LANGUAGE = "english", "none"
+DEFAULT_LANGUAGE = "english"
+NO_LANGUAGE = "none"
 LANGUAGES = (*[name for name in Stemmer.algorithms() if "porter" not in name], NO_LANGUAGE)
 
 _NORMALIZED_CHARS_MAX = 4 * WORD_CHARS_MAX  # Normalization takes quadratic time.
@@ -85,10 +86,12 @@ def located_words(text: str) -> Iterator[LocatedWord]:
     table = _decompositions(text)
     ends = array("Q", accumulate(len(table[ord(char)]) for char in text))
     for match in _TOKEN.finditer(text.translate(table)):
-        token, offset = match[0], match.start()
+        token = match[0]
+        offset = match.start()
         parts = [_START + one for one in token.split(_START)[1:]] if is_run(token) else [token]
         for number, part in enumerate(parts):
-            start, offset = bisect_right(ends, offset), offset + len(part)
+            start = bisect_right(ends, offset)
+            offset = offset + len(part)
             spelling = folded(part).lstrip() if number else folded(part)
             yield LocatedWord(part, spelling, start, bisect_left(ends, offset) + 1)
 

@@ -169,7 +169,8 @@ class Channel(asyncio.Protocol):
         """Drop the queued non-urgent frames, unless any other frame waits too."""
         if self._coalesce_timer and not (self._scheduled or self._paused or self._bulk.size_bytes):
             self._window.on_written(-self._out_bytes)
-            self._out, self._out_bytes = [], 0
+            self._out = []
+            self._out_bytes = 0
 
     def close(self) -> None:
         """Flush the queued frames, as far as the window allows, and close the connection."""
@@ -193,7 +194,9 @@ class Channel(asyncio.Protocol):
                 self._add_to_write(encode_frame(FrameType.FRAGMENT, self._bulk.take(size_bytes)))
             if not self._out:
                 return
-            frames, self._out, self._out_bytes = self._out, [], 0
+            frames = self._out
+            self._out = []
+            self._out_bytes = 0
             transport.write(b"".join(frames))
             if not self._bulk.size_bytes:
                 return

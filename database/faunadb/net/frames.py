@@ -60,7 +60,8 @@ def encode_frame(kind: FrameType, body: bytes | memoryview, rest: bytes = b"") -
 
     `rest` continues `body`. It is not copied into the result, so the caller must send it next.
     """
-    length, crc = len(body) + len(rest), crc32c(body, kind)
+    length = len(body) + len(rest)
+    crc = crc32c(body, kind)
     assert length <= FRAME_BYTES_MAX
     return _HEADER.pack(length, crc32c(rest, crc) if rest else crc, kind) + body
 
@@ -87,7 +88,8 @@ class FrameReader:
             return frames
         if offset:
             frames.append(self._verified(b"".join([*self._parts, memoryview(data)[:offset]])))
-            self._parts, self._missing_bytes = [], 0
+            self._parts = []
+            self._missing_bytes = 0
         data = self._partial_header + data
         while (start := offset + _HEADER.size) <= len(data):
             length, self._crc, self._kind = _HEADER.unpack_from(data, offset)

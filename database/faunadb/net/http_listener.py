@@ -42,7 +42,8 @@ class HttpListener:
         limits: HttpLimits,
         is_trusted: Callable[[Certificate], bool] = lambda _: False,
     ) -> None:
-        self.limits, self.is_trusted = limits, is_trusted
+        self.limits = limits
+        self.is_trusted = is_trusted
         self.connections: dict[asyncio.Protocol, _Connection] = {}  # by aiohttp's protocol
         app.middlewares.insert(0, self._track)
         self._runner = web.AppRunner(
@@ -59,7 +60,8 @@ class HttpListener:
         return bound
 
     async def close(self) -> None:
-        listener, self._listener = self._listener, None
+        listener = self._listener
+        self._listener = None
         if listener is not None:
             listener.close()
             await listener.wait_closed()
@@ -95,7 +97,9 @@ class _Connection(asyncio.Protocol):
     def __init__(
         self, owner: HttpListener, inner: asyncio.Protocol, on_authenticated: OnAuthenticated
     ) -> None:
-        self._owner, self._inner, self._on_authenticated = owner, inner, on_authenticated
+        self._owner = owner
+        self._inner = inner
+        self._on_authenticated = on_authenticated
         self.is_authenticated = False
         self._transport: asyncio.Transport | None = None
         self._timer: asyncio.TimerHandle | None = None
@@ -104,9 +108,11 @@ class _Connection(asyncio.Protocol):
     def await_request(self) -> None:
         """Renew the allowances of time and bytes for the next request."""
         limits = self._owner.limits
-        wait_s, self._bytes_left = limits.anonymous_s, limits.anonymous_bytes_max
+        wait_s = limits.anonymous_s
+        self._bytes_left = limits.anonymous_bytes_max
         if self.is_authenticated:
-            wait_s, self._bytes_left = limits.idle_s, limits.authenticated_bytes_max
+            wait_s = limits.idle_s
+            self._bytes_left = limits.authenticated_bytes_max
         if self._transport is not None:
             self._timer = asyncio.get_running_loop().call_later(wait_s, self._transport.abort)
 

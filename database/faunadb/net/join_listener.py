@@ -33,7 +33,9 @@ class JoinListener:
         credentials: Credentials,
         connections_max: int,
     ) -> None:
-        self._cluster_id, self._incarnation, self._member = cluster_id, incarnation, member
+        self._cluster_id = cluster_id
+        self._incarnation = incarnation
+        self._member = member
         self.salt = b""  # empty until a valid hello arrives
         self.cursor_key = b""  # from the same hello
         self._channels: set[Channel] = set()
@@ -66,7 +68,8 @@ class JoinListener:
             raise Malformed("expected HELLO as the first frame")
         hello = decode_hello(frame.body)
         if self._is_valid_hello(hello, channel) and not self.salt:
-            self.salt, self.cursor_key = hello.incarnation_salt, hello.cursor_key
+            self.salt = hello.incarnation_salt
+            self.cursor_key = hello.cursor_key
         channel.close()
 
     def on_close(self, channel: Channel) -> None:

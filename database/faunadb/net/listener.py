@@ -36,7 +36,8 @@ class _Socket(socket.socket):
 
     def __init__(self, fileno: int, host: str, on_closed: "Callable[[_Socket], None]") -> None:
         super().__init__(fileno=fileno)
-        self.host, self._on_closed = host, on_closed
+        self.host = host
+        self._on_closed = on_closed
         self.transport: asyncio.Transport | None = None
         self.tls: TlsTransport | None = None
         self.is_disconnected = False
@@ -80,7 +81,8 @@ class Listener:
         handshake_s: float = HANDSHAKE_S,
         on_refused: Callable[[], None] = lambda: None,
     ) -> None:
-        self._protocol, self._connections_max = protocol, connections_max
+        self._protocol = protocol
+        self._connections_max = connections_max
         self._on_refused = on_refused
         self._tls: TlsPort | None = None
         if tls is not None:

@@ -126,7 +126,9 @@ class PeerNetwork(Peers):
         defer: Defer | None = None,
     ) -> None:
         self.identity, self.name, self.version = identity, name, version
-        self.credentials, self.handler, self.sink = credentials, handler, sink
+        self.credentials = credentials
+        self.handler = handler
+        self.sink = sink
         self.settings, self.defer = settings or PeerSettings(), defer
         self.configuration: Configuration | None = None
         # the peers that currently reject this member
@@ -372,7 +374,9 @@ class _OutboundLink:
     """A connection that this member dials, for sending messages or one snapshot."""
 
     def __init__(self, network: PeerNetwork, peer: Peer, purpose: ConnectionPurpose) -> None:
-        self._network, self.peer, self._purpose = network, peer, purpose
+        self._network = network
+        self.peer = peer
+        self._purpose = purpose
         self._loop = asyncio.get_running_loop()
         self.channel: Channel | None = None
         self.frames = snapshot_transfer.FrameQueue()  # used only for snapshot transfers
@@ -385,7 +389,9 @@ class _OutboundLink:
 
     async def maintain(self) -> None:
         """Dial the peer, and redial whenever the connection ends, until the link is dropped."""
-        settings, was_reset, tries = self._network.settings, False, 0
+        settings = self._network.settings
+        was_reset = False
+        tries = 0
         while not self._dropped:
             try:
                 connected = await self.dial()
@@ -399,7 +405,8 @@ class _OutboundLink:
             self.has_dialed = True
             if connected:
                 await self._disconnected.wait()
-                was_reset, tries = True, 0
+                was_reset = True
+                tries = 0
                 continue  # redial immediately: a refusal now shows that the process has exited
             tries += 1
             is_fast_retry = was_reset and tries <= settings.fast_retries_max
@@ -536,7 +543,8 @@ class _InboundLink:
     """A connection that a peer dialed, for receiving messages or one snapshot."""
 
     def __init__(self, network: PeerNetwork, on_authenticated: OnAuthenticated) -> None:
-        self._network, self._on_authenticated = network, on_authenticated
+        self._network = network
+        self._on_authenticated = on_authenticated
         self._channel: Channel | None = None
         self._hello: Hello | None = None
         self._frames = snapshot_transfer.FrameQueue()

@@ -62,4 +62,5 @@ class SendWindow:
             delivered = int((self._acked_bytes - self._period_start_bytes) * period_s / elapsed_s)
             limit = min(2 * self._size_bytes, WINDOW_BYTES_MAX)
             self._size_bytes = max(WINDOW_BYTES_MIN, min(delivered, limit))
-            self._period_start_s, self._period_start_bytes = now_s, self._acked_bytes
+            self._period_start_s = now_s
+            self._period_start_bytes = self._acked_bytes

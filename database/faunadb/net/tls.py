@@ -81,7 +81,8 @@ class Credentials:
     def __init__(
         self, tls_dir: Path, client_tls_dir: Path | None = None, *, allows_http2: bool = True
     ) -> None:
-        self._tls_dir, self._client_tls_dir = tls_dir, client_tls_dir
+        self._tls_dir = tls_dir
+        self._client_tls_dir = client_tls_dir
         self._loaded: tuple[bytes, ...] = ()
         self._protocols = ["h2", "http/1.1"] if allows_http2 else ["http/1.1"]
         self.api_server: ssl.SSLContext | None = None
@@ -89,7 +90,8 @@ class Credentials:
             self.api_server = _api_server_context(None, self._protocols)
             self.api_server.sni_callback = self._select_api_certificate
         self.api_certificate: CertificateSummary | None = None
-        self._api_chain, self.error = b"", ""
+        self._api_chain = b""
+        self.error = ""
         self.reload()
 
     def reload(self) -> bool:
@@ -98,7 +100,8 @@ class Credentials:
         Raises OSError if the files do not match, which can happen while they are being replaced.
         The previous certificates then remain in use. The two directories are loaded independently.
         """
-        errors, before = [], (self._loaded, self.api_certificate)
+        errors = []
+        before = (self._loaded, self.api_certificate)
         for load in (self._load_member, self._load_api):
             try:
                 load()
@@ -110,17 +113,22 @@ class Credentials:
         return before != (self._loaded, self.api_certificate)
 
     def _load_member(self) -> None:
-        directory, files = self._tls_dir, _read_files(self._tls_dir)
+        directory = self._tls_dir
+        files = _read_files(self._tls_dir)
         if files == self._loaded:
             return
-        client, peer = client_context(directory), server_context(directory)
+        client = client_context(directory)
+        peer = server_context(directory)
         admin = server_context(directory, anonymous=True)
         api = _api_server_context(directory, self._protocols)
-        trusted, chain = _summarize(files[0]), _summarize(files[1])
+        trusted = _summarize(files[0])
+        chain = _summarize(files[1])
         if files != _read_files(directory):  # the summaries must describe these contexts
             self._load_member()
             return
-        self.client, self.peer_server, self.admin_server = client, peer, admin
+        self.client = client
+        self.peer_server = peer
+        self.admin_server = admin
         self._api_as_member = api
         self._loaded, self.trusted, self.certificate = files, trusted, chain[0]
 

@@ -32,7 +32,8 @@ class TlsPort:
     """The state that the connections of one port share. `context` is called for each handshake."""
 
     def __init__(self, context: Callable[[], ssl.SSLContext], handshake_s: float) -> None:
-        self.context, self.handshake_s = context, handshake_s
+        self.context = context
+        self.handshake_s = handshake_s
         self.anonymous_queue = TurnQueue(ANONYMOUS_SLICE_S)
         # Parsing is slower, so its slice ends first. It must, because tenants share it fairly.
         self.authenticated_queue = TurnQueue(AUTHENTICATED_SLICE_S)
@@ -64,12 +65,15 @@ class TlsTransport(asyncio.BufferedProtocol):
     """
 
     def __init__(self, port: TlsPort, host: str, protocol: Callable[[], asyncio.Protocol]) -> None:
-        self._port, self.host, self._create_protocol = port, host, protocol
+        self._port = port
+        self.host = host
+        self._create_protocol = protocol
         self._loop = asyncio.get_running_loop()
         self._tcp: asyncio.Transport  # set by `connection_made`
         self._tls: ssl.SSLObject | None = None  # None until the handshake begins
         self._protocol: asyncio.Protocol | None = None  # None until it has ended
-        self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        self._incoming = ssl.MemoryBIO()
+        self._outgoing = ssl.MemoryBIO()
         self._buffer = port.buffer[:PIECE_BYTES]
         self._certificate: dict[str, Any] | None = None
         self._timer: asyncio.TimerHandle | None = None
@@ -119,7 +123,9 @@ class TlsTransport(asyncio.BufferedProtocol):
         self._port.anonymous_queue.discard(self._group, self._take_turn)
 
         def release() -> bool:
-            protocol, self._protocol, self._tls = self._protocol, None, None
+            protocol = self._protocol
+            self._protocol = None
+            self._tls = None
             if protocol is not None:
                 protocol.connection_lost(exc)
             return False
@@ -164,7 +170,9 @@ class TlsTransport(asyncio.BufferedProtocol):
         return self._tls
 
     def _process_input(self) -> None:
-        tls, parts, has_ended = self._tls or self._begin_handshake(), [], False
+        tls = self._tls or self._begin_handshake()
+        parts = []
+        has_ended = False
         try:
             if self._protocol is None:
                 self._continue_handshake(tls)
@@ -228,7 +236,8 @@ class TlsTransport(asyncio.BufferedProtocol):
         """Encrypt and send `data`. It is discarded if the connection is closing."""
         if self._tls is None or self._is_closing or self._tcp.is_closing():
             return
-        records, piece_bytes = [], len(self._buffer)
+        records = []
+        piece_bytes = len(self._buffer)
         try:
             for start in range(0, len(data), piece_bytes):
                 self._tls.write(data[start : start + piece_bytes])

@@ -25,7 +25,8 @@ _NO_QUERY = Query(Fql(b""))
 
 def _reply_once(call: "Call", outcome: Outcome) -> None:
     """End a call that has not reached the router, unless it has already ended."""
-    reply, call.reply = call.reply, None
+    reply = call.reply
+    call.reply = None
     if reply is not None:
         reply(outcome)
 

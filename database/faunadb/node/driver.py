@@ -136,7 +136,8 @@ class MemberDriver:
         now_s = self._clock.monotonic_s()
         if self._ticker is None or not self._ticker.catch_up(now_s):
             return
-        before_s, self._tick_cpu_s = self._tick_cpu_s, self._cpu_time_s()
+        before_s = self._tick_cpu_s
+        self._tick_cpu_s = self._cpu_time_s()
         cpu_s = self._tick_cpu_s - before_s
         delay_s = max(0.0, now_s - self._deadline_s)
         self._was_busy = cpu_s >= BUSY_CPU_S or self._batches >= BUSY_BATCHES

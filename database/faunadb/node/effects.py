@@ -112,7 +112,8 @@ class EffectRunner:
         if self._events:
             self.step(self._events.popleft())
         elif self._applied is not None and self._applied.index == self._core.commit:
-            applied, self._applied = self._applied, None
+            applied = self._applied
+            self._applied = None
             self.step(applied)
 
     def _propose(self) -> None:

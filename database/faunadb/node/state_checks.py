@@ -125,7 +125,8 @@ class StateChecks:
         self.received(self._core.member, request)
 
     def _report_hashes(self) -> None:
-        hashed, self._state.new_hashes = self._state.new_hashes, []
+        hashed = self._state.new_hashes
+        self._state.new_hashes = []
         for each in hashed:
             index = Index(each.index)
             is_confirmed = self._stored.is_confirmed

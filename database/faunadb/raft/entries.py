@@ -92,7 +92,10 @@ def split_entries(block: bytes | memoryview) -> tuple[Entry, ...]:
     A `bytes` block that consists of one entry is not copied.
     """
     entries: list[Entry] = []
-    offset, size, header_bytes, previous_index = 0, len(block), ENTRY_HEADER.size, None
+    offset = 0
+    size = len(block)
+    header_bytes = ENTRY_HEADER.size
+    previous_index = None
     while offset < size:
         if offset + header_bytes > size:
             raise Malformed("entry header is truncated")
@@ -106,7 +109,8 @@ def split_entries(block: bytes | memoryview) -> tuple[Entry, ...]:
         if previous_index is not None and index != previous_index + 1:
             raise Malformed(f"entry {index} cannot follow entry {previous_index}")
         entries.append(Entry(term, index, entry_kind, bytes(block[offset:end])))
-        offset, previous_index = end, index
+        offset = end
+        previous_index = index
     return tuple(entries)
 
 

@@ -212,7 +212,8 @@ def on_install_snapshot(s: State, m: InstallSnapshot) -> None:
 def install_if_synced(s: State) -> None:
     """Begin an installation that keeps the log, once the log is durable up to the snapshot."""
     if s.awaits_sync and s.installing is not None and s.installing.id.index <= s.log.synced:
-        s.install_snapshot, s.awaits_sync = s.installing, False
+        s.install_snapshot = s.installing
+        s.awaits_sync = False
 
 
 def snapshot_persisted(s: State, meta: SnapshotMeta) -> None:

@@ -51,9 +51,11 @@ FIRST_LOG_BYTES_MAX = 8 * 1024 * 1024  # a peer with an empty log gets a snapsho
 def become_leader(s: State) -> None:
     """Become leader and append a NOOP to commit earlier terms' entries (dissertation 3.6.2)."""
     s.role, s.leader, s.votes = Role.LEADER, s.me, {}
-    s.timing.is_electing, s.timing.peers_busy_until = False, 0
+    s.timing.is_electing = False
+    s.timing.peers_busy_until = 0
     s.peers = {}
-    s.transfer_to, s.discard_request = NO_MEMBER, 0
+    s.transfer_to = NO_MEMBER
+    s.discard_request = 0
     s.uncommitted_bytes = sum(len(e.raw) for e in s.log.iter_from(s.log.commit + 1))
     s.term_start_index = s.log.last.index + 1
     s.heartbeat_at = s.now
@@ -68,7 +70,8 @@ def tick(s: State) -> None:
             s.read_quorum = ()  # A member of that quorum may have failed.
             _begin_round(s)
         return
-    s.heartbeat_at, s.read_quorum = s.now, ()
+    s.heartbeat_at = s.now
+    s.read_quorum = ()
     _update_timing(s)
     applied = {member: peer.applied for member, peer in s.peers.items()} | {s.me: s.applied}
     s.majority_applied = Index(joint_value(s.membership.voters, s.membership.outgoing, applied))
@@ -168,7 +171,8 @@ def _update_peers(s: State) -> None:
         if progress is None or peer.nonce not in {b"", progress.nonce}:
             progress = _new_progress(s, peer.id, peer.nonce)
         peers[peer.id] = progress
-    s.peers, s.read_quorum = peers, ()
+    s.peers = peers
+    s.read_quorum = ()
 
 
 def bind_nonce(s: State, member: MemberId, nonce: bytes) -> None:
@@ -213,7 +217,8 @@ def _append(s: State, kind: EntryKind, payloads: Sequence[bytes]) -> EntryId:
 
 def send_entries(s: State, peer: Progress) -> bool:
     """Send the peer's missing entries within its inflight limits. Return True if any was sent."""
-    config, sent = s.config, False
+    config = s.config
+    sent = False
     while peer.next <= s.log.last.index or peer.state is ProgressState.PROBE:
         if not peer.may_send(config.inflight_messages_max, config.inflight_bytes_max):
             break
@@ -287,7 +292,8 @@ def log_read(s: State, read: LogRead) -> None:
             _send_append(s, peer, read.prev, b"", read.after)
             peer.on_sent(read.after, 0)
         else:
-            block, last = join_entries(read.entries), read.entries[-1].id
+            block = join_entries(read.entries)
+            last = read.entries[-1].id
             _send_append(s, peer, read.prev, block, last.index)
             peer.on_sent_from_disk(last, len(block))
     send_entries(s, peer)
@@ -347,8 +353,10 @@ def on_heartbeat_response(s: State, m: HeartbeatResponse) -> None:
     if peer is None:
         return
     is_first_in_tick = peer.last_contact_at < s.now
-    peer.last_contact_at, peer.paused = s.now, False
-    peer.stall_ticks, peer.sync_ticks = m.stall_ticks, m.sync_ticks
+    peer.last_contact_at = s.now
+    peer.paused = False
+    peer.stall_ticks = m.stall_ticks
+    peer.sync_ticks = m.sync_ticks
     peer.applied = m.applied
     if peer.report.on_response(m, s.reads.round) and m.state_status is StateStatus.MISSING:
         _repair(s, peer)

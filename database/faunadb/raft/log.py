@@ -29,11 +29,13 @@ class LogSlice(msgspec.Struct, frozen=True):
     entries: tuple[Entry, ...]
 
     def __post_init__(self) -> None:
-        term, index = self.prev.term, self.prev.index
+        term = self.prev.term
+        index = self.prev.index
         for entry in self.entries:
             assert entry.index == index + 1, f"{entry.id} does not follow {index}"
             assert entry.term >= term, f"{entry.id} is older than term {term}"
-            term, index = entry.term, entry.index
+            term = entry.term
+            index = entry.index
 
 
 class RaftLog:
@@ -155,7 +157,8 @@ class RaftLog:
     def resume_after(self, index: Index) -> None:
         """Keep all entries, and emit those after the installed snapshot at `index` next."""
         assert index <= min(self.commit, self.synced), "the log must cover the snapshot"
-        self._replayed, self.emitted = (), index
+        self._replayed = ()
+        self.emitted = index
 
     def _limit_synced(self, covered: int) -> None:
         self.synced = min(self.synced, Index(covered))
@@ -222,7 +225,8 @@ class RaftLog:
         return ready
 
     def _take_replayed(self) -> Sequence[Entry]:
-        ready, self._replayed = self._replayed, ()
+        ready = self._replayed
+        self._replayed = ()
         if ready:
             self.emitted = ready[-1].index
         return ready

@@ -246,8 +246,10 @@ def _check_voters(configuration: Configuration) -> None:
 def _check_block(message: AppendEntries) -> None:
     """Validate the entry headers and configurations, so that `split_entries` cannot fail later."""
     block = memoryview(message.block)
-    term, index = message.prev.term, message.prev.index
-    offset, size = 0, len(block)
+    term = message.prev.term
+    index = message.prev.index
+    offset = 0
+    size = len(block)
     while offset < size:
         if offset + ENTRY_HEADER.size > size:
             raise Malformed("entry header is truncated")
@@ -261,4 +263,5 @@ def _check_block(message: AppendEntries) -> None:
             raise Malformed(f"entry {entry_term}/{entry_index} cannot follow {term}/{index}")
         if kind == EntryKind.CONFIGURATION:
             _check_voters(decode_configuration(block[offset - length : offset]))
-        term, index = entry_term, entry_index
+        term = entry_term
+        index = entry_index

@@ -80,14 +80,16 @@ class StateReport:
         self.status, self.round, self._outdated_round = m.state_status, m.round, m.round
         if m.discard_request != self.discard_request:
             self.discard_request, self.discard_index = m.discard_request, m.applied
-            self.discard_round, self.is_discard_granted = latest_round + 1, False
+            self.discard_round = latest_round + 1
+            self.is_discard_granted = False
             # Heartbeats can be reordered, so a higher round may have been answered earlier.
             self._outdated_round = latest_round
         return True
 
     def on_snapshot_finished(self, latest_round: int) -> None:
         """Ignore the reports that the peer may have sent before it received the snapshot."""
-        self.is_repairing, self._outdated_round = False, latest_round
+        self.is_repairing = False
+        self._outdated_round = latest_round
 
 
 class Progress:
@@ -268,7 +270,8 @@ class Progress:
         """Complete the catch-up round and start the next, if the peer has reached its target."""
         if self.match >= self.catch_up_target:
             self.catch_up_ticks = now - self.catch_up_started_at
-            self.catch_up_target, self.catch_up_started_at = last, now
+            self.catch_up_target = last
+            self.catch_up_started_at = now
 
     def caught_up(self, last: int, now: int, ticks_max: int) -> bool:
         """Return True if the peer can be expected to reach index `last` within `ticks_max`.

@@ -48,7 +48,8 @@ class RecordReader:
         """Return the entries that `data` completes. Raises `Malformed` for an invalid record."""
         buffer = self._pending + data
         entries: list[Entry] = []
-        offset, size = 0, len(buffer)
+        offset = 0
+        size = len(buffer)
         while offset + _HEADER.size <= size:
             term, index, kind, length = _HEADER.unpack_from(buffer, offset)
             if length > ENTRY_BYTES_MAX or max(term, index) > _INTEGER_MAX:

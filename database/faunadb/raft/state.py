@@ -328,7 +328,8 @@ class State:
 
     def restart_timer(self) -> None:
         """Reset the election timer. The next tick chooses a new random timeout."""
-        self.timer_reset_at, self.timeout = self.now, 0
+        self.timer_reset_at = self.now
+        self.timeout = 0
 
     def complete_read(self, token: int, index: Index | None) -> None:
         """Report the result of a read. `index` is None if the read failed."""
@@ -416,14 +417,18 @@ class State:
         """Return the effects of the current step and empty the outbox."""
         write = self._take_write()
         ready = self.log.take_ready() if self.has_state and self.installing is None else ()
-        update, immediate, after_sync = EMPTY, self.messages, self.messages_synced
+        update = EMPTY
+        immediate = self.messages
+        after_sync = self.messages_synced
         if write or immediate or after_sync or ready or self.reads_ready:
             if immediate and not self.durable:
                 immediate, after_sync = [], immediate + after_sync
             update = Update(
                 write, tuple(immediate), tuple(after_sync), tuple(ready), tuple(self.reads_ready)
             )
-            self.messages, self.messages_synced, self.reads_ready = [], [], []
+            self.messages = []
+            self.messages_synced = []
+            self.reads_ready = []
             self.blocks.clear()
         if (
             (self.role, self.term, self.leader) != self._reported_role
@@ -451,8 +456,11 @@ class State:
             proposal_dropped=self.proposal_dropped,
             discard_state=self.discard_state,
         )
-        self.send_snapshot, self.read_log, self.changes = [], [], []
-        self.install_snapshot, self._reported_role = None, role
+        self.send_snapshot = []
+        self.read_log = []
+        self.changes = []
+        self.install_snapshot = None
+        self._reported_role = role
         self.proposal_dropped = self.discard_state = self._configuration_changed = False
         return update
 
@@ -477,5 +485,6 @@ class State:
             self.timing.start_sync(self.now)
         self._tokens.append(token)
         self.log.start_write(self._sequence)
-        self._new_entries, self._truncate_from = [], None
+        self._new_entries = []
+        self._truncate_from = None
         return write

@@ -61,7 +61,8 @@ class Timing:
         The estimate is the second longest of the recent syncs, and at least the latest one. It
         therefore covers a disk whose speed varies, but forgets a single stall with the next sync.
         """
-        duration, self._sync_started_at = now - self._sync_started_at, now
+        duration = now - self._sync_started_at
+        self._sync_started_at = now
         self._syncs.append((now, duration))
         if duration or self.sync:
             since = now - SYNC_SAMPLE_LIFETIME_TIMEOUTS * self.minimum
@@ -160,12 +161,14 @@ class RoundTrip:
     def on_sent(self, round_: int, now: int) -> None:
         """Time the heartbeat of `round_`, unless an earlier one is still being timed."""
         if not self._round:
-            self._round, self._sent_at = round_, now
+            self._round = round_
+            self._sent_at = now
 
     def on_response(self, round_: int, now: int) -> None:
         """Take a sample, or abandon it if the response is to a later heartbeat."""
         if round_ == self._round != 0:
             sample = now - self._sent_at
-            self.ticks, self.latest = min(sample, self.latest), sample
+            self.ticks = min(sample, self.latest)
+            self.latest = sample
         if round_ >= self._round:
             self._round = 0

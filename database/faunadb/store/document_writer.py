@@ -45,7 +45,8 @@ class DocumentWriter(msgspec.Struct, frozen=True, eq=False):
 
     def put(self, context: IndexContext, new: Document, *, enforce_unique: bool) -> None:
         """Write a version of a document in the collection of `context`. See `View.put`."""
-        buffer, coll = self.buffer, context.coll
+        buffer = self.buffer
+        coll = context.coll
         raw = encode_document(new.data, new.ttl, new.original_ts)
         context.meter.charge_decoding(raw)
         prefix = keys.document_prefix(buffer.scope, coll.id, new.id)
@@ -68,12 +69,14 @@ class DocumentWriter(msgspec.Struct, frozen=True, eq=False):
 
     def delete(self, context: IndexContext, doc_id: int) -> None:
         """Delete an existing document in the collection of `context`."""
-        buffer, coll = self.buffer, context.coll
+        buffer = self.buffer
+        coll = context.coll
         prefix = keys.document_prefix(buffer.scope, coll.id, doc_id)
         state = self._begin(context, prefix)
         state.deleted = True
         never_stored = state.base is None or state.base.deleted
-        old, version = state.indexed, None if never_stored else Entry(mvcc.DELETED, None)
+        old = state.indexed
+        version = None if never_stored else Entry(mvcc.DELETED, None)
         before = {} if old is None else self._entries(context, coll.maintained_indexes, old)
         if coll.has_aggregates:
             state.replace_increments(buffer, increments_between(context, old, None))
@@ -124,7 +127,8 @@ class DocumentWriter(msgspec.Struct, frozen=True, eq=False):
         index cannot hold makes the write fail, unless the index build has already failed.
         """
         entries: dict[bytes, Entry] = {}
-        coll, by_index = context.coll, []
+        coll = context.coll
+        by_index = []
         may_be_retimed = not self.is_time_final and document.ts is None
         for index in indexes:
             found = compute_entries(context, index, document)

@@ -36,7 +36,10 @@ class IndexProbe:
         charge: Callable[[], None],
     ) -> None:
         self._first = first
-        self._context, self._index, self._scan, self._charge = context, index, scan, charge
+        self._context = context
+        self._index = index
+        self._scan = scan
+        self._charge = charge
         self._position = partial(full_position, index, context.now_us, context.meter, charge)
 
     def ids(self, terms: Sequence[Value | TermPattern]) -> Iterator[int]:
@@ -67,14 +70,16 @@ class IndexProbe:
         reverse: bool,
         by_code_unit: bool,
     ) -> IndexRows:
-        head, index = self._head(terms), self._index
+        head = self._head(terms)
+        index = self._index
         if by_code_unit:
             lower = lower and replace(lower, values=tuple(in_code_units(lower.values)))
             upper = upper and replace(upper, values=tuple(in_code_units(upper.values)))
         for bound in filter(None, (lower, upper)):
             self._context.meter.charge_sorting(bound.values)
         bounds = index_range(head, index, lower, upper)
-        start, end = bounds.start, bounds.end
+        start = bounds.start
+        end = bounds.end
         parts = [(start, end, False)]
         if by_code_unit:
             first, last = map(head.__add__, strings_range(descending=index.descending[0]))
@@ -100,7 +105,8 @@ class IndexProbe:
     def entries_of(
         self, document: Document, terms: Sequence[Value], lower: Bound | None, upper: Bound | None
     ) -> list[tuple[bytes, list[Value]]]:
-        context, index = self._context, self._index
+        context = self._context
+        index = self._index
         now = Time.from_micros(context.now_us)
         row = indexed_row(context, index, document)
         own_terms, values = combinations(context, index, row, document.id)

@@ -55,14 +55,16 @@ class ReadView:
     def __init__(
         self, buffer: Buffer, schema: Schema, computer: ComputeFactory, complete_through_us: int
     ) -> None:
-        self._buffer, self.schema = buffer, schema
+        self._buffer = buffer
+        self.schema = schema
         self.reader = buffer.reader  # Reads through it bypass the buffered writes and the read set.
         self.snapshot_ts = buffer.ts
         self.found_dead = buffer.found_dead  # Shared with the views of other databases.
         self.bytes_read = 0  # The uncompressed size of the versions returned so far.
         self._meter = meter_of(buffer.reader)
         self._decoded = DecodedVersions(self._meter)
-        self._computer, self._complete_through_us = computer, complete_through_us
+        self._computer = computer
+        self._complete_through_us = complete_through_us
 
     def reads(self) -> ReadSet:
         """Return the read set so far, including the consumed part of unfinished scans."""

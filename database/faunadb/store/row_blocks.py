@@ -67,7 +67,9 @@ class FieldDecoder:
         meter: Meter,
     ) -> None:
         self.meter = meter
-        self._names, self._document, self._migrated_before_us = names, document, migrated_before_us
+        self._names = names
+        self._document = document
+        self._migrated_before_us = migrated_before_us
         self._row_count = 0
         self._decode: Callable[[list[bytes]], list[Column]] | None = None
 
@@ -136,7 +138,8 @@ def document_ids(version_keys: Iterable[bytes]) -> list[int]:
 def newest_documents(reader: Reader, head: bytes, ids: Iterable[int], ts: int) -> Iterator[Pair]:
     """Yield the newest version at `ts` of each document that has one. `head` begins their keys."""
     prefixes = list(map(head.__add__, map(_pack_id, ids)))
-    starts, ends = map(add, prefixes, repeat(keys.suffix(ts))), map(add, prefixes, repeat(AFTER))
+    starts = map(add, prefixes, repeat(keys.suffix(ts)))
+    ends = map(add, prefixes, repeat(AFTER))
     return filter(None, map(reader.first, starts, ends))
 
 
@@ -157,7 +160,10 @@ class DocumentBlock:
     def __init__(
         self, block: LiveBlock, record: Record | None, counter: ByteCounter, decoder: FieldDecoder
     ) -> None:
-        self._block, self._record, self._counter, self._decoder = block, record, counter, decoder
+        self._block = block
+        self._record = record
+        self._counter = counter
+        self._decoder = decoder
         self._sizes = uncompressed_sizes(block)
         self._columns: dict[str, Column] = {}
         self.read_count = 0
@@ -189,13 +195,17 @@ class DocumentLookup:
     def __init__(
         self, buffer: Buffer, head: bytes, counter: ByteCounter, decoder: FieldDecoder
     ) -> None:
-        self._buffer, self._head, self.counter, self.decoder = buffer, head, counter, decoder
+        self._buffer = buffer
+        self._head = head
+        self.counter = counter
+        self.decoder = decoder
         self._reader = buffer.reader
         self._pause = 0  # The calls of `_nearby` that remain until it tries a scan again.
 
     def blocks(self, ids: Iterable[int]) -> Iterator[DocumentBlock]:
         """Yield the documents of live index entries, in blocks that double in size."""
-        rest, count = iter(ids), 1
+        rest = iter(ids)
+        count = 1
         while some := list(islice(rest, count)):
             count = min(2 * count, BLOCK_PAIRS_MAX)
             for block in self.find(some):
@@ -205,7 +215,9 @@ class DocumentLookup:
     def find(self, ids: list[int]) -> Iterator[LiveBlock]:
         """Yield the documents of live index entries in the order of `ids`, and record nothing."""
         prefixes = list(map(self._head.__add__, map(_pack_id, ids)))
-        found, first, ts = self._nearby(prefixes), self._reader.first, self._buffer.ts
+        found = self._nearby(prefixes)
+        first = self._reader.first
+        ts = self._buffer.ts
         newest = keys.suffix(ts)
         pairs: Iterator[Any] = (
             found.get(prefix) or first(prefix + newest, prefix + AFTER) for prefix in prefixes
@@ -222,7 +234,9 @@ class DocumentLookup:
         self._pause -= 1
         if len(prefixes) < NEARBY_IDS_MIN or self._pause > 0:
             return found
-        start, end, size_bytes = min(prefixes), keys.after(max(prefixes)), 0
+        start = min(prefixes)
+        end = keys.after(max(prefixes))
+        size_bytes = 0
         for block in newest_blocks(self._reader, start, end, self._buffer.ts, len(prefixes)):
             found.update(zip(map(prefix_of, block.keys), block, strict=True))
             size_bytes += sum(map(len, block.raws))
@@ -245,7 +259,9 @@ class EntryBlock:
     def __init__(
         self, block: LiveBlock, record: Record | None, documents: DocumentLookup, key_bytes_max: int
     ) -> None:
-        self._block, self._record, self._documents = block, record, documents
+        self._block = block
+        self._record = record
+        self._documents = documents
         documents.decoder.meter.charge_decoding(b"".join(block.raws))
         self._keys = block.keys
         self.is_in_order = max(map(len, self._keys)) <= key_bytes_max  # No key is truncated.
@@ -263,7 +279,8 @@ class EntryBlock:
         return document_ids(map(self._keys.__getitem__, places))
 
     def row(self, place: int) -> tuple[int, Pair | None, Sequence[Value]]:
-        key, raw = self._keys[place], self._block.raws[place]
+        key = self._keys[place]
+        raw = self._block.raws[place]
         values = [] if raw == NO_VALUES else mvcc.decode_values(raw, mvcc.version_ts(key))
         return unpack_id(key, ID_OFFSET)[0], self._rows.get(place), values
 
@@ -274,7 +291,8 @@ class EntryBlock:
     def field(self, name: str, places: Sequence[int]) -> Column | None:
         missing = [place for place in places if place not in self._rows]
         for block in self._documents.find(self.ids(missing)):
-            found, missing = missing[: len(block)], missing[len(block) :]
+            found = missing[: len(block)]
+            missing = missing[len(block) :]
             self._rows.update(zip(found, block, strict=True))
             self._sizes.update(zip(found, uncompressed_sizes(block), strict=True))
             if sum(self._sizes.values()) > DECODED_BLOCK_BYTES_MAX:
@@ -284,7 +302,8 @@ class EntryBlock:
         return list(map(self._fields[name].__getitem__, places))
 
     def read(self, end: int) -> None:
-        start, self.read_count = self.read_count, end
+        start = self.read_count
+        self.read_count = end
         size_bytes = sum(map(len, self._keys[start:end] + self._block.raws[start:end]))
         size_bytes -= (end - start) * keys.SUFFIX_BYTES
         if self._rows:

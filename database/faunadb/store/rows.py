@@ -81,11 +81,16 @@ class DocumentRows:
         span: Span = None,
     ) -> None:
         self._span = span
-        self._pairs, self._coll, self._counter, self._meter = pairs, coll, counter, meter
+        self._pairs = pairs
+        self._coll = coll
+        self._counter = counter
+        self._meter = meter
 
     def __iter__(self) -> Iterator[tuple[int, Pair]]:
         # This object lives as long as any row is in use, and must not keep the scan open.
-        counter, pairs, self._pairs = self._counter, self._pairs, iter(())
+        counter = self._counter
+        pairs = self._pairs
+        self._pairs = iter(())
         for pair in pairs:
             key, raw = pair
             counter.bytes_read += len(raw) if raw[0] < COMPRESSED else uncompressed_bytes(raw)
@@ -185,7 +190,8 @@ class IndexRows:
     __slots__ = ("_pairs", "_span")
 
     def __init__(self, pairs: Iterator[Pair], span: EntrySpan | None = None) -> None:
-        self._pairs, self._span = pairs, span
+        self._pairs = pairs
+        self._span = span
 
     def blocks(self, documents: DocumentLookup) -> Iterator[EntryBlock] | None:
         span = self._span
@@ -216,7 +222,8 @@ class IndexRows:
     def entries(self, coll: int) -> Iterator[IndexEntry]:
         """Consume the scan as entries of the collection `coll`."""
         for key, raw in self._pairs:
-            ts, doc_id = mvcc.version_ts(key), unpack_id(key, ID_OFFSET)[0]
+            ts = mvcc.version_ts(key)
+            doc_id = unpack_id(key, ID_OFFSET)[0]
             yield IndexEntry(tuple(mvcc.decode_values(raw, ts)), coll, doc_id, ts)
 
     def counts(self) -> Iterator[int]:
@@ -227,9 +234,12 @@ class IndexRows:
 
     def _batches(self, count: int) -> Iterator[Block]:
         """Yield the first `count` entries in blocks, with the effects of `__iter__`."""
-        span, rest, size = self._span, self._pairs, min(count, FIRST_BLOCK_ENTRIES)
+        span = self._span
+        rest = self._pairs
+        size = min(count, FIRST_BLOCK_ENTRIES)
         if span and (blocks := span.buffer.live_blocks(span.start, span.end, None, size)):
-            start, meter = span.start, meter_of(span.buffer.reader)
+            start = span.start
+            meter = meter_of(span.buffer.reader)
             for block, record in blocks:
                 pairs = Block(block.keys[:count], block.raws[:count])
                 key_sizes = list(map(len, pairs.keys))

@@ -48,7 +48,10 @@ from faunadb.model.words import DEFAULT_LANGUAGE, analyzer_version
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.keyspace.ports import Reader
 
-BACKING, FLOOR, STEPS, STAGED = "$backing", "$floor", "$steps", "$staged"
+BACKING = "$backing"
+FLOOR = "$floor"
+STEPS = "$steps"
+STAGED = "$staged"
 SCHEMA_BYTES_MAX = 16 * 1024 * 1024  # The limit on `Schema.size_bytes`.
 # Garbage collection needs two versions of one schema at the same time.
 SCHEMAS_CACHED_BYTES_MAX = 2 * SCHEMA_BYTES_MAX + 1024 * 1024
@@ -190,7 +193,8 @@ class _SchemaLoad:
     """The definitions of one schema version that have been parsed so far."""
 
     def __init__(self, scope: int, version: int) -> None:
-        self._scope, self._version = scope, version
+        self._scope = scope
+        self._version = version
         self._positions: dict[int, bytes] = {}  # The next key of each system collection.
         self._collections: dict[int, CollectionDefinition] = {}
         self._functions: dict[int, FunctionDefinition] = {}
@@ -199,7 +203,9 @@ class _SchemaLoad:
 
     def finish(self, reader: Reader) -> Schema:
         """Parse the remaining definitions and return the schema."""
-        collections, functions, roles = self._collections, self._functions, self._roles
+        collections = self._collections
+        functions = self._functions
+        roles = self._roles
         for doc_id, data in self._remaining(reader, SystemCollection.FUNCTION):
             functions[doc_id] = function_definition(doc_id, data)
         for doc_id, data in self._remaining(reader, SystemCollection.COLLECTION):
@@ -306,7 +312,8 @@ def _migration_ts(value: Value) -> int:
 
 def _index(shape: Shape, backing: Mapping[str, Any]) -> IndexDefinition:
     status = IndexStatus(backing["status"])
-    complete, since = status is IndexStatus.COMPLETE, backing.get("since")
+    complete = status is IndexStatus.COMPLETE
+    since = backing.get("since")
     return IndexDefinition(
         id=backing["id"],
         name=shape.name,
@@ -342,7 +349,8 @@ def shapes(data: Fields) -> list[Shape]:
             )
             for value in _items(item.get("values"))
         )
-        queryable, text = item.get("queryable"), None
+        queryable = item.get("queryable")
+        text = None
         if paths := tuple(map(_term, _items(item.get("text")))):
             text = TextFields(paths, item.get("language", DEFAULT_LANGUAGE))
         elif not (terms or values):  # An index without fields has all documents in ID order.

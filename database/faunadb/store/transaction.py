@@ -122,7 +122,9 @@ class QueryView(ReadView):
 
         `known` is an earlier result's schema, which is used if it has the right version.
         """
-        view, reader, scope = self.at(ts), self._buffer.reader, self.schema.scope
+        view = self.at(ts)
+        reader = self._buffer.reader
+        scope = self.schema.scope
         if ts < self.schema.version:
             version = schema_version(reader, scope, ts)
             is_known = known is not None and known.version == version
@@ -134,7 +136,9 @@ class QueryView(ReadView):
 
         That is so if it has made too many lookups, or if one of them has a later version.
         """
-        buffer, scope, reads = self._buffer, self.schema.scope, self.reads()
+        buffer = self._buffer
+        scope = self.schema.scope
+        reads = self.reads()
         points = reads.points - {keys.schema_prefix(scope)}
         lookups = look_up(buffer.reader, points, buffer.ts) if len(points) <= lookups_max else None
         if lookups is None:
@@ -280,7 +284,9 @@ class QueryView(ReadView):
         """Return the query's read set and writes. `base` is the (term, index) that it read at."""
         if self._buffer.schema_changed:
             bump_schema_version(self._buffer)
-        own, writes, deferred = self._buffer.own, [], []
+        own = self._buffer.own
+        writes = []
+        deferred = []
         stored = self._buffer.growth_bytes
         # The leader and the members handle many keys much faster if they are in order.
         for entry_prefix, entry in (

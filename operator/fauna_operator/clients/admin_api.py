@@ -156,7 +156,8 @@ class AdminClient:
     """The network implementation of `AdminApi` for one cluster."""
 
     def __init__(self, session: AdminSession, namespace: str = "") -> None:
-        self._session, self._namespace = session, namespace
+        self._session = session
+        self._namespace = namespace
         self._trusted: tuple[bytes, bytes, str] | None = None
         self._trusted_at = 0.0
         self._context: Any = None
@@ -170,7 +171,8 @@ class AdminClient:
         if trusted != self._trusted or not 0 <= age_s <= CERTIFICATE_AGE_S_MAX:
             certificate = issue(ca, cluster_id=cluster_id, names=(), now=now)
             self._context = client_context(bundle or ca.certificate, certificate)
-            self._trusted, self._trusted_at = trusted, now
+            self._trusted = trusted
+            self._trusted_at = now
 
     async def get_status(self, address: Address) -> MemberResponse:
         """Return a member's response to `GET /cluster`. Raises `Unreachable` or `Refused`."""

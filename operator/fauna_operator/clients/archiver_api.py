@@ -51,7 +51,8 @@ async def find_report(
     template_hash = wanted["metadata"]["annotations"][names.TEMPLATE_HASH]
     replica_set = "ReplicaSet", wanted["metadata"]["name"]
     for pod in await kube.find("Pod", desired.namespace, wanted["spec"]["selector"]["matchLabels"]):
-        metadata, status = pod["metadata"], pod.get("status", {})
+        metadata = pod["metadata"]
+        status = pod.get("status", {})
         owners = metadata.get("ownerReferences", ())
         if (
             replica_set in ((owner["kind"], owner["name"].rpartition("-")[0]) for owner in owners)

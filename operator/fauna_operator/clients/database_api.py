@@ -55,7 +55,8 @@ class DatabaseClient:
     """
 
     def __init__(self, session: AdminSession, namespace: str = "") -> None:
-        self._session, self._namespace = session, namespace
+        self._session = session
+        self._namespace = namespace
 
     async def query(
         self, connection: Connection, database: str, fql: str, **arguments: object

@@ -130,7 +130,8 @@ def decode_object(raw: Buffer, kind: str) -> tuple[Manifest, int]:
     if status_weight <= OBJECT_WEIGHT_MAX:
         status = msgspec.json.decode(fields.get("status", b"{}"))
         if isinstance(status, dict) and not _is_deep(status, status_weight):
-            found["status"], found.has_status = status, True
+            found["status"] = status
+            found.has_status = True
     return found, 0
 
 

@@ -24,7 +24,8 @@ PENDING_S_MAX = 15.0  # a pod that is Pending for longer is reported even withou
 
 async def diagnose_pod(kube: KubernetesReader, pod: Object) -> Problem | None:
     """Return why a pod is not running, or None if it runs or is starting normally."""
-    problem, metadata = pod_problem(pod), pod["metadata"]
+    problem = pod_problem(pod)
+    metadata = pod["metadata"]
     is_pending = pod.get("status", {}).get("phase", "Pending") == "Pending"
     if not is_pending or "deletionTimestamp" in metadata or _age_s(pod) < SLOW_START_S:
         return problem
@@ -59,7 +60,8 @@ async def diagnose_job(
 
 async def diagnose_deployment(kube: KubernetesReader, deployment: Object) -> Problem | None:
     """Return why a Deployment has no ready pod, or None if it has one or the cause is unknown."""
-    metadata, status = deployment["metadata"], deployment.get("status") or {}
+    metadata = deployment["metadata"]
+    status = deployment.get("status") or {}
     if failure := find_condition(status, "ReplicaFailure", "True"):
         return Problem(
             metadata["name"], ExternalReason(failure["reason"]), f"({failure.get('message', '')})"

@@ -56,7 +56,8 @@ from fauna_operator.model.objects import ANY_LABELS, Labels, Manifest, Object
 TIMEOUT_S = 10.0
 # One reconcile makes about ten reads in parallel, and an open TLS connection was measured at 200
 # KiB. The client's default of 100 connections would cost 20 MiB without being faster.
-CALLS_MAX, NAMESPACE_CALLS_MAX = 16, 10
+CALLS_MAX = 16
+NAMESPACE_CALLS_MAX = 10
 CONNECTIONS_MAX = 2 * CALLS_MAX  # leader election has its own `Kube`, with its own slots
 CLOCK_SKEW_S_MAX = 1_800.0  # half of pki.BACKDATED
 PAGE_ITEMS_MAX = 500
@@ -182,7 +183,8 @@ class Kube:
         """List objects. The request has no resourceVersion, so the result is never stale."""
         selector = ",".join(_term(key, value) for key, value in labels.items())
         query = [("labelSelector", selector)] if selector else []
-        found, total = [], 0
+        found = []
+        total = 0
         async with aclosing(self._objects(kind, namespace, query)) as objects:
             async for item, weight in objects:
                 if not isinstance(item, Oversized):
@@ -206,7 +208,8 @@ class Kube:
     async def find_events(self, namespace: str, uid: str) -> Sequence[Object]:
         """List the Events about the object with this UID, as far as they weigh `FREE_WEIGHT`."""
         query = [("fieldSelector", _term("regarding.uid", uid))]
-        found, total = [], 0
+        found = []
+        total = 0
         async with aclosing(self._objects("Event", namespace, query)) as events:
             async for item, weight in events:
                 if isinstance(item, Oversized) or (total := total + weight) > FREE_WEIGHT:
@@ -288,7 +291,8 @@ class Kube:
 
     async def _items(self, path: str, query: Query, accept: str) -> AsyncGenerator[msgspec.Raw]:
         """Yield the undecoded items of one consistent list. Its pages shrink to fit their limit."""
-        limit, token = PAGE_ITEMS_MAX, ""
+        limit = PAGE_ITEMS_MAX
+        token = ""
         while True:
             paged = [*query, ("limit", str(limit)), *([("continue", token)] if token else [])]
             try:
@@ -303,7 +307,8 @@ class Kube:
             page = decode_page(text)
             if len(text) < PAGE_BYTES_MAX // 4:
                 limit = min(2 * limit, PAGE_ITEMS_MAX)
-            items, token = deque(page.items or ()), page.metadata.token
+            items = deque(page.items or ())
+            token = page.metadata.token
             del text, page  # An item keeps its page alive, and many lists may wait for their next.
             while items:
                 yield items.popleft()

@@ -33,7 +33,8 @@ async def read_referents(kube: KubernetesReader, cluster: Object | None) -> Refe
     """Return the objects that a FaunaCluster refers to, for `Desired.from_resource`."""
     if cluster is None:
         return NO_REFERENTS
-    namespace, spec = cluster["metadata"]["namespace"], cluster.get("spec")
+    namespace = cluster["metadata"]["namespace"]
+    spec = cluster.get("spec")
     is_new = not cluster_status(cluster).get("bootstrapped")
     paths = (*STORE_USERS, ("bootstrap", "source")) if is_new else STORE_USERS
     stores = {}

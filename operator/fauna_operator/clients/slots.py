@@ -13,7 +13,8 @@ class CallSlots:
     """
 
     def __init__(self, total: int, share: int) -> None:
-        self._total, self._share = asyncio.Semaphore(total), share
+        self._total = asyncio.Semaphore(total)
+        self._share = share
         self._shares: WeakValueDictionary[str, asyncio.Semaphore] = WeakValueDictionary()
 
     @asynccontextmanager

@@ -59,9 +59,11 @@ class CronSchedule:
 
     def count(self, after: float, until: float, limit: int) -> int:
         """Count the run times in the interval (`after`, `until`], stopping at `limit`."""
-        count, moment = 0, self.next(after)
+        count = 0
+        moment = self.next(after)
         while moment is not None and moment <= until and count < limit:
-            count, moment = count + 1, self.next(moment)
+            count = count + 1
+            moment = self.next(moment)
         return count
 
     def _first(self, start: float, *, reverse: bool) -> float | None:

@@ -61,7 +61,8 @@ class EventHandler:
 
     def enqueue(self, kind: str, item: Mapping[str, Any], *, deleted: bool = False) -> None:
         """Wake the reconcilers that depend on `item`, unless this version is already known."""
-        metadata, cluster = item["metadata"], _cluster_key(kind, item)
+        metadata = item["metadata"]
+        cluster = _cluster_key(kind, item)
         if kind == "FaunaDatabase" and deleted:
             self._keep_tombstone(item)
         version = "" if deleted else metadata["resourceVersion"]
@@ -95,7 +96,8 @@ class EventHandler:
             self._queue.wake("FaunaDatabase", *object_key(item))
 
     def _wake_owners(self, kind: str, metadata: Mapping[str, Any], *, deleted: bool) -> None:
-        namespace, labels = metadata.get("namespace", ""), metadata.get("labels", {})
+        namespace = metadata.get("namespace", "")
+        labels = metadata.get("labels", {})
         for label, owner in OWNER_LABELS.items():
             if label in labels:
                 self._queue.wake(owner, namespace, labels[label])
@@ -157,7 +159,8 @@ def _object_ref(kind: str, metadata: Mapping[str, Any]) -> ObjectRef:
 
 def _cluster_key(kind: str, item: Mapping[str, Any]) -> Key:
     """Return the FaunaCluster that an object belongs to, or `ALL_CLUSTERS` for a Node."""
-    metadata, spec = item["metadata"], item.get("spec", {})
+    metadata = item["metadata"]
+    spec = item.get("spec", {})
     if kind == "Node":
         return ALL_CLUSTERS
     match kind:

@@ -47,7 +47,8 @@ async def remove_finalizers_in_terminating_namespaces(
 
 
 async def _remove_finalizer(writer: ResourceWriter) -> None:
-    kind, metadata = writer.resource["kind"], writer.resource["metadata"]
+    kind = writer.resource["kind"]
+    metadata = writer.resource["metadata"]
     log.warning(
         "%s %s/%s: namespace is terminating; removing the finalizer and retaining the data",
         kind,

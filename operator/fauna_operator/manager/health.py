@@ -86,7 +86,8 @@ class _Connection(asyncio.Protocol):
     """
 
     def __init__(self, inner: asyncio.Protocol, connections: "dict[_Connection, str]") -> None:
-        self._inner, self._connections = inner, connections
+        self._inner = inner
+        self._connections = connections
         self._bytes_left = REQUEST_BYTES_MAX
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:

@@ -107,7 +107,8 @@ class Lease:
 
     async def _attempt(self, now_s: float) -> bool:
         """Try once to acquire or renew the Lease, and return whether that succeeded."""
-        failure, held = "", False
+        failure = ""
+        held = False
         try:
             async with asyncio.timeout(self._timings.renew_s / 2):
                 held = await self._acquire_or_renew(now_s)
@@ -146,7 +147,8 @@ class Lease:
 
     async def _try_fast_renew(self) -> bool:
         """Renew without reading first. This fails if another replica has written since."""
-        version, self._written_version = {"resourceVersion": self._written_version}, ""
+        version = {"resourceVersion": self._written_version}
+        self._written_version = ""
         try:
             stored = await self._kube.patch(self._manifest(version, {}, _timestamp()), apply=False)
         except Stale:

@@ -51,7 +51,8 @@ async def run(settings: Settings) -> None:
 
     Raises `WatchStalled`, inside an exception group, if it has to stop earlier.
     """
-    watchdog, metrics = Watchdog(), Metrics()
+    watchdog = Watchdog()
+    metrics = Metrics()
     async with (
         await connect(settings.kubeconfig) as client,
         serve_health(settings.health_port, watchdog, metrics),
@@ -79,7 +80,8 @@ async def _run_term(
     settings: Settings, kube: Kube, lease: Lease, watchdog: Watchdog, metrics: Metrics
 ) -> None:
     """Wait for the Lease and lead until it is lost. No state carries over to the next term."""
-    changes, namespaces = ChangeTracker(), settings.namespaces or ("",)
+    changes = ChangeTracker()
+    namespaces = settings.namespaces or ("",)
     try:
         async with (
             AdminSession(fence=lease.require_held) as admin_session,

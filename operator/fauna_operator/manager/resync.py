@@ -69,7 +69,8 @@ async def _list_resources(
     kube: Kube, handler: EventHandler, metrics: Metrics, kind: str, namespace: str
 ) -> None:
     """Process each custom resource as it arrives, and keep only what is small."""
-    summaries, clusters = [], list[Object]()
+    summaries = []
+    clusters = list[Object]()
     async for item in kube.scan(kind, namespace):
         handler.enqueue(kind, item)
         handler.resync(kind, item)
@@ -86,7 +87,8 @@ async def root_secret_versions(kube: Kubernetes, clusters: Sequence[Object]) -> 
     """Return a stand-in with the cluster's label for each root Secret that a spec names."""
     found: list[Object] = []
     for cluster in clusters:
-        namespace, name = cluster["metadata"]["namespace"], cluster["metadata"]["name"]
+        namespace = cluster["metadata"]["namespace"]
+        name = cluster["metadata"]["name"]
         wanted = cluster["spec"].get("auth", {}).get("rootSecret", {}).get("name")
         with _log_list_error("Secret"):
             if wanted and (secret := await kube.get("Secret", namespace, wanted)):

@@ -36,7 +36,8 @@ class WatchMonitor:
     """Reports the responses to kopf's watch requests to the watchdog and the metrics."""
 
     def __init__(self, watchdog: Watchdog, metrics: Metrics, namespaces: tuple[str, ...]) -> None:
-        self._watchdog, self._metrics = watchdog, metrics
+        self._watchdog = watchdog
+        self._metrics = metrics
         self._streams = {
             _path(*PATHS[kind], namespace): (namespace, PATHS[kind][1])
             for kind in WATCHED_KINDS

@@ -27,7 +27,8 @@ class WatchFilter:
     """
 
     def __init__(self, paths: Mapping[str, bool], on_gap: Callable[[], None]) -> None:
-        self._paths, self._on_gap = paths, on_gap
+        self._paths = paths
+        self._on_gap = on_gap
 
     async def __call__(
         self, request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType
@@ -50,7 +51,8 @@ class _Body:
     """A response body with the two methods through which kopf reads lists and watches."""
 
     def __init__(self, content: aiohttp.StreamReader, on_gap: Callable[[], None]) -> None:
-        self._content, self._on_gap = content, on_gap
+        self._content = content
+        self._on_gap = on_gap
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._content, name)

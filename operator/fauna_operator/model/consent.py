@@ -66,5 +66,6 @@ def history_of(identity: ClusterIdentity) -> History:
 
 def reported_history(status: ClusterStatus) -> History:
     """Return `history_of` the identity in a FaunaCluster's status."""
-    cluster_id, incarnation = status.get("clusterID", ""), status.get("incarnation", 1)
+    cluster_id = status.get("clusterID", "")
+    incarnation = status.get("incarnation", 1)
     return cluster_id, status.get("backupSubpath", ""), incarnation

@@ -110,7 +110,8 @@ def _accept(
     A spec that contradicts the role is probably the other site's manifest, whose `backup` would
     redirect the log archive into that site's store.
     """
-    status, source = cluster_status(resource), spec.standby_source
+    status = cluster_status(resource)
+    source = spec.standby_source
     role = status.get("role") or _role_of_identity(status, accepted).role
     if role == "Primary" and spec.standby and (source is None or source.key != accepted.source):
         conflict = (
@@ -166,7 +167,8 @@ def _accept_fencing(
 
     A standby may change to another store, because a promotion checks that it has the right record.
     """
-    status, role = cluster_status(resource), RoleStatus()
+    status = cluster_status(resource)
+    role = RoleStatus()
     if accepted.fencing:
         role = stored_role(status) if status.get("role") else _role_of_identity(status, accepted)
     if role.fencing is not None and role.fencing.required:
@@ -313,7 +315,8 @@ class Desired(msgspec.Struct, frozen=True):
 
         In TLS mode SelfSigned, these include the Service names that clients connect to.
         """
-        host, domain = self.host(member_id), self.spec.cluster_domain
+        host = self.host(member_id)
+        domain = self.spec.cluster_domain
         own = (host, f"{host}.{domain}", self.member(member_id), self.members_host)
         if self.spec.tls.mode != "SelfSigned":
             return own

@@ -110,7 +110,8 @@ def creation_failure(manifest: Object, cause: object) -> str:
 
 def pod_problem(pod: Object) -> Problem | None:
     """Return what a pod's status says is wrong with it, or None if it runs or starts normally."""
-    name, status = pod["metadata"]["name"], pod.get("status", {})
+    name = pod["metadata"]["name"]
+    status = pod.get("status", {})
     if "deletionTimestamp" in pod["metadata"]:
         return None
     if scheduled := find_condition(status, "PodScheduled", "False"):
@@ -140,7 +141,8 @@ def stranded_at(pod: Object) -> float:
 
 def node_problem(pod: Object, now: float) -> Problem | None:
     """Return the node and the remedy if an unfinished pod's node has failed, and otherwise None."""
-    spec, status = pod.get("spec", {}), pod.get("status", {})
+    spec = pod.get("spec", {})
+    status = pod.get("status", {})
     # When a node becomes NotReady, Kubernetes changes only the first of these conditions.
     is_marked = (
         find_condition(status, "Ready", "False")
@@ -170,8 +172,10 @@ def _unready_sidecar(pod: Object, containers: list[Object]) -> Problem | None:
 
 
 def _container_problem(pod: Object, container: Object) -> Problem | None:
-    name, state = pod["metadata"]["name"], container.get("state", {})
-    waiting, exited = state.get("waiting") or {}, state.get("terminated") or {}
+    name = pod["metadata"]["name"]
+    state = container.get("state", {})
+    waiting = state.get("waiting") or {}
+    exited = state.get("terminated") or {}
     reason: AnyReason = ExternalReason(waiting.get("reason", ""))
     subject = f"in container {container.get('name')}"
     if reason == PodReason.CRASH_LOOP_BACK_OFF or exited.get("exitCode"):

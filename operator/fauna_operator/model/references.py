@@ -122,10 +122,8 @@ def resolve_bootstrap(
         return replace(source, backup=source.in_store(storage))
     if referents.backup is not None:
         return replace(source, backup=source.in_backup(referents.backup))
-    earlier, given = (
-        msgspec.convert(accepted.bootstrap, BootstrapBackup),
-        replace(source, backup=None),
-    )
+    earlier = msgspec.convert(accepted.bootstrap, BootstrapBackup)
+    given = replace(source, backup=None)
     return earlier if replace(earlier, backup=None) == given else given
 
 

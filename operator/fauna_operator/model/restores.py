@@ -237,7 +237,8 @@ def updated_restore_status(
     request: RestoreRequest, now: float, **changes: Unpack[RestoreChanges]
 ) -> RestoreStatus:
     """Return the status with `changes` applied and its times and conditions updated."""
-    before, cause = request.status, changes.pop("cause", None)
+    before = request.status
+    cause = changes.pop("cause", None)
     # Cut as it will be stored, so that the caller can tell whether anything has changed.
     updated = msgspec.structs.replace(before, **bounded(changes))
     if not updated.started_at:

@@ -127,7 +127,8 @@ class RoleChange(msgspec.Struct, frozen=True):
     ) -> RoleChangeStatus:
         """Return the status with `changes` applied. `reason` is that of a terminal phase."""
         status = msgspec.structs.replace(self.status, **bounded(changes))
-        phase, message = status.phase, self._advised_message(status)
+        phase = status.phase
+        message = self._advised_message(status)
         ready = condition_status(phase == RoleChangePhase.COMPLETED), reason or phase, message
         is_stalled = phase in (RoleChangePhase.AWAITING_CONSENT, RoleChangePhase.FAILED)
         states = readiness(ready, stalled=is_stalled)

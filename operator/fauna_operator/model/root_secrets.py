@@ -9,7 +9,9 @@ import msgspec
 
 from fauna_operator.model.objects import Object, secret_data
 
-CHARACTERS_MIN, CHARACTERS_MAX, DISTINCT_MIN = 16, 1024, 6
+CHARACTERS_MIN = 16
+CHARACTERS_MAX = 1024
+DISTINCT_MIN = 6
 PREVIOUS_MAX = 7  # members accept eight secrets
 ENTRY = "root-secrets.json"  # the key in the operator's Secret
 

@@ -56,7 +56,8 @@ def parse_cluster(
         Desired.from_resource(cluster, default_image, referents),
         cluster_status(cluster),
     )
-    image, volumes = desired.spec.image, desired.spec.storage
+    image = desired.spec.image
+    volumes = desired.spec.storage
     members = status.get("members") or ()
     return SourceCluster(
         name=desired.name,
@@ -83,7 +84,8 @@ def parse_cluster(
 
 def backup_job(backup: Backup, cluster: SourceCluster, remaining_s: float) -> Manifest:
     """Return the Job that takes the backup, or verifies an inherited one, within `remaining_s`."""
-    spec, record = backup.spec, backup.record
+    spec = backup.spec
+    record = backup.record
     volumes = [_scratch_volume(backup, cluster)]
     mounts: list[Manifest] = [{"name": "scratch", "mountPath": SCRATCH}]
     if record.inherited:
@@ -164,7 +166,8 @@ def _retention_json(policy: RecordedRetention) -> str:
 
 def _checks_archive(backup: Backup, cluster: SourceCluster) -> bool:
     """Return whether the Job also verifies the archive. A safety backup never delays a restore."""
-    verify, own = backup.spec.verify, cluster.storage
+    verify = backup.spec.verify
+    own = cluster.storage
     if not cluster.archives or own is None or backup.restore:
         return False
     is_wanted = verify == "Restore" or (backup.is_scheduled and verify != "None")
@@ -272,7 +275,8 @@ def move_job(desired: Desired, identity: ClusterIdentity, storage: BackupStore) 
         "labels": names.labels(desired, component="move"),
         "ownerReferences": [names.owner(desired, controller=True)],
     }
-    settings, folder = PodSettings.of_members(desired.spec), storage.below(identity.backup_subpath)
+    settings = PodSettings.of_members(desired.spec)
+    folder = storage.below(identity.backup_subpath)
     return job(
         metadata,
         _store_pod(settings, folder, args, [], []),
@@ -444,7 +448,8 @@ def _store_pod(
 ) -> Manifest:
     """Return the `spec` of a pod that uses `storage`."""
     access = store_access(storage.as_dict, writes=writes)
-    volumes, mounts = [*volumes, *access.volumes], [*mounts, *access.mounts]
+    volumes = [*volumes, *access.volumes]
+    mounts = [*mounts, *access.mounts]
     if kind != "archive":  # an `emptyDir` in a permanent pod would block `kubectl drain`
         volumes.append({"name": "tmp", "emptyDir": {"sizeLimit": "32Mi"}})
         mounts.append({"name": "tmp", "mountPath": "/tmp"})  # noqa: S108 - a path inside the pod

@@ -54,7 +54,8 @@ def member_pvc(
     desired: Desired, identity: ClusterIdentity, member_id: int, size: str, *, replaces: int = 0
 ) -> Manifest:
     """Return the manifest of a member's PVC. `replaces` is the ID of a lost member, or 0."""
-    annotations, storage = pvc_annotations(desired, identity), desired.spec.storage
+    annotations = pvc_annotations(desired, identity)
+    storage = desired.spec.storage
     annotations[names.REQUESTED_SIZE] = storage.size
     if storage.storage_class_name is not None:
         annotations[names.REQUESTED_CLASS] = storage.storage_class_name

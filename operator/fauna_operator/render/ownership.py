@@ -57,7 +57,8 @@ def is_part_of(item: Object, desired: Desired) -> bool:
 
     A pod or PVC must also have its member's name. The identity on a PVC is checked at adoption.
     """
-    name, number = item["metadata"]["name"], member_id(item)
+    name = item["metadata"]["name"]
+    number = member_id(item)
     if item["kind"] == "PersistentVolumeClaim":
         return bool(number) and name == desired.pvc_name(number or 0)
     if item["kind"] == "Pod" and (number is None or name != desired.member(number)):

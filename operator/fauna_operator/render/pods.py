@@ -126,7 +126,8 @@ def _restart(desired: Desired) -> dict[str, str]:
 
 
 def _spec(desired: Desired, member_id: int, cluster_id: str, incarnation: int) -> Manifest:
-    scheduling, server = desired.spec.scheduling, desired.spec.server
+    scheduling = desired.spec.scheduling
+    server = desired.spec.server
     clients_s = whole_seconds(server.shutdown_delay) + whole_seconds(server.shutdown_timeout)
     spec: Manifest = {
         "hostname": desired.member(member_id),
@@ -221,7 +222,8 @@ def _server_arguments(server: Server) -> dict[str, str]:
         "--shutdown-timeout": server.shutdown_timeout,
     }
     retention = server.log_retention_size
-    slow, election = server.slow_query_threshold, server.election_timeout
+    slow = server.slow_query_threshold
+    election = server.election_timeout
     values = {
         "--log-level": server.log_level,
         "--log-format": server.log_format,

@@ -251,7 +251,8 @@ def load_job(desired: Desired, request: RestoreRequest, job_spec: LoadJobSpec) -
 
     Its pods may overlap, because they continue the same load.
     """
-    spec, source = desired.spec, request.status.source
+    spec = desired.spec
+    source = request.status.source
     assert source is not None, "the source is stored when the restore leaves Pending"
     access = store_access(source.storage.with_keys_of(spec.backup.storage).as_dict, writes=False)
     flags = [*_source_flags(desired, source), *_load_flags(desired, request, job_spec)]
@@ -295,7 +296,8 @@ def load_job(desired: Desired, request: RestoreRequest, job_spec: LoadJobSpec) -
 
 
 def _load_flags(desired: Desired, request: RestoreRequest, job_spec: LoadJobSpec) -> list[str]:
-    source, target = request.spec.source, request.spec.target.database
+    source = request.spec.source
+    target = request.spec.target.database
     assert target is not None, "only a database is loaded"
     values = {
         "--target-index": request.target_index,
@@ -337,7 +339,8 @@ def spec_version(desired: Desired) -> str:
 
 def backup_check_job(desired: Desired, finished_ttl_s: int, *, role_only: bool) -> Manifest:
     """Return the Job that looks in the cluster's store for an earlier cluster with its name."""
-    spec, storage = desired.spec, desired.spec.backup.storage
+    spec = desired.spec
+    storage = desired.spec.backup.storage
     assert storage is not None, "a cluster without a store is not checked"
     restores = spec.bootstrap.existing_backups == "Restore"
     flags = ["--role-only"] if role_only else ["--for-restore"] if restores else []

@@ -76,7 +76,8 @@ def _cloud(scheme: str, store: Mapping[str, Any]) -> StoreAccess:
     prefix = quote(store.get("prefix", "").strip("/"))
     url = f"{scheme}://{store.get('bucket') or store['container']}"
     url += (f"/{prefix}" if prefix else "") + (f"?{urlencode(options)}" if options else "")
-    arguments, secrets = [f"--store={url}"], []
+    arguments = [f"--store={url}"]
+    secrets = []
     if name := store.get("credentials", {}).get("secretName", ""):
         arguments.append(f"--credentials-dir={CREDENTIALS_DIR}")
         secrets.append(("store", CREDENTIALS_DIR, {"secretName": name}))

@@ -107,7 +107,8 @@ def job(
     """
     if may_overlap:
         annotations = {**metadata.get("annotations", {}), names.MAY_OVERLAP: "true"}
-        metadata, pod = {**metadata, "annotations": annotations}, with_early_eviction(pod)
+        metadata = {**metadata, "annotations": annotations}
+        pod = with_early_eviction(pod)
     rules: list[Manifest] = []
     if fails_fast:
         (container,) = pod["containers"]

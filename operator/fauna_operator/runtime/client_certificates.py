@@ -24,7 +24,8 @@ async def issue_certificate(
     if stored is None or not belongs_to_cluster(stored, desired.name):
         raise Stale(f"the CA Secret {names.ca(desired.name)} no longer exists")
     ca_secret = secret_data(stored)
-    ca, bundle = pki.signer(ca_secret), pki.bundle(ca_secret)
+    ca = pki.signer(ca_secret)
+    bundle = pki.bundle(ca_secret)
     issued = pki.issue(ca, cluster_id=action.cluster_id, names=(), now=now, role=action.role)
     files = {"ca.crt": bundle, "tls.crt": issued.certificate, "tls.key": issued.key}
     manifest = {

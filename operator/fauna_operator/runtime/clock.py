@@ -25,7 +25,8 @@ class SteadyClock:
         wall: Callable[[], float] = time.time,
         monotonic: Callable[[], float] = time.monotonic,
     ) -> None:
-        self._wall, self._monotonic = wall, monotonic
+        self._wall = wall
+        self._monotonic = monotonic
         self._offset_s = wall() - monotonic()
         self._jump: tuple[float, float] | None = None  # its offset, and the monotonic time it began
 
@@ -44,5 +45,6 @@ class SteadyClock:
                 )
             if monotonic - self._jump[1] < HOLD_S:
                 return monotonic + self._offset_s
-        self._offset_s, self._jump = offset_s, None
+        self._offset_s = offset_s
+        self._jump = None
         return monotonic + offset_s

@@ -108,8 +108,10 @@ class NamespaceGuard:
 
 async def require_own_name(kube: KubernetesReader, manifest: Object) -> Object | None:
     """Return the object with the manifest's name. Raises `NameConflict` if it is unrelated."""
-    kind, metadata = manifest["kind"], manifest["metadata"]
-    namespace, name = metadata["namespace"], metadata["name"]
+    kind = manifest["kind"]
+    metadata = manifest["metadata"]
+    namespace = metadata["namespace"]
+    name = metadata["name"]
     cluster = metadata.get("labels", {}).get(names.CLUSTER)
     if cluster is None:  # a new cluster or a key's Secret, whose planners report conflicts
         return None

@@ -42,7 +42,8 @@ def inherited(cluster: Object) -> dict[str, dict[str, str]]:
 
 def with_inherited(manifest: Manifest, cluster: Object, existing: Object | None = None) -> Manifest:
     """Add the inherited entries to a manifest and its pod template. Its own entries win."""
-    metadata, keys = dict(manifest["metadata"]), set[str]()
+    metadata = dict(manifest["metadata"])
+    keys = set[str]()
     for part, entries in inherited(cluster).items():
         own = metadata.get(part, {})
         earlier = _inherited_keys(existing, part) if existing else set()
@@ -72,7 +73,8 @@ def _inheriting_volume(volume: Manifest, cluster: Object) -> Manifest:
 
 async def outdated_patches(kube: KubernetesReader, cluster: Object) -> list[Manifest]:
     """Return a merge patch for each object of the cluster whose inherited entries differ."""
-    namespace, name = cluster["metadata"]["namespace"], cluster["metadata"]["name"]
+    namespace = cluster["metadata"]["namespace"]
+    name = cluster["metadata"]["name"]
     managed = {names.MANAGED_BY: names.OPERATOR}
     selector = {**managed, names.CLUSTER: name}
     items = [
@@ -92,10 +94,12 @@ async def outdated_patches(kube: KubernetesReader, cluster: Object) -> list[Mani
 
 
 def _patch(item: Object, wanted: Mapping[str, Mapping[str, str]]) -> Manifest | None:
-    metadata, keys = item["metadata"], []
+    metadata = item["metadata"]
+    keys = []
     changes: dict[str, dict[str, str | None]] = {}
     for part in PARTS:
-        live, earlier = metadata.get(part) or {}, _inherited_keys(item, part)
+        live = metadata.get(part) or {}
+        earlier = _inherited_keys(item, part)
         entries = {k: v for k, v in wanted[part].items() if k in earlier or k not in live}
         keys += [f"{part}:{key}" for key in entries]
         changes[part] = {key: entries.get(key) for key in earlier | entries.keys()}

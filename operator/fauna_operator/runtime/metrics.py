@@ -275,7 +275,8 @@ class Metrics:
             )
             for key, item in self._resources.get("FaunaCluster", {}).items():
                 backup = cluster_status(item).get("backup", {})
-                first, last = backup.get("firstRecoverableTime"), backup.get("lastRecoverableTime")
+                first = backup.get("firstRecoverableTime")
+                last = backup.get("lastRecoverableTime")
                 if time := first if end == "first" else last:
                     family.add_metric(key, epoch(time))
             yield family
@@ -378,7 +379,8 @@ class Metrics:
 
 def summary(resource: Object) -> Object:
     """Return the part of a resource that the metrics need, which has nothing free-form."""
-    metadata, spec = resource["metadata"], resource.get("spec") or {}
+    metadata = resource["metadata"]
+    spec = resource.get("spec") or {}
     labels = _only(metadata.get("labels") or {}, names.CLUSTER, names.COMPONENT, names.MANAGED_BY)
     return {
         "metadata": {**_only(metadata, "name", "namespace", "creationTimestamp"), "labels": labels},

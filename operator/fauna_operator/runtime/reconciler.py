@@ -58,7 +58,8 @@ class Reconciler(ABC):
         guarded = NamespaceGuard(kube, self._namespace)  # subclasses must not keep `kube`
         self._kube: KubernetesReader = guarded
         self._writer_for = partial(ResourceWriter, guarded, policy)
-        self._clock, self._policy = clock, policy
+        self._clock = clock
+        self._policy = policy
         self._last_error: Blocked | None = None  # subclasses clear it once it is in the status
         self._refusals = RefusalLog()
         self._last_plan: object = None
@@ -80,7 +81,8 @@ class Reconciler(ABC):
 
         Raises `OperatorError`.
         """
-        writer, reason = self._writer_for(outline), Reason.OBJECT_TOO_LARGE
+        writer = self._writer_for(outline)
+        reason = Reason.OBJECT_TOO_LARGE
         stored = stored_conditions(writer.status)
         kept = set(ConditionType).intersection(each["type"] for each in stored)
         states: ConditionStates = {

@@ -78,7 +78,8 @@ class ReconcileLoop:
 
     async def _try_reconcile(self) -> float | None:
         """Reconcile once and return the reconciler's result, or a backoff delay if it failed."""
-        started_s, error_type = time.monotonic(), ""
+        started_s = time.monotonic()
+        error_type = ""
         try:
             requeue_after_s = await self._reconcile_unless_oversized()
         except Stale as error:

@@ -172,7 +172,8 @@ class ResourceWriter:
         """Add `spec.inheritedMetadata` of the cluster that the object is for, if there is one."""
         cluster: Object | None = self.resource
         if self.resource["kind"] != names.KIND:
-            metadata, reference = manifest["metadata"], self.resource["spec"].get("clusterRef", {})
+            metadata = manifest["metadata"]
+            reference = self.resource["spec"].get("clusterRef", {})
             name = metadata.get("labels", {}).get(names.CLUSTER) or reference.get("name")
             cluster = (
                 await self._kube.get(names.KIND, metadata["namespace"], name) if name else None

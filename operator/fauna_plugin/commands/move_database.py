@@ -51,7 +51,8 @@ class _Side:
 
     @classmethod
     def read(cls, kubectl: Kubectl, database: Object, reference: str) -> "_Side":
-        own, path = database["metadata"]["namespace"], database["spec"]["name"]
+        own = database["metadata"]["namespace"]
+        path = database["spec"]["name"]
         shared = DatabaseClusterRef(reference).shared
         namespace, name = shared or (own, reference)
         kubectl = kubectl.with_options(namespace=namespace)
@@ -185,7 +186,8 @@ class _Move:
             annotations = {"annotations": {WAS_WRITABLE: "true"}}
             patch = {"metadata": annotations, "spec": {"mode": "ReadOnly"}}
             self.kubectl.merge(DATABASE, self.name, patch)
-        database, loaded = _wait_for(self.kubectl, self.name, self._refuses_writes), ""
+        database = _wait_for(self.kubectl, self.name, self._refuses_writes)
+        loaded = ""
         # The copy is outdated if the mode has changed again during the load.
         while database["status"]["cluster"] != self.to:
             since = database["status"]["modeChangeTime"]
@@ -194,7 +196,8 @@ class _Move:
             click.echo(f"The database has refused writes since {since}.", err=True)
             source = {**self.backups, "readOnlySince": since}
             self._restore("move", source, dry_run=False, may_replace=may_replace)
-            database, loaded = _wait_for(self.kubectl, self.name, self._refuses_writes), since
+            database = _wait_for(self.kubectl, self.name, self._refuses_writes)
+            loaded = since
         return database
 
     def _refuses_writes(self, database: Object) -> bool:
@@ -213,7 +216,8 @@ class _Move:
 
     def _restore(self, kind: str, source: Manifest, *, dry_run: bool, may_replace: bool) -> Object:
         """Create or continue a FaunaRestore, and return it once it has completed."""
-        kubectl, cluster = self.target.kubectl, self.target.cluster["metadata"]["name"]
+        kubectl = self.target.kubectl
+        cluster = self.target.cluster["metadata"]["name"]
         target = {"clusterRef": {"name": cluster}, "path": self.target.path}
         name = f"{kind}-{self.name[:20].replace('.', '-')}-{names.digest([source, target])}"
         try:
@@ -227,7 +231,8 @@ class _Move:
             kubectl.create(manifests.restore_database(name, source, target, dry_run=dry_run))
         click.echo(f"FaunaRestore {name} in namespace {kubectl.namespace()}", err=True)
         start_load(kubectl, name, may_replace=may_replace)
-        fetch, describe = partial(kubectl.get, RESTORE, name), partial(load_progress, kubectl)
+        fetch = partial(kubectl.get, RESTORE, name)
+        describe = partial(load_progress, kubectl)
         restore = wait_with_progress(fetch, output.has_ended, describe)
         if output.has_failed(restore):
             raise Refused(f"{name}: {output.progress(restore)}")
@@ -277,7 +282,8 @@ def _find_store(source: _Side, target: _Side) -> str:
 
 def _is_closed(database: Object) -> bool:
     """Return whether the source refuses writes or is about to. `spec.mode` may be the target's."""
-    spec, status = database["spec"], database["status"]
+    spec = database["spec"]
+    status = database["status"]
     is_pending = spec["clusterRef"]["name"] != status["cluster"]
     if spec.get("mode") == "ReadWrite" and not is_pending:
         return False
@@ -295,7 +301,8 @@ def _switch_patch(database: Object, to: str) -> Manifest:
 
 def _has_arrived(to: str, database: Object) -> bool:
     """Return whether the target has the mode of the spec. Raises `Refused` if it never will."""
-    spec, status = database["spec"], database["status"]
+    spec = database["spec"]
+    status = database["status"]
     if spec["clusterRef"]["name"] != to:
         raise Refused(
             f"spec.clusterRef was changed to {spec['clusterRef']['name']}; if a GitOps tool "

@@ -41,7 +41,8 @@ def finish_namespace_deletion(kubectl: Kubectl) -> None:
     namespace = kubectl.namespace()
     if "deletionTimestamp" not in kubectl.get("namespace", namespace)["metadata"]:
         raise Refused(f"namespace {namespace} is not being deleted; select another one with -n")
-    pvcs, retained = kubectl.find("pvc", names.CLUSTER), {}
+    pvcs = kubectl.find("pvc", names.CLUSTER)
+    retained = {}
     for pvc in pvcs:
         if volume := pvc["spec"].get("volumeName"):
             with suppress(NotFound):

@@ -130,7 +130,8 @@ def start_load(kubectl: Kubectl, name: str, *, may_replace: bool) -> Object:
 
     Unless it `may_replace`, a restore that asks for consent is deleted, and `Refused` is raised.
     """
-    fetch, describe = partial(kubectl.get, RESTORE, name), partial(load_progress, kubectl)
+    fetch = partial(kubectl.get, RESTORE, name)
+    describe = partial(load_progress, kubectl)
     undecided = RestorePhase.PENDING, RestorePhase.VALIDATING
     resource = wait_with_progress(
         fetch, lambda each: stored_status(each, RestoreStatus).phase not in undecided, describe
@@ -160,7 +161,8 @@ def load_progress(kubectl: Kubectl, resource: Object) -> str:
 
 def _obstacle(resource: Object) -> str:
     """Return why an interrupted command does not withdraw its restore, or ""."""
-    name, namespace = resource["metadata"]["name"], resource["metadata"]["namespace"]
+    name = resource["metadata"]["name"]
+    namespace = resource["metadata"]["namespace"]
     if output.has_ended(resource):
         return f"FaunaRestore {name} has already ended. {output.progress(resource)}"
     if stored_status(resource, RestoreStatus).phase in PREPARING_PHASES:

@@ -15,7 +15,8 @@ from fauna_plugin.kubectl import BACKUP, CLUSTER, Kubectl, Refused
 from fauna_plugin.waiting import wait_with_progress
 from faunadb.cli.output import output_option, show_result
 
-FAILED, SHORT_OF_SPACE = 1, 3
+FAILED = 1
+SHORT_OF_SPACE = 3
 
 
 @click.command()
@@ -39,7 +40,8 @@ def status(kubectl: Kubectl, name: str | None, *, wait: bool) -> None:
         wait_with_progress(lambda: kubectl.get(CLUSTER, name), output.is_ready_or_hibernated)
     cluster = kubectl.get(CLUSTER, name)
     try:
-        taken, warning = kubectl.find(BACKUP), ""
+        taken = kubectl.find(BACKUP)
+        warning = ""
     except Refused as refused:  # the user may be allowed to read clusters but not backups
         taken, warning = [], f"backups are not shown: {refused}"
     show_result(cluster, *output.cluster_lines(cluster, taken, time.time()))

@@ -320,12 +320,14 @@ def _run_pod(kubectl: Kubectl, manifest: Manifest, timeout_s: int) -> str:
 
 def _await_exit(kubectl: Kubectl, name: str, timeout_s: int) -> Manifest:
     """Return the terminated state of the pod's own container. Sidecars may still be running."""
-    deadline_s, reported = time.monotonic() + timeout_s, ""
+    deadline_s = time.monotonic() + timeout_s
+    reported = ""
     while True:
         pod = kubectl.get("pod", name)
         if exited := termination(pod):
             return dict(exited)
-        problem, phase = pod_problem(pod), pod.get("status", {}).get("phase", "Pending")
+        problem = pod_problem(pod)
+        phase = pod.get("status", {}).get("phase", "Pending")
         if problem and (problem.reason in PERSISTENT_REASONS or phase == "Failed"):
             raise Refused(f"cannot reach the store: pod {problem}")
         if time.monotonic() > deadline_s:

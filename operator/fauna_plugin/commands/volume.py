@@ -121,7 +121,8 @@ def _pods_by_pvc(pods: Sequence[Object], pvcs: Sequence[str]) -> dict[str, list[
 
 
 def _require_quorum_without(cluster: Object, pods: Sequence[Object], member: str) -> None:
-    status, name = cluster_status(cluster), cluster["metadata"]["name"]
+    status = cluster_status(cluster)
+    name = cluster["metadata"]["name"]
     voters = {m["name"] for m in status.get("members", ()) if m.get("role") in ("Leader", "Voter")}
     ready = {pod["metadata"]["name"] for pod in pods if output.is_serving(pod)}
     remaining = len(voters & ready - {member})

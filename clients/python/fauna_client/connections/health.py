@@ -41,7 +41,8 @@ class HealthMonitor:
     """The attempts that a client has in flight, and the policy for checking their endpoints."""
 
     def __init__(self, directory: EndpointDirectory, now: Callable[[], float]) -> None:
-        self._directory, self._now = directory, now
+        self._directory = directory
+        self._now = now
         self._lock = threading.Lock()
         self._attempts: set[_Attempt] = set()
         self._last_failure = ("", 0.0)  # the endpoint and the time

@@ -55,11 +55,13 @@ class ConnectionPool:
 
     def check_health(self) -> None:
         """Run the health checks until the pool is closed."""
-        steps, connection = self._monitor.run(), _Connection(self._session)
+        steps = self._monitor.run()
+        connection = _Connection(self._session)
         outcome: Outcome = None
         with connection.http:
             while not self._closed.is_set():
-                step, outcome = steps.send(outcome), None
+                step = steps.send(outcome)
+                outcome = None
                 if isinstance(step, Wait):
                     self._closed.wait(step.seconds)
                     continue
@@ -148,7 +150,8 @@ class AsyncConnectionPool:
         outcome: Outcome = None
         async with self._health_http as http:
             while True:
-                step, outcome = steps.send(outcome), None
+                step = steps.send(outcome)
+                outcome = None
                 if isinstance(step, Wait):
                     await asyncio.sleep(step.seconds)
                     continue

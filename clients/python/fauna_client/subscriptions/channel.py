@@ -24,7 +24,8 @@ RECONNECT_TIMEOUT_S = 60.0
 BACKOFF_MAX_S = 4.0
 # The clients of a member lose their responses together. After one that has lasted for `STABLE_S`,
 # they spread their reconnections over `SPREAD_S`.
-STABLE_S, SPREAD_S = 5.0, 2.0
+STABLE_S = 5.0
+SPREAD_S = 2.0
 
 
 class _Interrupted(Exception):
@@ -46,7 +47,8 @@ class Channel:
     """
 
     def __init__(self, session: Session, path: str, reconnect_s: float | None) -> None:
-        self._session, self._path = session, path
+        self._session = session
+        self._path = path
         self._reconnect_s = (
             float("inf") if reconnect_s is None else positive_s("reconnect_timeout", reconnect_s)
         )
@@ -56,7 +58,8 @@ class Channel:
         self._endpoint = ""
         self._opened_at = 0.0
         self._failing_since: float | None = None
-        self._backoff_s, self._retry_after_s = BACKOFF_S, 0.0
+        self._backoff_s = BACKOFF_S
+        self._retry_after_s = 0.0
 
     def receive(self, request: Mapping[str, Any]) -> Iteration[list[dict[str, Any]]]:
         """Return the messages that have arrived, at least one. `request` starts a new response."""
@@ -105,7 +108,8 @@ class Channel:
         """Send the request to a member other than the previous one, if there is another."""
         endpoints = self._session.directory.order()
         self._endpoint = next((each for each in endpoints if each != self._endpoint), endpoints[0])
-        self._opened_at, self.silence_s = time.monotonic(), self._session.connect_s
+        self._opened_at = time.monotonic()
+        self.silence_s = self._session.connect_s
         http = h11.Connection(h11.CLIENT)
         if failure := (yield self._connect_step(http, json_bytes(request))):
             raise _Interrupted(failure.reason)

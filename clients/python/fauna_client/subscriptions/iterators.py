@@ -75,7 +75,8 @@ class Subscription(Generic[T_co]):
     """
 
     def __init__(self, steps: Iteration, run: Callable[[Exchange[Any]], Any]) -> None:
-        self._progress, self._run = _Progress(steps), run
+        self._progress = _Progress(steps)
+        self._run = run
         self._socket: socket.socket | None = None
         self._closed = threading.Event()
         self._iterating = threading.Lock()
@@ -162,7 +163,8 @@ class Subscription(Generic[T_co]):
             return NoResponse(describe(error))
 
     def _disconnect(self) -> None:
-        connection, self._socket = self._socket, None
+        connection = self._socket
+        self._socket = None
         if connection is not None:
             connection.close()
 
@@ -171,7 +173,8 @@ class AsyncSubscription(Generic[T_co]):
     """The asyncio counterpart of `Subscription`. A cancelled wait for a value loses nothing."""
 
     def __init__(self, steps: Iteration, run: Callable[[Exchange[Any]], Awaitable[Any]]) -> None:
-        self._progress, self._run = _Progress(steps), run
+        self._progress = _Progress(steps)
+        self._run = run
         self._connection: tuple[asyncio.StreamReader, asyncio.StreamWriter] | None = None
         self._loop: asyncio.AbstractEventLoop | None = None  # That of the connection.
         self._is_closed = False
@@ -233,7 +236,8 @@ class AsyncSubscription(Generic[T_co]):
         try:
             async with asyncio.timeout(step.timeout_s):
                 self._connection = await asyncio.open_connection(step.host, step.port, ssl=step.tls)
-            self._loop, (_, writer) = asyncio.get_running_loop(), self._connection
+            self._loop = asyncio.get_running_loop()
+            (_, writer) = self._connection
             if (connection := writer.get_extra_info("socket")) is not None:
                 _enable_keepalive(connection)
             writer.write(step.request)
@@ -253,7 +257,8 @@ class AsyncSubscription(Generic[T_co]):
             return NoResponse(describe(error))
 
     def _disconnect(self) -> None:
-        connection, self._connection = self._connection, None
+        connection = self._connection
+        self._connection = None
         if connection is not None:
             with suppress(RuntimeError):  # Its event loop is closed.
                 connection[1].transport.abort()

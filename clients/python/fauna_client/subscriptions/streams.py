@@ -29,7 +29,8 @@ class EventStream:
     def __init__(
         self, session: Session, start: Mapping[str, Any], reconnect_s: float | None
     ) -> None:
-        self._session, self._position = session, start
+        self._session = session
+        self._position = start
         self._channel = Channel(session, PATH, reconnect_s)
 
     def events(self, source: str | Template | EventSource) -> Iteration:
@@ -73,4 +74,5 @@ class EventStream:
                 yield Emit(event)
             if page.error is not None:
                 raise page.error
-            self._position, has_next = {"cursor": page.cursor}, page.has_next
+            self._position = {"cursor": page.cursor}
+            has_next = page.has_next

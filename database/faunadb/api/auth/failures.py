@@ -82,7 +82,8 @@ class FailedAuthentications:
 
     def report(self) -> None:
         """Write the failures since the last report to the audit log."""
-        unreported, self._unreported = self._unreported, Counter()
+        unreported = self._unreported
+        self._unreported = Counter()
         self._entries.clear()
         for (action, source, target), count in unreported.items():
             if isinstance(target, PasswordCheck):

@@ -416,7 +416,8 @@ class Stream:
         elif self._is_route_due:
             self._plan_route()
         elif self._backlog:
-            self._is_route_due, self._has_route_ended = self._has_route_ended, False
+            self._is_route_due = self._has_route_ended
+            self._has_route_ended = False
             self._read(CHANGES_AT_ONCE, self._backlog.oldest(CHANGES_AT_ONCE))
         elif self._is_behind:
             self._refill()

@@ -57,7 +57,8 @@ class _ReadPoints:
             self._loop.call_soon(self._submit)
 
     def _submit(self) -> None:
-        waiting, self._waiting = self._waiting, []
+        waiting = self._waiting
+        self._waiting = []
         self._database.submit(Call(self._query, partial(self._on_outcome, waiting)))
 
     def _on_outcome(self, waiting: list[Reply], outcome: Outcome) -> None:

@@ -341,7 +341,8 @@ class Session:
             return
         if self._request.is_revoked():
             self._error = unauthorized()
-        outcome, self._outcome = self._outcome, None
+        outcome = self._outcome
+        self._outcome = None
         if outcome is not None and self._error is None:
             if self._round is None:
                 self._begin_round(outcome)
@@ -482,7 +483,8 @@ class Session:
             subscription.back_off(self._scheduler.database.now_us(), took_s)
         else:
             self._remove(subscription)
-        previous, subscription.digest = subscription.digest, b"%d" % failure.http_status
+        previous = subscription.digest
+        subscription.digest = b"%d" % failure.http_status
         if recovers and previous == subscription.digest:
             return
         self._scheduler.statistics.failures_total += 1

@@ -195,7 +195,8 @@ class Http1(Parser):
             rest = self._parse(data)
             self._new_shape = None
             return rest
-        self._h2c_settings, self._next_h2c_settings = self._next_h2c_settings, None
+        self._h2c_settings = self._next_h2c_settings
+        self._next_h2c_settings = None
         self._request_began_s = self._state.now_s()
         self._body_bytes_left = self._begin_request(known, self._request_began_s).declared_bytes
         return self._read_body(data[head_bytes:])
@@ -316,7 +317,8 @@ class Http1(Parser):
         self._start_message()
         self._messages += 1
         self._request_began_s = self._state.now_s()
-        self._h2c_settings, self._next_h2c_settings = self._next_h2c_settings, None
+        self._h2c_settings = self._next_h2c_settings
+        self._next_h2c_settings = None
 
     def on_url(self, url: bytes) -> None:
         self._target += url
@@ -342,7 +344,8 @@ class Http1(Parser):
             target = _ABSOLUTE.sub("/", target)
         assert self._request_began_s is not None
         request = self._begin_request(Head(method, target, self._headers), self._request_began_s)
-        shape, self._new_shape = self._new_shape, None
+        shape = self._new_shape
+        self._new_shape = None
         if shape is not None and request.is_trusted and self._parser.should_keep_alive():
             self._state.known_heads.remember(shape, request)
         self._wants_continue = self._headers.get("expect", "").lower() == "100-continue"

@@ -396,7 +396,8 @@ class Http2(Parser):
     # ------------------------------------------------------------ output
 
     def _respond(self, stream_id: int, stream: _Stream, response: Response) -> None:
-        request, stream.request = stream.request, _NO_REQUEST
+        request = stream.request
+        stream.request = _NO_REQUEST
         intake = self._intake
         if not self._holding and self._could_fail_if_moved(request):
             self._keep_client(_KEEP_S)

@@ -200,7 +200,8 @@ class Intake:
         if self._data:
             self._enqueue()
         elif self._after_input is not None:
-            callback, self._after_input = self._after_input, None
+            callback = self._after_input
+            self._after_input = None
             callback()
         if self._is_paused:
             self._update_reading()

@@ -87,7 +87,8 @@ class PacedTransport:
             passed_bytes += len(piece)
             self._transport.write(piece)
         if not self._queue and self._after_queue is not None:
-            callback, self._after_queue = self._after_queue, None
+            callback = self._after_queue
+            self._after_queue = None
             if not self._transport.is_closing():
                 callback()
 

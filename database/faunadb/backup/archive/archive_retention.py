@@ -78,7 +78,8 @@ def _oldest_backups(objects: ObjectStore, cluster_id: str, keys: list[str]) -> d
         match key.split("/")[-2:]:
             case [backup_id, name] if name == MANIFEST:
                 try:
-                    manifest, is_trusted = find_manifest(objects, cluster_id, backup_id), True
+                    manifest = find_manifest(objects, cluster_id, backup_id)
+                    is_trusted = True
                 except Refused as refused:
                     if not refused.summary:
                         raise

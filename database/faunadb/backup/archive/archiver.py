@@ -149,7 +149,8 @@ class Lag:
 
     def record_commit(self, commit: int, now_s: float) -> None:
         """Record a commit index. Its new entries count as written just after the last contact."""
-        since_s, self._last_contact_s = self._last_contact_s, now_s
+        since_s = self._last_contact_s
+        self._last_contact_s = now_s
         if self.first_commit is None:
             self.first_commit = commit
         if len(self._waiting) < PENDING_MAX and (
@@ -181,8 +182,12 @@ class Archiver:
         salt: bytes = b"",
         cluster: str = "",
     ) -> None:
-        self._salt, self._cluster = salt, cluster
-        self._objects, self._source, self._limits, self._log = objects, source, limits, log
+        self._salt = salt
+        self._cluster = cluster
+        self._objects = objects
+        self._source = source
+        self._limits = limits
+        self._log = log
         self._status = ArchiveStatus(cluster_id=cluster_id)
         self._incarnation: Incarnation | None = None
         self._entries: list[Entry] = []  # read but not yet archived
@@ -282,13 +287,15 @@ class Archiver:
     async def _advance_read_point(self, members: list[MemberLogStatus]) -> None:
         """Record the last read point once the archive has reached it, and request the next."""
         if self._point is not None and self._point.index <= self._complete_index:
-            index, ts = self._status.archived_index, self._point.ts
+            index = self._status.archived_index
+            ts = self._point.ts
             record = ReadPointRecord(index, ts, self._cluster, idle_from=self._idle_from)
             record = self._recorded_point.followed_by(record, self._skipped_index)
             self._point = None
             key = f"{self._folder}/{READ_POINT}"
             await asyncio.to_thread(self._objects.put, key, encode_read_point(record))
-            self._status.read_point_ts, self._point_problem = record.ts, ""
+            self._status.read_point_ts = record.ts
+            self._point_problem = ""
             self._recorded_point = record
         leaders = [each for each in members if each.is_leader]
         if self._point is None and leaders and time.monotonic() >= self._point_due_s:
@@ -345,7 +352,8 @@ class Archiver:
         """
         now_s = time.monotonic()
         if is_new := self._suspected_gap is None:
-            self._suspected_gap, self._gap_since_s = gap, now_s
+            self._suspected_gap = gap
+            self._gap_since_s = now_s
         waits = unconfirmed and now_s - self._gap_since_s < self._limits.gap_timeout_s
         if (is_new or not waits) and (await self._list(self._folder)).last >= gap.first:
             self._suspected_gap = None  # The members have compacted what another archiver stored.
@@ -382,9 +390,12 @@ class Archiver:
         """Write the buffered entries as one segment."""
         if not self._entries:
             return
-        folder, entries = self._folder, self._entries
+        folder = self._folder
+        entries = self._entries
         segment = await asyncio.to_thread(self._put, folder, entries)
-        self._entries, self._bytes, self._has_only_ceilings = [], 0, False
+        self._entries = []
+        self._bytes = 0
+        self._has_only_ceilings = False
         self._status.archived_index = segment
         self._status.archived_ts = _last_ts(entries) or self._status.archived_ts
         if not _is_idle(entries):
@@ -460,7 +471,8 @@ class Archiver:
         self._status.incarnation, self._status.incarnation_salt = incarnation
         self._status.archived_index, self._status.archived_ts = found.last, _last_ts(newest)
         self._status.commit, self._status.gaps = 0, gaps
-        self._status.read_point_ts, self._point = 0, None
+        self._status.read_point_ts = 0
+        self._point = None
         self._lag = Lag(time.monotonic())
         self._log(
             "archiving_incarnation", incarnation=incarnation.number, archived_index=found.last

@@ -113,7 +113,8 @@ class LogSource:
         self._configured = tuple(admin_address(each) for each in members)
         self._discovered: tuple[str, ...] = ()
         self._search_due_s = 0.0
-        self._tls_dir, self._cluster_id = tls_dir, cluster_id
+        self._tls_dir = tls_dir
+        self._cluster_id = cluster_id
         self._client: AdminClient | None = None
         self._leader = ""  # the address that accepted the last request to the leader
         # Returns the incarnation salt and the last archived index, which each survey reports so
@@ -263,7 +264,8 @@ class LogSource:
         def address_of(peer: dict[str, Any]) -> str:
             return sibling_address(peer["name"], report["name"], split_name(source)[1])
 
-        configuration, leader = report["configuration"], report["leader"]
+        configuration = report["configuration"]
+        leader = report["leader"]
         if configuration is not None:
             peers = (*configuration["voters"], *configuration["learners"])
             self._discovered = tuple(address_of(peer) for peer in peers)
@@ -304,8 +306,11 @@ def _parse_status(address: str, report: dict[str, Any]) -> MemberLogStatus:
 async def _read_batch(response: aiohttp.ClientResponse, bytes_max: int) -> LogBatch:
     """Read until there are `bytes_max` bytes and at least one entry, or the response ends."""
     headers = response.headers
-    number, salt = headers["x-fauna-incarnation"], headers["x-fauna-incarnation-salt"]
-    reader, entries, size = RecordReader(), [], 0
+    number = headers["x-fauna-incarnation"]
+    salt = headers["x-fauna-incarnation-salt"]
+    reader = RecordReader()
+    entries = []
+    size = 0
     async for chunk in response.content.iter_chunked(_CHUNK_BYTES):
         entries += reader.feed(chunk)
         size += len(chunk)

@@ -32,7 +32,8 @@ PAUSE_FACTOR = 10  # a pause is at least this many times as long as the last suc
 PAUSE_S_MAX = 300.0  # the operator does not use a check that began more than 900 s ago
 POLL_S = 0.5
 # The segments and bytes that one check reads for the first time, and that it reads again.
-FIRST_READS_MAX, REPEATED_READS_MAX = (200, 64 * MIB), (16, MIB)
+FIRST_READS_MAX = (200, 64 * MIB)
+REPEATED_READS_MAX = (16, MIB)
 
 
 class StoreChecker:
@@ -41,7 +42,9 @@ class StoreChecker:
     def __init__(
         self, objects: ObjectStore, status: Callable[[], ArchiveStatus], *, archives: bool
     ) -> None:
-        self._objects, self._status, self.archives = objects, status, archives
+        self._objects = objects
+        self._status = status
+        self.archives = archives
         self._recovery = Recovery()
         self._checked_stretch: object = None
         self._checked_point_ts = 0  # the archiver's read point at the last complete check
@@ -65,7 +68,8 @@ class StoreChecker:
         while True:
             began_s = time.monotonic()
             await self.check()
-            ended_s, reason = time.monotonic(), self._recovery.reason
+            ended_s = time.monotonic()
+            reason = self._recovery.reason
             pause_s = REPAIR_INTERVAL_S if reason else INTERVAL_S
             if reason != "StoreUnavailable":
                 pause_s = max(pause_s, min(PAUSE_FACTOR * (ended_s - began_s), PAUSE_S_MAX))

@@ -13,7 +13,8 @@ _PREFIX = "faunadb_archiver_"
 
 class _Collector:
     def __init__(self, status: ArchiveStatus | None, recovery: Recovery) -> None:
-        self._status, self._recovery = status, recovery
+        self._status = status
+        self._recovery = recovery
 
     def collect(self) -> Iterator[Metric]:
         yield from _recovery_metrics(self._recovery)

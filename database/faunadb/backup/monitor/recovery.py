@@ -62,7 +62,8 @@ def assess(catalog: Catalog, status: ArchiveStatus, *, archives: bool) -> Recove
     needs_backup = bool(reason)
     if not reason and (doubts := catalog.doubts(current[-1])):
         advice = "add the missing key, or delete what the cluster did not write"
-        reason, message = "ArchiveDamaged", f"{describe_refused(doubts)}; {advice}"
+        reason = "ArchiveDamaged"
+        message = f"{describe_refused(doubts)}; {advice}"
     elif reason == "ArchiveDamaged" and _is_refused_ahead(current[-1], status.archived_index):
         needs_backup = False
     windows = tuple(sorted(window for each in timelines for window in each.windows()))

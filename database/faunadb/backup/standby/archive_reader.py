@@ -34,7 +34,8 @@ class ArchiveReader:
     """Reads the archive in the folder `source`, and keeps the last segment in memory."""
 
     def __init__(self, objects: ObjectStore, source: str) -> None:
-        self._objects, self.source = objects, source
+        self._objects = objects
+        self.source = source
         self._segment: Segment | None = None
         self._entries: list[Entry] = []
         self._equal: set[tuple[Segment, Segment]] = set()
@@ -71,7 +72,8 @@ class ArchiveReader:
     def entries(self, segment: Segment) -> list[Entry]:
         """Return the entries of a segment."""
         if segment != self._segment:
-            self._entries, self._segment = self._download(segment), segment
+            self._entries = self._download(segment)
+            self._segment = segment
         return self._entries
 
     def entry(self, index: int) -> Entry | None:

@@ -62,7 +62,8 @@ class Batch:
                 f"{FEATURE_LEVEL}. Upgrade the replayer to the version of the members.",
             )
         self._standby, self._last_ts, self._feature_level = standby, last_ts, feature_level
-        self._until_us, self._splits = until_us, splits
+        self._until_us = until_us
+        self._splits = splits
         self._changes: list[Change] = []
         self._ceiling = self._size_bytes = self._count = 0
         self.is_at_limit = False
@@ -89,7 +90,8 @@ class Batch:
         self._ceiling = max(self._ceiling, highest_us_in(payload))
         demoted_us = _demoted_us(self._standby.demoted_us, payload)
         read_ts = max(self._standby.read_ts, time_us)
-        source, tenure = self._standby.source, _tenure(self._standby.tenure, payload)
+        source = self._standby.source
+        tenure = _tenure(self._standby.tenure, payload)
         self._standby = Standby(source, entry.term, entry.index, read_ts, demoted_us, tenure)
         return True
 

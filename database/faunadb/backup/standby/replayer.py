@@ -90,8 +90,11 @@ class Replayer:
         delay_s: int,
         log: LogEvent,
     ) -> None:
-        self._objects, self._link, self._selector = objects, link, selector
-        self._delay_s, self._log = delay_s, log
+        self._objects = objects
+        self._link = link
+        self._selector = selector
+        self._delay_s = delay_s
+        self._log = log
         self._reader = ArchiveReader(objects, "")
         self._catalog: Catalog | None = None
         self._scan_error: ReplayStopped | None = None
@@ -190,7 +193,8 @@ class Replayer:
     async def _select_source(self, *, is_forced: bool) -> None:
         """Point the reader at the archive to follow. Raises `ReplayStopped`."""
         assert self._catalog is not None
-        timelines, followed = self._timelines(), self._followed()
+        timelines = self._timelines()
+        followed = self._followed()
         if followed is None:  # The archive to follow may be one that cannot be authenticated.
             refused = self._catalog.refused_in(self._standby.source) or (
                 self._catalog.doubts(timelines[-1]) if timelines else self._refused()
@@ -203,7 +207,8 @@ class Replayer:
             raise ReplayStopped("waiting_for_source", message)
         source = source_of(followed or timelines[-1])
         if source != self._reader.source:
-            self._reader, self._scan_error = ArchiveReader(self._objects, source), None
+            self._reader = ArchiveReader(self._objects, source)
+            self._scan_error = None
         if followed is None:
             await self._join()
         elif not is_forced:  # The rest of the followed history is still consistent.
@@ -214,7 +219,8 @@ class Replayer:
     async def _join(self) -> None:
         """Continue in the reader's archive, after the promotion of a copy of the standby's data."""
         assert self._leader is not None
-        reader, standby = self._reader, self._standby
+        reader = self._reader
+        standby = self._standby
         hints, point = await self._in_store(reader.promotions)
         hint = next((each for each in hints if each.ts >= standby.read_ts), None)
         entry = await self._in_store(reader.entry, hint.entry) if hint else None
@@ -296,7 +302,8 @@ class Replayer:
         """Apply the entries that are due. Return what the promotion still lacks, or ""."""
         listing, point = await self._in_store(self._reader.listing, self._standby.index)
         await self._in_store(self._reader.check_overlaps, listing)
-        until_us, target_us = self._limit_us(promotion), promotion.target_ts if promotion else 0
+        until_us = self._limit_us(promotion)
+        target_us = promotion.target_ts if promotion else 0
         if not await self._replay_segments(listing, until_us, splits=bool(target_us)):
             return ""
         await self._in_store(self._reader.check_end, listing, point, self._standby.index)
@@ -314,7 +321,8 @@ class Replayer:
             entries = await self._in_store(self._reader.entries, segment)
             while (before := self._standby).index < segment.last:
                 assert self._leader is not None
-                last_ts, level = self._leader.last_ts, self._leader.feature_level
+                last_ts = self._leader.last_ts
+                level = self._leader.feature_level
                 batch = Batch(before, last_ts, level, until_us, splits=splits)
                 try:
                     all(map(batch.add, entries[before.index + 1 - segment.first :]))
@@ -349,7 +357,9 @@ class Replayer:
     # ------------------------------------------------------------ reports
 
     def _set_status(self, status: ReplayRequest) -> None:
-        before, report, self._status = self._status.report, status.report, status
+        before = self._status.report
+        report = status.report
+        self._status = status
         if (report.state, report.message) != (before.state, before.message):
             level = "warning" if report.refused_objects else "info"
             level = level if report.state in _HEALTHY else "error"

@@ -40,7 +40,8 @@ class Refused(Corrupt):
 
     def __init__(self, reason: str, detail: str, summary: bytes = b"", key_id: str = "") -> None:
         super().__init__(reason, detail)
-        self.summary, self.key_id = summary, key_id
+        self.summary = summary
+        self.key_id = key_id
 
 
 @dataclass(frozen=True)
@@ -79,13 +80,15 @@ class KeyFolder:
     """A folder of keys that may change. `warning` is why its last valid keys are in use, or ""."""
 
     def __init__(self, path: Path) -> None:
-        self._path, self.warning = path, ""
+        self._path = path
+        self.warning = ""
         self._last: Keyring | None = None
 
     def read(self) -> Keyring:
         """Return the latest valid keys. Raises like `read_keyring` if there never were any."""
         try:
-            self._last, self.warning = read_keyring(self._path), ""
+            self._last = read_keyring(self._path)
+            self.warning = ""
         except (OSError, ValueError) as error:
             if self._last is None:
                 raise

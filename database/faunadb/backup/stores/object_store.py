@@ -305,7 +305,9 @@ class _Clients:
         connect: Callable[[dict[str, str]], _Client],
         log: Callable[..., None] | None,
     ) -> None:
-        self._read_secrets, self._connect, self._log = read_secrets, connect, log
+        self._read_secrets = read_secrets
+        self._connect = connect
+        self._log = log
         self.secrets = read_secrets()
         self._configured = connect(self.secrets)
         self._proved = dict.fromkeys((False, True), self._configured)  # by `writes`
@@ -346,7 +348,8 @@ class _Clients:
     def _reload(self) -> _Client:
         if (secrets := self._read_secrets()) != self.secrets:
             self._configured = self._connect(secrets)
-            self.secrets, self._retry_at_s = secrets, 0.0
+            self.secrets = secrets
+            self._retry_at_s = 0.0
         return self._configured
 
     def _warn(self, cause: str) -> None:
@@ -529,7 +532,8 @@ class Subfolder:
     """The part of a store below the folder `name`, or the whole store if `name` is ""."""
 
     def __init__(self, objects: ObjectStore, name: str) -> None:
-        self._objects, self._prefix = objects, f"{name}/" if name else ""
+        self._objects = objects
+        self._prefix = f"{name}/" if name else ""
 
     def put(self, key: str, data: bytes | bytearray) -> None:
         self._objects.put(self._prefix + key, data)

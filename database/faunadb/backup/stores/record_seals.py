@@ -60,7 +60,8 @@ def unseal(keyring: Keyring, name: str, block: memoryview) -> Opened:
         if _is_valid(keyring, each, subject, found.seals.get(each, b""))
     ]
     if header_id in keyring.keys or not ids:
-        text, ids = bytes(decrypt(keyring, name, block)), [header_id, *ids]
+        text = bytes(decrypt(keyring, name, block))
+        ids = [header_id, *ids]
     return Opened(text, tuple(dict.fromkeys(ids)), found.key_ids, found.seals)
 
 

@@ -57,7 +57,8 @@ class RecordObjects:
     """The records in `objects`, one for each group, with the keys in `key_dir`."""
 
     def __init__(self, objects: VersionedStore, key_dir: Path) -> None:
-        self._objects, self._keys = objects, KeyFolder(key_dir)
+        self._objects = objects
+        self._keys = KeyFolder(key_dir)
         self._kept: dict[str, bytes] = {}  # the keys that the last record listed or needed
 
     def read(self, group: str) -> RecordRead:
@@ -128,7 +129,8 @@ class RecordObjects:
         return Keyring(configured.current_id, {**configured.keys, **self._kept})
 
     def _encode(self, key: str, record: Record, replaced: RecordRead) -> bytearray:
-        configured, text = self._keys.read(), msgspec.json.encode(record)
+        configured = self._keys.read()
+        text = msgspec.json.encode(record)
         if not replaced.block:
             return seal(configured, key, text, None)
         known = self._with_kept(configured)
@@ -146,8 +148,10 @@ class RecordObjects:
         opened = unseal(known, key, block)
         if (found := msgspec.json.decode(opened.text, type=_Format).format) != RECORD_FORMAT:
             raise ValueError(f"{key} has format version {found}; upgrade this cluster")
-        own_ids, writer_ids = set(configured.keys), set(opened.writer_ids)
-        is_proved, shared_ids = _is_proved(configured, opened), writer_ids & known.keys.keys()
+        own_ids = set(configured.keys)
+        writer_ids = set(opened.writer_ids)
+        is_proved = _is_proved(configured, opened)
+        shared_ids = writer_ids & known.keys.keys()
         kept_ids = shared_ids if is_proved else opened.authentic_ids
         self._kept = {each: known.keys[each] for each in kept_ids}
         return RecordRead(

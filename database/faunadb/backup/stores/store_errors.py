@@ -64,9 +64,11 @@ def error_code(text: str) -> str:
 def summarize(text: str) -> str:
     """Return one line that states the cause of a client library error and what to check."""
     message, _, debug = text.partition("\n\nDebug source:")
-    request, status = _REQUEST.search(message), _STATUS.search(message)
+    request = _REQUEST.search(message)
+    status = _STATUS.search(message)
     if status is not None:
-        code, sentence = error_code(message), _sentence(_first_group(_MESSAGE, message))
+        code = error_code(message)
+        sentence = _sentence(_first_group(_MESSAGE, message))
         what = f"HTTP {status[1]} {code or (status[2] or '').strip()}".rstrip()
         what += f" ({sentence})" if sentence else ""
         hint = _HINTS_BY_CODE.get(code) or _HINTS_BY_STATUS.get(status[1], "")
@@ -74,7 +76,8 @@ def summarize(text: str) -> str:
         cause, hint = _connection_failure(debug)
         what = f"cannot connect to {urlsplit(request[1]).netloc or 'the endpoint'} ({cause})"
     else:
-        what, hint = _sentence(re.sub(r"\?\S+|<.*", "", message, flags=re.DOTALL)), ""
+        what = _sentence(re.sub(r"\?\S+|<.*", "", message, flags=re.DOTALL))
+        hint = ""
         if "object with invalid path" in message:  # the client library fails the whole listing
             hint = "rename that object, or restore by cluster ID, which lists only that cluster"
     if request is not None and _TOKEN_REQUEST.search(request[1]):

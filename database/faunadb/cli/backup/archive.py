@@ -111,14 +111,16 @@ def _exit_now() -> None:
 
 async def _replay(options: dict[str, Any], members: list[str], objects: ObjectStore) -> None:
     _on_stop_signal(_exit_now)
-    own_id, logger = options["cluster_id"], Logger(options["log_format"], "replay")
+    own_id = options["cluster_id"]
+    logger = Logger(options["log_format"], "replay")
     selector = SourceSelector(own_id, options["from_cluster"], options["from_cluster_id"])
     async with LogSource(members, options["tls_dir"], own_id) as link:
         await Replayer(objects, link, selector, options["delay"], logger.event).run()
 
 
 async def _archive(options: dict[str, Any], members: list[str], objects: ObjectStore) -> None:
-    stopped, listen = asyncio.Event(), options["listen"]
+    stopped = asyncio.Event()
+    listen = options["listen"]
     _on_stop_signal(stopped.set)
     limits = ArchiveLimits(options["segment_mib"] * MIB, options["flush_interval"])
     logger = Logger(options["log_format"], "archive")

@@ -26,7 +26,8 @@ class PruneRefused(Exception):
 
     def __init__(self, reason: str, detail: str) -> None:
         super().__init__(detail)
-        self.reason, self.detail = reason, detail
+        self.reason = reason
+        self.detail = detail
 
 
 def folder_sizes(listed: Iterable[StoredObject]) -> dict[str, int]:

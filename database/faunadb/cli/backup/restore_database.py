@@ -56,7 +56,8 @@ from faunadb.server.process.log import Logger
 from faunadb.state_machine import describe
 
 Options = dict[str, Any]
-RETRY_PAUSE_S, RETRY_PAUSE_MAX_S = 0.05, 2.0
+RETRY_PAUSE_S = 0.05
+RETRY_PAUSE_MAX_S = 2.0
 _OLD_LEADER = "the leader cannot restore a database; complete the upgrade of all members first"
 
 

@@ -255,7 +255,8 @@ def _name_has_moved(options: dict[str, Any], name: str) -> bool:
 
 def _as_source(context: BackupContext, point: RestorePoint) -> FoundSource:
     """Return `point` as `status.bootstrapSource`. Raises `TargetUnreachable` or `Corrupt`."""
-    objects, found = Subfolder(context.objects, point.subfolder), point.manifest
+    objects = Subfolder(context.objects, point.subfolder)
+    found = point.manifest
     plan = replay.make_plan(objects, found, point.target)
     end = replay.predict_end(plan, objects, context.progress)
     return FoundSource(
@@ -295,7 +296,8 @@ def run_delete_backup(options: dict[str, Any]) -> None:
     """Run `faunadb backup delete` and exit."""
 
     def work(context: BackupContext) -> DeletionResult:
-        objects, ids = context.objects, (options["cluster_id"], options["backup_id"])
+        objects = context.objects
+        ids = (options["cluster_id"], options["backup_id"])
         names = verify.object_names(objects, *ids)
         is_complete = manifest.MANIFEST in names
         if options["only_incomplete"]:
@@ -314,7 +316,8 @@ def run_keep_backup(options: dict[str, Any]) -> None:
     """Run `faunadb backup keep` and exit."""
 
     def work(context: BackupContext) -> KeepResult:
-        ids, kept = (options["cluster_id"], options["backup_id"]), not options["release"]
+        ids = (options["cluster_id"], options["backup_id"])
+        kept = not options["release"]
         if kept and manifest.MANIFEST not in verify.object_names(context.objects, *ids):
             _fail_without_backup(*ids)
         retention.set_kept(context.objects, *ids, kept=kept)
@@ -376,7 +379,8 @@ def run_restore(options: dict[str, Any]) -> None:
 
 def parse_target(options: dict[str, Any]) -> replay.Target:
     """Return the target that the options give. Exit if they contradict each other."""
-    index, time_ = options["target_index"], options["target_time"]
+    index = options["target_index"]
+    time_ = options["target_time"]
     if index is not None and time_ is not None:
         fail(USAGE, "usage", "--target-index and --target-time are mutually exclusive")
     if options["standby"] and (index is not None or time_ is not None):
@@ -451,7 +455,8 @@ def _select_readable(
 
 def _stop_before_damage(context: BackupContext, point: RestorePoint) -> RestorePoint:
     """Read the segments up to the latest point, and end it before the first damaged one."""
-    objects, index = Subfolder(context.objects, point.subfolder), point.manifest.index
+    objects = Subfolder(context.objects, point.subfolder)
+    index = point.manifest.index
     for segment in replay.make_plan(objects, point.manifest, point.target).path:
         if why := verify.segment_damage(objects, segment):
             with suppress(OSError):  # a restore may have read-only access
@@ -500,7 +505,9 @@ def _restore_options(
 
     If the `earlier` attempt had the same query, this one keeps its backup and target.
     """
-    query, fields, subfolder = restore_query(options), {}, ""
+    query = restore_query(options)
+    fields = {}
+    subfolder = ""
     query_text = "" if query is None else json.dumps(query, default=str)
     if query is None:
         source = options["from_cluster_id"], options["backup_id"], str(options["target"])
@@ -510,7 +517,8 @@ def _restore_options(
     else:
         point = select_point(context, options)
         source = point.manifest.cluster_id, point.manifest.backup_id, str(point.target)
-        fields, subfolder = _source_fields(point), point.subfolder
+        fields = _source_fields(point)
+        subfolder = point.subfolder
     restore_options = RestoreOptions(
         from_cluster_id=source[0],
         backup_id=source[1],
@@ -567,14 +575,17 @@ def _settle_role(
     restored: Role,
 ) -> Role:
     """Return the newest role of the cluster that is rebuilt. Another cluster's role is ignored."""
-    own_id, name = options["cluster_id"], options["cluster_name"]
-    folder, named = f"{subfolder}/{backup.cluster_id}".lstrip("/"), Role()
+    own_id = options["cluster_id"]
+    name = options["cluster_name"]
+    folder = f"{subfolder}/{backup.cluster_id}".lstrip("/")
+    named = Role()
     if backup.cluster_id == own_id:
         # A copy of the volumes has the cluster ID of its original, but a name of its own.
         is_own = not (name and backup.cluster) or name == backup.cluster
         folders = {folder} if is_own else set()
     elif is_own := bool(name) and name == backup.cluster and options["incarnation"] == 1:
-        folders, named = {folder}, _role_of_name(context, options, name) or Role()
+        folders = {folder}
+        named = _role_of_name(context, options, name) or Role()
     else:
         folders = {own_id}
     role = newest(restored if is_own else Role(), named, recorded_role(context.objects, folders))

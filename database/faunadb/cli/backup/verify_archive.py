@@ -120,7 +120,9 @@ def _same_timeline(catalog: Catalog, manifest: Manifest) -> tuple[Backup, ...]:
 
 class _Verification:
     def __init__(self, context: BackupContext, scratch: Path | None, *, uses_markers: bool) -> None:
-        self._objects, self._progress, self._scratch = context.objects, context.progress, scratch
+        self._objects = context.objects
+        self._progress = context.progress
+        self._scratch = scratch
         self._uses_markers = uses_markers
         self._recorded: set[str] = set()
         self.done: set[str] = set()  # backups whose parts and following entries were checked

@@ -93,7 +93,8 @@ class _Run(ClusterClient):
 
     def check_code(self) -> None:
         """Have the code parsed and type checked, so that a misspelled field selects nothing."""
-        change, name = self._change, self._change.collection
+        change = self._change
+        name = self._change.collection
         coll = name if is_identifier(name) else f"Collection({msgspec.json.encode(name).decode()})"
         query = f"if (false) {coll}.where(\n{change.where}\n).forEach({change.action})"
         try:

@@ -226,7 +226,8 @@ def folder_names(collections: Iterable[ExportedCollection]) -> list[str]:
     >>> folder_names(ExportedCollection(*each) for each in [(1, "a-b"), (2, ".."), (3, "A-B")])
     ['a-b', '__.2', 'A-B.3']
     """
-    names, taken = [], set[str]()
+    names = []
+    taken = set[str]()
     for collection in collections:
         name = _UNSAFE_CHARACTER.sub("_", collection.name)[:NAME_CHARACTERS_MAX]
         if name != collection.name or name.lower() in taken:  # some file systems ignore case
@@ -242,7 +243,8 @@ def schema_paths(names: Iterable[str]) -> list[str]:
     >>> schema_paths(["shop/main.fsl", "../../etc.fsl", "Shop/Main.fsl"])
     ['shop/main.fsl', 'renamed.d/1-______etc.fsl', 'renamed.d/2-Shop_Main.fsl']
     """
-    paths, taken = [], set[str]()
+    paths = []
+    taken = set[str]()
     for number, name in enumerate(names):
         path = name
         if not _SAFE_SCHEMA_PATH.fullmatch(name) or name.lower() in taken:

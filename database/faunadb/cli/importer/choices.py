@@ -62,7 +62,8 @@ class Choices:
 
     def variant(self, collection: str) -> str:
         """Return a suffix for the keys of batches, so that other choices do not resume them."""
-        types, missing = sorted(self.types_of(collection).items()), sorted(self.missing)
+        types = sorted(self.types_of(collection).items())
+        missing = sorted(self.missing)
         chosen = types, missing, self.time_zone, self.time_format, self.encoding
         return f"+{hashlib.sha256(msgspec.json.encode(chosen)).hexdigest()}" if any(chosen) else ""
 

@@ -24,7 +24,9 @@ def check_batch(
 ) -> BatchResult:
     """Return the result of an import into an empty collection without constraints."""
     decoder = RecordDecoder(batch, collections, lambda _coll, _name: 0)
-    result, notes, now_ns = BatchResult(consumed=len(lines)), Notes(), time.time_ns()
+    result = BatchResult(consumed=len(lines))
+    notes = Notes()
+    now_ns = time.time_ns()
     for notes.position, line in enumerate(lines):
         try:
             record = decoder.decode(line)

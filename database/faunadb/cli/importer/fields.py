@@ -87,7 +87,9 @@ class FieldSurvey:
     """A summary of the documents of one collection. Only `ids` grows with their number."""
 
     def __init__(self, collection: str) -> None:
-        self._collection, self._root, self._fields_count = collection, _Field(), 0
+        self._collection = collection
+        self._root = _Field()
+        self._fields_count = 0
         self._names: dict[int, str] = {}
         self.chosen: set[str] = set()  # the paths that `--type` or the schema gives a type
         self.documents_count = 0
@@ -218,7 +220,8 @@ class FieldSurvey:
             )
 
     def _field_warnings(self, path: str, found: _Field, owner: Owner) -> Iterator[str]:
-        name, option = self._collection + path, self._collection + path.replace("[]", "")
+        name = self._collection + path
+        option = self._collection + path.replace("[]", "")
         if found.wrapper:
             yield (
                 f"{name} holds objects with the key {found.wrapper!r}, which look like wrappers of "
@@ -241,7 +244,8 @@ class FieldSurvey:
             yield from self._string_warnings(path, found, owner)
 
     def _string_warnings(self, path: str, found: _Field, owner: Owner) -> Iterator[str]:
-        name, option = self._collection + path, self._collection + path.replace("[]", "")
+        name = self._collection + path
+        option = self._collection + path.replace("[]", "")
         looks = found.looks.copy()
         missing_count = looks.pop("missing", 0)
         if "formatted numbers" in looks:

@@ -256,7 +256,8 @@ class Report:
     def _fields(self) -> Iterator[str]:
         for name, survey in sorted(self.surveys.items()):
             if found := [[*map(_printable, row)] for row in survey.rows()]:
-                count, read = survey.documents_count, self.counts[name].read
+                count = survey.documents_count
+                read = self.counts[name].read
                 yield ""
                 yield _printable(f"Fields of {name}, in {count:,} of {read:,} records:")
                 rows = [["FIELD", "TYPE", "VALUES", "SAMPLE"], *found]
@@ -300,7 +301,9 @@ class Progress:
     """A progress bar on a terminal, and otherwise a line on standard error now and then."""
 
     def __init__(self, report: Report, total_bytes: int, resources: ExitStack) -> None:
-        self._report, self._total_bytes, self._done_bytes = report, max(total_bytes, 1), 0
+        self._report = report
+        self._total_bytes = max(total_bytes, 1)
+        self._done_bytes = 0
         self._next_line_s = time.monotonic()
         self._is_terminal = sys.stderr.isatty()
         self._bar: Any = resources.enter_context(

@@ -213,7 +213,10 @@ class _Loader:
     """Imports the schema when it is created, and the data files in `load`."""
 
     def __init__(self, target: Target, options: Options, source: Source, report: Report) -> None:
-        self._target, self._options, self._source, self._report = target, options, source, report
+        self._target = target
+        self._options = options
+        self._source = source
+        self._report = report
         self._collections = source.collections - {CREDENTIALS}
         self._schema_lock = Lock()
         # By collection, and only if the source has credentials.
@@ -283,7 +286,8 @@ class _Loader:
 
     def _survey(self, batch: _Batch, rejected: set[int]) -> None:
         """Decode the accepted records as the server did, and add their fields to the report."""
-        data, collections = batch.data, self._schema.collections
+        data = batch.data
+        collections = self._schema.collections
         header = self._header(data, 0)
         survey = self._report.surveys.setdefault(data.collection, FieldSurvey(data.collection))
         survey.use_schema(collections)
@@ -300,8 +304,10 @@ class _Loader:
 
     def _header(self, data: DataFile, first: int) -> BatchImport:
         """Return the header of the batch that follows the `first` records of a file."""
-        choices, import_id = self._options.choices, self._options.import_id
-        types, variant = choices.types_of(data.collection), choices.variant(data.collection)
+        choices = self._options.choices
+        import_id = self._options.import_id
+        types = choices.types_of(data.collection)
+        variant = choices.variant(data.collection)
         return BatchImport(
             data.collection,
             f"{import_id}/{data.key}{variant}/{first}",
@@ -319,7 +325,8 @@ class _Loader:
     def _send(self, batch: _Batch) -> _Outcomes:
         """Import a batch, in several requests if the server consumes only a part of it."""
         outcomes: _Outcomes = []
-        data, sent = batch.data, 0
+        data = batch.data
+        sent = 0
         while lines := batch.lines[sent:]:
             header = self._header(data, batch.first + sent)
             if data.collection == CREDENTIALS:
@@ -378,7 +385,10 @@ def _batches(files: Sequence[DataFile], warnings: list[str]) -> Iterator[_Batch]
             is_full = size_bytes > BATCH_BYTES_MAX or len(lines) + len(unusable) == RECORDS_MAX
             if is_full and (lines or unusable):
                 yield _Batch(data, first, lines, unusable, done_bytes + offset())
-                first, size_bytes, lines, unusable = first + len(lines), len(line.text), [], []
+                first = first + len(lines)
+                size_bytes = len(line.text)
+                lines = []
+                unusable = []
             if len(line.text) > LINE_BYTES_MAX and not line.problem:
                 unusable.append(line._replace(problem="the record is larger than 8 MiB"))
             else:
@@ -407,7 +417,8 @@ def _lines(data: DataFile, warnings: list[str]) -> Iterator[tuple[Line, Callable
 def _verify(target: Target | None, source: Source, report: Report) -> None:
     """Compare the records with the manifest, and the imported documents with the database."""
     for name in sorted(source.collections):
-        counts, listed = report.counts[name], source.document_counts.get(name)
+        counts = report.counts[name]
+        listed = source.document_counts.get(name)
         if listed is not None and listed != counts.read:
             report.problems.append(
                 f"{name}: the manifest lists {listed:,} documents, but the files have "

@@ -64,7 +64,9 @@ class Target(ClusterClient):
     def count(self, collection: str) -> tuple[int, int]:
         """Return the number of documents, and the time of the last read in microseconds."""
         name = None if collection == CREDENTIALS else collection
-        total, start, read_us = 0, "0", 0
+        total = 0
+        start = "0"
+        read_us = 0
         while start is not None:
             arguments = {"name": name, "from": start, "size": COUNTED_PER_QUERY}
             response = self.query(_COUNT, arguments)

@@ -35,7 +35,8 @@ def report(connection: Connection, action: str, fields: dict[str, object]) -> No
 
 
 def _top(activity: Activity) -> Iterator[str]:
-    rows, details = [], []
+    rows = []
+    details = []
     for each in activity.shapes:
         times = f"{each.cpu_s:.3f}s", f"{each.wait_s:.3f}s"
         errors = each.errors, each.refusals, each.timeouts
@@ -54,7 +55,8 @@ def _top(activity: Activity) -> Iterator[str]:
 
 
 def _list(activity: Activity) -> Iterator[str]:
-    rows, details = [], []
+    rows = []
+    details = []
     for each in activity.queries:
         age = f"{each.age_s:.1f}s{' (cancelled)' if each.cancelled else ''}"
         rows.append((each.id, each.shape, age, each.member, each.source or "-", each.database))

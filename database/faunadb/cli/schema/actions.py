@@ -13,7 +13,8 @@ from faunadb.cli.output import ProgressLine, show_result
 from faunadb.cli.schema.client import Changes, SchemaChanged, SchemaClient, Staged
 from faunadb.cli.schema.directory import Files, check_targets, read_files, read_schema, write_file
 
-POLL_S, POLL_MAX_S = 0.1, 2.0
+POLL_S = 0.1
+POLL_MAX_S = 2.0
 DIFFERENT = 2  # The exit code of `diff --exit-code` and `generate --check`. An error has 1.
 _NEXT_STEPS = {
     "pending": "Its indexes are being built. `schema commit` waits for them and activates it.",
@@ -29,7 +30,8 @@ _DUPLICATES = (
 def pull(database: SchemaClient, directory: Path, *, staged: bool, is_confirmed: bool) -> None:
     if staged:
         _require_staged(database)
-    listing, local = database.files(staged=staged), read_files(directory)
+    listing = database.files(staged=staged)
+    local = read_files(directory)
     if listing.omits_access_rules:
         raise click.ClickException(
             "pulling requires an admin secret. This secret cannot read roles and access providers, "
@@ -56,7 +58,8 @@ def pull(database: SchemaClient, directory: Path, *, staged: bool, is_confirmed:
 def diff(
     database: SchemaClient, directory: Path, *, text: bool, exit_code: bool, fail_on_warnings: bool
 ) -> None:
-    files, style = read_schema(directory), "textual" if text else "semantic"
+    files = read_schema(directory)
+    style = "textual" if text else "semantic"
     preview = database.preview(files, style)
     click.echo(colored(preview.diff, style) or "No differences.\n", nl=False)
     _show_warnings(preview, shown=preview.diff)
@@ -79,7 +82,8 @@ def push(
     fail_on_warnings: bool,
 ) -> None:
     files = read_schema(directory)
-    preview, staged = database.preview(files), database.staged()
+    preview = database.preview(files)
+    staged = database.staged()
     is_resumed = staged.status != "none"
     if is_resumed and database.preview(files, "summary", staged=True).diff:
         raise click.ClickException(
@@ -217,7 +221,8 @@ def _show_status(staged: Staged, builds: Sequence[str]) -> None:
 
 def _await_builds(database: SchemaClient) -> Staged:
     """Show the progress of the staged schema, and return it when it is no longer pending."""
-    progress, pause_s = ProgressLine(), POLL_S
+    progress = ProgressLine()
+    pause_s = POLL_S
     try:
         while (staged := database.staged()).status == "pending":
             if builds := database.builds():

@@ -42,7 +42,8 @@ def generate(
 
 
 def _read_interface(directory: Path, *, typecheck: bool) -> Interface:
-    schema_files, query_files = read_schema(directory), {}
+    schema_files = read_schema(directory)
+    query_files = {}
     for name, text in read_files(directory, ".fql").items():
         if declares_queries(text):
             query_files[name] = text

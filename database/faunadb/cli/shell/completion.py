@@ -105,13 +105,15 @@ def _candidates(tokens: Tokens, known: Environment) -> dict[str, str]:
 
 def _follow(tokens: Tokens, known: Environment) -> tuple[str, dict[str, _Value]]:  # noqa: C901 - one case for each kind of token
     """Return the type of the expression before the last identifier, and the variables so far."""
-    kinds, types = tokens.kinds, known["types"]
+    kinds = tokens.kinds
+    types = known["types"]
     variables: dict[str, _Value] = {}
     enclosing: list[_Value | None] = []  # the expression before each open bracket
     current: _Value | None = None  # None where an expression starts
     declared: dict[int, str] = {}  # the variable of the unfinished `let` at each depth
     for index, kind in enumerate(kinds[:-2]):
-        word, previous = tokens.text[tokens.starts[index] : tokens.ends[index]], kinds[index - 1]
+        word = tokens.text[tokens.starts[index] : tokens.ends[index]]
+        previous = kinds[index - 1]
         element = next((each.element for each in reversed(enclosing) if each), "")
         if previous == "let":
             declared[len(enclosing)] = word

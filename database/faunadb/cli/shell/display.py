@@ -34,12 +34,14 @@ def highlight(text: str) -> Iterator[tuple[str, str]]:
 
     A color is a name for `click.style`, or "" for none.
     """
-    tokens, position = Tokens(text, partial=True), 0
+    tokens = Tokens(text, partial=True)
+    position = 0
     kinds = [*tokens.kinds, ""]
     for index, (start, end) in enumerate(zip(tokens.starts, tokens.ends, strict=True)):
         if gap := text[position:start]:
             yield "" if gap.isspace() else _COMMENT_COLOR, gap
-        kind, position = kinds[index], end
+        kind = kinds[index]
+        position = end
         if kind in ("identifier", "string") and kinds[index + 1] == ":":
             yield "cyan", text[start:end]
         elif kind == "identifier" and text[start].isupper():

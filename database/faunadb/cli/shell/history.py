@@ -33,7 +33,8 @@ class _PrivateHistory(FileHistory):
 
     def __init__(self, path: Path, secret: str) -> None:
         super().__init__(path)
-        self._path, self._secret = path, secret
+        self._path = path
+        self._secret = secret
 
     def store_string(self, string: str) -> None:
         if is_sensitive(string, self._secret):

@@ -57,11 +57,13 @@ def split_script(script: str) -> Iterator[Piece]:
     If the text between two commands has a syntax error, it is one piece. The server then reports
     the error, and none of that text runs.
     """
-    line, counted = 1, 0
+    line = 1
+    counted = 0
     for start, end in _spans(script):
         text = script[start:end]
         first = end - len(text.lstrip())
-        line, counted = line + script.count("\n", counted, first), first
+        line = line + script.count("\n", counted, first)
+        counted = first
         yield Piece(line, text.strip())
 
 
@@ -93,7 +95,8 @@ def _query_spans(text: str, offset: int) -> Iterator[tuple[int, int]]:
             bound_at[statement.name], reach[index] = index, index + 1
     start = last = 0
     for index, statement in enumerate(statements[:-1]):
-        last, following = max(last, reach[index]), statements[index + 1].span[0]
+        last = max(last, reach[index])
+        following = statements[index + 1].span[0]
         if last == index and "\n" in text[statement.span[1] : following]:
             yield offset + start, offset + following
             start = following

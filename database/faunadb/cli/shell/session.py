@@ -69,8 +69,11 @@ class Session:
         self.connection = connection
         self.cursor: str | None = None  # of the page after the last result
         self.has_quit = False
-        self._format, self._timeout_s, self._all_pages = output_format, timeout_s, all_pages
-        self._explain, self._timing = explain, timing
+        self._format = output_format
+        self._timeout_s = timeout_s
+        self._all_pages = all_pages
+        self._explain = explain
+        self._timing = timing
         self._http = connection.client(timeout_s + RESPONSE_GRACE_S)
         self._last_response: dict[str, Any] = {}
         self._environment: dict[str, Any] | None = None
@@ -167,7 +170,9 @@ class Session:
             raise _Failed(f"error: {error}") from None
         connection = self.connection.in_database(tuple(names))
         self._post(connection, {"query": "null"})
-        self.connection, self.cursor, self._environment = connection, None, None
+        self.connection = connection
+        self.cursor = None
+        self._environment = None
 
     def _describe(self, name: str = "") -> None:
         from faunadb.cli.shell import describe  # noqa: PLC0415 - slow, and rarely needed

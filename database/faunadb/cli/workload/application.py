@@ -63,7 +63,9 @@ class Application(ABC):
     weights: ClassVar[dict[str, int]]  # the percentage of each transaction, by its method's name
 
     def __init__(self, client: Client, scale: int, random: Random) -> None:
-        self.client, self.scale, self.random = client, scale, random
+        self.client = client
+        self.scale = scale
+        self.random = random
         self.queries = self.named_queries("queries.fql")
         self.checks = defaultdict[str, Check](Check)
         self.subscribers: list[Action] = []  # Each follows a live query until it is interrupted.

@@ -83,7 +83,8 @@ class Client:
         self.retries = Counter[str]()
         self.on_retry: Callable[[QueryFailed], None] = lambda _: None
         self.endpoints = deque([endpoint])
-        self._session, self._secret = session, secret
+        self._session = session
+        self._secret = secret
         self._avoided_until_s: dict[str, float] = {}
         self._weights: dict[str, tuple[float, float]] = {}  # each with the time of its expiry
         self._clock_offset_us = 0

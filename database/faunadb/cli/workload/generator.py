@@ -33,7 +33,8 @@ class Generator:
     def __init__(self, transactions: Sequence[Transaction], seed: int) -> None:
         self.stopped = asyncio.Event()
         self._deck = [each for each in transactions for _ in range(each.weight)]
-        self._choices, self._arrivals = Random(f"choices {seed}"), Random(f"arrivals {seed}")
+        self._choices = Random(f"choices {seed}")
+        self._arrivals = Random(f"arrivals {seed}")
         self._statistics = Statistics()
 
     async def run(

@@ -56,12 +56,14 @@ class Statistics:
     """The tallies of a run, which starts when they are created."""
 
     def __init__(self) -> None:
-        self._total, self._interval = Tally(), Tally()
+        self._total = Tally()
+        self._interval = Tally()
         self._transactions = defaultdict[str, Tally](Tally)
         self._intervals: list[Summary] = []
         self._reasons: dict[str, dict[str, int]] = {}  # in the current interval
         self._examples: dict[str, str] = {}
-        self._started_s, self._interval_started_s = time.monotonic(), 0.0
+        self._started_s = time.monotonic()
+        self._interval_started_s = 0.0
 
     @property
     def elapsed_s(self) -> float:
@@ -92,7 +94,8 @@ class Statistics:
         summary = self._interval.summary(duration_s, duration_s) | {"reasons": self._reasons}
         self._reasons = {}
         self._intervals.append({"elapsed_s": round(elapsed_s, 3), "time": time.time(), **summary})
-        self._interval, self._interval_started_s = Tally(), elapsed_s
+        self._interval = Tally()
+        self._interval_started_s = elapsed_s
         errors = (
             f"  {counts['retried']:,} retried and {counts['failed']:,} failed after {reason}"
             for reason, counts in sorted(summary["reasons"].items())

@@ -99,7 +99,9 @@ class Scrub:
     def __init__(
         self, state: LiveState, checkpoints: Checkpoints, now_s: Callable[[], float]
     ) -> None:
-        self._state, self._checkpoints, self._now_s = state, checkpoints, now_s
+        self._state = state
+        self._checkpoints = checkpoints
+        self._now_s = now_s
         self._table = checkpoints.ranges
         self._turns = list(Queue)
         self._state_number = 0  # of the state that the last batch read
@@ -126,7 +128,8 @@ class Scrub:
 
     def begin_batch(self) -> Batch | None:
         """Open the next batch, or return None if no range needs to be read. Raises `Corrupt`."""
-        table, now_s = self._table, self._now_s()
+        table = self._table
+        now_s = self._now_s()
         with ExitStack() as stack:
             reader = stack.enter_context(self._state.engine.read_for_scrub())
             record = read_metadata(reader)
@@ -150,8 +153,11 @@ class Scrub:
 
     def end_batch(self, batch: Batch) -> None:
         """Record a batch that has been read. Raises `Corrupt` if its range has another hash."""
-        table, found, (start, end) = self._table, batch.found, batch.span
-        recent, table.recent = table.recent or [], None
+        table = self._table
+        found = batch.found
+        (start, end) = batch.span
+        recent = table.recent or []
+        table.recent = None
         read_end = found.rest_start or end
         added = sum([_added_to((start, read_end), change) for change in recent])
         part = HashRange(
@@ -189,7 +195,8 @@ class Scrub:
         self._marks.append((span, urgency))
 
     def _call_waiters(self) -> None:
-        waiters, self._waiters = self._waiters, []
+        waiters = self._waiters
+        self._waiters = []
         for spans, done in waiters:
             numbers = [number for span in spans for number in self._table.covering(*span)]
             ranges = self._table.ranges()
@@ -206,7 +213,10 @@ def hash_state(engine: Engine, on_percent: Callable[[int], None] = lambda _: Non
     other read. `on_percent` is called with the share of the pairs that is read, in steps of ten.
     """
     engine.drop_cache()  # A cached page can be damaged although the disk is intact.
-    found, count, expected, percent = StateHash(), 0, engine.usage().pairs, 10
+    found = StateHash()
+    count = 0
+    expected = engine.usage().pairs
+    percent = 10
     with engine.read_for_scrub() as reader:
         for pairs in reader.scan_file(b""):
             found.add(without_prefixes(pairs, keys.META))

@@ -58,7 +58,8 @@ class RangeHashes:
 
     def add(self, changes: Sequence[HashChange]) -> None:
         """Add the changes of a commit. Call this before a checkpoint can pin that commit."""
-        starts, added = self._starts, self._added
+        starts = self._starts
+        added = self._added
         for change in changes:
             number = bisect_right(starts, change.keys[0]) - 1
             if number == bisect_right(starts, change.keys[-1]) - 1:
@@ -73,7 +74,8 @@ class RangeHashes:
         """Return the ranges in key order, as of the last commit."""
         for number, added in enumerate(self._added):
             if added:
-                old, self._added[number] = self._ranges[number], 0
+                old = self._ranges[number]
+                self._added[number] = 0
                 new_hash = add_to_hash(old.hash, added)
                 self._ranges[number] = replace(old, hash=new_hash, is_written=True)
         return tuple(self._ranges)
@@ -151,7 +153,8 @@ class RangeHashes:
 
 def _joined_bytes(ranges: Sequence[HashRange], number: int) -> float:
     """Return the size of a range and the previous one, or infinity if they must stay apart."""
-    first, second = ranges[number - 1], ranges[number]
+    first = ranges[number - 1]
+    second = ranges[number]
     if first.is_provisional != second.is_provisional:
         return math.inf
     return first.size_bytes + second.size_bytes

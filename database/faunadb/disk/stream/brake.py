@@ -27,9 +27,12 @@ class WriteBrake:
     def __init__(
         self, limits: SenderLimits, written_bytes: Callable[[], int], now_s: Callable[[], float]
     ) -> None:
-        self._limits, self._written_bytes, self._now_s = limits, written_bytes, now_s
+        self._limits = limits
+        self._written_bytes = written_bytes
+        self._now_s = now_s
         self._written_bytes_max = written_bytes() + limits.burst_bytes
-        self._counted_s, self._work_bytes = now_s(), 0
+        self._counted_s = now_s()
+        self._work_bytes = 0
         self._work = RateMeter(RATE_WINDOW_S, self._counted_s)
 
     @property
@@ -64,7 +67,9 @@ class WriteBrakes:
     def __init__(
         self, limits: SenderLimits, written_bytes: Callable[[], int], now_s: Callable[[], float]
     ) -> None:
-        self._limits, self._written_bytes, self._now_s = limits, written_bytes, now_s
+        self._limits = limits
+        self._written_bytes = written_bytes
+        self._now_s = now_s
         self._brakes: dict[MemberId, WriteBrake] = {}
 
     @property

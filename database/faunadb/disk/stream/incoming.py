@@ -32,7 +32,8 @@ from faunadb.model.codec import FEATURE_LEVEL
 from faunadb.ports import Files, Identity
 from faunadb.raft.entries import SnapshotMeta
 
-INCOMING, PARTIAL = "incoming", "PARTIAL"
+INCOMING = "incoming"
+PARTIAL = "PARTIAL"
 _MAGIC = b"FaunaPRT"
 
 
@@ -70,7 +71,8 @@ class IncomingState:
     ) -> None:
         self._files, self._engines, self._identity = files, engines, identity
         self._describe = describe
-        self.checkpoint_bytes, self.supported_level = PACE_BYTES, FEATURE_LEVEL
+        self.checkpoint_bytes = PACE_BYTES
+        self.supported_level = FEATURE_LEVEL
         self.refused_bytes = self._session = self._index_min = self._synced_bytes = 0
         self.lacking_bytes = self.offered_bytes = self.received_bytes = 0
         self._engine: Engine | None = None
@@ -101,7 +103,9 @@ class IncomingState:
             raise Malformed("the snapshot belongs to another cluster or incarnation")
         if self._is_finished:
             raise Malformed("this member is still installing the previous snapshot")
-        self._session, self._index_min, self._is_used = self._session + 1, index_min, True
+        self._session = self._session + 1
+        self._index_min = index_min
+        self._is_used = True
         if self._engine is None:
             try:
                 self._reopen()
@@ -178,7 +182,9 @@ class IncomingState:
         if self._engine is not None:
             self._engine.close()
         self._engine = self._receiver = None
-        self._durable, self._is_finished, self.received_bytes = Position(), False, 0
+        self._durable = Position()
+        self._is_finished = False
+        self.received_bytes = 0
 
     def _check_session(self, session: int) -> None:
         if session != self._session or self._is_finished:

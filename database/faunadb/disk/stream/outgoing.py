@@ -59,9 +59,13 @@ class Transfer:
         index_min: int,
         to: MemberId,
     ) -> None:
-        self._state, self._log, self._limits, self._now_s = state, log, limits, now_s
+        self._state = state
+        self._log = log
+        self._limits = limits
+        self._now_s = now_s
         self.purpose, self.after, self.position, self._index_min = purpose, after, after, index_min
-        self.to, self.is_open = to, True
+        self.to = to
+        self.is_open = True
         self._opened_s = self._active_s = now_s()
         self.end_index: int | None = None
         self._unacknowledged = deque[int]()  # the work in each block that is in flight
@@ -122,7 +126,8 @@ class Transfer:
 
     def take_work(self) -> int:
         """Return the bytes of entries and pairs that the member has handled since the last call."""
-        work_bytes, self._work_bytes = self._work_bytes, 0
+        work_bytes = self._work_bytes
+        self._work_bytes = 0
         return work_bytes if self.position.restarts <= BRAKING_RESTARTS_MAX else 0
 
     def close(self) -> None:
@@ -141,8 +146,11 @@ class OutgoingTransfers:
         limits: SenderLimits,
         now_s: Callable[[], float],
     ) -> None:
-        self._state, self._recent, self._log_reader = state, recent, log_reader
-        self._limits, self._now_s = limits, now_s
+        self._state = state
+        self._recent = recent
+        self._log_reader = log_reader
+        self._limits = limits
+        self._now_s = now_s
         self._transfers: list[Transfer] = []
         self._interrupted = deque[tuple[int, float]](maxlen=INTERRUPTED_MAX)  # index, expiry
         self._reported: dict[MemberId, tuple[LogHold, float]] = {}  # with the time of the report

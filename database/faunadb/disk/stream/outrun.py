@@ -39,7 +39,8 @@ class OutrunWatch:
 
     def observe(self, block: Block, parked_bytes: int, now_s: float) -> None:
         """Take note of a block that has been written. Raises `CopyOutrun`."""
-        position, first = block.position, self._first
+        position = block.position
+        first = self._first
         if self._is_started and not block.after.is_started and position.restarts > RESTARTS_MAX:
             raise CopyOutrun(
                 f"the copy started again {position.restarts} times, and the members no longer had"
@@ -56,7 +57,8 @@ class OutrunWatch:
                 return
             if latest.applied > first.applied:
                 self._check(first, latest)
-        self._first, self._entries_bytes = latest, 0
+        self._first = latest
+        self._entries_bytes = 0
 
     def _check(self, first: _Sample, latest: _Sample) -> None:
         entry_bytes = self._entries_bytes / (latest.applied - first.applied)

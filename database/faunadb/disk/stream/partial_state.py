@@ -65,7 +65,9 @@ class PartialState:
     ) -> None:
         self._start_ts = start_ts
         self._is_hashed = is_hashed
-        self._writer, self._cursor, self.totals = writer, cursor, totals
+        self._writer = writer
+        self._cursor = cursor
+        self.totals = totals
         self.parked_bytes = 0
         self._puts: dict[bytes, bytes] = {}
 
@@ -115,7 +117,8 @@ class PartialState:
         return loaded[0] < self._cursor or keys.key_ts(loaded[0]) > self._start_ts
 
     def _flush(self) -> None:
-        pairs, self._puts = list(self._puts.items()), {}
+        pairs = list(self._puts.items())
+        self._puts = {}
         if any(key[:1] not in _WRITTEN_TYPES or len(key) > KEY_BYTES_MAX for key, _ in pairs):
             raise Malformed("an entry in a snapshot block writes an invalid key")
         # Only the record of a request that was applied twice can replace a pair.
@@ -134,7 +137,8 @@ class PartialState:
 
     def _parked_pairs(self, start: bytes, end: bytes) -> Iterator[Pair]:
         for kind in _WRITTEN_TYPES:
-            low, high = max(start, kind), min(end, keys.successor(kind))
+            low = max(start, kind)
+            high = min(end, keys.successor(kind))
             if low < high:
                 for key, value in self._writer.scan(_parked(low), _parked(high)):
                     yield kind + key[1:], value

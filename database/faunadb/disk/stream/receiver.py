@@ -55,8 +55,10 @@ class Receiver:
         is_hashed: bool = True,
     ) -> None:
         self._is_hashed = is_hashed
-        self._target, self.received = target, received
-        self.index_min, self._supported_level = index_min, supported_level
+        self._target = target
+        self.received = received
+        self.index_min = index_min
+        self._supported_level = supported_level
         self.record: StateMetadata | None = None
 
     def add(self, block: Block) -> None:
@@ -75,7 +77,8 @@ class Receiver:
             if block.metadata:
                 record = self._verified_record(block, received.totals)
                 writer.put_many([metadata_pair(record)])
-        self.received, self.record = received, record
+        self.received = received
+        self.record = record
 
     def _verified_record(self, block: Block, totals: StateMetadata) -> StateMetadata:
         if keys.digest(block.metadata) != block.metadata_digest:
@@ -107,7 +110,9 @@ class Receiver:
 
 def _write(writer: PairWriter, block: Block, last: Received, *, is_hashed: bool) -> Received:
     """Apply the entries of a block, and then add its pairs."""
-    after, position, entries = block.after, block.position, decode_records(block.entries)
+    after = block.after
+    position = block.position
+    entries = decode_records(block.entries)
     if entries and (entries[0].index, entries[-1].index) != (after.applied + 1, position.applied):
         raise Malformed(f"the entries of a snapshot block do not continue index {after.applied}")
     bounds = [*map(key_of, block.pairs), position.cursor]

@@ -74,7 +74,10 @@ class BlockRead:
     def __init__(
         self, engine: Engine, log: SourceLog, after: Position, index_min: int, limits: SenderLimits
     ) -> None:
-        self._log, self._after, self._index_min, self._limits = log, after, index_min, limits
+        self._log = log
+        self._after = after
+        self._index_min = index_min
+        self._limits = limits
         self.position, self.is_last = after, False
         self.entries_bytes = self.passed_bytes = 0
         with ExitStack() as stack:
@@ -121,7 +124,8 @@ class BlockRead:
             return block
 
     def _start(self) -> Position:
-        record, after = self._record, self._after
+        record = self._record
+        after = self._after
         return Position(
             start_ts=record.last_ts,
             applied=record.applied_index,

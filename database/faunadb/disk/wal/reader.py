@@ -94,7 +94,8 @@ def read_committed(
         return
     earlier = [at for at, header in enumerate(headers) if header.first_index < start]
     headers = headers[earlier[-1] if earlier else 0 :]
-    replay, first = _Replay(start, bytes_max), None
+    replay = _Replay(start, bytes_max)
+    first = None
     if shortcut and shortcut.after.index < start and headers[0].seq <= shortcut.frame.seq:
         first = shortcut.frame
         headers = [header for header in headers if header.seq >= first.seq]
@@ -199,9 +200,12 @@ def _frames(
 
     Returns whether the end was reached, which fails if the segment is compacted during the read.
     """
-    window, at, number = _Window(files, header), HEADER_BYTES, 0
+    window = _Window(files, header)
+    at = HEADER_BYTES
+    number = 0
     if first is not None and first.seq == header.seq:
-        at, number = first.offset, first.number
+        at = first.offset
+        number = first.number
     synced = watch and watch.frame_after(Index(sys.maxsize))  # the last synced frame
     while successor is None or at < successor.previous_end:
         frame = window.frame(at)
@@ -212,7 +216,8 @@ def _frames(
             return False
         if frame.kind is FrameKind.DATA:
             yield frame
-        at, number = at + frame.end - frame.offset, number + 1
+        at = at + frame.end - frame.offset
+        number = number + 1
     return True
 
 
@@ -225,7 +230,8 @@ class _Window:
 
     def __init__(self, files: Files, header: SegmentHeader) -> None:
         self._files, self._path, self._seed = files, segment_path(header.seq), crc_seed(header.salt)
-        self._start, self._block = 0, b""
+        self._start = 0
+        self._block = b""
 
     def frame(self, at: int) -> Frame | None:
         """Return the valid frame at offset `at`, or None. Its offsets are window-relative."""
@@ -289,7 +295,8 @@ class _Replay:
                 break
             taken.append(self._ready.popleft())
         self.ready_bytes -= sum(len(entry.raw) for entry in taken)
-        prev, self._prev = self._prev, taken[-1].id
+        prev = self._prev
+        self._prev = taken[-1].id
         return EntryBatch(prev, tuple(taken))
 
     def _apply(self, operation: Operation) -> bool:

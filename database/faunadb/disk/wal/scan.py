@@ -248,7 +248,8 @@ class _Replay:
                 f"segment {header.seq} starts at {header.first_index},"
                 f" but the log before it ends at {self.last_index}",
             )
-        self._operations, self._first_index = (), header.first_index
+        self._operations = ()
+        self._first_index = header.first_index
         self._last_frame_start = (HEADER_BYTES, 0)
         self._index_max = 0
 
@@ -371,16 +372,21 @@ class _SegmentScanner:
     """Reads the frames of one segment in order and passes them to a `_Replay`."""
 
     def __init__(self, replay: _Replay, header: SegmentHeader, file: File) -> None:
-        self.at, self.crc = HEADER_BYTES, 0
+        self.at = HEADER_BYTES
+        self.crc = 0
         self.size_bytes = file.size()
         self._number = 0
         self._mirror_expected = False
-        self._replay, self._header, self._file = replay, header, file
+        self._replay = replay
+        self._header = header
+        self._file = file
         self._ahead = memoryview(b"")  # read-ahead buffer that starts at offset `at`
         self._seed = crc_seed(header.salt)
 
     def skip_to(self, first: FrameStart) -> None:
-        self.at, self.crc, self._number = first.offset, first.previous_crc, first.number
+        self.at = first.offset
+        self.crc = first.previous_crc
+        self._number = first.number
         self._replay.skip_to(first)
 
     def scan_sealed(self, successor: SegmentHeader) -> None:
@@ -461,7 +467,8 @@ class _SegmentScanner:
 
     def _check_size(self) -> None:
         """Raise `Corrupt` if the file has shrunk, unless the log ends in its remaining part."""
-        rest, expected_bytes = self._ahead, self._header.size_bytes
+        rest = self._ahead
+        expected_bytes = self._header.size_bytes
         is_cut = len(rest) < FRAME_HEADER_BYTES or len(rest) < claimed_bytes(rest)
         if is_cut and self.size_bytes < expected_bytes:
             raise Corrupt(

@@ -150,7 +150,8 @@ class Wal:
         self._preallocated_name_lock = threading.Lock()
         self._sealed = list(start.sealed)
         self._preallocated_bytes = start.preallocated_bytes
-        self._hard_state, self._joined = start.hard_state, start.joined
+        self._hard_state = start.hard_state
+        self._joined = start.joined
         self._last_index = start.last_index
         self._seq = start.seq
         self._index_max = 0
@@ -284,7 +285,8 @@ class Wal:
         for write in writes:
             if isinstance(write, LogRestart):
                 operations.append(Restart(write.id))
-                self._last_index, self._joined = write.id.index, True
+                self._last_index = write.id.index
+                self._joined = True
                 continue
             if write.truncate_from is not None:
                 operations.append(Truncate(write.truncate_from))
@@ -293,7 +295,8 @@ class Wal:
                 first = write.entries[0].index
                 assert first == self._last_index + 1, f"{first} follows {self._last_index}"
                 operations.append(Append(write.entries))
-                self._last_index, self._joined = write.entries[-1].index, True
+                self._last_index = write.entries[-1].index
+                self._joined = True
             if write.hard_state is not None:
                 self._hard_state = write.hard_state
         return tuple(operations)
@@ -332,7 +335,8 @@ class Wal:
 
     def _open_next(self, first_index: int, length: int) -> File:
         """Write the next segment's header and rename it. The caller syncs the directory."""
-        end, crc = self._offset, self._crc
+        end = self._offset
+        crc = self._crc
         path, file, size = self._take_file(length, may_use_preallocated=True)
         self._seq += 1
         header = self._start_segment(
@@ -360,8 +364,11 @@ class Wal:
         """Reset the write position and the salt for segment `_seq`, and return its header."""
         salt = self._random_bytes(SALT_BYTES)
         self._seed = crc_seed(salt)
-        self._number, self._crc = 0, 0
-        self._offset, self._size, self._cache_dropped_to = HEADER_BYTES, size, 0
+        self._number = 0
+        self._crc = 0
+        self._offset = HEADER_BYTES
+        self._size = size
+        self._cache_dropped_to = 0
         return SegmentHeader(
             cluster_id=self._identity.cluster_id,
             member_id=self._identity.member_id,

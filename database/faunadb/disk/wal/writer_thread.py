@@ -46,10 +46,12 @@ class WalThread(Log):
         on_fatal: Callable[[BaseException], None],
         defer: Defer = call,
     ) -> None:
-        self._wal, self._defer = wal, defer
+        self._wal = wal
+        self._defer = defer
         self._submitted: list[Write | LogRestart] = []  # and not handed over yet
         self._call_soon_threadsafe = call_soon_threadsafe
-        self._persisted, self._on_fatal = persisted, on_fatal
+        self._persisted = persisted
+        self._on_fatal = on_fatal
         # None stops the thread. SimpleQueue is implemented in C and avoids the three locks that
         # waiting on a Condition takes.
         self._queue: SimpleQueue[Write | LogRestart | None] = SimpleQueue()
@@ -75,7 +77,8 @@ class WalThread(Log):
             self._defer(self._hand_over)
 
     def _hand_over(self) -> None:
-        writes, self._submitted = self._submitted, []
+        writes = self._submitted
+        self._submitted = []
         for write in writes:
             self._queue.put(write)
 

@@ -52,7 +52,8 @@ def authenticate(
     is_run_as = is_admin and scope.startswith(("@role/", *DOCUMENT_SCOPES))
     context = msgspec.structs.replace(base, role="server", roles=(), is_run_as=is_run_as)
     rt = Runtime(view, context, compiler, steps_left=steps)
-    rt.effect_limit, rt.effect_scope = READ, "authentication"
+    rt.effect_limit = READ
+    rt.effect_scope = "authentication"
     if secret is None:
         return _scope_context(rt, scope or "admin")
     if secret.coll == SystemCollection.TOKEN:
@@ -71,7 +72,8 @@ def authenticate(
 
 def roles_in(rt: Runtime) -> tuple[str, ...]:
     """Return the roles that the identity or the JWT of `rt.context` has in the view of `rt`."""
-    identity, payload = rt.context.identity, rt.context.payload
+    identity = rt.context.identity
+    payload = rt.context.payload
     try:
         if identity is not None:
             return _member_roles(rt, identity)

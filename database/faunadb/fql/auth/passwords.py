@@ -19,7 +19,9 @@ from faunadb.model.values import replace_surrogates
 
 SALT_BYTES = 16
 WRONG_PASSWORDS_MAX = 5  # in one request, so that a limit on requests also limits guesses
-_MEMORY_KIB, _ITERATIONS, _LANES = 19 * 1024, 2, 1
+_MEMORY_KIB = 19 * 1024
+_ITERATIONS = 2
+_LANES = 1
 _CURRENT_PREFIX = f"$argon2id$v=19$m={_MEMORY_KIB},t={_ITERATIONS},p={_LANES}$"
 BCRYPT_COST_MAX = 14  # about a second for each check; Fauna used 5
 _BCRYPT_PASSWORD_BYTES_MAX = 72  # The algorithm ignores the rest.

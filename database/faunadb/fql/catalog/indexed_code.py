@@ -24,7 +24,8 @@ _ELEMENT_METHODS = frozenset({"at", "first", "firstWhere", "last", "lastWhere"})
 _SUBSET_METHODS = frozenset(
     {"distinct", "drop", "filter", "order", "reverse", "take", "toArray", "toSet", "where"}
 )
-_DOCUMENT, _FQL = "document", "FQL"
+_DOCUMENT = "document"
+_FQL = "FQL"
 
 # The things that an expression may evaluate to, as far as they matter here: `_DOCUMENT`, `_FQL`, a
 # `_Closure`, or a dict with the members of an object or an array. Any other value is left out.
@@ -81,12 +82,15 @@ class _Analysis:
     ) -> None:
         self.found: set[str] = set()
         self._rt = rt
-        self._computed, self._collections, self._functions = computed, collections, functions
+        self._computed = computed
+        self._collections = collections
+        self._functions = functions
         self._calls = self._depth = 0
 
     def enter(self, closure: _Closure, arguments: Sequence[_Values]) -> _Values:
         """Analyse the body of a lambda. The missing arguments are unknown values."""
-        code, scope = closure.code, dict(closure.scope)
+        code = closure.code
+        scope = dict(closure.scope)
         names = [_THIS]
         if isinstance(code, nodes.Lambda):
             names = [parameter.name for parameter in code.parameters]

@@ -100,7 +100,8 @@ class NullComparisons:
     def _can_both_be_null(self, left: nodes.Expr, right: nodes.Expr, scope: _Scope) -> bool:
         if isinstance(left, nodes.Literal) or isinstance(right, nodes.Literal):
             return False
-        one, other = self._shape(left, scope), self._shape(right, scope)
+        one = self._shape(left, scope)
+        other = self._shape(right, scope)
         if one.is_argument and other.is_argument:  # As in `old.owner == new.owner`.
             return False
         return one.absence + other.absence >= Absence.DANGLING + Absence.NULL
@@ -159,7 +160,8 @@ class NullComparisons:
         can_skip = False  # Whether a `?.` can end the chain with null.
         for link in links:
             if isinstance(link, nodes.Bang):
-                shape, can_skip = shape._replace(absence=Absence.NEVER), False
+                shape = shape._replace(absence=Absence.NEVER)
+                can_skip = False
                 continue
             can_skip |= link.optional and bool(shape.absence) and shape.source not in scope.present
             source = shape.source + unparse(link).removeprefix("?")

@@ -39,7 +39,8 @@ def shortens_history(before: Fields, after: Fields) -> bool:
 
 def shortens_ttl(before: Fields, after: Fields) -> bool:
     """Return whether a change to a collection's definition adds or lowers `ttl_days`."""
-    old, new = before.get("ttl_days"), after.get("ttl_days")
+    old = before.get("ttl_days")
+    new = after.get("ttl_days")
     return new is not None and (old is None or new < old)
 
 

@@ -288,7 +288,8 @@ def write(
         rt.changed.add(("definition", doc.id))
     found = rt.view.catalog.put_definition(doc.coll, doc.id, stored, steps)
     rt.previous_definitions.setdefault((doc.coll, doc.id), old)
-    rt.redefined[doc.coll, doc.id], rt.definition_site = found, None
+    rt.redefined[doc.coll, doc.id] = found
+    rt.definition_site = None
     record_write(rt)
 
 

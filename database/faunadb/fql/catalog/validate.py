@@ -76,7 +76,8 @@ def check_collection_code(rt: Runtime, data: Fields, before: Fields) -> list[Con
     """Reject code that a user-defined role adds to a collection, as it runs with other roles."""
     if rt.context.role:
         return []
-    code, old_code = _collection_code(data), _collection_code(before)
+    code = _collection_code(data)
+    old_code = _collection_code(before)
     text = "Only an admin or server secret can add or change computed fields and check constraints."
     return [
         (((field,),), text)
@@ -199,7 +200,8 @@ def _privilege_failures(
     for action, allowed in actions.items():
         if not isinstance(allowed, str):
             continue
-        item_path, source = (*path, action), f"*{action}*"
+        item_path = (*path, action)
+        source = f"*{action}*"
         if action == "call":
             yield from non_null(parse_failure(parse_new_lambda, allowed, item_path, source))
         else:

@@ -192,7 +192,8 @@ def _check_indexes(indexes: Fields) -> Iterator[ConstraintFailure]:
     for name, index in indexes.items():
         path = ("indexes", name)
         yield from non_null(index_failure(name))
-        terms, values = index.get("terms", []), index.get("values", [])
+        terms = index.get("terms", [])
+        values = index.get("values", [])
         if "text" in index or "language" in index:
             yield from _check_text_index(index, path)
         elif "terms" not in index and "values" not in index and not index.get("aggregates"):
@@ -330,7 +331,8 @@ def _check_constraints(constraints: list[Fields]) -> Iterator[ConstraintFailure]
     uniques: set[frozenset[Any]] = set()
     for position, item in enumerate(constraints):
         if "check" in item:
-            name, body = item["check"]["name"], item["check"]["body"]
+            name = item["check"]["name"]
+            body = item["check"]["body"]
             path = ("constraints", position, "check")
             yield from non_null(
                 identifier(name, (*path, "name")),

@@ -256,7 +256,8 @@ def _arity_problems(data: dict[str, Any], _: None) -> Iterator[Problem]:
     """Check that a function's signature has one type for each parameter, as FSL requires."""
     if "signature" not in data:
         return
-    body, signature = parse_lambda(data["body"]), parse_type(data["signature"])
+    body = parse_lambda(data["body"])
+    signature = parse_type(data["signature"])
     if (
         isinstance(body, Lambda)
         and isinstance(signature, TypeFunction)

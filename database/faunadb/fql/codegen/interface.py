@@ -107,12 +107,14 @@ def _checked_queries(
     types: SchemaTypes, files: Files
 ) -> tuple[list[tuple[nodes.Function, str]], list[str]]:
     """Return each query with the text of its file, and warnings. Raises `InvalidSchemaFiles`."""
-    queries, problems = [], []
+    queries = []
+    problems = []
     warnings = []
     owners = dict.fromkeys(types.schema.names, "the schema")
     for name, text in sorted(files.items()):
         try:
-            items, errors = parse_queries(text), []
+            items = parse_queries(text)
+            errors = []
         except InvalidQuery as error:
             items, errors = [], list(error.diagnostics)
         for item in items:
@@ -184,7 +186,8 @@ class _Describer:
         ]
 
     def function(self, item: nodes.Function) -> Call:
-        name, parameters = item.name.text, self._parameters(item)
+        name = item.name.text
+        parameters = self._parameters(item)
         definition = self._types.function(name)
         found = ANY if definition is None else self._types.function_result(definition)
         commas = [", "] * (len(parameters) - 1)
@@ -193,7 +196,8 @@ class _Describer:
 
     def query(self, item: nodes.Function, file: str) -> Call:
         """Describe a query. Its block starts with its name and a `let` for each parameter."""
-        types, fragments = self._types, ["{ " + name_comment(item.name.text)]
+        types = self._types
+        fragments = ["{ " + name_comment(item.name.text)]
         for argument, is_variadic in _arguments(item):
             annotation = ""
             if argument.type is not None:  # The server then checks the body with the same type.

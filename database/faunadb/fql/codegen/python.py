@@ -119,19 +119,22 @@ class _Module:
         self._arguments = _Types(exports, references, self.parts, is_argument=True)
 
     def add_document(self, coll: Collection) -> None:
-        exports, name = self._exports, coll.name
+        exports = self._exports
+        name = coll.name
         self._results.define(self._fields[name], coll.read, name)
         document = f"fauna.Document[{self._fields[name]}, {_coll_and_id(name)}]"
         self.parts.append(f"{exports.own[name]}: typing.TypeAlias = {document}\n")
 
     def add_writes(self, coll: Collection) -> None:
-        exports, name = self._exports, coll.name
+        exports = self._exports
+        name = coll.name
         self._arguments.define(exports.created[name], coll.created, f"{name}Create")
         self._arguments.define(exports.updated[name], coll.updated, f"{name}Update")
 
     def add_call(self, call: Call) -> None:
         names = Scope(_is_reserved_parameter).claim_all(one.name for one in call.parameters)
-        prefix, parameters = pascal_case(call.name), []
+        prefix = pascal_case(call.name)
+        parameters = []
         for name, one in zip(names, call.parameters, strict=True):
             annotation = self._arguments.text(one.type, prefix + pascal_case(one.name))
             parameters.append(f"{'*' * one.is_variadic}{name}: {annotation}")
@@ -146,7 +149,8 @@ def _body(call: Call, names: list[str]) -> str:
     """Return the statements of a call. They use no built-in, because a parameter may hide it."""
     if call.spreads:
         values = ", ".join([*names[:-1], f"*{names[-1]}"])
-        start, end = _literal(call.fragments[0]), _literal(call.fragments[-1])
+        start = _literal(call.fragments[0])
+        end = _literal(call.fragments[-1])
         return f"    return _spread({start}, [{values}], {end})\n"
     first, *others = [fragment.replace("${", "$${") for fragment in call.fragments]
     text = first + "".join(f"${{{name}}}{rest}" for name, rest in zip(names, others, strict=True))

@@ -282,7 +282,8 @@ def _widened(types: SchemaTypes, declared: Type, found: Type) -> Type:
     """Return `declared`, extended by the values of `found` that it certainly excludes."""
     if isinstance(declared, Unknown) or isinstance(found, Unknown) or found == NEVER:
         return declared
-    parts, others = list(members(declared)), []
+    parts = list(members(declared))
+    others = []
     for one in members(found):
         fitting = [
             position

@@ -75,7 +75,8 @@ _ARGUMENT_SCALARS = _RESULT_SCALARS | {
 
 def render_typescript(interface: Interface) -> str:
     exports = Exports(interface, is_reserved)
-    results, arguments = _Types(exports, is_argument=False), _Types(exports, is_argument=True)
+    results = _Types(exports, is_argument=False)
+    arguments = _Types(exports, is_argument=True)
     parts = [_collection(coll, exports, results, arguments) for coll in interface.collections]
     parts += [_call(call, exports, results, arguments) for call in interface.calls]
     return "\n".join([_HEADER, _IMPORT if parts else "export {};\n", *parts])
@@ -128,7 +129,8 @@ class _Types:
         return ["unknown"]
 
     def _object(self, type_: Record) -> str:
-        lines, values = [], []
+        lines = []
+        values = []
         for name, part in type_.fields:
             is_optional = name in type_.defaulted
             options = self._options(part)
@@ -178,7 +180,8 @@ def _call(call: Call, exports: Exports, results: _Types, arguments: _Types) -> s
     fragments = json.dumps(call.fragments)
     lines = [f"return new fauna.Query({fragments}, [{', '.join(names)}]);"]
     if call.spreads:
-        start, end = json.dumps(call.fragments[0]), json.dumps(call.fragments[-1])
+        start = json.dumps(call.fragments[0])
+        end = json.dumps(call.fragments[-1])
         lines = [
             f"const $values: unknown[] = [{', '.join([*names[:-1], f'...{names[-1]}'])}];",
             'const $commas = $values.slice(1).map(() => ", ");',

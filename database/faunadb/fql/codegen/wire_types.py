@@ -158,7 +158,8 @@ def _stored(declared: Type) -> Type:
 
 def _with_implied_objects(given: Record) -> Record:
     """Make each object optional that requires no field, because `create` then fills it in."""
-    fields, omittable = dict(given.fields), set(given.defaulted)
+    fields = dict(given.fields)
+    omittable = set(given.defaulted)
     for name, part in given.fields:
         if isinstance(part, Record):
             fields[name] = inner = _with_implied_objects(part)

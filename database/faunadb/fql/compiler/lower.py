@@ -264,7 +264,8 @@ def _at(node: At, scope: Scope) -> Code:
             at = at_time(rt, value)
         except QueryError as error:
             raise with_site(error, site) from None
-        saved, rt.at = rt.at, at
+        saved = rt.at
+        rt.at = at
         try:
             return body(rt, frame)
         finally:
@@ -720,7 +721,8 @@ _LINKS: dict[type, Callable[[Code, _Receiver, Any, Scope], Code]] = {
 
 
 def _unary(node: Unary, scope: Scope) -> Code:
-    code, operator = lower(node.operand, scope), node.operator
+    code = lower(node.operand, scope)
+    operator = node.operator
     nulls, site = scope.origins_of(node.operand), scope.site(node.operator_span)
 
     def run(rt: Runtime, frame: Frame) -> Any:
@@ -736,7 +738,8 @@ def _unary(node: Unary, scope: Scope) -> Code:
 
 
 def _binary(node: Binary, scope: Scope) -> Code:
-    first, second = lower(node.left, scope), lower(node.right, scope)
+    first = lower(node.left, scope)
+    second = lower(node.right, scope)
     sites = scope.site(node.operator_span), scope.site(node.right.span)
     return lower_binary(node.operator, first, second, scope.origins_of(node.left), sites)
 

@@ -98,7 +98,8 @@ def _minus(left: Code, right: Code, slow: Operator) -> Code:
 
 def _equals(left: Code, right: Code, slow: Operator) -> Code:
     def run(rt: Runtime, frame: Frame) -> Any:
-        a, b = left(rt, frame), right(rt, frame)
+        a = left(rt, frame)
+        b = right(rt, frame)
         kind = type(a)
         if kind is type(b) and (kind is int or (kind is str and len(a) < COMPARED_CHARS_PER_STEP)):
             return a == b
@@ -109,7 +110,8 @@ def _equals(left: Code, right: Code, slow: Operator) -> Code:
 
 def _less(left: Code, right: Code, slow: Operator) -> Code:
     def run(rt: Runtime, frame: Frame) -> Any:
-        a, b = left(rt, frame), right(rt, frame)
+        a = left(rt, frame)
+        b = right(rt, frame)
         return a < b if type(a) is int and type(b) is int else slow(rt, a, b)
 
     return run
@@ -117,7 +119,8 @@ def _less(left: Code, right: Code, slow: Operator) -> Code:
 
 def _greater(left: Code, right: Code, slow: Operator) -> Code:
     def run(rt: Runtime, frame: Frame) -> Any:
-        a, b = left(rt, frame), right(rt, frame)
+        a = left(rt, frame)
+        b = right(rt, frame)
         return a > b if type(a) is int and type(b) is int else slow(rt, a, b)
 
     return run
@@ -125,7 +128,8 @@ def _greater(left: Code, right: Code, slow: Operator) -> Code:
 
 def _differs(left: Code, right: Code, slow: Operator) -> Code:
     def run(rt: Runtime, frame: Frame) -> Any:
-        a, b = left(rt, frame), right(rt, frame)
+        a = left(rt, frame)
+        b = right(rt, frame)
         kind = type(a)
         if kind is type(b) and (kind is int or (kind is str and len(a) < COMPARED_CHARS_PER_STEP)):
             return a != b
@@ -136,7 +140,8 @@ def _differs(left: Code, right: Code, slow: Operator) -> Code:
 
 def _at_most(left: Code, right: Code, slow: Operator) -> Code:
     def run(rt: Runtime, frame: Frame) -> Any:
-        a, b = left(rt, frame), right(rt, frame)
+        a = left(rt, frame)
+        b = right(rt, frame)
         return a <= b if type(a) is int and type(b) is int else slow(rt, a, b)
 
     return run
@@ -144,7 +149,8 @@ def _at_most(left: Code, right: Code, slow: Operator) -> Code:
 
 def _at_least(left: Code, right: Code, slow: Operator) -> Code:
     def run(rt: Runtime, frame: Frame) -> Any:
-        a, b = left(rt, frame), right(rt, frame)
+        a = left(rt, frame)
+        b = right(rt, frame)
         return a >= b if type(a) is int and type(b) is int else slow(rt, a, b)
 
     return run

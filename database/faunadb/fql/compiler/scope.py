@@ -96,7 +96,8 @@ class Scope:
 
     def take_call(self) -> Site | None:
         """Return and clear the site of the call whose argument is being lowered."""
-        call, self.call = self.call, None
+        call = self.call
+        self.call = None
         return call
 
 

@@ -94,9 +94,12 @@ def default_value(rt: Runtime, code: StoredCode, path: Path) -> Any:
 
     Raises `constraint_failure` if the evaluation fails or the result cannot be stored.
     """
-    limit, place, context = rt.effect_limit, rt.effect_scope, rt.context
+    limit = rt.effect_limit
+    place = rt.effect_scope
+    context = rt.context
     rt.context = context.child(role="", roles=(), identity=None, token=None)
-    rt.effect_limit, rt.effect_scope = min(rt.effect_limit, OBSERVATION), "default values"
+    rt.effect_limit = min(rt.effect_limit, OBSERVATION)
+    rt.effect_scope = "default values"
     try:
         value = rt.call(code.compiled(rt.compiler.expression), [])
         return to_stored(rt, value, path)
@@ -108,4 +111,6 @@ def default_value(rt: Runtime, code: StoredCode, path: Path) -> Any:
         message = f"Default field evaluation failed.\n{reason}"
         raise constraint_error("create", "document", [((path,), message)]) from None
     finally:
-        rt.effect_limit, rt.effect_scope, rt.context = limit, place, context
+        rt.effect_limit = limit
+        rt.effect_scope = place
+        rt.context = context

@@ -366,8 +366,10 @@ def check_constraints(
     """
     context = as_role(rt.context, "server").with_cap()
     failures: list[ConstraintFailure] = []
-    limit, place = rt.effect_limit, rt.effect_scope
-    rt.effect_limit, rt.effect_scope = READ, "check constraints"
+    limit = rt.effect_limit
+    place = rt.effect_scope
+    rt.effect_limit = READ
+    rt.effect_scope = "check constraints"
     try:
         for name, code in write_plan(rt, definition).constraints:
             result = rt.run_as(context, rt.call, code.compiled(rt.compiler.function), [doc])
@@ -381,7 +383,8 @@ def check_constraints(
                 )
                 failures.append(((), text))
     finally:
-        rt.effect_limit, rt.effect_scope = limit, place
+        rt.effect_limit = limit
+        rt.effect_scope = place
     if failures:
         raise constraint_error(action, subject, failures)
 

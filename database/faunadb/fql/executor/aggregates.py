@@ -129,9 +129,11 @@ class _Minimum(Accumulator):
 
     def add(self, rt: Runtime, groups: Sequence[int], values: Column) -> None:
         rt.charge(len(values))
-        bests, beats = self._best, self.beats
+        bests = self._best
+        beats = self.beats
         for group, value in zip(groups, values, strict=True):
-            best, kind = bests.get(group), type(value)
+            best = bests.get(group)
+            kind = type(value)
             if kind is type(best) and kind in _ORDERED_TYPES:
                 if beats(best, value) or (value == best and (kind is not float or value)):
                     continue
@@ -199,7 +201,8 @@ class _Groups:
     """Numbers the groups in the order in which their keys first appear."""
 
     def __init__(self, function: Any, group_steps: int) -> None:
-        self._function, self._group_steps = function, group_steps
+        self._function = function
+        self._group_steps = group_steps
         self.by_sort_key: dict[Any, tuple[int, Any]] = {}  # The number and the key of each group.
         self._by_plain_key: dict[Any, int] = {}
 

@@ -175,10 +175,16 @@ class BlockScan:
         after: Any,
         role: Sequence[Stage] = (),
     ) -> None:
-        self._scan, self._blocks, self._stages, self._role = scan, blocks, stages, role
-        self._doc_at, self._is_index = doc_at, type(scan) is IndexScan
+        self._scan = scan
+        self._blocks = blocks
+        self._stages = stages
+        self._role = role
+        self._doc_at = doc_at
+        self._is_index = type(scan) is IndexScan
         self._counted = False
-        self._after, self.row_count, self.is_finished = after, 0, False
+        self._after = after
+        self.row_count = 0
+        self.is_finished = False
         self._last: RowBlock | None = None  # The block of the last row that was read.
         self.rows_max: int | None = None
 
@@ -199,7 +205,8 @@ class BlockScan:
     def elements(self, rt: Runtime) -> Iterator[tuple[Any, Any]]:
         """Yield each element and its position."""
         for block, found in self._evaluated(rt):
-            first, element = self.row_count, self._elements_of(rt, block, found)
+            first = self.row_count
+            element = self._elements_of(rt, block, found)
             for number, place in enumerate((*found.places, len(block))):
                 left = None if self.rows_max is None else self.rows_max - first
                 if left is not None and bisect_left(found.readable, place) >= left:
@@ -212,7 +219,9 @@ class BlockScan:
     def _elements_of(
         self, rt: Runtime, block: RowBlock, found: _Evaluated
     ) -> Callable[[int], tuple[Any, Any]]:
-        scan, at, is_index = self._scan, self._doc_at, self._is_index
+        scan = self._scan
+        at = self._doc_at
+        is_index = self._is_index
         author = scan.reader if is_index else rt.context
 
         def element(number: int) -> tuple[Any, Any]:
@@ -222,7 +231,8 @@ class BlockScan:
                 return found.values[number], position
             doc = Doc(scan.coll, doc_id, at, author, scan, self._counted, row, values)
             if self._role:  # The decision holds for this version only, as that of `may_read` does.
-                document, doc.scan = scan.load(rt, doc), None
+                document = scan.load(rt, doc)
+                doc.scan = None
                 doc.read_decision = (
                     None if document is None else (scan.reader.roles, document, True)
                 )
@@ -252,7 +262,8 @@ class BlockScan:
                     return
                 saved = rt.steps_left, rt.checkpoint, rt.refill
                 rt.refill = None
-                rt.steps_left, rt.checkpoint = min(rt.steps_left, len(block) * ROW_STEPS_MAX), 0
+                rt.steps_left = min(rt.steps_left, len(block) * ROW_STEPS_MAX)
+                rt.checkpoint = 0
                 try:
                     found = rt.run_as(self._scan.reader, self._evaluate, rt, block)
                 except (QueryError, OverBudget, Malformed):
@@ -278,7 +289,8 @@ class BlockScan:
     def _evaluate(self, rt: Runtime, block: RowBlock) -> _Evaluated:
         before = rt.steps_left
         places = list(range(len(block)))
-        field, columns = partial(self._scan.column, block), []
+        field = partial(self._scan.column, block)
+        columns = []
         if self._role:
             places = as_predicate(rt, self._readable, rt, field, places)
         readable = places
@@ -290,10 +302,8 @@ class BlockScan:
             column = evaluator(places if values is None else values)
             if kind == "where":
                 keep = predicate_results(column)
-                places, values = (
-                    list(compress(places, keep)),
-                    values and list(compress(values, keep)),
-                )
+                places = list(compress(places, keep))
+                values = values and list(compress(values, keep))
             elif kind == "map":
                 values = column.values
             else:
@@ -345,7 +355,8 @@ def batches(
     count = 0
     if (scan := block_scan(rt, source, after, stages)) is not None:
         for size, found, element in scan.batches(rt):
-            count, results = count + size, iter(found)
+            count = count + size
+            results = iter(found)
             columns = [
                 [element(n)[0] for n in range(size)] if function is None else next(results)
                 for function in functions

@@ -148,7 +148,10 @@ class ColumnEvaluator:
     def __init__(
         self, rt: Runtime, function: Lambda, field: FieldReader | None, at: int | None
     ) -> None:
-        self._rt, self._function, self._field, self._at = rt, function, field, at
+        self._rt = rt
+        self._function = function
+        self._field = field
+        self._at = at
 
     def __call__(self, arguments: list[Any]) -> Column:
         code = self._function.code
@@ -191,7 +194,8 @@ class ColumnEvaluator:
         return list(zip(*columns, strict=True)) if columns else [()] * len(rows)
 
     def _constant_call(self, term: Opaque, count: int) -> Column:
-        rt, time = self._rt, _literal_time(term)
+        rt = self._rt
+        time = _literal_time(term)
         before = rt.steps_left
         if time is None:
             value = STATICS["Query"]["identity"](rt, MODULES["Query"], ())
@@ -269,7 +273,8 @@ class ColumnEvaluator:
                 undecided = [value is None for value in column.values]
                 for place, value in zip(places, column.values, strict=True):
                     results[place] = value
-            places, rows = list(compress(places, undecided)), list(compress(rows, undecided))
+            places = list(compress(places, undecided))
+            rows = list(compress(rows, undecided))
         if name == "??":
             return _column(results)
         for place in places:
@@ -297,7 +302,8 @@ class ColumnEvaluator:
 
     def _search(self, name: str, receivers: Column, wanted: Column) -> list[bool] | None:
         """Return the results of a search that Python can do, with the steps of the built-in."""
-        values, rt = receivers.values, self._rt
+        values = receivers.values
+        rt = self._rt
         if receivers.kinds == wanted.kinds == {str} and name in _STRING_TESTS:
             steps = _sum_of_parts(values, STEP_BYTES) if name == "includes" else 0
             rt.charge(len(values) + steps + _sum_of_parts(wanted.values, STEP_BYTES))

@@ -85,7 +85,9 @@ def index_field_evaluator(
                 schema, collections={**schema.collections, coll.id: coll}
             )
         rt = Runtime(_NoReadView(seen), Context(), compiler, steps_left=steps_max)
-        rt.effect_limit, rt.effect_scope, rt.computing = READ, "computed fields", 1
+        rt.effect_limit = READ
+        rt.effect_scope = "computed fields"
+        rt.computing = 1
         doc = Doc(coll.id, document.id)
         doc.version, doc.epoch = _with_timestamp(document, now_us), rt.epoch
         try:

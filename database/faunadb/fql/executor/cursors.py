@@ -219,7 +219,8 @@ def decode_cursor(rt: Runtime, text: str, kind: str = "page") -> DecodedCursor:
     ):  # fmt: skip
         raise invalid_cursor()
     if time is not None:
-        position, tree = resolved(position, time), resolved(tree, time)
+        position = resolved(position, time)
+        tree = resolved(tree, time)
         snapshot = time.micros if kind == "events" else snapshot
     authors = CursorAuthors(rt, Issuer(*issuer))
     decoder = _Decoder(rt, authors)
@@ -335,7 +336,10 @@ class _Names(NamedTuple):
 
 @memoized(code_bytes)
 def _names_in(text: str) -> _Names:
-    names, fields, literals, computes_name = set[str](), set[str](), set[str](), False
+    names = set[str]()
+    fields = set[str]()
+    literals = set[str]()
+    computes_name = False
     for node, reads_argument in _walk_function(parse_closure(text)):
         if isinstance(node, nodes.Literal) and type(node.value) is str:
             literals.add(node.value)
@@ -398,7 +402,8 @@ def _encode(rt: Runtime, value: Any) -> Any:
         case Id():
             return str(value.value)
         case Doc():
-            at, author = _encode(rt, value.at), encode_author(rt, value.author)
+            at = _encode(rt, value.at)
+            author = encode_author(rt, value.author)
             stored_id = [] if value.stored_as is None else [value.stored_as.id]
             return ["d", value.coll, value.id, value.name, at, value.cause, author, *stored_id]
         case Module():
@@ -453,7 +458,8 @@ class _Decoder:
     """Converts the encoded values of one cursor to run-time values."""
 
     def __init__(self, rt: Runtime, authors: CursorAuthors) -> None:
-        self._rt, self._author = rt, authors.decode
+        self._rt = rt
+        self._author = authors.decode
         self.functions: list[tuple[str, list[Any]]] = []  # with their encoded captured values
         self.collections: set[int] = set()  # of the sets and documents
 
@@ -562,7 +568,8 @@ def freeze_order(rt: Runtime, source: SetValue) -> SetValue:
 
 def freeze_order_at(rt: Runtime, source: SetValue, at: int) -> SetValue:
     """Return the result of `freeze_order` as of the timestamp `at`."""
-    saved, rt.base_at = rt.base_at, at
+    saved = rt.base_at
+    rt.base_at = at
     try:
         return freeze_order(rt, source)
     finally:

@@ -183,7 +183,8 @@ class Hints:
     def on_missing_index(self, source: SetValue, coll: str, definition: str, site: Site) -> None:
         """Suggest an index for `source`, unless its sort has already suggested a better one."""
         if source is not self._suggested:
-            self._suggested, self._missing = source, (coll, definition)
+            self._suggested = source
+            self._missing = (coll, definition)
             text = f"This read can use an index if collection {coll} has `{definition}`."
             self._add("missing_index", text, site)
 

@@ -142,7 +142,8 @@ def _stored(rt: Runtime, value: Any, ts: int | None) -> Any:
     This skips the run-time values that `all_fields` would build, and charges the same steps for
     converting a nested container.
     """
-    result, is_object = value, type(value) is dict
+    result = value
+    is_object = type(value) is dict
     if _PLAIN_STORED.issuperset(map(type, value.values() if is_object else value)):
         return result
     for key, item in value.items() if is_object else enumerate(value):

@@ -124,7 +124,8 @@ def _paginate_where(rt: Runtime, source: WhereSet, size: int, after: Any) -> Pag
 
     The batch of a plan reaches further than that of a scan, so only a scan may fail the page.
     """
-    planned, logged = rt.planner.filtered(rt, source), len(rt.log)
+    planned = rt.planner.filtered(rt, source)
+    logged = len(rt.log)
     if planned is not source:
         try:
             return page(rt, planned, size, after)
@@ -144,7 +145,8 @@ def _paginate_where(rt: Runtime, source: WhereSet, size: int, after: Any) -> Pag
                 scan.rows_max = scan.row_count + _where_batch(step, scan.row_count)[0]
         if scan.is_finished:
             return items, None
-        after, (left, step) = scan.position, _where_batch(step, scan.row_count)
+        after = scan.position
+        (left, step) = _where_batch(step, scan.row_count)
     for value, position in source.source.elements(rt, after):
         if left == 0:
             if len(items) == size:
@@ -164,7 +166,8 @@ def _paginate_where(rt: Runtime, source: WhereSet, size: int, after: Any) -> Pag
 def _where_batch(step: int, count: int) -> tuple[int, int]:
     """Return the rest and the size of the batch after `count` elements. The first has `step`."""
     while count > step:
-        count, step = count - step, min(step * 4, ELEMENTS_MAX)
+        count = count - step
+        step = min(step * 4, ELEMENTS_MAX)
     return step - count, step
 
 
@@ -221,7 +224,8 @@ def _paginate_flat_map(rt: Runtime, source: FlatMapSet, size: int, after: Any) -
         items += more
         if next_after is not None:
             return items, [outer, next_after]
-        outer, inner = position, None
+        outer = position
+        inner = None
     return items, None
 
 

@@ -99,7 +99,8 @@ def uncovered_scan(rt: Runtime, reader: Context, coll: int, at: int | None) -> "
 
 def count_rows(rt: Runtime, reader: Context, blocks: Iterator[int], row_steps: int) -> int:
     """Return the total size of `blocks`, and charge `row_steps` for each of their rows."""
-    total, counted = 0, counts_reads(rt, reader)
+    total = 0
+    counted = counts_reads(rt, reader)
     for count in blocks:
         total += count
         rt.reads += count
@@ -116,7 +117,9 @@ class _Scan:
 
     def __init__(self, rt: Runtime, reader: Context, coll: int, at: int | None) -> None:
         self.epoch, self.at = rt.epoch, at
-        self.reader, self.coll, self._base_at = reader, coll, rt.base_at
+        self.reader = reader
+        self.coll = coll
+        self._base_at = rt.base_at
         self._slots: dict[str, int] = {}  # The position in `Doc.values` of each name used so far.
 
     def is_current(self, rt: Runtime) -> bool:
@@ -177,7 +180,9 @@ class CollectionScan(_Scan):
 
     def elements(self, rt: Runtime, doc_at: int | None) -> Iterator[tuple[Doc, int]]:
         """Yield each document, which retains the read time `doc_at`, and its ID."""
-        coll, view, counted = self.coll, rt.view, counts_reads(rt, self.reader)
+        coll = self.coll
+        view = rt.view
+        counted = counts_reads(rt, self.reader)
         for doc_id, row in self._rows:
             rt.steps_left -= ROW_STEPS
             if rt.steps_left < rt.checkpoint:
@@ -199,7 +204,8 @@ class CollectionScan(_Scan):
     def _find_slot(self, name: str) -> int:
         if self._loaded_count < WHOLE_DOCUMENTS_MAX or len(self._names) >= SELECTED_FIELDS_MAX:
             return _IN_DOCUMENT
-        self._names, self._decode = (*self._names, name), None
+        self._names = (*self._names, name)
+        self._decode = None
         return len(self._names) - 1
 
     def _decode_values(self, doc: Doc) -> Sequence[Value]:
@@ -224,7 +230,8 @@ class IndexScan(_Scan):
         terms: Sequence[Value],
     ) -> None:
         super().__init__(rt, reader, coll, at)
-        self._index, self._terms = index, terms
+        self._index = index
+        self._terms = terms
         self._exact_terms = _EXACT_TERMS_AFTER_WRITE if rt.writes else _EXACT_TERMS
         self._rows: DocumentRows | None = None  # It decodes the rows that a block has read.
 
@@ -232,7 +239,9 @@ class IndexScan(_Scan):
         self, rt: Runtime, rows: Iterable[tuple[int, list[Any]]], doc_at: int | None
     ) -> Iterator[tuple[Doc, list[Any]]]:
         """Yield each document, which retains the read time `doc_at`, and its position."""
-        coll, view, reader = self.coll, rt.view, self.reader
+        coll = self.coll
+        view = rt.view
+        reader = self.reader
         counted = counts_reads(rt, reader)
         for doc_id, values in rows:
             rt.steps_left -= INDEX_ROW_STEPS
@@ -255,7 +264,9 @@ class IndexScan(_Scan):
         self, rt: Runtime, rows: IndexRows, doc_at: int | None, count: int
     ) -> list[tuple[Doc, list[Any]]]:
         """Return the first `count` results of `elements`, which are read in blocks."""
-        coll, reader, found = self.coll, self.reader, list[tuple[Doc, list[Any]]]()
+        coll = self.coll
+        reader = self.reader
+        found = list[tuple[Doc, list[Any]]]()
         counted = counts_reads(rt, reader)
         for ids, covered in rows.first(count):
             rt.charge(len(ids) * INDEX_ROW_STEPS)
@@ -283,7 +294,8 @@ class IndexScan(_Scan):
         self, rt: Runtime, docs: Sequence[Doc], names: Sequence[str]
     ) -> list[list[Any]] | None:
         """Return the result of `field` for each of the stored fields `names` and each document."""
-        slots, count = list(map(self._find_slot, names)), len(self._index.values)
+        slots = list(map(self._find_slot, names))
+        count = len(self._index.values)
         if _IN_DOCUMENT in slots:
             self.load_all(rt, docs)
             versions: list[Any] = [doc.version or self.load(rt, doc) for doc in docs]
@@ -318,7 +330,8 @@ class IndexScan(_Scan):
         return [name for name in names if self._find_slot(name) == _IN_DOCUMENT]
 
     def column(self, block: Any, name: str, places: Sequence[int]) -> list[Value] | None:
-        slot, count = self._find_slot(name), len(self._index.values)
+        slot = self._find_slot(name)
+        count = len(self._index.values)
         if slot == _IN_DOCUMENT:
             return super().column(block, name, places)
         return (
@@ -328,7 +341,8 @@ class IndexScan(_Scan):
         )
 
     def _find_slot(self, name: str) -> int:
-        path, values = Path((name,)), self._index.values
+        path = Path((name,))
+        values = self._index.values
         for slot, value in enumerate(values):
             if value.path == path:
                 return slot

@@ -62,7 +62,8 @@ class SearchSet(SetValue):
 
     def elements(self, rt: Runtime, after: Any) -> Elements:
         definition, search = self.open(rt)
-        at, reader = read_time(rt, self.at), rt.context_for(self.author)
+        at = read_time(rt, self.at)
+        reader = rt.context_for(self.author)
         is_free = is_unrestricted(rt, reader, self.coll, at)
         needs_plan = not is_free or self.terms is None
         if needs_plan and (planned := rt.planner.filtered(rt, self)) is not self:
@@ -92,7 +93,8 @@ class SearchSet(SetValue):
             rt.charge_bytes_read()
 
         rt.charge(len(self.text))
-        language, at = definition.text.language, read_time(rt, self.at)
+        language = definition.text.language
+        at = read_time(rt, self.at)
         query = parse_query(self.text, language, prefix=self.prefix, is_any=self.is_any)
         is_live = rt.context.live is not None
         search = rt.view.search(
@@ -154,7 +156,8 @@ def search_call(
     args: Sequence[Any],
 ) -> SearchSet:
     """Return the lazy set for a call of a text index. `args` holds the text and any options."""
-    text, options = args[0], args[1] if len(args) > 1 else {}
+    text = args[0]
+    options = args[1] if len(args) > 1 else {}
     if type(text) is not str:
         raise invalid_argument("text", f"expected String, received {type_name(text)}")
     word_count = check_search_text(rt, "text", text)

@@ -318,7 +318,8 @@ class IndexSet(SetValue):
 
     def _is_plain(self, rt: Runtime) -> bool:
         """Return whether neither a read predicate nor a hint needs to see each document."""
-        reader, at = rt.context_for(self.author), read_time(rt, self.at)
+        reader = rt.context_for(self.author)
+        at = read_time(rt, self.at)
         return rt.hints is None and (
             is_unrestricted(rt, reader, self.coll, at) or self.is_granted(rt)
         )
@@ -448,7 +449,8 @@ class WhereSet(SetValue):
             if scan.is_finished:
                 return
             after = scan.position
-        function, at = self.function, self.at
+        function = self.function
+        at = self.at
         for element in self.source.elements(rt, after):
             found = call_set_callback(rt, function, (element[0],), at)
             if found is True:
@@ -516,7 +518,8 @@ class FlatMapSet(SetValue):
         for value, position in self.source.elements(rt, outer):
             for item, inner_position in self.part(rt, value).elements(rt, inner):
                 yield item, [outer, inner_position]
-            outer, inner = position, None
+            outer = position
+            inner = None
 
     def part(self, rt: Runtime, value: Any) -> SetValue:
         """Return the inner set for one element of the source."""
@@ -634,7 +637,8 @@ class DistinctSet(SetValue):
         return len(self._unsorted(rt))
 
     def _unsorted(self, rt: Runtime) -> list[Any]:
-        found, indexed = DistinctValues(), rt.planner.distinct_values(rt, self.source)
+        found = DistinctValues()
+        indexed = rt.planner.distinct_values(rt, self.source)
         for values in values_of(rt, self.source, None, None) if indexed is None else [indexed]:
             found.add(rt, values)
             if len(found.values) > ELEMENTS_MAX:
@@ -687,7 +691,8 @@ class OrderSet(SetValue):
         is_finished, after = yield from rt.planner.sorted(rt, self, after)
         if is_finished:
             return
-        orderings, left = self.orderings or BY_VALUE, self.needed
+        orderings = self.orderings or BY_VALUE
+        left = self.needed
         rt.report("sort", function=orderings[0][0])
         cutoff = Cutoff(orderings)
 

@@ -116,7 +116,8 @@ def rows_after(
 
     `read` yields the rows after a position of the source, or all rows for None.
     """
-    last, has_passed = as_tuples(keys), False
+    last = as_tuples(keys)
+    has_passed = False
     for batch in read(None):
         found = []
         for row in batch:

@@ -208,7 +208,8 @@ class Change(msgspec.Struct, frozen=True):
 def diff_definitions(live: Definitions, desired: Definitions) -> Iterator[Change]:
     """Yield the definitions that differ, ordered by kind and name."""
     for key in sorted({*live, *desired}):
-        before, after = live.get(key), desired.get(key)
+        before = live.get(key)
+        after = desired.get(key)
         if (
             before is None
             or after is None

@@ -377,11 +377,9 @@ class SchemaParser(Parser):
             self.pos += 1
 
         _, end = self._members(part, on_one_line=True)
-        terms, values, span = (
-            parts.get("terms", ()),
-            parts.get("values", ()),
-            (self.starts[pos], end),
-        )
+        terms = parts.get("terms", ())
+        values = parts.get("values", ())
+        span = (self.starts[pos], end)
         if "text" in parts and values:
             message = "A text index cannot have values. Sort its results with `order`."
             self.report(message, values[0].span)
@@ -692,7 +690,8 @@ class SchemaParser(Parser):
         for keyword in ("issuer", "jwks_uri"):
             if keyword not in texts:
                 self.report(f"Missing {keyword.replace('_', ' ')}", span)
-        issuer, uri = texts.get("issuer", ""), texts.get("jwks_uri", "")
+        issuer = texts.get("issuer", "")
+        uri = texts.get("jwks_uri", "")
         return AccessProvider(name, issuer, uri, tuple(roles), (start, span[1]))
 
     def _string_literal(self) -> str:
@@ -707,12 +706,15 @@ class SchemaParser(Parser):
 
 def _block_comment_end(text: str, start: int) -> int:
     """Return the offset after a valid block comment and the blank rest of its line."""
-    depth, position = 0, start
+    depth = 0
+    position = start
     while True:
         if text.startswith("/*", position):
-            depth, position = depth + 1, position + 2
+            depth = depth + 1
+            position = position + 2
         elif text.startswith("*/", position):
-            depth, position = depth - 1, position + 2
+            depth = depth - 1
+            position = position + 2
             if depth == 0:
                 break
         else:
@@ -738,7 +740,8 @@ _MEMBERS: dict[str, Callable[[SchemaParser, int, DuplicateTracker], Member]] = {
 
 def _aggregates(parser: SchemaParser) -> list[IndexedPath | None]:
     """aggregates := "[" ("count" | "sum" "(" path ")"),+ "]" """
-    start, found = parser.current_span(), list[IndexedPath | None]()
+    start = parser.current_span()
+    found = list[IndexedPath | None]()
     elements = parser.arguments("]")[0] if parser.kinds[parser.pos] == "[" else ()
     if not elements:
         parser.reject("Expected an array of aggregates, such as `[count, sum(.price)]`", start)

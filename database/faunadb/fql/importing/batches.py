@@ -146,7 +146,10 @@ class _BatchWriter:
         batch: BatchImport,
         result: BatchResult,
     ) -> None:
-        self._rt, self._view, self._definition, self._result = rt, view, definition, result
+        self._rt = rt
+        self._view = view
+        self._definition = definition
+        self._result = result
         self._is_credential = definition is schema.CREDENTIALS
         # Asked after a write, this would make the view keep its writes sorted.
         self._may_have_secrets = not self._is_credential and has_secrets(rt)
@@ -210,7 +213,9 @@ class _BatchWriter:
         }
 
     def _add(self, record: Record) -> None:
-        view, coll, result = self._view, self._definition.id, self._result
+        view = self._view
+        coll = self._definition.id
+        result = self._result
         # An expired record is compared too, because its credential must not apply to another one.
         if record.id is not None and (existing := self._find(record.id)) is not None:
             has_lost_reference = self._has_lost_reference(existing, record)
@@ -263,7 +268,9 @@ class _BatchWriter:
         return record.ttl
 
     def _create(self, doc_id: int, record: Record) -> Time | None:
-        rt, definition, subject = self._rt, self._definition, "the document"
+        rt = self._rt
+        definition = self._definition
+        subject = "the document"
         writes.reject_computed_fields(definition, record.fields, "create", subject)
         _, default_ttl = writes.split_ttl(rt, definition, {}, raw=True)
         fields = writes.apply_defaults(rt, definition, record.fields, "create", subject)

@@ -58,7 +58,8 @@ class Conversions:
     """Applies the `types` of a batch. A path that reaches an array applies to its elements."""
 
     def __init__(self, batch: BatchImport, values: ValueDecoder) -> None:
-        self._batch, self._values = batch, values
+        self._batch = batch
+        self._values = values
 
     def apply(self, fields: dict[str, Value]) -> None:
         """Convert `fields` in place. Raises `InvalidRecord`."""

@@ -111,7 +111,8 @@ class TimeReader:
             return None
         if found[4] is None:
             return parse_date(moment.date().isoformat())
-        fraction, offset = found[7] or "0", found[8]
+        fraction = found[7] or "0"
+        offset = found[8]
         if offset is None:
             return Time(self._time(moment).nanos + int(fraction.ljust(9, "0")))
         offset = offset.ljust(5, "0") if offset[0] in "+-" else "Z"

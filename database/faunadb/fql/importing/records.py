@@ -87,7 +87,8 @@ class RecordDecoder:
         collections: Mapping[str, CollectionShape],
         find_definition: Callable[[int, str], int | None],
     ) -> None:
-        self._batch, self._collections = batch, collections
+        self._batch = batch
+        self._collections = collections
         self._is_credential = batch.collection == CREDENTIALS
         self._shape = CollectionShape(0) if self._is_credential else collections[batch.collection]
         types = {

@@ -64,7 +64,8 @@ def import_schema(rt: Runtime, request: SchemaImport) -> SchemaResult:
     """Create the missing definitions. Raises `QueryError` if they are invalid."""
     check_file_names(request.files)
     rt.charge(sum(map(len, request.files.values())) // 4)
-    notes, live = Notes(), live_definitions(rt)
+    notes = Notes()
+    live = live_definitions(rt)
     before = current_files(rt)
     files = _with_new_items(before, request.files)
     wanted = parse_files(request.files).definitions
@@ -92,11 +93,13 @@ def _describe(change: Change) -> str:
 
 def _with_new_items(current: Files, imported: Files) -> Files:
     """Return `current` plus the text of the imported items that it does not define."""
-    existing, parsed = parse_files(current).definitions, parse_files(imported)
+    existing = parse_files(current).definitions
+    parsed = parse_files(imported)
     remaining = dict(imported)
     known = [location for key, location in parsed.locations.items() if key in existing]
     for location in sorted(known, key=lambda location: location.span, reverse=True):
-        text, (start, end) = remaining[location.file], location.span
+        text = remaining[location.file]
+        (start, end) = location.span
         remaining[location.file] = text[:start] + text[end:]
     with_items = {
         location.file for key, location in parsed.locations.items() if key not in existing
@@ -131,8 +134,10 @@ def _with_collections(files: Files, names: Iterable[str], notes: Notes) -> Files
 
 
 def _apply(rt: Runtime, files: Files, notes: Notes) -> list[Change]:
-    parsed, context = parse_files(files), rt.context
-    rt.context, rt.is_importing = context.child(typechecked=False), True
+    parsed = parse_files(files)
+    context = rt.context
+    rt.context = context.child(typechecked=False)
+    rt.is_importing = True
     changes = write_definitions(rt, parsed, files, locate_errors=True)
     errors = find_schema_errors(rt)
     # Without type checking, the errors of roles and access providers are names that do not exist.
@@ -140,10 +145,12 @@ def _apply(rt: Runtime, files: Files, notes: Notes) -> list[Change]:
         raise InvalidSchemaFiles(render_errors(fatal, parsed, files))
     rt.context = context
     for error in find_schema_errors(rt) if context.typechecked else errors:
-        kind, name = KINDS[SystemCollection(error.definition[0])], error.definition[1]
+        kind = KINDS[SystemCollection(error.definition[0])]
+        name = error.definition[1]
         notes.add(NoteKind.SCHEMA_PROBLEM, f"{kind} {name}: {error.text}")
     for found, _ in new_type_errors(rt):
-        kind, text = KINDS[SystemCollection(found.coll)], found.diagnostic.message
+        kind = KINDS[SystemCollection(found.coll)]
+        text = found.diagnostic.message
         notes.add(NoteKind.SCHEMA_PROBLEM, f"{kind} {found.name}: {text}")
     for change in changes:
         _note_leniency(rt, change, notes)

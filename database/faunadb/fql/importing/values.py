@@ -152,7 +152,8 @@ class ValueDecoder:
         times: TimeReader,
     ) -> None:
         self._times = times
-        self._collections, self._find_definition = collections, find_definition
+        self._collections = collections
+        self._find_definition = find_definition
         self.notes: list[tuple[NoteKind, str]] = []
         self.missing_collections: set[str] = set()
         self.is_script = False
@@ -192,7 +193,8 @@ class ValueDecoder:
 
     def tagged_fields(self, json: dict[str, Any], path: str) -> dict[str, Value]:
         """Decode the fields of an object, which is modified."""
-        has_nulls, path = False, path[:_PATH_CHARACTERS_MAX]
+        has_nulls = False
+        path = path[:_PATH_CHARACTERS_MAX]
         for key, item in json.items():
             if item is None:
                 has_nulls = True
@@ -211,7 +213,8 @@ class ValueDecoder:
         raise InvalidRecord(f"`{path}`: {tag[:40]} with this content is not a storable value")
 
     def _reference(self, coll: str, content: Mapping[str, Any], path: str) -> Value:
-        system, name = SYSTEM_BY_NAME.get(coll), content.get("name")
+        system = SYSTEM_BY_NAME.get(coll)
+        name = content.get("name")
         if system is not None and system in NAMED_COLLECTIONS and type(name) is str:
             is_storable = coll in ("Collection", "Function")
             if is_storable and (found := self._find_definition(system, name)) is not None:
@@ -333,7 +336,8 @@ class ValueDecoder:
         coll = json.get("coll")
         if len(json) != 2 or type(coll) is not str or not _may_be_reference(expected):
             return None
-        system, shape = SYSTEM_BY_NAME.get(coll), self._collections.get(coll)
+        system = SYSTEM_BY_NAME.get(coll)
+        shape = self._collections.get(coll)
         if not _identifies_document(json, coll):
             return None
         if expected.is_any or expected.objects:

@@ -151,7 +151,8 @@ def _first_path(text: str, step: Span) -> Span:
 def _nested_span(member: DefinedField, path: list[str], *, types: bool) -> Span:
     if types:
         return _type_at(member.type, path).span
-    span, node = member.name.span, member.type
+    span = member.name.span
+    node = member.type
     for name in path:
         found = _object_field(node, name)
         if found is None:

@@ -53,7 +53,8 @@ class Field:
 
     def attach(self, name: str, member: "Field") -> None:
         self.members[name] = member
-        member.parent, member.name = self, name
+        member.parent = self
+        member.name = name
 
     @cached_property
     def declaration(self) -> Declaration | None:
@@ -234,6 +235,7 @@ def _parent(document: Field, operand: Operand) -> Field:
 
 def _put(document: Field, path: FieldPath, new: Field, statement: Statement) -> Operand:
     old = _find(document, path)
-    old.field.overwritten_by, old.field.replacement = statement, new
+    old.field.overwritten_by = statement
+    old.field.replacement = new
     _parent(document, old).attach(path[-1], new)
     return Operand(path, new, old.ancestors)

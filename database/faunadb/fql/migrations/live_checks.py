@@ -52,7 +52,8 @@ def _check_live_field(
 ) -> Iterator[Problem]:
     """Check a top-level field of the live schema. `new_name` is suggested if it is missing."""
     field = lineage.initial_field((name,))
-    path, declaration = format_path((name,)), field.declaration
+    path = format_path((name,))
+    declaration = field.declaration
     creator = field.backfills[-1] if field.backfills else field.overwritten_by
     if creator is not None:
         yield Problem(
@@ -179,7 +180,8 @@ def _not_present(path: FieldPath, declaration: Declaration, outermost: Declarati
     at: Pointer = ("fields", *path)
     if len(path) == 1 and (declaration.is_nullable or declaration.default is not None):
         return Problem(message, at, (Suggestion(hint, steps=(f"add {format_path(path)}",)),))
-    name, type_at = format_path(path[-1:]), ("types", *outermost.path, *path[1:])
+    name = format_path(path[-1:])
+    type_at = ("types", *outermost.path, *path[1:])
     block = f"migrations {{\n    add {name}\n    backfill {name} = <expr>\n  }}\n"
     suggestions = (
         Suggestion(hint, at, block, before=True),
@@ -216,7 +218,8 @@ def _missing_wildcard(submitted: Declaration, live: Declaration) -> Problem:
         )
         suggestions = [Suggestion(hint, at, "*: Any\n", before=True)]
     else:
-        move, drop = "move_wildcard .conflicts", "drop .conflicts"
+        move = "move_wildcard .conflicts"
+        drop = "drop .conflicts"
         suggestions = [
             Suggestion("Add the wildcard back", at, "*: Any\n", before=True),
             Suggestion("Move the extra fields with a `move_wildcard` migration", at, steps=(move,)),

@@ -69,8 +69,10 @@ def summarize_migration(rt: Runtime, after: Definition, before: Definition) -> l
 
 
 def _evaluate_default(rt: Runtime, default: FillValue) -> Value:
-    limit, place = rt.effect_limit, rt.effect_scope
-    rt.effect_limit, rt.effect_scope = min(rt.effect_limit, OBSERVATION), "migrations"
+    limit = rt.effect_limit
+    place = rt.effect_scope
+    rt.effect_limit = min(rt.effect_limit, OBSERVATION)
+    rt.effect_scope = "migrations"
     source = f"*field:{'.'.join(default.path)}*"
     found: Any = None
     try:
@@ -83,7 +85,8 @@ def _evaluate_default(rt: Runtime, default: FillValue) -> Value:
         error.span = (0, 0)
         raise
     finally:
-        rt.effect_limit, rt.effect_scope = limit, place
+        rt.effect_limit = limit
+        rt.effect_scope = place
     if not admits(default.field_type, stored):
         reason = f"Value has type {type_name(found)}, which the field does not admit."
         raise _conversion_error(default, "backfill value", reason)

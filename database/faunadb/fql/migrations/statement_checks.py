@@ -100,7 +100,8 @@ def _check_fill_value(operand: Operand, statement: Statement) -> Iterator[Proble
     declaration = operand.field.declaration
     if declaration is None or declaration.is_nullable or operand.field.fill_value is not None:
         return
-    path, at = format_path(operand.path), ("types", *declaration.path)
+    path = format_path(operand.path)
+    at = ("types", *declaration.path)
     yield _problem(
         statement,
         f"Cannot declare non-nullable field `{path}`: it has no default and no backfill value",
@@ -111,8 +112,10 @@ def _check_fill_value(operand: Operand, statement: Statement) -> Iterator[Proble
 
 
 def _check_add(operation: Operation, lineage: Lineage) -> Iterator[Problem]:
-    statement, (operand,) = operation.statement, operation.operands
-    path, overwriter = format_path(operand.path), operand.field.overwritten_by
+    statement = operation.statement
+    (operand,) = operation.operands
+    path = format_path(operand.path)
+    overwriter = operand.field.overwritten_by
     if _is_beside_wildcard(operand):
         message = f"Cannot add field, as there is a wildcard in the same struct as `{path}`"
         yield _problem(statement, message)
@@ -130,7 +133,8 @@ def _check_add(operation: Operation, lineage: Lineage) -> Iterator[Problem]:
     else:
         yield from _check_fill_value(operand, statement)
         if _has_unhandled_conflicts(operation, lineage):
-            at, text = ("migrations", statement.number), "\n    move_conflicts .conflicts"
+            at = ("migrations", statement.number)
+            text = "\n    move_conflicts .conflicts"
             yield _problem(
                 statement,
                 f"Cannot add field, as `{path}` conflicts with the wildcard",
@@ -150,8 +154,10 @@ def _has_unhandled_conflicts(add: Operation, lineage: Lineage) -> bool:
 
 
 def _check_backfill(operation: Operation, lineage: Lineage) -> Iterator[Problem]:
-    statement, (operand,) = operation.statement, operation.operands
-    field, path = operand.field, format_path(operand.path)
+    statement = operation.statement
+    (operand,) = operation.operands
+    field = operand.field
+    path = format_path(operand.path)
     overwriter = None if field.overwritten_by is None else field.overwritten_by.kind
     if _is_beside_wildcard(operand):
         message = f"Cannot backfill field, as there is a wildcard in the same struct as `{path}`"
@@ -202,10 +208,12 @@ def _check_drop(operation: Operation) -> Iterator[Problem]:
 
 
 def _check_move(operation: Operation) -> Iterator[Problem]:
-    statement, (source, target) = operation.statement, operation.operands
+    statement = operation.statement
+    (source, target) = operation.operands
     vacancy = operation.vacancy
     assert vacancy is not None
-    old, new = format_path(source.path), format_path(target.path)
+    old = format_path(source.path)
+    new = format_path(target.path)
     here = ("migrations", statement.number)
     if source.path == target.path and _has_destination(target, statement):
         remove = Suggestion("Remove the futile `move`", here, "")
@@ -245,7 +253,8 @@ def _needs_value(vacancy: Field) -> bool:
 
 
 def _check_split(operation: Operation) -> Iterator[Problem]:
-    statement, (source, *targets) = operation.statement, operation.operands
+    statement = operation.statement
+    (source, *targets) = operation.operands
     vacancy = operation.vacancy
     assert vacancy is not None
     if _is_beside_wildcard(source):
@@ -259,7 +268,8 @@ def _check_split(operation: Operation) -> Iterator[Problem]:
 
 
 def _check_split_target(target: Operand, statement: Statement) -> Iterator[Problem]:
-    path, overwriter = format_path(target.path), target.field.overwritten_by
+    path = format_path(target.path)
+    overwriter = target.field.overwritten_by
     if _is_beside_wildcard(target):
         yield _problem(
             statement,
@@ -280,8 +290,10 @@ def _check_split_target(target: Operand, statement: Statement) -> Iterator[Probl
 
 def _check_catch_all(operation: Operation) -> Iterator[Problem]:
     """Check a `move_conflicts` or a `move_wildcard`, which both move values into an object."""
-    statement, (operand,) = operation.statement, operation.operands
-    field, path = operand.field, format_path(operand.path)
+    statement = operation.statement
+    (operand,) = operation.operands
+    field = operand.field
+    path = format_path(operand.path)
     has_wildcard = operation.wildcard is Wildcard.PRESENT
     if statement.kind == "move_wildcard" and has_wildcard:
         message = "Cannot move wildcard, as there is still a wildcard in the submitted schema"

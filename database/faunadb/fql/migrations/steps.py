@@ -49,7 +49,8 @@ def build_steps(lineage: Lineage, evaluate: Callable[[FillValue], Value]) -> Ite
         return None if text is None else evaluate(FillValue(path, text, field.initial_type))
 
     for operation in lineage.operations:
-        paths, operands = operation.statement.paths, operation.operands
+        paths = operation.statement.paths
+        operands = operation.operands
         match operation.statement.kind:
             case "add":
                 field = operands[0].field
@@ -97,7 +98,8 @@ def _set_aside_wildcard_value(
 def build_summaries(lineage: Lineage) -> Iterator[StepSummary]:
     """Yield a summary of each statement. A `backfill` is part of its `add` or `split`."""
     for operation in lineage.operations:
-        kind, paths = operation.statement.kind, operation.statement.paths
+        kind = operation.statement.kind
+        paths = operation.statement.paths
         fields = [operand.field for operand in operation.operands]
         if kind == "add":
             yield StepSummary(kind, paths, (fields[0].fill_value,))

@@ -120,7 +120,9 @@ class RoleIndexes:
             charge(code.steps)
             return _own_fields(coll, condition_of(code, is_role=True)) or []
 
-        self._coll, self._charge, self._indexes = coll, charge, [*coll.indexes]
+        self._coll = coll
+        self._charge = charge
+        self._indexes = [*coll.indexes]
         self._alternatives = [one for one in own_fields(predicate) if ID not in one]
         self._of_peers = [one for code in peers for one in own_fields(code)]
         self._guarded = {path.parts for one in self._of_peers for path in one}
@@ -194,7 +196,8 @@ class RoleIndexes:
 
     def _totals_remedy(self, index: IndexDefinition, fields: Sequence[Path]) -> str:
         """Return how to give a caller the totals of `index`, or "" if no change would help."""
-        coll, terms = self._coll, {*fields, *index.terms}
+        coll = self._coll
+        terms = {*fields, *index.terms}
         if not self._has_totals or (totals := coll.aggregates_of(index.name)) is None:
             return ""
         self._charge(len(self._indexes) * (len(totals.paths) + len(fields)))

@@ -138,7 +138,8 @@ class Lookups(SetValue):
         return [_index_set(self.scan, self.index, *one) for one in self.ranges]
 
     def first_element(self, rt: Runtime) -> tuple[Any, Any] | None:
-        scan, index = self.scan, self.index
+        scan = self.scan
+        index = self.index
         has_bounds = index.values and len(self.ranges[0]) > 1
         if has_bounds or scan.backward or rt.in_predicate or rt.hints is not None:
             return SetValue.first_element(self, rt)
@@ -274,7 +275,8 @@ def _blocks_in_id_order(
 ) -> Iterator[RowBlock]:
     """Let a plan that is not in ID order race with the scan, as `ById` does, but in blocks."""
     found: list[int] = []
-    scanned_count, last = 0, -1 if after is None else after
+    scanned_count = 0
+    last = -1 if after is None else after
     for ids in entries:
         found += ids
         if len(found) > reading.SORTED_IDS_MAX:
@@ -283,7 +285,8 @@ def _blocks_in_id_order(
             if (block := next(scanned, None)) is None:
                 return
             yield block
-            scanned_count, last = scanned_count + len(block), block.row(len(block) - 1)[0]
+            scanned_count = scanned_count + len(block)
+            last = block.row(len(block) - 1)[0]
     yield from documents.blocks(sorted(set(filter(last.__lt__, found))))
 
 
@@ -312,7 +315,8 @@ def term_values(
     A key has only the hash of a term, so one document is read for each. Return None if there are
     many terms, or if one could equal another term.
     """
-    coll, (name,) = fields.coll.id, index.terms[0].parts
+    coll = fields.coll.id
+    (name,) = index.terms[0].parts
     probe = rt.view.probe(index, coll, at=None, charge=partial(rt.charge, ROW_STEPS))
     ids = []
     for doc_id in rt.report("index", scan, index, probe.representatives()):

@@ -93,12 +93,15 @@ class Plan:
         fixed = terms + prefix
         self.used: tuple[Constraint, ...] = fixed if between is None else (*fixed, between)
         self.has_string_range = between is not None and type(between.low) is StringKey
-        count, is_whole, self.has_patterns = 1, len(terms) == len(index.terms), False
+        count = 1
+        is_whole = len(terms) == len(index.terms)
+        self.has_patterns = False
         for one in fixed:
             count *= len(one.members) + len(one.patterns)
             is_whole &= bool(one.members)
             self.has_patterns |= bool(one.patterns)
-        self.lookup_count, self.is_mergeable = count, is_whole and count <= MERGED_LOOKUPS_MAX
+        self.lookup_count = count
+        self.is_mergeable = is_whole and count <= MERGED_LOOKUPS_MAX
 
     @property
     def is_own(self) -> bool:
@@ -468,7 +471,8 @@ def choose_for_call(
     `given` are its `terms_of`, and `formula` comes from its filters.
     """
     chooser = Chooser(indexes, partial(has_order_of, index))
-    is_own, choice = any(one.is_own for one in given), None
+    is_own = any(one.is_own for one in given)
+    choice = None
     if is_own:
         choice = chooser._replace(is_confined=True, role=role).choose(formula, given)
     elif not role.is_open:

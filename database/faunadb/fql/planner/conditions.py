@@ -123,9 +123,12 @@ class _Scope:
     """The variables of one predicate, at the point that the extraction has reached."""
 
     def __init__(self, parameter: str, captures: Sequence[str], *, is_role: bool) -> None:
-        self._parameter, self._captures, self._is_role = parameter, captures, is_role
+        self._parameter = parameter
+        self._captures = captures
+        self._is_role = is_role
         self._bound: frozenset[str] = frozenset()  # The names that `_lets` defines.
-        self._lets, self._let_calls = "", frozenset[Call]()
+        self._lets = ""
+        self._let_calls = frozenset[Call]()
         self._parts_left = PARTS_MAX
 
     def condition(self, term: Term) -> Condition:

@@ -132,7 +132,8 @@ def any_of(formulas: Iterable[Formula]) -> Formula:
                     alternatives[key] = formula
                     continue
                 other: Any = known.constraints[0]
-                members, patterns = {**other.members, **one.members}, other.patterns + one.patterns
+                members = {**other.members, **one.members}
+                patterns = other.patterns + one.patterns
                 united = OneOf(one.path, members, patterns, one.is_own)
                 alternatives[key] = Formula((united,), (), known.is_exact and formula.is_exact)
             case _ if formula is not NOTHING:
@@ -161,7 +162,8 @@ def intersected(constraints: Iterable[Constraint]) -> tuple[Constraint, ...] | N
             found[key] = one
         elif type(one) is Between:
             if _kind(one.low) is _kind(other.low):
-                low, high = max(one.low, other.low, key=_rank), min(one.high, other.high, key=_rank)
+                low = max(one.low, other.low, key=_rank)
+                high = min(one.high, other.high, key=_rank)
                 found[key] = Between(one.path, low, high)
             elif not one.path.can_be_irregular:  # An ID compares with numbers and with strings.
                 return None

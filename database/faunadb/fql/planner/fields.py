@@ -37,7 +37,10 @@ class Fields:
     def __init__(
         self, rt: Runtime, coll: CollectionDefinition, reader: Context, at: int | None
     ) -> None:
-        self._rt, self.coll, self.reader, self.at = rt, coll, reader, at
+        self._rt = rt
+        self.coll = coll
+        self.reader = reader
+        self.at = at
         self.is_free = is_unrestricted(rt, reader, coll.id, at)
         self.is_written = ("documents", coll.id) in rt.changed
         self.cause = ""
@@ -55,7 +58,8 @@ class Fields:
 
     def is_stored(self, path: Path) -> bool:
         """Return whether the indexes on `path` agree with a query. It is true if there are none."""
-        rt, coll = self._rt, self.coll
+        rt = self._rt
+        coll = self.coll
         if is_derived(coll, path):
             self.unusable("the planner uses no index for a computed or built-in field", path)
             return False
@@ -102,7 +106,9 @@ class Fields:
     def _has_no_marks(self, index: IndexDefinition) -> bool:
         if not index.has_marks:
             return False
-        rt, coll, at = self._rt, self.coll.id, self.at
+        rt = self._rt
+        coll = self.coll.id
+        at = self.at
         rows = rt.view.index_rows(index, coll, None, at=at)
         return next(authorized_entries(rt, rows, coll, None, self.reader, at), None) is None
 

@@ -61,10 +61,12 @@ class _Unsupported(Exception):
 
 def membership_formula(rt: Runtime, grant: Grant, fields: Fields) -> Formula:
     """Return a formula that admits every version for which a predicate of `grant` holds."""
-    run, before = partial(as_predicate, rt), rt.unique_values
+    run = partial(as_predicate, rt)
+    before = rt.unique_values
 
     def formula(code: LambdaCode) -> Formula:
-        evaluator, function = _Evaluator(rt), syntax_of(rt, code.text())
+        evaluator = _Evaluator(rt)
+        function = syntax_of(rt, code.text())
         found = concealing(rt, run, evaluator.call, function, [_Dependent(None, {})], {})
         resolver = Resolver(rt, Lambda(code, evaluator.operands), fields, run, is_role=True)
         return resolver.formula(AllOf((found, None)), has_guards=True)
@@ -77,7 +79,9 @@ class _Evaluator:
     """The evaluation of one predicate. Its conditions refer to the values in `operands`."""
 
     def __init__(self, rt: Runtime) -> None:
-        self._rt, self._elements_left, self._calls_left = rt, ELEMENTS_MAX, CALLS_MAX
+        self._rt = rt
+        self._elements_left = ELEMENTS_MAX
+        self._calls_left = CALLS_MAX
         self._tests_left = TESTS_MAX
         self.operands: list[Any] = []
 
@@ -163,7 +167,8 @@ class _Evaluator:
 
     def _found(self, source: Any, methods: Sequence[str]) -> Condition:
         """Return a condition for `source`, a call of one of `methods`, to find an element."""
-        rt, tests = self._rt, list[tuple[Expr, Variables]]()
+        rt = self._rt
+        tests = list[tuple[Expr, Variables]]()
         while type(source) is _Dependent:
             node, variables = source
             if not isinstance(node, Chain) or not isinstance(link := node.links[-1], Method):

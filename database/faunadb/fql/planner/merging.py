@@ -68,25 +68,32 @@ class SortKeys:
     """The sort keys of stored values. `is_written` means that some may be pending times."""
 
     def __init__(self, rt: Runtime, order: Sequence[Ordering], *, is_written: bool) -> None:
-        self._rt, self._order = rt, order
+        self._rt = rt
+        self._order = order
         self._now = Time.from_micros(rt.view.snapshot_ts) if is_written else None
 
     def of(self, values: Sequence[Value], *, is_copy: bool) -> tuple[tuple[Any, ...], Any]:
         """Return the keys of an entry, and the name of its run or None if it is in place."""
-        rt, run = self._rt, None
+        rt = self._rt
+        run = None
         keys: list[Any] = []
         rt.charge(KEY_STEPS * len(values))
         for value, ordering in zip(values, self._order):  # noqa: B905 - a keyword makes `zip` slow
             kind: Any = type(value)
             if ordering.is_collated:
-                key, is_alike = self._collated(value), kind is str and not is_copy
+                key = self._collated(value)
+                is_alike = kind is str and not is_copy
                 kind = str if kind is str else kind in _BEFORE_STRINGS
             elif self._now is not None and self.is_late(value):
-                key, is_alike, kind = sort_key(rt, value), False, TransactionTime
+                key = sort_key(rt, value)
+                is_alike = False
+                kind = TransactionTime
             elif kind in _ORDERED_ALIKE:
-                key, is_alike = sort_key(rt, value), True
+                key = sort_key(rt, value)
+                is_alike = True
             else:
-                key, is_alike = sort_key(rt, from_stored(value, rt, None)), kind is str and is_copy
+                key = sort_key(rt, from_stored(value, rt, None))
+                is_alike = kind is str and is_copy
             if run is None and not is_alike:
                 run = (*keys, kind)
             keys.append(key)
@@ -168,8 +175,12 @@ class Merge:
         at: int | None,
         parts: Sequence[Part],
     ) -> None:
-        self._rt, self._keys, self._at = rt, SortKeys(rt, order, is_written=False), at
-        self._count, self._parts, self._descending = len(order), parts, order[0].descending
+        self._rt = rt
+        self._keys = SortKeys(rt, order, is_written=False)
+        self._at = at
+        self._count = len(order)
+        self._parts = parts
+        self._descending = order[0].descending
         self._collated = [(n, orderings[n][0]) for n, one in enumerate(order) if one.is_collated]
 
     def first_value(self, function: Any, scan: Callable[[], Any]) -> Any:
@@ -185,7 +196,8 @@ class Merge:
 
     def elements(self, after: Any, mapper: Any) -> SortedPrefix:
         """Yield the documents after a position, or the results of `mapper` if it is not None."""
-        rt, rows = self._rt, self._merged()
+        rt = self._rt
+        rows = self._merged()
         try:
             if after is not None and not self._skip_to(rows, after):
                 return False, after

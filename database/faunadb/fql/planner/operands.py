@@ -137,7 +137,8 @@ class _WatchedView:
     """A proxy for a view, which records whether anything but the documents `own` is read."""
 
     def __init__(self, view: Any, own: Container[Ref | None]) -> None:
-        self._view, self._own = view, own
+        self._view = view
+        self._own = own
         self.has_other_reads = False
 
     def get(self, coll: int, document_id: int, *, at: int | None = None) -> Any:
@@ -158,7 +159,8 @@ def concealing(rt: Runtime, evaluate: Callable[..., Any], *args: Any) -> Any:
     """
     if rt.hints is None or rt.exact_stats:
         return evaluate(*args)
-    view, token = rt.view, rt.caller.token
+    view = rt.view
+    token = rt.caller.token
     watched = _WatchedView(view, (rt.caller.identity, Ref(TOKENS.id, token) if token else None))
     rt.view = cast("Any", watched)
     try:
@@ -182,8 +184,11 @@ class Resolver:
         *,
         is_role: bool,
     ) -> None:
-        self._rt, self._function, self._fields = rt, function, fields
-        self._run, self._is_role = run, is_role
+        self._rt = rt
+        self._function = function
+        self._fields = fields
+        self._run = run
+        self._is_role = is_role
         self.lists_sets = False  # of a filter; those of a role are always listed
 
     def formula(self, condition: Condition, *, has_guards: bool) -> Formula:
@@ -218,7 +223,9 @@ class Resolver:
         return NOTHING if type(value) is bool or self._is_role else UNKNOWN
 
     def _comparison(self, comparison: Comparison) -> Formula:
-        path, relation, fields = comparison.path, comparison.relation, self._fields
+        path = comparison.path
+        relation = comparison.relation
+        fields = self._fields
         is_equality = relation in ("equals", "is in")
         is_id = is_equality and path.parts in ((), ID.parts)
         parent = Path(path.parts[:-1])
@@ -338,8 +345,10 @@ class Resolver:
 
     def _is_missing(self, ref: Ref) -> bool:
         """Return whether a reference in a document equals null. It may come from a hidden one."""
-        rt, at = self._rt, self._fields.at
-        at, counted = None if at == rt.base_at else at, rt.own_reads
+        rt = self._rt
+        at = self._fields.at
+        at = None if at == rt.base_at else at
+        counted = rt.own_reads
         try:
             return not self._run(lambda: exists(rt, from_stored(ref, rt, at)))
         except QueryError:

@@ -154,7 +154,8 @@ class IndexPlanner(Planner):
     def sorted(self, rt: Runtime, source: SetValue, after: Any) -> SortedPrefix:
         assert isinstance(source, OrderSet)
         (key, descending), *others = source.orderings or BY_VALUE
-        inner, mapper = source.source, None
+        inner = source.source
+        mapper = None
         if key is None and not others and type(inner) is MapSet:  # As in `map(.a).order()`.
             mapper = inner.function
             source = OrderSet(inner.source, ((mapper, descending),), inner.at, source.size)
@@ -167,7 +168,8 @@ class IndexPlanner(Planner):
         self, rt: Runtime, source: OrderSet, method: str, start: tuple[Any, ...], start_id: Any
     ) -> Merge | None:
         """Return the read of `source` from indexes for `method`, or None. See `in_order`."""
-        order, logged = tuple(order_of(source)), len(rt.log)
+        order = tuple(order_of(source))
+        logged = len(rt.log)
         parts = self._ordered_parts(rt, source, order, start, start_id) if order else None
         if parts is None:
             del rt.log[logged:]  # The sort calls the functions of `flatMap` again.
@@ -237,7 +239,8 @@ class IndexPlanner(Planner):
                 else:
                     selection.on_totals_chosen(source, report)
                     return found
-        reads, found = rt.own_reads, scan()
+        reads = rt.own_reads
+        found = scan()
         is_large = rt.hints is not None and rt.own_reads - reads >= LARGE_SCAN_DOCUMENTS
         if is_large and (asking := self._question(rt, source, report)):
             asking[0].advise_aggregates(asking[1][0], cause)
@@ -261,7 +264,8 @@ class IndexPlanner(Planner):
         start_id: Any,
     ) -> list[Part] | None:
         """Return the reads to merge, or None if there are many or one has no index in `order`."""
-        parts, count = [], 0
+        parts = []
+        count = 0
         keys = [(function, source.at) for function, _ in source.orderings]
         for inner, outer in concatenated(rt, source.source, ()):
             binding = self._statements.bind(rt, inner, order, keys)
@@ -349,7 +353,10 @@ class _Selection:
         role: Callable[..., Formula],
         binding: Binding | None,
     ) -> None:
-        self._rt, self._base, self._filters, self._fields = rt, base, filters, fields
+        self._rt = rt
+        self._base = base
+        self._filters = filters
+        self._fields = fields
         self._role = role
         self._binding = binding
 
@@ -373,10 +380,12 @@ class _Selection:
     def _instead_of_scan(self, scan: AllSet, *, is_unordered: bool) -> SetValue | None:
         if scan.lower is not None and scan.lower == scan.upper:
             return None
-        source, is_free = self._source(), self._fields.is_free
+        source = self._source()
+        is_free = self._fields.is_free
         if is_unordered and is_free and self._binding is None:
             indexes = self._indexes_for(EVERYTHING, source.formula)
-            choice, is_confined = choose_for_count(indexes, source.formula), False
+            choice = choose_for_count(indexes, source.formula)
+            is_confined = False
         else:
             choice, is_confined = self._choose(source, is_in_id_order)
         if self._rt.hints is not None:
@@ -422,7 +431,9 @@ class _Selection:
         self, call: IndexSet, index: IndexDefinition, source: Source
     ) -> SetValue | None:
         """Return the entries of a call with the help of other indexes, or None."""
-        rt, fields, formula = self._rt, self._fields, beyond(index, source.formula)
+        rt = self._rt
+        fields = self._fields
+        formula = beyond(index, source.formula)
         if fields.is_free and (formula.is_open or call.backing):
             return None
         if are_all_null(call.terms) or not index.is_complete_at(self._ts()):
@@ -446,7 +457,8 @@ class _Selection:
     def _instead_of_search(self, search: SearchSet, index: IndexDefinition) -> SetValue | None:
         if not index.is_complete_at(self._ts()) or are_all_null(search.terms or ()):
             return None
-        source, role = self._source(), self._role(self._rt, self._fields)
+        source = self._source()
+        role = self._role(self._rt, self._fields)
         if names_a_term(role, index):
             role = as_own(role)  # A prefix search would spell out the words of hidden documents.
         given = terms_of(self._fields.coll, index, search.terms or (), role)
@@ -477,7 +489,9 @@ class _Selection:
 
         It may omit the documents before the sort keys `start`, and before `start_id` among those.
         """
-        rt, base, fields = self._rt, self._base, self._fields
+        rt = self._rt
+        base = self._base
+        fields = self._fields
         functions = [function for function, _ in ordered.orderings]
         if not all(self._sees_index(function, ordered.at) for function in functions):
             return None
@@ -521,7 +535,8 @@ class _Selection:
         self, scan: AllSet, plan: Plan | None, order: Sequence[Ordering]
     ) -> IndexSet | None:
         """Return the only lookup of `plan` if it has exactly `order`, for filtering in blocks."""
-        rt, fields = self._rt, self._fields
+        rt = self._rt
+        fields = self._fields
         if plan is None or rt.is_on_loop or rt.hints is not None or not fields.is_free:
             return None
         values = plan.index.values[len(plan.prefix) :]
@@ -541,7 +556,8 @@ class _Selection:
         keys = SortKeys(self._rt, order, is_written=self._fields.is_written)
         value = seek_value(start[0], order[0], by_code_unit=False) if start else ()
         first = lookup.upper if lookup.backward else lookup.lower
-        prefix, bound = first.values[:column] if first else (), None
+        prefix = first.values[:column] if first else ()
+        bound = None
         # The range of a plan may widen, because the filters also apply it. That of a call may not.
         if value and not keys.is_late(value[0]) and (first is None or column is not None):
             bound = Bound((*prefix, *value))
@@ -556,7 +572,8 @@ class _Selection:
 
     def led_by(self, function: Any, at: int | None) -> list[IndexSet] | None:
         """Return lookups of exactly these documents, whose first value `function` returns."""
-        base, fields = self._base, self._fields
+        base = self._base
+        fields = self._fields
         if fields.is_written or isinstance(base, SearchSet) or not self._sees_index(function, at):
             return None
         term = function.code.term
@@ -568,7 +585,8 @@ class _Selection:
         if isinstance(base, IndexSet):
             index = None if self._filters else base.definition(self._rt)
             return None if index is None or direction(index.values, order) is None else [base]
-        source, columns = self._source(), OrderColumns(order)
+        source = self._source()
+        columns = OrderColumns(order)
         choice, _ = self._choose(source, lambda plan: columns[plan] == 0, allows_whole=True)
         plan = None if choice is None else choice.only_plan
         if plan is None or columns[plan] != 0 or not _is_exact(plan, source.formula):
@@ -591,7 +609,9 @@ class _Selection:
 
     def terms(self, function: Any, at: int | None) -> list[Any] | None:
         """Return the results of `function` for a whole collection, if they are an index's terms."""
-        rt, base, fields = self._rt, self._base, self._fields
+        rt = self._rt
+        base = self._base
+        fields = self._fields
         if not isinstance(base, AllSet) or base.lower is not None or base.upper is not None:
             return None
         if self._filters or not fields.is_free or fields.is_written or fields.at is not None:
@@ -610,7 +630,8 @@ class _Selection:
 
     def _source(self) -> Source:
         """Return the base with a formula that admits every document which passes the filters."""
-        rt, fields = self._rt, self._fields
+        rt = self._rt
+        fields = self._fields
         if self._binding is not None:
             return Source(self._base, fields, self._binding.formula())
         is_alone = type(self._base) is AllSet and len(self._filters) == 1
@@ -628,7 +649,8 @@ class _Selection:
         """Return the ways to read `source`, and whether the caller is confined to them."""
         if self._binding is not None and self._fields.is_free:
             return self._binding.choice(source.formula), False
-        role, formula = self._role_for(source), source.formula
+        role = self._role_for(source)
+        formula = source.formula
         if role.is_open and formula.is_open and not allows_whole:
             return None, False
         chooser = Chooser(self._indexes_for(role, formula), is_ordered, allows_whole=allows_whole)
@@ -657,7 +679,8 @@ class _Selection:
 
     def _role_for(self, source: Source) -> Formula:
         """Return the formula of the reader's privilege, with its memberships if they can help."""
-        rt, fields = self._rt, self._fields
+        rt = self._rt
+        fields = self._fields
         role = self._role(rt, fields)
         if role is EVERYTHING or role is NOTHING or not isinstance(source.base, AllSet):
             return role
@@ -688,7 +711,8 @@ class _Selection:
 
     def _sees_index(self, function: Any, at: int | None) -> bool:
         """Return whether a function of a set with the time `at` sees the indexed versions."""
-        rt, fields = self._rt, self._fields
+        rt = self._rt
+        fields = self._fields
         if type(function) is not Lambda or function.code.term is None:
             return False
         if self._base.at is None and fields.at != (rt.base_at if at is None else at):
@@ -703,8 +727,11 @@ class _Selection:
 
     def _advise(self, source: Source, choice: Race | None, *, is_confined: bool) -> None:
         """Add the hints for a read in ID order."""
-        rt, fields, formula = self._rt, self._fields, source.formula
-        functions, role = [one.function for one in self._filters], self._role(rt, fields)
+        rt = self._rt
+        fields = self._fields
+        formula = source.formula
+        functions = [one.function for one in self._filters]
+        role = self._role(rt, fields)
         if choice is not None:
             self._on_index_chosen()
             _report_scan(rt, self._base, "its conditions match many documents", functions)
@@ -765,7 +792,8 @@ class _Selection:
 
         Each alternative of `role` needs an index of its own.
         """
-        rt, coll = self._rt, self._fields.coll
+        rt = self._rt
+        coll = self._fields.coll
         site = _site(rt, [*functions, *(one.function for one in self._filters), self._base])
         if site is None:
             return

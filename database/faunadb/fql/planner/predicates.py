@@ -104,7 +104,8 @@ class PredicateCache:
     def _current(self, rt: Runtime) -> dict[Hashable, Any]:
         view = rt.view
         if view is not self._view or self._size > ENTRIES_MAX or view.bytes_read > self._bytes_end:
-            self._entries, self._view = {}, view
+            self._entries = {}
+            self._view = view
             self._size, self._bytes_end = 0, view.bytes_read + READ_BYTES_MAX
         return self._entries
 
@@ -143,7 +144,9 @@ class PredicateCache:
             yield from read(rt, after)
             return
         known = self.read(rt, source.coll, (key, plan, repr(after)), _Prefix)
-        entries, reader, count = self._entries, rt.context_for(source.author), 0
+        entries = self._entries
+        reader = rt.context_for(source.author)
+        count = 0
         scan = None
         if known.elements and isinstance(source, IndexSet) and (index := source.definition(rt)):
             scan = IndexScan(rt, reader, source.coll, None, index, source.terms)
@@ -157,7 +160,8 @@ class PredicateCache:
                 yield copy, after
                 continue
             if doc.version is None or doc.version_at is not None:
-                doc.version, doc.version_at = rt.view.get(doc.coll, doc.id), None
+                doc.version = rt.view.get(doc.coll, doc.id)
+                doc.version_at = None
                 rt.charge_bytes_read()
             yield Doc(doc.coll, doc.id, author=reader, version=doc.version, epoch=rt.epoch), after
         if not known.is_whole:
@@ -204,11 +208,13 @@ class PredicateCache:
         `value_of` returns a stored field. None means that the fields do not determine the result.
         """
         rt.charge(1)
-        outcomes, tested = self._current(rt), []
+        outcomes = self._current(rt)
+        tested = []
         key = _circumstances(rt, code, coll, at)
         while type(found := outcomes.get(key, _UNKNOWN)) is _Branch:
             tested.append(found.name)
-            outcomes, key = found.outcomes, _key_of(value_of(found.name))
+            outcomes = found.outcomes
+            key = _key_of(value_of(found.name))
         result: bool | None = found
         if found is _UNKNOWN:
             stand_in: Any = _StandIn(value_of)
@@ -216,7 +222,8 @@ class PredicateCache:
             for name, value in stand_in.used.items():
                 if name not in tested:
                     branch = outcomes[key] = _Branch(name)
-                    outcomes, key = branch.outcomes, value
+                    outcomes = branch.outcomes
+                    key = value
             outcomes[key] = result
             self._size += 1 + len(stand_in.used)
         return result
@@ -296,7 +303,8 @@ def _set_key(rt: Runtime, source: AllSet | IndexSet) -> Hashable | None:
         return None
     if isinstance(source, AllSet):
         return source.lower, source.upper, source.backward
-    index, terms = source.definition(rt), tuple(map(_key_of, source.terms))
+    index = source.definition(rt)
+    terms = tuple(map(_key_of, source.terms))
     bounds = repr((source.lower, source.upper))  # Unlike `==`, it distinguishes 1 from true.
     if index is None or _UNKNOWN in terms or len(bounds) > KEY_CHARS_MAX:
         return None
@@ -308,7 +316,8 @@ def _document_uses(rt: Runtime, code: LambdaCode) -> ParameterUses | None:
 
     It may pass the document to functions that do the same, and that keep its privileges.
     """
-    pending, found = [(code.text(), 0)], dict[tuple[str, int], ParameterUses]()
+    pending = [(code.text(), 0)]
+    found = dict[tuple[str, int], ParameterUses]()
     while pending:
         rt.charge(1)
         if (parameter := pending.pop()) in found:

@@ -57,7 +57,9 @@ def race(reads: Sequence[Steps], scan: Steps | None = None) -> Steps:
             if step is False:
                 return
             if step is WON:
-                reads, scan, furthest = [read], None, last
+                reads = [read]
+                scan = None
+                furthest = last
                 yield WON
                 break
             if isinstance(step, tuple):

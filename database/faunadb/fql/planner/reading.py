@@ -84,12 +84,14 @@ def _lowest(
 ) -> Generator[None, None, tuple[list[int], bool]]:
     """Return the lowest products of `sign` and an ID above `floor`, and whether that is all."""
     found: list[int] = []
-    quota, is_whole = pace.first, True
+    quota = pace.first
+    is_whole = True
     for doc_id in read():
         if doc_id is not None and (floor is None or floor < sign * doc_id):
             found.append(sign * doc_id)
             if len(found) > SORTED_IDS_MAX + SORTED_IDS_MAX // 2:
-                found, is_whole = sorted(found)[:SORTED_IDS_MAX], False
+                found = sorted(found)[:SORTED_IDS_MAX]
+                is_whole = False
         quota -= 1
         while quota <= 0:
             quota += pace.later
@@ -109,7 +111,9 @@ class Reading:
     skips_yielded = False
 
     def __init__(self, rt: Runtime, source: Source) -> None:
-        self._rt, self._source, self._fields = rt, source, source.fields
+        self._rt = rt
+        self._source = source
+        self._fields = source.fields
         self._is_counted = counts_reads(rt, source.fields.reader)
         self._is_hidden = not (source.fields.is_free or rt.exact_stats)
         self._yielded: set[int] = set()
@@ -130,7 +134,8 @@ class Reading:
     def entries(self, choice: Race, *, with_base: bool) -> Iterator[Entry]:
         """Yield the entries of the race once each, without reading their documents."""
         self._has_rivals = len(choice.options) > 1
-        options, last = self._options(choice), None
+        options = self._options(choice)
+        last = None
         may_sort = self.skips_yielded and not all(map(self.is_ordered, choice.plans()))
         for step in self._with_base(options) if with_base else race(options):
             if isinstance(step, tuple) and (last is None or last[0] < step[0]):
@@ -201,7 +206,8 @@ class Reading:
     def _ids(self, plan: Plan, lookups: Callable[[], Iterable[Lookup]]) -> Iterator[int | None]:
         index = plan.index
         for lookup in lookups():
-            terms, ids = lookup.terms, iter(tuple[int, ...]())
+            terms = lookup.terms
+            ids = iter(tuple[int, ...]())
             if terms and type(terms[-1]) is Missing:
                 probe = self._probe(index, terms[:-1])
                 for ref in self._counted(index, probe.references(terms[:-1])):
@@ -228,7 +234,8 @@ class Reading:
 
     def _probe(self, index: IndexDefinition, values: Sequence[Any]) -> IndexProbe:
         """Charge for a lookup of `values`, and return the reader of `index`."""
-        rt, fields = self._rt, self._fields
+        rt = self._rt
+        fields = self._fields
         charge_lookup(rt, values)
         return rt.view.probe(
             index, fields.coll.id, at=fields.at, charge=partial(rt.charge, ROW_STEPS)
@@ -252,7 +259,8 @@ class Reading:
 
     def _doc(self, doc_id: int, scan: Any = None, row: Any = None, values: Any = ()) -> Doc:
         """Return a document that `scan` serves. Without one, it may be missing or unreadable."""
-        fields, is_counted = self._fields, scan is not None and self._is_counted
+        fields = self._fields
+        is_counted = scan is not None and self._is_counted
         at = self._source.base.at
         return Doc(fields.coll.id, doc_id, at, fields.reader, scan, is_counted, row, values)
 
@@ -270,11 +278,14 @@ class Reading:
 
         The work for another caller's document must not depend on the conditions of the query.
         """
-        document, role = lookup_at(self._rt, doc, self._fields.at), self._source.confinement
+        document = lookup_at(self._rt, doc, self._fields.at)
+        role = self._source.confinement
         return document if document is None or role is None or role.admits(document) else None
 
     def _accepts(self, doc: Doc) -> bool:
-        rt, fields, formula = self._rt, self._fields, self._source.formula
+        rt = self._rt
+        fields = self._fields
+        formula = self._source.formula
         if doc.scan is not None:
             rt.charge(INDEX_ROW_STEPS - ENTRY_STEPS)
             rt.reads += 1
@@ -304,7 +315,8 @@ class ById(Reading):
             self.floor = self._sign * first - 1
 
     def entries(self, choice: Race, *, with_base: bool) -> Iterator[Entry]:
-        found, last = super().entries(choice, with_base=with_base), self._last
+        found = super().entries(choice, with_base=with_base)
+        last = self._last
         return found if last is None else takewhile(lambda e: e[0] <= self._sign * last, found)
 
     def is_ordered(self, plan: Plan) -> bool:
@@ -321,8 +333,11 @@ class ById(Reading):
         return (end, start) if self._backward else (start, end)
 
     def _scan(self) -> Steps:
-        rt, fields, (lower, upper) = self._rt, self._fields, self._bounds(())
-        coll, at = fields.coll.id, fields.at
+        rt = self._rt
+        fields = self._fields
+        (lower, upper) = self._bounds(())
+        coll = fields.coll.id
+        at = fields.at
         rows = rt.view.rows(coll, lower=lower, upper=upper, reverse=self._backward, at=at)
         scan = CollectionScan(rt, fields.reader, coll, at, rows) if fields.is_free else None
         for doc_id, row in self._counted(None, iter(rows)):
@@ -349,7 +364,9 @@ class ById(Reading):
         return super()._steps(option, pace)
 
     def _sorted(self, read: Ids, pace: Pace) -> Steps:
-        fields, floor, is_whole = self._fields, self.floor, False
+        fields = self._fields
+        floor = self.floor
+        is_whole = False
         scan = None
         if fields.is_free:
             scan = uncovered_scan(self._rt, fields.reader, fields.coll.id, fields.at)
@@ -379,7 +396,8 @@ class BySortKey(Reading):
     ) -> None:
         super().__init__(rt, source)
         assert isinstance(source.base, AllSet)
-        self._columns, self._order = columns, columns.order
+        self._columns = columns
+        self._order = columns.order
         self._start, self._backward = start, source.base.backward
         self._sign = -1 if self._backward else 1
         self._keys = SortKeys(rt, columns.order, is_written=source.fields.is_written)
@@ -391,7 +409,8 @@ class BySortKey(Reading):
         return self._columns[plan] is not None
 
     def _stream(self, plan: Plan, lookup: Lookup) -> Steps:
-        order, column = self._order, self._columns[plan]
+        order = self._order
+        column = self._columns[plan]
         assert column is not None
         backward = direction(plan.index.values[column:], order) is True
         has_ties_in_order = backward == self._backward and column + len(order) == len(
@@ -460,7 +479,9 @@ class ByIndex(Reading):
         return has_order_of(self._index, plan)
 
     def _stream(self, plan: Plan, lookup: Lookup) -> Steps:
-        rt, fields, base = self._rt, self._fields, self._base
+        rt = self._rt
+        fields = self._fields
+        base = self._base
         lower, upper = bounds = self._bounds if plan.is_own else self._shared_bounds
         is_call = plan.index is self._index and all(map(is_, lookup.terms, base.terms))
         is_call = is_call and bounds == self._bounds

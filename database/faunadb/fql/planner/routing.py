@@ -70,8 +70,10 @@ class TrackedView:
 
     def __init__(self, view: View) -> None:
         self.schema = view.schema
-        self.get, self.rows = _current(view.get), _current(view.rows)
-        self._index_rows, self._view = _current(view.index_rows), view
+        self.get = _current(view.get)
+        self.rows = _current(view.rows)
+        self._index_rows = _current(view.index_rows)
+        self._view = view
 
     def index_rows(self, index: IndexDefinition, *args: Any, **options: Any) -> Any:
         if not index.is_complete_at(self._view.snapshot_ts):  # No stored entries would be read.
@@ -196,7 +198,8 @@ class _Router(Resolver):
         return [], not self._is_infallible(term)
 
     def _of_comparison(self, comparison: Comparison) -> tuple[list[Clause], bool]:
-        formula, can_fail = self._leaf(comparison), comparison.path.can_be_irregular
+        formula = self._leaf(comparison)
+        can_fail = comparison.path.can_be_irregular
         if formula.is_open or (can_fail and formula is NOTHING):
             return [], True
         return self._clauses(formula), can_fail

@@ -90,7 +90,8 @@ def question_of(rt: Runtime, source: Source, report: Report) -> Question | None:
     if report.is_flattened:
         return _question_of_elements(rt, source, report)
     paths = [stored_path(rt, source.base.coll, function) for function in report.functions]
-    given, found = _given_terms(rt, source), [path for path in paths if path is not None]
+    given = _given_terms(rt, source)
+    found = [path for path in paths if path is not None]
     if given is None or len(found) < len(paths):
         return None
     key = None if report.key is None else found.pop(0)
@@ -161,7 +162,8 @@ def stored_path(rt: Runtime, coll: int, function: Any) -> Path | None:
 
 def _given_terms(rt: Runtime, source: Source) -> dict[Path, dict[bytes, Value]] | None:
     """Return the values that select exactly the documents of `source`, or None."""
-    base, formula = source.base, source.formula
+    base = source.base
+    formula = source.formula
     if not isinstance(base, AllSet | IndexSet) or (base.lower, base.upper) != (None, None):
         return None
     wanted: list[tuple[Path, list[Value]]] = [
@@ -198,7 +200,8 @@ def _ts(rt: Runtime, source: Source) -> int:
 
 def choose_totals(rt: Runtime, question: Question) -> IndexDefinition | None:
     """Return the complete totals that answer `question` with the fewest reads, or None."""
-    coll, ts = question.source.fields.coll, _ts(rt, question.source)
+    coll = question.source.fields.coll
+    ts = _ts(rt, question.source)
     rt.charge(sum([len(totals.paths) + 1 for totals in coll.aggregates]))
     return _cheapest(coll, question, ts)
 
@@ -239,8 +242,10 @@ def answer(rt: Runtime, questions: Sequence[Question]) -> Any:
 
     Each question must have totals. They can overlap, so only one of them may select documents.
     """
-    question, found = questions[0], filter(None, (_groups(rt, one) for one in questions))
-    groups, aggregates = next(found, list[_Group]()), question.report.aggregates
+    question = questions[0]
+    found = filter(None, (_groups(rt, one) for one in questions))
+    groups = next(found, list[_Group]())
+    aggregates = question.report.aggregates
     if any(found):
         raise NeedsScan("several alternatives of the read predicates select documents")
 
@@ -281,7 +286,9 @@ def _groups(rt: Runtime, question: Question) -> list[_Group]:
 
 def _selected(rt: Runtime, question: Question, totals: IndexDefinition) -> Iterator[_Total]:
     """Yield the terms and the numbers of the totals that have the given values."""
-    base, fields, leading = question.source.base, question.source.fields, _leading(question, totals)
+    base = question.source.base
+    fields = question.source.fields
+    leading = _leading(question, totals)
     filters = [
         (place, question.given[path])
         for place, path in islice(enumerate(totals.terms), len(leading), None)
@@ -372,7 +379,8 @@ def _sorted(
     rt: Runtime, source: Source, path: Path, groups: Sequence[_Group]
 ) -> list[tuple[Any, list[int]]]:
     """Return the groups in order, each with its key as a query sees it. Raises `NeedsScan`."""
-    ranked, field = {}, f"`{path_text(path)}`"
+    ranked = {}
+    field = f"`{path_text(path)}`"
     for term, numbers in groups:
         if term == OTHER_TERM:
             raise NeedsScan(f"{field} has an array, an object, a time or a long string")

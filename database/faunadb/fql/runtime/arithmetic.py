@@ -39,7 +39,8 @@ def to_double(value: Number) -> float:
 
 def divide(left: Number, right: Number) -> Number:
     if type(left) is float or type(right) is float:
-        a, b = float(left), float(right)
+        a = float(left)
+        b = float(right)
         if b != 0.0:
             return a / b
         if a == 0.0 or math.isnan(a) or math.isnan(b):
@@ -53,7 +54,8 @@ def divide(left: Number, right: Number) -> Number:
 
 def remainder(left: Number, right: Number) -> Number:
     if type(left) is float or type(right) is float:
-        a, b = float(left), float(right)
+        a = float(left)
+        b = float(right)
         if b == 0.0 or math.isinf(a) or math.isnan(a) or math.isnan(b):
             return math.nan
         return math.fmod(a, b)

@@ -399,7 +399,8 @@ def _in_past(rt: Runtime, function: Callable[..., T], *args: Any) -> T:
     if context.function_role:
         roles = context.roles
     then.context = context.child(roles=roles, token=token, payload=payload)
-    then.steps_left, then.depth = rt.steps_left, rt.depth
+    then.steps_left = rt.steps_left
+    then.depth = rt.depth
     try:
         return function(then, *args)
     finally:
@@ -485,7 +486,8 @@ def _grant_allows(rt: Runtime, grant: Grant, args: Sequence[Any]) -> bool:
 
 def _allows_version(rt: Runtime, grant: Grant, doc: Doc) -> bool:
     """Apply a read privilege to a `predicate_document`, reusing the decisions on similar ones."""
-    cache, version = rt.predicates, doc.version
+    cache = rt.predicates
+    version = doc.version
     for code in grant.predicates:
         if cache.allows(rt, code, doc, version) if cache else predicate_holds(rt, code, (doc,)):
             return True
@@ -509,9 +511,11 @@ def as_predicate(rt: Runtime, function: Callable[..., T], *args: Any) -> T:
     """Call `function` read-only with the `server` role on the current snapshot, without a log."""
     saved = rt.context, rt.effect_limit, rt.effect_scope, rt.at, rt.base_at, rt.hints
     outer = rt.past_snapshot, rt.in_predicate
-    rt.past_snapshot, rt.in_predicate = None, True
+    rt.past_snapshot = None
+    rt.in_predicate = True
     rt.context = as_role(rt.context, "server")
-    rt.effect_limit, rt.effect_scope = min(rt.effect_limit, READ), "predicates"
+    rt.effect_limit = min(rt.effect_limit, READ)
+    rt.effect_scope = "predicates"
     rt.at = rt.base_at = rt.hints = None
     logged = len(rt.log)
     try:

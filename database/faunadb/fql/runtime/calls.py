@@ -151,9 +151,12 @@ def _body_context(rt: Runtime, definition: FunctionDefinition) -> Context:
 
 def call_set_callback(rt: Runtime, function: Any, args: Sequence[Any], at: int | None) -> Any:
     """Call a set's callback without write access, reading at the set's time `at`."""
-    limit, scope, saved_at = rt.effect_limit, rt.effect_scope, rt.at
+    limit = rt.effect_limit
+    scope = rt.effect_scope
+    saved_at = rt.at
     if limit >= READ:
-        rt.effect_limit, rt.effect_scope = READ, "set functions"
+        rt.effect_limit = READ
+        rt.effect_scope = "set functions"
     rt.at = at if at is not None else rt.base_at
     try:
         if type(function) is Lambda and function.code.parameters == len(args):
@@ -162,7 +165,9 @@ def call_set_callback(rt: Runtime, function: Any, args: Sequence[Any], at: int |
     except QueryError as error:
         raise add_callback_frame(error, function) from None
     finally:
-        rt.effect_limit, rt.effect_scope, rt.at = limit, scope, saved_at
+        rt.effect_limit = limit
+        rt.effect_scope = scope
+        rt.at = saved_at
 
 
 def add_callback_frame(error: QueryError, function: Any) -> QueryError:

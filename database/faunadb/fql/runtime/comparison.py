@@ -47,7 +47,8 @@ _nanos = attrgetter("nanos")
 
 def equal(rt: Runtime, left: Any, right: Any) -> bool:
     """Return the result of `left == right`."""
-    a, b = type(left), type(right)
+    a = type(left)
+    b = type(right)
     if a is b and (a is int or a is bool or (a is str and len(left) < COMPARED_CHARS_PER_STEP)):
         return bool(left == right)
     if left is right:
@@ -73,7 +74,8 @@ def _equal_doubles(left: Any, right: Any) -> bool:
         return False
     if type(left) not in (int, Long, float) or type(right) not in (int, Long, float):
         return False
-    a, b = float(left), float(right)
+    a = float(left)
+    b = float(right)
     if math.isnan(a) or math.isnan(b):
         return math.isnan(a) and math.isnan(b)
     return a == b and math.copysign(1.0, a) == math.copysign(1.0, b)
@@ -139,7 +141,8 @@ def _equal_parts(rt: Runtime, left: Any, right: Any, relation: _Relation) -> boo
 
 def structurally_equal(rt: Runtime, left: Any, right: Any) -> bool:
     """Return whether two values match for `includes`, `indexOf` and `distinct`."""
-    a, b = type(left), type(right)
+    a = type(left)
+    b = type(right)
     if a is b and (a is int or a is bool or (a is str and len(left) < COMPARED_CHARS_PER_STEP)):
         return bool(left == right)
     if left is None or right is None:
@@ -201,7 +204,8 @@ def compare(rt: Runtime, left: Any, right: Any) -> int | None:
 
     Two separate arrays or objects with the same content compare as -1.
     """
-    a, b = type(left), type(right)
+    a = type(left)
+    b = type(right)
     if a in _NUMBERS and b in _NUMBERS:  # NaN and equal values, such as two zeros, need the key.
         if left < right:
             return -1
@@ -216,7 +220,8 @@ def compare(rt: Runtime, left: Any, right: Any) -> int | None:
     if (a in _NUMBERS or a is Id) and (b in _NUMBERS or b is Id):
         return _three_way(_number_key(_as_number(left)), _number_key(_as_number(right)))
     if a is Id or b is Id:
-        x, y = as_id(left), as_id(right)
+        x = as_id(left)
+        y = as_id(right)
         return None if x is None or y is None else _three_way(x, y)
     if left is right:
         return 0

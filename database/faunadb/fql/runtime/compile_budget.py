@@ -67,7 +67,8 @@ class _CheckedCompiler:
     __slots__ = ("_budget", "_compiler")
 
     def __init__(self, compiler: Compiler, budget: Budget) -> None:
-        self._compiler, self._budget = compiler, budget
+        self._compiler = compiler
+        self._budget = budget
 
     def function(self, text: str, source: str) -> LambdaCode:
         check_compilable(text, self._budget)

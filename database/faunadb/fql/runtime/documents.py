@@ -315,15 +315,19 @@ def compute_field(rt: Runtime, doc: Doc, definition: CollectionDefinition, name:
         raise query_error("invalid_computed_field_access", "invalid access of computed field")
     source = f"*computed_field:{definition.name}:{name}*"
     code = rt.compiler.function(field.body, source)
-    limit, scope = rt.effect_limit, rt.effect_scope
+    limit = rt.effect_limit
+    scope = rt.effect_scope
     if rt.effect_limit >= READ:
-        rt.effect_limit, rt.effect_scope = READ, "computed fields"
+        rt.effect_limit = READ
+        rt.effect_scope = "computed fields"
     at = rt.at
     rt.at = at if doc.at is None else doc.at
     try:
         return rt.run_as(rt.context.with_cap(), rt.call, Lambda(code, []), [doc])
     finally:
-        rt.effect_limit, rt.effect_scope, rt.at = limit, scope, at
+        rt.effect_limit = limit
+        rt.effect_scope = scope
+        rt.at = at
 
 
 def document_field(rt: Runtime, doc: Doc, name: str) -> Any:

@@ -365,7 +365,8 @@ class Method:
         )
 
     def _convert(self, rt: Runtime, overload: Overload, args: Sequence[Any]) -> list[Any]:
-        converted, last = [], len(overload.parameters) - 1
+        converted = []
+        last = len(overload.parameters) - 1
         for position, value in enumerate(args):
             index = position if position < last else last  # noqa: FURB136 - `min` is slower
             coerce = overload.coercers[index]

@@ -53,7 +53,9 @@ def charge_value(rt: Runtime, value: Any, *, with_code: bool = False) -> set[typ
     found: set[type] = set()
     pending: list[Any] = [value if type(value) in _CONTAINER_TYPES else (value,)]
     while pending and size <= limit:
-        level, pending, levels = pending, [], levels + 1
+        level = pending
+        pending = []
+        levels = levels + 1
         for parts in level:
             size += STEP_BYTES + ELEMENT_BYTES * len(parts)
             if size > limit:

@@ -50,7 +50,8 @@ def active_view(view: View) -> View:
 def staged_definitions(view: View, coll: int, at: int | None = None) -> dict[int, Document | None]:
     """Return the definitions that the staged schema changes, by ID. None is a deletion."""
     first = coll << STAGED_ID_BITS
-    lower, upper = Bound(id=first), Bound(id=first + (1 << STAGED_ID_BITS) - 1)
+    lower = Bound(id=first)
+    upper = Bound(id=first + (1 << STAGED_ID_BITS) - 1)
     records = view.scan(_SOURCES, lower=lower, upper=upper, at=at)
     return {record.id - first: _definition(record) for record in records}
 
@@ -148,7 +149,8 @@ class _StagedCatalog:
     """A `Catalog` that stages definitions. Databases and secrets are written at once."""
 
     def __init__(self, view: StagedView) -> None:
-        self._view, self._active = view, view.active
+        self._view = view
+        self._active = view.active
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._active.catalog, name)

@@ -616,7 +616,8 @@ class Runtime:
 
     def run_as(self, context: Context, function: Callable[..., T], *args: Any) -> T:
         """Call `function` with `context` as the current context."""
-        saved, self.context = self.context, context
+        saved = self.context
+        self.context = context
         try:
             return function(*args)
         finally:

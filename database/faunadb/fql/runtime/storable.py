@@ -73,7 +73,8 @@ def _stored(value: Any, path: Path, *, keep_nulls: bool) -> Any:
     if kind is dict:
         fields = {}
         for key, item in value.items():
-            name, kind = key if key.isascii() else replace_surrogates(key), type(item)
+            name = key if key.isascii() else replace_surrogates(key)
+            kind = type(item)
             if kind in _UNCHANGED_TYPES or (kind is str and item.isascii()):
                 fields[name] = item
             elif keep_nulls or item is not None:

@@ -62,7 +62,8 @@ def _collection(fields: Fields) -> Iterator[Part]:
     for item in fields.get("constraints") or []:
         if "check" in item:
             check = item["check"]
-            label, body = f"check constraint `{check['name']}`", _canonical(check["body"])
+            label = f"check constraint `{check['name']}`"
+            body = _canonical(check["body"])
             yield Part(label, "Constraints", body=body, aspect=" body")
         else:
             yield Part(f"unique constraint on {print_index_paths(item['unique'])}", "Constraints")
@@ -77,7 +78,8 @@ def _function(fields: Fields) -> Iterator[Part]:
     for name in ("alias", "role"):
         if fields.get(name):
             yield _annotation(name, fields[name])
-    names, body = "", fields["body"]
+    names = ""
+    body = fields["body"]
     code = parse_lambda(body)
     if isinstance(code, Lambda):
         names = " ".join([*(one.name for one in code.parameters), str(code.variadic)])

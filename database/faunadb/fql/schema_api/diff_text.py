@@ -23,7 +23,8 @@ def textual_diff(before: Mapping[str, str], after: Mapping[str, str]) -> str:
     """Return the changed lines of each file, with three lines of context."""
     sections = []
     for name in sorted({*before, *after}):
-        old, new = before.get(name, ""), after.get(name, "")
+        old = before.get(name, "")
+        new = after.get(name, "")
         if old != new:
             lines = [name, *_hunks(list(_rows(old.splitlines(), new.splitlines())))]
             sections.append("".join(f"{line}\n" for line in lines))

@@ -169,7 +169,8 @@ def _handle_jwks_lookup(view: View, request: SchemaRequest) -> SchemaResponse:
 
 
 def _handle_item(rt: Runtime, request: SchemaRequest, before: Files) -> SchemaResponse:
-    kind, name = request.kind, request.name
+    kind = request.kind
+    name = request.name
     if request.action == "item":
         found = get_item(rt, before, kind, name)
         return (
@@ -177,7 +178,8 @@ def _handle_item(rt: Runtime, request: SchemaRequest, before: Files) -> SchemaRe
             if found is None
             else SchemaResponse(200, found)
         )
-    deletes, new_name = request.action in ("delete", "check_delete"), ""
+    deletes = request.action in ("delete", "check_delete")
+    new_name = ""
     if deletes:
         after = without_item(before, kind, name)
     else:
@@ -228,7 +230,8 @@ def _status(rt: Runtime, style: str) -> dict[str, Any]:
     status, pending_summary = staging_status(rt)
     diff = style and _diff_files(rt, current_files(rt), staged_files(rt), style, staged_renames(rt))
     if status == "ready" and (refusal := _try_commit(rt)):
-        status, pending_summary = "failed", refusal
+        status = "failed"
+        pending_summary = refusal
     return {"status": status} | (
         {"pending_summary": pending_summary, "diff": diff} if style else {}
     )
@@ -299,8 +302,10 @@ def _diff_files(
     renames: Sequence[Rename],
 ) -> str:
     """Return the diff of two sets of files. Renames that they do not contain are ignored."""
-    before, after = _visible(rt, before), _visible(rt, after)
-    old, new = parse_files(before), parse_files(after)
+    before = _visible(rt, before)
+    after = _visible(rt, after)
+    old = parse_files(before)
+    new = parse_files(after)
     rt.charge(len(new.definitions) + len(old.definitions))
     if style == "textual":
         return textual_diff(before, after)

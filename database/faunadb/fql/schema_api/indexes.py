@@ -31,7 +31,8 @@ def _staged_indexes(coll: CollectionDefinition) -> list[IndexDefinition]:
 
 def _describe(rt: Runtime, index: IndexDefinition) -> dict[str, Any]:
     rt.charge(1 + len(index.paths))
-    is_building, definition = index.status is IndexStatus.BUILDING, index_text(index)
+    is_building = index.status is IndexStatus.BUILDING
+    definition = index_text(index)
     if index.is_aggregate:
         definition = f"{aggregates_text(index.values)} of index {index.name}"
         index = replace(index, name="", terms=(), values=(), queryable=False)

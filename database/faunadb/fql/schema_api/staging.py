@@ -55,7 +55,8 @@ _SOURCES = SystemCollection.SCHEMA_SOURCE
 @contextmanager
 def _staged_definitions(rt: Runtime) -> Iterator[None]:
     """Read the staged definitions inside the `with` block, as a query does."""
-    active, rt.view = rt.view, query_view(rt.view)
+    active = rt.view
+    rt.view = query_view(rt.view)
     try:
         yield
     finally:
@@ -126,7 +127,8 @@ def implied_renames(rt: Runtime, files: Files) -> list[Rename]:
     renames = staged_renames(rt)
     if not renames:
         return []
-    pushed, active = parse_files(files).definitions, live_definitions(rt)
+    pushed = parse_files(files).definitions
+    active = live_definitions(rt)
     return [
         (old, new)
         for old, new in renames
@@ -151,7 +153,8 @@ def stage(rt: Runtime, files: Files) -> None:
         after = _all_definitions(rt)
     _delete_staged_documents(rt)
     for (coll, doc_id), data in (before | after).items():
-        name, new = str(data["name"]), after.get((coll, doc_id))
+        name = str(data["name"])
+        new = after.get((coll, doc_id))
         if new is not None and (coll, name) in staged:
             new = {key: value for key, value in new.items() if key != "data"}
             new |= {} if staged[coll, name] is None else {"data": staged[coll, name]}

@@ -473,7 +473,8 @@ def parse_orderings(rt: Runtime, orderings: tuple[Any, ...]) -> tuple[tuple[Any,
     parsed = []
     for number, ordering in enumerate(orderings):
         name = f"ordering{number}"
-        function, descending = ordering, False
+        function = ordering
+        descending = False
         if type(ordering) is dict and len(ordering) == 1:
             ((key, function),) = ordering.items()
             if key not in ("asc", "desc"):

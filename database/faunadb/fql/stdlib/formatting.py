@@ -107,7 +107,8 @@ def join(rt: Runtime, this: list[Any], separator: str = ",") -> str:
 
     ["a", "b", "c"].join(", ") // => "a, b, c"
     """
-    parts, length = [], -len(separator)
+    parts = []
+    length = -len(separator)
     for item in this:
         parts.append(display(rt, item))
         rt.charge(1)

@@ -390,7 +390,8 @@ def _total(rt: Runtime, numbers: Any) -> tuple[Number, int, bool]:
     if isinstance(numbers, SetValue):
         rt.require_effect(READ, "`sum`")
     total: Number = 0
-    count, all_integers = 0, True
+    count = 0
+    all_integers = True
     for value in _items(rt, numbers):
         if type(value) not in NUMBERS:
             raise invalid_argument("numbers", "all array elements must be numbers")

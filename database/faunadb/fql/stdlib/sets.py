@@ -116,7 +116,8 @@ def paginate_cursor(rt: Runtime, this: Any, cursor: Any, size: int | None = None
 
 
 def _resume(rt: Runtime, cursor: DecodedCursor, size: int) -> dict[str, Any]:
-    source, snapshot = cursor.source, cursor.snapshot
+    source = cursor.source
+    snapshot = cursor.snapshot
     _check_index_privileges(rt, source)
     saved = rt.at, rt.base_at, rt.past
     if snapshot is not None and snapshot != rt.now_us():

@@ -191,7 +191,8 @@ def excerpt(text: str, span: Span, annotation: str = "", mark: str = "^") -> tup
         for line in lines[1:]:
             number += 1
             rows.append((f"{number} | ", "| ", line))
-            line_start, last = last, last + len(line) + 1
+            line_start = last
+            last = last + len(line) + 1
             if end <= last:
                 break
         rows.append(("| ", "|_", "_" * (utf16_length(text[line_start:end]) - 1) + "^"))

@@ -165,8 +165,12 @@ class _Scanner:
 
     def scan(self, count_max: int) -> None:
         """Tokenize the text into `tokens`, but stop after `count_max` matches."""
-        tokens, text, match = self.tokens, self.text, _TOKEN.match
-        kinds, starts, ends = tokens.kinds, tokens.starts, tokens.ends
+        tokens = self.tokens
+        text = self.text
+        match = _TOKEN.match
+        kinds = tokens.kinds
+        starts = tokens.starts
+        ends = tokens.ends
         position = 0
         for _ in repeat(None, count_max):
             found = match(text, position)
@@ -194,7 +198,8 @@ class _Scanner:
                 position = self._scan_uncommon(group, start, position)
 
     def _scan_uncommon(self, group: int | None, start: int, end: int) -> int:
-        tokens, text = self.tokens, self.text
+        tokens = self.tokens
+        text = self.text
         if group == _NUMBER:
             tokens.append_value("number", start, end, number(text[start:end]))
         elif group == _BRACE:
@@ -235,7 +240,8 @@ class _Scanner:
         return position
 
     def _string(self, start: int) -> int:
-        text, tokens = self.text, self.tokens
+        text = self.text
+        tokens = self.tokens
         if text[start] == "'":
             value, end = self._pieces("'", start + 1)
             if not text.startswith("'", end):
@@ -271,7 +277,8 @@ class _Scanner:
 
     def _pieces(self, quote: str, position: int) -> tuple[str, int]:
         """Return (value, end) of the text up to the quote, `#{` or a forbidden character."""
-        piece, text = _PIECES[quote], self.text
+        piece = _PIECES[quote]
+        text = self.text
         parts: list[str] = []
         while True:
             found = piece.match(text, position)
@@ -285,7 +292,8 @@ class _Scanner:
 
     def _after_text(self, template: _OpenTemplate, value: str, start: int, end: int) -> int:
         """Continue a double-quoted string at an interpolation or the closing quote."""
-        tokens, text = self.tokens, self.text
+        tokens = self.tokens
+        text = self.text
         if value:
             tokens.append_value("text", start, end, value)
         if text.startswith("#{", end):
@@ -318,7 +326,8 @@ class _Scanner:
 
     def _heredoc_lines(self, template: _OpenTemplate, position: int, *, at_line_start: bool) -> int:
         """Read an interpolated heredoc up to its next expression or its end."""
-        text, tokens = self.text, self.tokens
+        text = self.text
+        tokens = self.tokens
         segments: list[tuple[bool, str]] = []
         start = position
         while True:
@@ -329,7 +338,8 @@ class _Scanner:
             if end or not line_end:
                 break
             segments.append((at_line_start, text[position : line_end.end()]))
-            position, at_line_start = line_end.end(), True
+            position = line_end.end()
+            at_line_start = True
         if not end:
             if not text.startswith("#{", found.end()):
                 fail(found.end(), f"`{template.delimiter}`")

@@ -580,7 +580,8 @@ class Parser(TypeParser):
 
     def _links(self, base: Expr) -> Expr:
         """link := "." name | "?." name | ["?."] arguments | "!" """
-        kinds, newlines = self.kinds, self.newlines
+        kinds = self.kinds
+        newlines = self.newlines
         links: list[Link] = []
         component = base.span[0]  # The start of the previous link, or of the base.
         while True:
@@ -614,7 +615,9 @@ class Parser(TypeParser):
     def _dotted(self, pos: int, *, optional: bool) -> Link:
         """member := "." name [["?."] "(" .. ")"]; with the parentheses it is a method call"""
         kinds = self.kinds
-        name, span, dot = self.token_text(pos + 1), self.span(pos + 1), self.starts[pos]
+        name = self.token_text(pos + 1)
+        span = self.span(pos + 1)
+        dot = self.starts[pos]
         self.pos = pos + 2
         kind = kinds[pos + 2]
         call_optional = kind == "?." and kinds[pos + 3] == "("
@@ -663,7 +666,8 @@ def _equality_hints(parser: Parser) -> tuple[Hint, ...]:
     """Return a hint if the current token is the end of JavaScript's `===` or `!==`."""
     if parser.pos == 0:
         return ()
-    start, end = parser.starts[parser.pos - 1], parser.ends[parser.pos]
+    start = parser.starts[parser.pos - 1]
+    end = parser.ends[parser.pos]
     written = parser.text[start:end]
     if written not in ("===", "!=="):
         return ()

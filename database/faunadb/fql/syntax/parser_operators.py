@@ -87,7 +87,8 @@ class OperatorRun:
 
     def _reduce(self) -> None:
         _, operator, span = self._operators.pop()
-        right, height = _to_expr(self._operands.pop()), self._heights.pop()
+        right = _to_expr(self._operands.pop())
+        height = self._heights.pop()
         left = self._operands[-1]
         self._heights[-1] = max(self._heights[-1], height)
         if operator not in _SHORT_CIRCUIT:

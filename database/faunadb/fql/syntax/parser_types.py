@@ -266,7 +266,8 @@ class TypeParser(TokenReader):
             ends: tuple[str, Span] | None = None
             if self.kinds[self.pos] == "...":
                 self.pos += 1
-                is_open, ends = True, ("Interface", self.span(self.pos - 1))
+                is_open = True
+                ends = ("Interface", self.span(self.pos - 1))
             elif self.kinds[self.pos] == "*":
                 self.pos += 1
                 self.expect(":")

@@ -50,7 +50,8 @@ class ArgumentUses:
     """Observes how one text uses its values. Only a query can have any that are arguments."""
 
     def __init__(self, reporter: Reporter, work: Work) -> None:
-        self._reporter, self._work = reporter, work
+        self._reporter = reporter
+        self._work = work
         self.has_arguments = False
         self.decided_tests = 0  # The tests so far whose result follows from a type.
         self.spelled: set[str] = set()  # The keys of object literals, and the members that exist.
@@ -105,7 +106,8 @@ class ArgumentUses:
 
     def for_this_request(self, warning: Diagnostic) -> Diagnostic | None:
         """Return a warning that only the types of the arguments cause, or None if it is false."""
-        span, reporter = warning.span, self._reporter
+        span = warning.span
+        reporter = self._reporter
         is_guarded = not self.tested.isdisjoint(self._compared.get(span, ()))
         if is_guarded or span in self._tests or span in reporter.demoted:
             return None

@@ -233,7 +233,8 @@ class Calls:
         reporter = self._reporter
         inputs = {name for parameter in expected.parameters for name in variables_in(parameter)}
         fed_back = inputs & variables_in(expected.result)
-        errors, warnings = len(reporter.errors), len(reporter.warnings)
+        errors = len(reporter.errors)
+        warnings = len(reporter.warnings)
         for attempt in range(3):
             for name in fed_back:
                 bound[name] = widen_deeply(bound.get(name, ANY)) if attempt < 2 else ANY
@@ -408,11 +409,13 @@ class CollectionCalls:
         A term can always be null. A bound of another type is only a warning, because all values
         have one order.
         """
-        paths, others = index.terms, list[Type]([_RANGE])
+        paths = index.terms
+        others = list[Type]([_RANGE])
         if index.text is not None:
             if paths and len(arguments) == 2:
                 return  # The type of the second argument decides whether the first is a term.
-            paths, others = paths if len(arguments) > 2 else (), [STRING, _SEARCH_OPTIONS]
+            paths = paths if len(arguments) > 2 else ()
+            others = [STRING, _SEARCH_OPTIONS]
         for path, (node, given) in zip(paths, arguments, strict=False):
             term = self._indexed_type(coll, path)
             self._reporter.expect(node, given, term, Use.LOOKED_UP)

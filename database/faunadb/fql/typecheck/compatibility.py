@@ -152,7 +152,8 @@ def _may_fit(types: SchemaTypes, given: Type, expected: Type, use: Use) -> bool:
         case Scalar() | Constant(), Scalar() | Constant():
             return _scalar_may_fit(given, expected, use)
         case Document(), Document():
-            one, other = types.identity(given), types.identity(expected)
+            one = types.identity(given)
+            other = types.identity(expected)
             return one is None or other is None or one == other
         case Document() | Module(), Record(rest=rest):
             return rest is not None or use in (Use.PASSED, Use.LOOKED_UP)
@@ -170,7 +171,8 @@ def _may_be_null(type_: Type) -> bool:
 
 
 def _scalar_may_fit(given: Type, expected: Type, use: Use) -> bool:
-    one, other = widen(given), widen(expected)
+    one = widen(given)
+    other = widen(expected)
     if one != other:
         return frozenset((one, other)) in _CONVERTIBLE
     if isinstance(given, Constant) and isinstance(expected, Constant):

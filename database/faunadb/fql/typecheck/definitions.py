@@ -301,11 +301,13 @@ def _check_computed(coll: CollectionDefinition, field: ComputedField, inference:
 
 
 def _check_path(coll: CollectionDefinition, path: Path, inference: Inference) -> None:
-    finder, parts = inference.members, path.parts
+    finder = inference.members
+    parts = path.parts
     if finder.path_type(coll, parts) is not None:
         return
     text = path_text(parts)
-    span, hints = (0, len(text)), tuple[Hint, ...]()
+    span = (0, len(text))
+    hints = tuple[Hint, ...]()
     parent = finder.path_type(coll, parts[:-1])
     if parent is not None:
         hints = inference.reporter.suggestion(str(parts[-1]), span, lambda: finder.names(parent))

@@ -138,9 +138,11 @@ class Inference:
         `signature` supplies the types of the parameters. Without it, a parameter gets the type that
         the body requires of it outside any condition or inner lambda, and before any test of it.
         """
-        own, variadic = [THIS], None
+        own = [THIS]
+        variadic = None
         if isinstance(node, nodes.Lambda):
-            own, variadic = [parameter.name for parameter in node.parameters], node.variadic
+            own = [parameter.name for parameter in node.parameters]
+            variadic = node.variadic
         is_declared = signature is not None
         self.reporter.lambdas += 1
         if signature is None:
@@ -164,7 +166,8 @@ class Inference:
         """Convert a written type and report its errors. One letter can be a type variable."""
 
         def report(named: nodes.TypeName | nodes.TypeApplication) -> None:
-            name, span = named.name, named.span
+            name = named.name
+            span = named.span
             if name in _LOWERCASE_TYPE_NAMES:
                 text = f"Unknown type `{name}`. Did you mean `{_LOWERCASE_TYPE_NAMES[name]}`?"
                 self.reporter.warn(text, span)
@@ -238,7 +241,8 @@ class Inference:
 
 
 def _variable(inference: Inference, node: nodes.Variable, names: Names) -> Type:
-    name, reporter = node.name, inference.reporter
+    name = node.name
+    reporter = inference.reporter
     found = names.get(name) or inference.global_type(name)
     if found is _SELF_REFERENCE:
         text = f"Recursively defined `{name}` needs explicit type."  # as Fauna words it
@@ -353,7 +357,8 @@ def _binary(inference: Inference, node: nodes.Binary, names: Names) -> Type:
     if node.operator == "isa" or node.operator in COMPARISONS:
         _test(inference, node, names)
         return BOOLEAN
-    left, right = inference.infer(node.left, names), inference.infer(node.right, names)
+    left = inference.infer(node.left, names)
+    right = inference.infer(node.right, names)
     kinds = {widen(one) for one in members(left)} - {NULL}
     inference.reporter.expect(node.left, left, _ADDABLE if node.operator == "+" else NUMBER)
     if node.operator == "+" and kinds != {NUMBER}:
@@ -460,18 +465,21 @@ def _chain(inference: Inference, node: nodes.Chain, names: Names) -> Type:
         type_ = inference.infer(base, names)
     first = next((link for link in node.links if not isinstance(link, nodes.Bang)), None)
     inference.reporter.observe(type_, _USES.get(type(first), ANY))
-    optional, end = False, base.span[1]
+    optional = False
+    end = base.span[1]
     conditions = inference.reporter.conditions
     owner: Type = ANY  # The value whose `data` the previous link has read.
     for link in node.links:
         inference.types.work.charge_type(type_)
         if isinstance(link, nodes.Bang):
-            type_, optional = without_null(type_), False
+            type_ = without_null(type_)
+            optional = False
             continue
         if link.optional:
             inference.reporter.conditions = conditions + 1  # Null skips the rest of the chain.
             # Unlike `without_null`, this keeps a missing document, which still has an `id`.
-            type_, optional = union([one for one in members(type_) if one != NULL]), True
+            type_ = union([one for one in members(type_) if one != NULL])
+            optional = True
         elif type_ == EMPTY_ARRAY and inference.uses.has_arguments:
             inference.reporter.conditions = conditions + 1  # No callback runs in this request.
         receiver = type_

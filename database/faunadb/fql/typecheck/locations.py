@@ -37,7 +37,8 @@ def render_findings(
 
 def warning_text(warning: DefinitionError) -> str:
     """Describe a likely mistake in a definition on one line."""
-    site, diagnostic = warning.site, warning.diagnostic
+    site = warning.site
+    diagnostic = warning.diagnostic
     subject = f"{KINDS[SystemCollection(warning.coll)]} `{warning.name}`"
     advice = [hint.message for hint in diagnostic.hints]
     if warning.coll in (SystemCollection.ROLE, SystemCollection.ACCESS_PROVIDER):

@@ -112,7 +112,8 @@ class Reporter:
         The lambda may be written for several types, so an error in its conditional code is only a
         warning. A warning there is withdrawn if the code suits another call.
         """
-        start, first_warning = len(self.errors), len(self.warnings)
+        start = len(self.errors)
+        first_warning = len(self.warnings)
         outer = self.conditions
         self.conditions = 0
         yield
@@ -138,13 +139,15 @@ class Reporter:
         reported = len(self.errors) + len(self.warnings)
         if reported >= _SUGGESTED_ERRORS_MAX or len(name) > _NAME_CHARS_MAX:
             return ()
-        best, best_ratio = "", 0.7
+        best = ""
+        best_ratio = 0.7
         matcher = difflib.SequenceMatcher(b=name.lower())
         for candidate in islice(candidates(), _CANDIDATES_MAX):
             self._types.work.charge(8)
             matcher.set_seq1(candidate[: 2 * _NAME_CHARS_MAX].lower())
             if matcher.quick_ratio() > best_ratio and (ratio := matcher.ratio()) > best_ratio:
-                best, best_ratio = candidate, ratio
+                best = candidate
+                best_ratio = ratio
         return (Hint(f"Did you mean `{best}`?", span),) if best else ()
 
     def expect(self, node: Any, given: Type, expected: Type, use: Use = Use.PASSED) -> None:
@@ -172,7 +175,8 @@ class Reporter:
 
     def mismatch(self, node: Any, found: Mismatch) -> None:
         """Report a mismatch in the value of `node`, at the part concerned if it is written out."""
-        span, hints = node.span, tuple[Hint, ...]()
+        span = node.span
+        hints = tuple[Hint, ...]()
         is_extra = found.problem is Problem.EXTRA_FIELD
         for part in (*found.path, found.field) if is_extra else found.path:
             inner = part_node(node, part)
@@ -181,7 +185,8 @@ class Reporter:
                 path = MESSAGE.join("", steps)
                 hints = (Hint(f"The value is at `{path}`.", span),) if path else ()
                 break
-            node, span = inner, inner.span
+            node = inner
+            span = inner.span
         if is_extra and isinstance(expected := found.expected, Record):
             hints += self.suggestion(found.field, span, lambda: dict(expected.fields))
         if isinstance(node, nodes.ShortLambda) and not isinstance(found.expected, Function):

@@ -162,7 +162,8 @@ def new_type_errors(rt: Runtime) -> list[Finding]:
 
 def _fingerprints(key: _Key, error: DefinitionError) -> tuple[Any, Any]:
     """Return two identities of an error. One survives a rename, and one an edit of its text."""
-    site, diagnostic = error.site, error.diagnostic
+    site = error.site
+    diagnostic = error.diagnostic
     return (key, site.text, diagnostic.span), (key, site.kind, site.name, diagnostic.message)
 
 
@@ -215,7 +216,8 @@ def definition_errors(types: SchemaTypes, key: _Key, data: Any) -> list[Definiti
 
 def declared_schema(scope: int, definitions: list[Document], charge: _Charge) -> Schema:
     """Return the schema that the definitions declare, as far as the checker uses it."""
-    collections, functions = {}, {}
+    collections = {}
+    functions = {}
     for document in definitions:
         data: Any = document.data
         if document.coll == SystemCollection.COLLECTION:

@@ -120,7 +120,8 @@ def index_members(name: str, coll: CollectionDefinition) -> Members:
 
 def _parameter(coll: CollectionDefinition, term: Path, number: int) -> str:
     """Name an index term after its field, with the field's type if it is declared."""
-    name, kind = str(term.parts[-1]), "Any"
+    name = str(term.parts[-1])
+    kind = "Any"
     if len(term.parts) == 1 and not term.mva:
         fields: list[FieldDefinition | ComputedField] = [*coll.fields, *coll.computed_fields]
         kind = next((field.signature for field in fields if field.name == name), None) or kind

@@ -44,7 +44,8 @@ class Work:
         self._unreported += units
         self.used += units
         if self._unreported >= _REPORTED_UNITS:
-            units, self._unreported = self._unreported, 0
+            units = self._unreported
+            self._unreported = 0
             self._on_work(units)
         if self.used > WORK_MAX:
             raise WorkExceeded

@@ -62,7 +62,8 @@ def template_of(body: bytes) -> Hashable:
 
 def query_text(body: bytes) -> tuple[str, bool]:
     """Return the start of the text in a `/query/1` body, and whether that is all of it."""
-    text, is_complete = "", False
+    text = ""
+    is_complete = False
     try:
         if len(body) <= BODY_BYTES_MAX:
             for count, fragment in enumerate(_fragments(_decode_body(body).query, 0)):

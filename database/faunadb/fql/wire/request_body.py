@@ -160,7 +160,8 @@ def _check_levels(body: bytes) -> None:
         levels = list(accumulate(outside_strings, initial=level))
         if max(levels) > _JSON_LEVELS_MAX:
             raise bad_body(TOO_DEEP)
-        level, quotes = levels[-1], quotes + len(parts) - 1
+        level = levels[-1]
+        quotes = quotes + len(parts) - 1
 
 
 def _parse(body: bytes) -> Any:

@@ -504,7 +504,8 @@ _TREE_BUILDERS = {Format.TAGGED: _tagged, Format.SIMPLE: _simple}
 
 def _encode_decorated(result: Result, check_text: CheckText) -> bytes:
     """Join the decorated pieces into one JSON string, with `TIME_SENTINEL` for each None."""
-    pieces, size = [], 0
+    pieces = []
+    size = 0
     for piece in decorate(result):
         pieces.append(TIME_SENTINEL if piece is None else _json(piece)[1:-1])
         size += len(pieces[-1])

@@ -406,13 +406,15 @@ class Leader:
         self._resume_held()
 
     def _resume_held(self) -> None:
-        held, self._held = self._held, []
+        held = self._held
+        self._held = []
         for resume in held:
             self._run_queue.run(resume)
 
     def disk_measured(self) -> None:
         """Resume the writes that no longer have to wait for disk space."""
-        waiting, self._waiting_for_space = self._waiting_for_space, []
+        waiting = self._waiting_for_space
+        self._waiting_for_space = []
         for each in waiting:
             if (
                 self._disk_admission.check(each.cost, only_deletes=each.only_deletes)
@@ -488,10 +490,12 @@ class Leader:
         self.proposals.resign()
         self._resigned = True
         self._is_staging = False
-        waiting, self._waiting_for_space = self._waiting_for_space, []
+        waiting = self._waiting_for_space
+        self._waiting_for_space = []
         for each in waiting:
             each.write.done(NotLeader())
-        held, self._held = self._held, []
+        held = self._held
+        self._held = []
         for resume in held:
             resume()
 

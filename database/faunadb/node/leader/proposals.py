@@ -188,13 +188,15 @@ class Proposals:
         for entry in self._entries.values():
             for proposal in entry.proposals:
                 if proposal.waiting and now_s >= proposal.deadline_s:
-                    waiting, proposal.waiting = proposal.waiting, []
+                    waiting = proposal.waiting
+                    proposal.waiting = []
                     for write in waiting:
                         write.done(OutcomeUnknown(_COMMIT_TIMED_OUT))
 
     def resign(self) -> None:
         """Fail all waiting writes with `NotLeader`."""
-        entries, self._entries = self._entries, {}
+        entries = self._entries
+        self._entries = {}
         for entry in entries.values():
             self._release(entry)
             _fail(entry.proposals)

@@ -296,12 +296,14 @@ class Reservations:
         if not self._databases:
             self.is_active = False
             self._cancelled.clear()
-        decided, self._decided = self._decided, Decisions()
+        decided = self._decided
+        self._decided = Decisions()
         return decided
 
     def close(self) -> list[Call]:
         """End all reservations, and return the writes that are waiting."""
-        databases, self._databases = self._databases, {}
+        databases = self._databases
+        self._databases = {}
         decided = self.advance(0.0)
         writes = decided.resumed + [attempt.write for attempt in decided.started]
         writes += [write for write, _ in decided.refused]
@@ -321,7 +323,8 @@ class Reservations:
     def _examine_queue(self, database: _Database, now_s: float) -> None:
         """Grant the reservations that have no obstacle, and refuse those that would be late."""
         database.has_changed = False
-        queued, database.queued = database.queued, []
+        queued = database.queued
+        database.queued = []
         waits_s = defaultdict[_Reservation | _Pause | None, float](float)  # behind each obstacle
         for wanted in queued:
             obstacle = database.obstacle(wanted, next(iter(database.queued), None))

@@ -150,7 +150,8 @@ class Evaluation(TimeLimit, Generic[T]):
     def switch(self, *arguments: object) -> "T | Failure | Evaluation[T]":
         """Run one turn. Return the outcome, or this object if it has paused."""
         self.stack.switch(*arguments)
-        outcome, self._outcome = self._outcome, None
+        outcome = self._outcome
+        self._outcome = None
         return self if outcome is None else outcome
 
     def _pause(self) -> Reader:

@@ -194,7 +194,8 @@ class Router:
         if self._arrived or self._admitted or self._writes:
             self.route()
         if self._reads:
-            reads, self._reads = self._reads, []
+            reads = self._reads
+            self._reads = []
             self.read_points.route(reads)
         stale = self.read_points.stale
         if stale.is_renewing and stale.is_renewal_due(self._clock.monotonic_s()):
@@ -212,7 +213,8 @@ class Router:
         """Classify the queries that have arrived, and pass the writes to the leader."""
         self.admit()
         if self._admitted:
-            admitted, self._admitted = self._admitted, []
+            admitted = self._admitted
+            self._admitted = []
             self._classify(admitted)
         if self._writes:
             writes = unanswered(self._writes)

@@ -81,4 +81,5 @@ class StaleReads:
 
     def _advance(self, readable: int) -> None:
         if self._awaited is not None and self._awaited.index <= readable:
-            self._covered, self._awaited = self._awaited, None
+            self._covered = self._awaited
+            self._awaited = None

@@ -47,7 +47,8 @@ class RecentMismatches:
 
     def take_prefixes(self) -> tuple[bytes, ...]:
         """Return the first key prefixes of the mismatches that were added since the last call."""
-        prefixes, self._prefixes = self._prefixes, []
+        prefixes = self._prefixes
+        self._prefixes = []
         return tuple(prefixes)
 
     def since(self, total: int) -> list[MismatchReport]:

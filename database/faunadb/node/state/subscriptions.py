@@ -257,7 +257,8 @@ class Subscriptions:
 
     def state_replaced(self) -> None:
         """Notify and remove all subscribers, after a snapshot replaced the state."""
-        by_prefix, self._by_prefix = self._by_prefix, {}
+        by_prefix = self._by_prefix
+        self._by_prefix = {}
         self._dependencies = DependencyIndex()
         for groups in by_prefix.values():
             for group in groups.values():

@@ -56,7 +56,8 @@ class RateLimiter:
     def take_usage(self, now_s: float) -> Usage:
         """Return the usage since the last call, and forget the buckets that are full."""
         self._full_s = {key: full_s for key, full_s in self._full_s.items() if full_s > now_s}
-        usage, self._unreported_s = self._unreported_s, {}
+        usage = self._unreported_s
+        self._unreported_s = {}
         return tuple(usage.items())
 
     def add_usage(self, usage: Usage, now_s: float) -> None:

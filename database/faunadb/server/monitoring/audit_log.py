@@ -46,7 +46,8 @@ class AuditWriter:
         total["last_id"] = fields["id"]
 
     def _write_summaries(self) -> None:
-        summaries, self._summaries = self._summaries, {}
+        summaries = self._summaries
+        self._summaries = {}
         for fields in summaries.values():
             self._audit(SUMMARY, fields)
 

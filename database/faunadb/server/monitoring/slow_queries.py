@@ -59,7 +59,8 @@ class SlowQueryLog:
             self._suppressed += 1
             return
         self._allowance -= 1
-        suppressed, self._suppressed = self._suppressed, 0
+        suppressed = self._suppressed
+        self._suppressed = 0
         self._pending.append((query, suppressed))
         if len(self._pending) == 1:
             asyncio.get_running_loop().call_soon(self._log_next)

@@ -20,7 +20,8 @@ async def log_raft_changes(driver: MemberDriver, logger: Logger) -> None:
     previous: tuple[object, ...] = ()
     diverged: set[MemberId] = set()
     while True:
-        logged, diverged = diverged, member.coordinator.checks.differing
+        logged = diverged
+        diverged = member.coordinator.checks.differing
         for other in sorted(diverged - logged):
             logger.event(
                 "state_hash_mismatch",
@@ -68,7 +69,8 @@ async def log_disk_changes(driver: MemberDriver, compactor: Compactor, logger: L
     error = ""
     while True:
         await driver.next_poll()
-        before, writes = writes, driver.member.disk_admission.local_level().label
+        before = writes
+        writes = driver.member.disk_admission.local_level().label
         if writes == "all" != before:
             logger.event("disk_space_recovered", writes=writes)
         elif writes != before:

@@ -327,7 +327,8 @@ class StoragePolicy:
 
     def end_install(self, on_swapped: Callable[[KeyValue], None]) -> None:
         """Switch to the new state, pass it to `on_swapped`, and call the install's `done`."""
-        install, self.installing = self.installing, None
+        install = self.installing
+        self.installing = None
         assert install is not None
         assert install.built is not None
         on_swapped(self._directory.end_install(install.built))

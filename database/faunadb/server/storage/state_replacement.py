@@ -36,7 +36,8 @@ class StateReplacement:
         """
         incoming = self._directory.incoming
         now_s = self._now_s()
-        lacking_bytes, incoming.lacking_bytes = incoming.lacking_bytes, 0
+        lacking_bytes = incoming.lacking_bytes
+        incoming.lacking_bytes = 0
         if now_s - self._latest_s >= OFFER_LIFETIME_S:
             self._lacking_bytes = 0
         is_series = now_s < self._series_ends_s

@@ -51,13 +51,15 @@ def catalog_changes(
 def _change(resource: str, doc_id: int, before: Fields, after: Fields, schema: Schema) -> Change:
     latest = after or before
     name = str(latest.get("name", doc_id))
-    role, key_database = str(latest.get("role") or ""), str(latest.get("database") or "")
+    role = str(latest.get("role") or "")
+    key_database = str(latest.get("database") or "")
     identity = ""
     if isinstance(owner := latest.get("document"), Ref):
         collection = schema.collections.get(owner.coll)
         identity = f"{collection.name if collection else owner.coll}/{owner.id}"
     if "files" in latest:  # see `fql/schema_api/staging.py`
-        resource, name = "staged_schema", ""
+        resource = "staged_schema"
+        name = ""
     if not (before and after):
         action = f"{resource}.{'create' if after else 'delete'}"
         revokes = resource in _GRANTS and not after

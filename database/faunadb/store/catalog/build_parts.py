@@ -28,7 +28,8 @@ def first_part(step: Effects) -> Effects:
     writes = sorted(step.writes, key=key_of)
     first = bisect_left(writes, (keys.INDEXES,))
     end = bisect_left(writes, (keys.successor(keys.INDEXES),))
-    parts, rest_bytes = [], step.stored_bytes
+    parts = []
+    rest_bytes = step.stored_bytes
     earlier = replace(step, deferred=(), schema_changed=False)
     for start in range(first, end - PART_ENTRIES_MAX, PART_ENTRIES_MAX):
         entries = tuple(writes[start : start + PART_ENTRIES_MAX])

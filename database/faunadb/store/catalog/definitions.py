@@ -234,7 +234,8 @@ def _count_documents(buffer: Buffer, coll: int) -> int:
 def _new_floor(doc_id: int, before: Fields, after: Fields, now_us: int) -> int:
     if not before:
         return 0
-    old, new = collection_definition(doc_id, before), collection_definition(doc_id, after)
+    old = collection_definition(doc_id, before)
+    new = collection_definition(doc_id, after)
     return (
         old.history_floor_us if old.history_days == new.history_days else history_floor(old, now_us)
     )

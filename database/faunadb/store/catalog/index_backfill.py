@@ -211,7 +211,9 @@ class _EntrySource:
     def __init__(
         self, context: IndexContext, index: IndexDefinition, blocks: Iterator[Block]
     ) -> None:
-        self._context, self._index, self._blocks = context, index, blocks
+        self._context = context
+        self._index = index
+        self._blocks = blocks
         self.counter = _BytesRead()  # With `self` in its place, a cycle would keep the last block.
         self._documents = DocumentRows(iter(()), context.coll, self.counter)
         names = index.field_names or ()

@@ -68,7 +68,8 @@ class BuildScanner:
 
     def next(self, reader: Reader, is_late: Callable[[], bool]) -> list[PendingBuild]:
         """Return the builds in the next slice, which ends early once `is_late` returns True."""
-        end, found = keys.successor(keys.collection_prefix(ROOT, INTERNAL)), []
+        end = keys.successor(keys.collection_prefix(ROOT, INTERNAL))
+        found = []
         for _ in range(SCAN_RECORDS_MAX):
             if (pair := reader.first(self._position, end)) is None:
                 self._position = _build_prefix(ROOT, INDEX_MIN)

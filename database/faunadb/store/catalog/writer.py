@@ -102,7 +102,8 @@ class CatalogWriter(Generic[ViewT]):
         Raises `constraint_failure` for a second credential of one document, and `invalid_schema`
         if a migration would leave a unique constraint without a complete index.
         """
-        view, buffer = self._view, self._buffer
+        view = self._view
+        buffer = self._buffer
         _check_metadata_size(coll, data.get("data"))
         buffer.is_audited |= coll in AUDITED
         if coll == SystemCollection.COLLECTION:
@@ -174,7 +175,8 @@ class CatalogWriter(Generic[ViewT]):
         buffer.is_staging = False
         staged = []
         for prefix, state in self._written.items():
-            base, written = state.base, buffer.own.get(prefix)
+            base = state.base
+            written = buffer.own.get(prefix)
             is_collection = keys.parse_document_prefix(prefix)[1] == SystemCollection.COLLECTION
             if is_collection and base and not base.deleted and written and not state.deleted:
                 staged.append(

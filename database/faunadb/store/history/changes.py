@@ -139,7 +139,8 @@ def changes_of_indexed(
                 return None
             ids.add(keys.entry_doc_id(key[: -keys.SUFFIX_BYTES]))
     (scope, coll), found = keys.key_owner(collection.start), []
-    newest, too_old = keys.suffix(times[1]), keys.suffix(times[0] - 1)
+    newest = keys.suffix(times[1])
+    too_old = keys.suffix(times[0] - 1)
     for doc_id in ids:
         prefix = keys.document_prefix(scope, coll, doc_id)
         if not is_affordable():
@@ -179,11 +180,14 @@ def assign_ordinals(found: Iterable[tuple[int, bytes]], after: EventPosition) ->
 
 
 def _changes(found: Iterable[tuple[int, bytes]], after: EventPosition) -> Iterator[Change]:
-    current_ts, ordinal = -1, 0
+    current_ts = -1
+    ordinal = 0
     seen: set[int] = set()
     for ts, key in found:
         if ts != current_ts:
-            current_ts, ordinal, seen = ts, 0, set()
+            current_ts = ts
+            ordinal = 0
+            seen = set()
         doc_id = keys.entry_doc_id(key[: -keys.SUFFIX_BYTES])
         if doc_id not in seen:
             seen.add(doc_id)

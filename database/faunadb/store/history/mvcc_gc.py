@@ -112,8 +112,10 @@ def _plan_history(
     A prefix that continues after the slice is left to the next one. If it fills the whole slice,
     its history is removed from the oldest end.
     """
-    removable, next_start = _removable_versions(visited.pairs, horizon_us), visited.next_key
-    first_key, last_key = visited.pairs[0][0], visited.pairs[-1][0]
+    removable = _removable_versions(visited.pairs, horizon_us)
+    next_start = visited.next_key
+    first_key = visited.pairs[0][0]
+    last_key = visited.pairs[-1][0]
     prefix = last_key[: -keys.SUFFIX_BYTES]
     if next_start is not None and next_start.startswith(prefix):
         unfinished = removable.pop(prefix, None)
@@ -154,7 +156,8 @@ class RemovalPlanner:
     """
 
     def __init__(self, schema_at: SchemaAt, verify: Verify = lambda _, done: done()) -> None:
-        self._schema_at, self._verify = schema_at, verify
+        self._schema_at = schema_at
+        self._verify = verify
         self._verified: set[int] = set()  # the databases that this sweep has verified
         self._is_verifying = False
         self._position = keys.DOCUMENTS
@@ -235,13 +238,16 @@ class RemovalPlanner:
         # A recently dropped collection or index may still be read by older queries.
         owner = self._owner(reader, key, now_us) or self._owner(reader, key, oldest_readable_us)
         if owner is not None:
-            horizon, everything = collection_horizon(owner, oldest_query_us), False
+            horizon = collection_horizon(owner, oldest_query_us)
+            everything = False
             if key.startswith(keys.DOCUMENTS):
                 horizon = min([horizon, *_build_snapshots(owner)])
         elif number < USER_COLLECTION_MIN:  # A system collection and its index share one ID.
-            horizon, everything = system_horizon(number, oldest_query_us), False
+            horizon = system_horizon(number, oldest_query_us)
+            everything = False
         else:
-            horizon, everything = oldest_readable_us, True
+            horizon = oldest_readable_us
+            everything = True
         start = key[: keys.HEAD_BYTES]
         return _GcRange(start, keys.successor(start), horizon, everything)
 

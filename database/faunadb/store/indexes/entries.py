@@ -71,7 +71,8 @@ class DeferredKey(msgspec.Struct, frozen=True, array_like=True):
     def prefix_at(self, ts: int) -> bytes:
         """Return the entry's prefix for a transaction at `ts` microseconds."""
         time = Time.from_micros(ts)
-        terms, values = _resolved(self.terms, time), _resolved(self.values, time)
+        terms = _resolved(self.terms, time)
+        values = _resolved(self.values, time)
         head = keys.terms_prefix(self.scope, self.index, terms)
         return _entry_prefix(head, values, self.descending, self.doc_id, is_copy=self.is_copy)
 
@@ -80,7 +81,8 @@ def _entry_prefix(
     head: bytes, values: list[Value], descending: Sequence[bool], doc_id: int, *, is_copy: bool
 ) -> bytes:
     if is_copy:
-        head, values = keys.copy_prefix(head), in_code_units(values)
+        head = keys.copy_prefix(head)
+        values = in_code_units(values)
     return keys.entry_prefix(head, keys.values_key(values, descending) if values else b"", doc_id)
 
 
@@ -224,7 +226,8 @@ def entries_for(
         context.meter.check_time()
     if row and ttl is None and _SINGLE_TERMS.issuperset(map(type, row)):
         count = len(index.terms)
-        terms, values = row[:count], row[count:]
+        terms = row[:count]
+        values = row[count:]
         encoded = encode_value(terms)
         is_short = not values or _SHORT_VALUES.issuperset(map(type, values))
         if is_short and len(encoded) <= INDEX_KEY_BYTES_MAX:
@@ -261,7 +264,8 @@ def _text_entries(
             "text among several documents.",
         )
     context.meter.charge_memory(_POSTING_BYTES * count)
-    heads, entry = [], Entry(encode_version([], ttl), None)
+    heads = []
+    entry = Entry(encode_version([], ttl), None)
     for terms in product(*columns):
         context.meter.charge_decoding(encode_value([*terms]))
         if has_transaction_time([*terms]):
@@ -370,7 +374,8 @@ def _distinct(values: list[Value]) -> list[Value]:
 
 
 def _value_at(context: IndexContext, path: tuple[str | int, ...], document: Document) -> Value:
-    first, rest = path[0], path[1:]
+    first = path[0]
+    rest = path[1:]
     if first in _META:
         return None if rest else _META[first](document)
     if first == "data":

@@ -57,10 +57,12 @@ class ReusableIndexes:
 
     def find(self, shape: Shape) -> Backing | None:
         """Return an existing index with the same entries as `shape`, or None."""
-        found, former = self._staged.get(shape.key), staged_definition(self._former_definition)
+        found = self._staged.get(shape.key)
+        former = staged_definition(self._former_definition)
         if found is None:
             key = self._former_key(shape) if self._steps else shape.key
-            found, former = None if key is None else self._before.get(key), self._former_definition
+            found = None if key is None else self._before.get(key)
+            former = self._former_definition
         if found is None or (shape.is_sorted and found["collation"] != COLLATION_VERSION):
             return None
         if found.get("analyzer", "") != shape.analyzer:

@@ -27,8 +27,11 @@ from faunadb.model.words import character_pairs, folded, is_run, split_tokens, s
 from faunadb.store.meter import Meter
 
 WEIGHT_MAX = 254  # FF then occurs in neither a rank nor UTF-8.
-STEM_END, WORD_END, SEPARATOR = b"\x00", b"\x01", b"\xff"
-WORD_LIST, FOLDED_TEXT = b"\x00\x02", b"\x00\x03"
+STEM_END = b"\x00"
+WORD_END = b"\x01"
+SEPARATOR = b"\xff"
+WORD_LIST = b"\x00\x02"
+FOLDED_TEXT = b"\x00\x03"
 POSTINGS_MAX = 100_000  # Per document and index.
 FOLDED_TEXT_BYTES_MAX = 8 * 1024 * 1024  # Per document and index.
 _CHARACTER_BYTES = 512  # Leaves the event loop about 8,000 characters to analyze.

@@ -61,14 +61,19 @@ class TextSearch:
         get: Callable[[bytes], bytes | None],
         charge: Callable[[], None],
     ) -> None:
-        self._index, self._is_any, self._commonest = index, query.is_any, query.commonest_stem
+        self._index = index
+        self._is_any = query.is_any
+        self._commonest = query.commonest_stem
         # The terms of each clause, and the phrase that must be verified, if any.
         self._clauses = [
             ([*map(_starts, clause.terms)], clause.phrase.encode() if clause.needs_text else b"")
             for clause in query.clauses
         ]
         self._terms = [*dict.fromkeys(term for terms, _ in self._clauses for term in terms)]
-        self._scan, self._count, self._get, self._charge = scan, count, get, charge
+        self._scan = scan
+        self._count = count
+        self._get = get
+        self._charge = charge
         self._rarities = dict.fromkeys(self._terms, 1)
         self._head = keys.index_prefix(*index)
         self._word_lists = self._head + WORD_LIST
@@ -216,7 +221,8 @@ class TextSearch:
     ) -> int | None:
         """Return the score of a document, or None if it does not match. `known` holds weights."""
         assert isinstance(word_list, bytes)
-        weights, present = known or {}, []
+        weights = known or {}
+        present = []
         for terms, phrase in self._clauses:
             for term in terms:
                 if term not in weights:
@@ -249,7 +255,9 @@ class _Postings:
     """The postings whose keys begin with `head`."""
 
     def __init__(self, head: bytes, scan: Scan, charge: Callable[[], None]) -> None:
-        self._head, self._scan, self._charge = head, scan, charge
+        self._head = head
+        self._scan = scan
+        self._charge = charge
 
     def of_stem(self, stem: bytes, after: Match | None) -> Iterator[Match]:
         """Return the postings of `stem` that follow `after`, or all if it is None."""
@@ -274,11 +282,13 @@ class _Postings:
         which takes kilobytes. Reading further ahead after each such word limits their number to
         about the square root of the number of postings.
         """
-        start, end = self._head + prefix, keys.successor(self._head + prefix)
+        start = self._head + prefix
+        end = keys.successor(self._head + prefix)
         ids_by_rank: dict[int, array[int]] = defaultdict(partial(array, "Q"))
         open_scans: list[Iterator[Match]] = []
         while start < end:
-            scan, start = self._scan(start, end), end
+            scan = self._scan(start, end)
+            start = end
             count = _READ_AHEAD + len(open_scans) // 4
             for word, pairs in groupby(scan, lambda pair: pair[0][:_RANK]):
                 self._charge()

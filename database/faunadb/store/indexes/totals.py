@@ -59,7 +59,8 @@ def increments_between(
         if new is not None:
             add_document(found, context, index, new)
     if (staged := coll.staged) is not None and staged.aggregates:
-        scope, meter = context.scope, context.meter
+        scope = context.scope
+        meter = context.meter
         found |= increments_between(
             IndexContext(scope, staged, context.compute, context.now_us, meter),
             old and as_staged(staged, old, meter),
@@ -88,14 +89,16 @@ def add_document(
     sign: int = 1,
 ) -> None:
     """Add a document to `increments`, or subtract it if `sign` is -1."""
-    expiry_us, header = _NEVER_US, _WITHOUT_TTL
+    expiry_us = _NEVER_US
+    header = _WITHOUT_TTL
     if document.ttl is not None:
         expiry_us = min(-(-document.ttl.nanos // 1000), _NEVER_US - 1)
         if expiry_us <= context.now_us:
             return  # Its totals have expired too.
         header = mvcc.encode_version(None, Time.from_micros(expiry_us))[:-1]
     row: list[Any] = _row(context, index, document)
-    term_count, numbers = len(index.terms), [sign]
+    term_count = len(index.terms)
+    numbers = [sign]
     for value in row[term_count:]:
         if type(value) is int or type(value) is Long:
             numbers += sign * value, sign, 0

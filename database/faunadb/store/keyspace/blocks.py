@@ -75,7 +75,8 @@ def growing_blocks(
 
 def take_block(pairs: Iterator[Pair], count: int, room_bytes: int = BLOCK_BYTES_MAX) -> Block:
     """Return the next `count` pairs, or fewer if their values exceed `room_bytes`."""
-    keys, raws = [], []
+    keys = []
+    raws = []
     for key, raw in islice(pairs, count):
         keys.append(key)
         raws.append(raw)
@@ -91,10 +92,12 @@ def newest_blocks(
 
     The first block has up to `count` pairs.
     """
-    first, done = suffix(ts), b""
+    first = suffix(ts)
+    done = b""
     while start < end:
         for block in blocks_of(reader, start, end, count):
-            newest, prefixes = block, list(map(prefix_of, block.keys))
+            newest = block
+            prefixes = list(map(prefix_of, block.keys))
             last = prefixes[-1]
             has_long_history = (
                 len(prefixes) > SKIPS_BEFORE_SEEK and last == prefixes[-SKIPS_BEFORE_SEEK]

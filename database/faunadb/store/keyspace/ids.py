@@ -23,7 +23,8 @@ class IdSource:
     def __init__(self, worker: int, share: int = 0) -> None:
         assert 0 <= worker < WORKERS_MAX
         assert 0 <= share < SHARES
-        self._worker, self._share = worker, share
+        self._worker = worker
+        self._share = share
         self._last = share - SHARES  # The combined millisecond and sequence bits.
 
     def generate(self, now_us: int) -> int:

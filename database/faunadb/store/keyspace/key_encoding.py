@@ -22,9 +22,18 @@ from typing import Any
 from faunadb.model.collation import StringKey, code_unit_key, escaped, string_key
 from faunadb.model.values import Date, Long, Ref, Time, TransactionTime, Uuid, Value
 
-_NUMBER, _BYTES, _STRING, _ARRAY, _OBJECT = b"\x10", b"\x18", b"\x20", b"\x28", b"\x30"
-_REF, _TIME, _DATE, _UUID = b"\x38", b"\x40", b"\x48", b"\x50"
-_FALSE, _TRUE, NULL = b"\x58", b"\x59", b"\xf0"
+_NUMBER = b"\x10"
+_BYTES = b"\x18"
+_STRING = b"\x20"
+_ARRAY = b"\x28"
+_OBJECT = b"\x30"
+_REF = b"\x38"
+_TIME = b"\x40"
+_DATE = b"\x48"
+_UUID = b"\x50"
+_FALSE = b"\x58"
+_TRUE = b"\x59"
+NULL = b"\xf0"
 _NAN = _NUMBER + b"\xff" * 10
 END = b"\x01"
 _NESTING = (dict, list)

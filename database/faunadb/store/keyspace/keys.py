@@ -55,16 +55,23 @@ _HEAD_BYTES_MAX = HEAD_BYTES + len(_COPY) + (LEADING_TERMS_MAX + 1) * TERM_BYTES
 VALUES_PREFIX_BYTES = KEY_BYTES_MAX - _HEAD_BYTES_MAX - HASH_BYTES - ID_BYTES - SUFFIX_BYTES
 
 META = b"m"
-USAGE, USAGE_END = b"c", b"d"
-REQUESTS, REQUESTS_END = b"r", b"s"
-SCHEMA, DOCUMENTS, INDEXES = b"s", b"d", b"i"
+USAGE = b"c"
+USAGE_END = b"d"
+REQUESTS = b"r"
+REQUESTS_END = b"s"
+SCHEMA = b"s"
+DOCUMENTS = b"d"
+INDEXES = b"i"
 
 _SCHEMA = struct.Struct(">cI")
 _COLL = struct.Struct(">cII")
 _DOC = struct.Struct(">cIIQ")
 _U64 = struct.Struct(">Q")
 _REFERENCE_TERM = struct.Struct(">cqI3x")
-_OTHER, _NUMERAL, _OBJECT, _REFERENCE = b"\x01", b"\x02", b"\x03", b"\x04"
+_OTHER = b"\x01"
+_NUMERAL = b"\x02"
+_OBJECT = b"\x03"
+_REFERENCE = b"\x04"
 # Any character beyond ASCII counts as a digit, so that keys do not depend on the Unicode version.
 _is_numeral = re.compile(r"(?!(0|[1-9][0-9]*)\Z)[+-]?[0-9\x80-\U0010ffff]{1,20}").fullmatch
 _CONTAINERS = frozenset({dict, list})
@@ -137,14 +144,17 @@ def terms_prefix(
 
 def _term_key(term: Any, encoded: bytes = b"") -> bytes:
     """Encode a term canonically: 1, 1.0 and "1" differ, but the order of fields is ignored."""
-    kind, tag = type(term), _OTHER
+    kind = type(term)
+    tag = _OTHER
     if kind is str:
         is_word = "9" < term[:1] < "\x80"  # A match allocates a kilobyte even if it fails at once.
         tag = _OTHER if is_word or not _is_numeral(term) else _NUMERAL
     elif kind is Ref:
         return _REFERENCE_TERM.pack(_REFERENCE, term.id, term.coll)
     elif kind in _CONTAINERS:
-        term, tag, encoded = canonical(term), _OBJECT if kind is dict else _OTHER, b""
+        term = canonical(term)
+        tag = _OBJECT if kind is dict else _OTHER
+        encoded = b""
     elif kind is TermPattern:
         if term.kind == "reference":
             return _REFERENCE + int.to_bytes(term.id, ID_BYTES, signed=True)

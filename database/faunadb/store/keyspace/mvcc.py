@@ -31,8 +31,10 @@ from faunadb.store.keyspace.keys import AFTER, SUFFIX_BYTES, TS_MAX, after, suff
 from faunadb.store.keyspace.ports import Reader
 
 DELETED = b"\x00"
-LIVE, _LIVE_UNTIL = 1, 2
-_IMPORTED, _IMPORTED_UNTIL = 3, 4
+LIVE = 1
+_LIVE_UNTIL = 2
+_IMPORTED = 3
+_IMPORTED_UNTIL = 4
 NO_TTL = 1  # The bit that is set in the tag of a live version without a TTL.
 COMPRESSED = 8  # The bit that is set in the tag of a compressed version. It is the highest one.
 _TTL_TAGS = frozenset(
@@ -131,7 +133,8 @@ def encode_version(payload: Value, ttl: Time | None) -> bytes:
 
 def with_original_ts(raw: bytes, original_ts: int) -> bytes:
     """Mark a result of `encode_version` as imported, with a time in microseconds."""
-    offset, tag = PAYLOAD_OFFSETS[raw[0]], _IMPORTED if raw[0] == LIVE else _IMPORTED_UNTIL
+    offset = PAYLOAD_OFFSETS[raw[0]]
+    tag = _IMPORTED if raw[0] == LIVE else _IMPORTED_UNTIL
     return bytes((tag,)) + raw[1:offset] + _ORIGINAL_TS.pack(original_ts) + raw[offset:]
 
 
@@ -248,9 +251,11 @@ def _forward(reader: Reader, start: bytes, end: bytes, ts: int) -> Iterator[Pair
     while start < end:
         skipped = 0
         for pair in reader.scan(start, end):
-            prefix, tail = pair[0][_PREFIX], pair[0][_SUFFIX]
+            prefix = pair[0][_PREFIX]
+            tail = pair[0][_SUFFIX]
             if tail >= first and prefix != done:
-                done, skipped = prefix, 0
+                done = prefix
+                skipped = 0
                 yield pair
             elif (skipped := skipped + 1) > SKIPS_BEFORE_SEEK:
                 start = after(prefix) if prefix == done else prefix + first
@@ -263,18 +268,25 @@ def _backward(reader: Reader, start: bytes, end: bytes, ts: int) -> Iterator[Pai
     first = suffix(ts)
     found: Pair | None = None
     while start < end:
-        current, seen, moves = b"", 0, _moves(reader)
+        current = b""
+        seen = 0
+        moves = _moves(reader)
         for pair in reader.scan(start, end, reverse=True):
-            prefix, tail = pair[0][_PREFIX], pair[0][_SUFFIX]
+            prefix = pair[0][_PREFIX]
+            tail = pair[0][_SUFFIX]
             if prefix != current:
                 if current and moves != _moves(reader):
-                    found, end = reader.first(current + first, after(current)), current
+                    found = reader.first(current + first, after(current))
+                    end = current
                     break
                 if found is not None:
                     yield found
-                found, current, seen = None, prefix, 0
+                found = None
+                current = prefix
+                seen = 0
             if (seen := seen + 1) > SKIPS_BEFORE_SEEK:
-                found, end = reader.first(prefix + first, after(prefix)), prefix
+                found = reader.first(prefix + first, after(prefix))
+                end = prefix
                 break
             if tail >= first:
                 found = pair

@@ -30,7 +30,8 @@ def collection_range(
     """Return the [start, end) key range of the documents between two ID bounds."""
     lower, upper = _clamp_ids(lower, upper)
     head = keys.collection_prefix(scope, coll)
-    start, end = head, keys.successor(head)
+    start = head
+    end = keys.successor(head)
     if lower is not None and lower.id is not None:
         first = keys.document_prefix(scope, coll, lower.id)
         start = keys.after(first) if lower.exclusive else first

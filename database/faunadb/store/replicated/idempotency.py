@@ -116,18 +116,25 @@ def idempotency_record(transaction: Transaction) -> IdempotencyRecord:
 def request_pairs(transactions: Iterable[Transaction]) -> list[tuple[bytes, bytes]]:
     """Return the key-value pairs that record the outcomes of the requests in one log entry."""
     pairs: list[tuple[bytes, bytes]] = []
-    created_us, group, key, size = 0, b"", b"", 0
+    created_us = 0
+    group = b""
+    key = b""
+    size = 0
     records: list[bytes] = []
     for each in transactions:
         if (request := each.request) is None:
             continue
         response = None if each.response is None else _fields(each.response)[_STORED_FIELDS]
-        raw, nonce = _encode((each.ts, response, each.response_digest)), request.nonce
+        raw = _encode((each.ts, response, each.response_digest))
+        nonce = request.nonce
         size += len(raw)
         if nonce[:-1] != group or request.created_us != created_us or size > _SHARED_BYTES_MAX:
             if records:
                 pairs.append((key, _join(records)))
-            created_us, group, size, records = request.created_us, nonce[:-1], len(raw), []
+            created_us = request.created_us
+            group = nonce[:-1]
+            size = len(raw)
+            records = []
             key = _group_key(created_us, group)
         key += nonce[-1:]
         records.append(raw)

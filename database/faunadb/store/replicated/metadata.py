@@ -82,7 +82,8 @@ class StateMetadata(msgspec.Struct, frozen=True, array_like=True):
 
     def tenure(self, salt: str) -> Tenure:
         """Return the period of a primary in which the data of the incarnation `salt` ends."""
-        tenure, standby = self.role.tenure, self.standby
+        tenure = self.role.tenure
+        standby = self.standby
         # Without a source, the role is the later evidence if the data was restored to an old time.
         if standby and (standby.source or not tenure.group or standby.tenure.epoch > tenure.epoch):
             tenure = standby.tenure

@@ -71,13 +71,15 @@ class VersionCheck:
     def stored(self, next_keys: Mapping[bytes, bytes]) -> None:
         """Check the keys that have just been stored, given the result of `Writer.put_many`."""
         for key in filter(self.expected.__contains__, next_keys):
-            leader_ts, older = self.expected.pop(key), next_keys[key]
+            leader_ts = self.expected.pop(key)
+            older = next_keys[key]
             stored_ts = keys.key_ts(older) if older[_PREFIX] == key[_PREFIX] else 0
             if stored_ts != leader_ts:
                 self._compare_live(key, leader_ts, older if stored_ts else None)
 
     def _compare_live(self, key: bytes, leader_ts: int, older: bytes | None) -> None:
-        ts, stored_ts = keys.key_ts(key), 0
+        ts = keys.key_ts(key)
+        stored_ts = 0
         if older is not None and mvcc.is_live(self._reader.get(older) or mvcc.DELETED, ts):
             stored_ts = keys.key_ts(older)
         if stored_ts != leader_ts:

@@ -148,7 +148,8 @@ class Overlay:
             self._requests[transaction.request] = transaction
         self._entries.append((index, transaction))
         self.window.record(index, self._staged_prefixes)
-        self._staged_count, self._staged_prefixes = 0, []
+        self._staged_count = 0
+        self._staged_prefixes = []
 
     def add_dead_ranges(self, effects: Effects) -> None:
         """Remember the dead ranges that a query found, except the keys written since its base."""
@@ -170,7 +171,9 @@ class Overlay:
         """
         while self._layers and self._layers[0][0] <= through:
             self._layers.popleft()
-        pairs, entries, dropped = self._pairs, self._entries, []
+        pairs = self._pairs
+        entries = self._entries
+        dropped = []
         while entries and entries[0][0] <= through:
             _, transaction = entries.popleft()
             dropped.append(transaction.writes)
@@ -233,7 +236,8 @@ class _SortedKeys:
                 insort(self._recent, key)
         if len(self._recent) > RECENT_KEYS_MAX:
             self._older.update(self._recent)
-            self._recent, self._has_older = [], True
+            self._recent = []
+            self._has_older = True
 
     def remove(self, removed: Sequence[bytes], kept: _Pairs) -> None:
         """Remove keys. `kept` holds all the others."""
@@ -294,7 +298,9 @@ class TipReader(BlockSource):
     """A `Reader` that merges the applied state with the overlay."""
 
     def __init__(self, base: Reader, pairs: _Pairs | _Layer, keys: _SortedKeys | _Layer) -> None:
-        self._base, self._pairs, self._keys = base, pairs, keys
+        self._base = base
+        self._pairs = pairs
+        self._keys = keys
 
     def get(self, key: bytes) -> bytes | None:
         found = self._pairs.get(key)

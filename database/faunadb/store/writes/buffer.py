@@ -58,7 +58,9 @@ class _Span:
     __slots__ = ("end", "last", "provisional", "reverse", "start")
 
     def __init__(self, start: bytes, end: bytes, *, reverse: bool = False) -> None:
-        self.start, self.end, self.reverse = start, end, reverse
+        self.start = start
+        self.end = end
+        self.reverse = reverse
         self.last: bytes | None = None
         self.provisional: Sequence[bytes] = ()
 
@@ -140,7 +142,8 @@ class Buffer:
         found = self._found.get(prefix)
         if found is None and (found := mvcc.newest(self.reader, prefix, self.ts)) is not None:
             if self._found_bytes > FOUND_BYTES_MAX:
-                self._found, self._found_bytes = {}, 0
+                self._found = {}
+                self._found_bytes = 0
             self._found[prefix] = found
             self._found_bytes += len(prefix) + len(found.raw)
         return found
@@ -196,7 +199,9 @@ class Buffer:
         self._spans.append(span)
         # A run of dead stored versions lies between `run_after` and `last_dead`. A buffered write
         # ends it, because it may hide a live stored version and may never commit.
-        run_after, last_dead, dead_count = b"", b"", 0
+        run_after = b""
+        last_dead = b""
+        dead_count = 0
         for pair in self._merged(span):
             key, raw = pair
             if raw[0] & NO_TTL or self._check_visible(raw):
@@ -207,9 +212,11 @@ class Buffer:
                 yield pair
             elif key.endswith(BUFFERED):
                 self._record_dead_run(span, run_after, last_dead, dead_count)
-                run_after, dead_count = key, 0
+                run_after = key
+                dead_count = 0
             else:
-                last_dead, dead_count = key, dead_count + 1
+                last_dead = key
+                dead_count = dead_count + 1
         if dead_count:
             self._record_dead_run(span, run_after, last_dead, dead_count)
         span.last = None
@@ -252,14 +259,18 @@ class Buffer:
                     self._check_visible(raw)
 
         # Dead runs are tracked as in `live_pairs`, but not inside a block.
-        run_after, last_dead, dead_count = b"", b"", 0
+        run_after = b""
+        last_dead = b""
+        dead_count = 0
         for newest in self._stored_blocks(start, end, count):
             block = live_block(newest, self.ts)
             if leading := newest.keys.index(block.keys[0]) if block.keys else len(newest):
-                last_dead, dead_count = newest.keys[leading - 1], dead_count + leading
+                last_dead = newest.keys[leading - 1]
+                dead_count = dead_count + leading
             if block.keys:
                 self._record_dead_run(span, run_after, last_dead, dead_count)
-                run_after, dead_count = block.keys[-1], 0
+                run_after = block.keys[-1]
+                dead_count = 0
                 yield block, partial(record, block)
         self._record_dead_run(span, run_after, last_dead, dead_count)
         span.last = None
@@ -268,7 +279,8 @@ class Buffer:
         self, start: bytes, end: bytes, past: int | None, count: int, *, is_recorded: bool
     ) -> list[bytes]:
         """Return the first `count` keys of `live_blocks`. Only `is_recorded` makes them a read."""
-        span_count, valid_before = len(self._spans), self.valid_before
+        span_count = len(self._spans)
+        valid_before = self.valid_before
         blocks = self.live_blocks(start, end, past, min(count, _FIRST_BLOCK_KEYS_MAX))
         found = [] if blocks else [key for key, _ in islice(self.live_pairs(start, end), count)]
         for block, record in blocks or ():
@@ -309,7 +321,8 @@ class Buffer:
 
     def write(self, entries: Iterable[tuple[bytes, Entry]]) -> None:
         """Buffer versions by prefix. Raises `TransactionTooLarge` after it has added them."""
-        own, size_bytes = self.own, self.bytes_written
+        own = self.own
+        size_bytes = self.bytes_written
         for prefix, entry in entries:
             if prefix in own:
                 size_bytes -= len(prefix) + len(own[prefix].raw)
@@ -353,7 +366,10 @@ class Buffer:
 
     def _merged(self, span: _Span) -> Iterator[Pair]:
         """Return the newest stored or buffered version of each prefix, even if it is dead."""
-        start, end, reverse, known = span.start, span.end, span.reverse, self._known_dead
+        start = span.start
+        end = span.end
+        reverse = span.reverse
+        known = self._known_dead
         if not reverse and isinstance(self.reader, BlockReader):
             blocks = self._stored_blocks(start, end)
             stored: Iterator[Pair] = chain.from_iterable(map(_without_long_dead_run, blocks))
@@ -387,7 +403,8 @@ class Buffer:
         """Add the dead versions that follow the key `after`, up to `last`, to `found_dead`."""
         if count < DEAD_RUN_KEYS_MIN or len(self.found_dead) >= DEAD_RUNS_MAX:
             return
-        after, last = after[: -keys.SUFFIX_BYTES], last[: -keys.SUFFIX_BYTES]
+        after = after[: -keys.SUFFIX_BYTES]
+        last = last[: -keys.SUFFIX_BYTES]
         if span.reverse:
             self.found_dead.append((last, after or span.end))
         else:

@@ -57,25 +57,31 @@ class DeadRanges(msgspec.Struct, array_like=True):
 
     def add(self, start: bytes, end: bytes) -> None:
         """Add [start, end) and merge it with the ranges it touches. A full cache starts again."""
-        starts, ends = self._starts, self._ends
-        first, last = bisect_left(ends, start), bisect_right(starts, end)
+        starts = self._starts
+        ends = self._ends
+        first = bisect_left(ends, start)
+        last = bisect_right(starts, end)
         if first < last:
-            start, end = min(start, starts[first]), max(end, ends[last - 1])
+            start = min(start, starts[first])
+            end = max(end, ends[last - 1])
         elif len(starts) >= RANGES_MAX:
-            first, last = 0, len(starts)
+            first = 0
+            last = len(starts)
         self._starts = [*starts[:first], start, *starts[last:]]  # `so_far` shares the old lists.
         self._ends = [*ends[:first], end, *ends[last:]]
 
     def written(self, prefixes: Iterable[bytes]) -> None:
         """Remove the documents or index entries with these key prefixes from the ranges."""
-        starts, ends = self._starts, self._ends
+        starts = self._starts
+        ends = self._ends
         if not starts:
             return
         for prefix in prefixes:
             position = bisect_right(starts, prefix) - 1
             if position < 0 or prefix >= ends[position]:
                 continue
-            end, ends[position] = ends[position], prefix
+            end = ends[position]
+            ends[position] = prefix
             if after(prefix) < end and len(starts) < RANGES_MAX:
                 starts.insert(position + 1, after(prefix))
                 ends.insert(position + 1, end)
@@ -88,7 +94,8 @@ class DeadRanges(msgspec.Struct, array_like=True):
 
     def gaps(self, start: bytes, end: bytes) -> list[Range]:
         """Return the parts of [start, end) that may contain live versions, in key order."""
-        starts, ends = self._starts, self._ends
+        starts = self._starts
+        ends = self._ends
         found = []
         for position in range(bisect_right(ends, start), bisect_left(starts, end)):
             if start < starts[position]:

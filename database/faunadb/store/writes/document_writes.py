@@ -67,7 +67,8 @@ class WrittenDocument(msgspec.Struct):
 
     def replace_increments(self, buffer: Buffer, increments: Increments) -> None:
         """Replace the buffered increments of this document with those against `base`."""
-        earlier, self.increments = self.increments, None
+        earlier = self.increments
+        self.increments = None
         if earlier:
             buffer_increments(buffer, earlier, undo=True)
         self.increments = increments

@@ -56,7 +56,8 @@ def count_document(
 
 def with_totals(effects: Effects, tip: Reader, ts: int) -> Effects:
     """Return `effects` with each increment replaced by the version of its total at `ts`."""
-    writes, replaces = [*effects.writes], [*effects.replaces]
+    writes = [*effects.writes]
+    replaces = [*effects.replaces]
     _resolve(writes, replaces, effects.increments, tip, ts)
     return _resolved(effects, writes, replaces)
 
@@ -68,7 +69,9 @@ def with_totals_in_steps(
 
     No other transaction may be added to the tip meanwhile.
     """
-    writes, replaces, positions = [*effects.writes], [*effects.replaces], effects.increments
+    writes = [*effects.writes]
+    replaces = [*effects.replaces]
+    positions = effects.increments
     for start in range(0, len(positions), PART_INCREMENTS_MAX):
         _resolve(writes, replaces, positions[start : start + PART_INCREMENTS_MAX], tip(), ts)
         yield ()

@@ -22,14 +22,16 @@ from fauna_operator.model.backups import (
 from fauna_operator.model.enums import BackupPhase, EventReason
 from fauna_operator.render.restores import base_backup
 
-BACKOFF_S, BACKOFF_S_MAX = 30.0, 3_600.0
+BACKOFF_S = 30.0
+BACKOFF_S_MAX = 3_600.0
 HISTORY_MAX = 3  # completed base backups that are always kept, and as many failed ones
 CLOCK_MARGIN_S = 120.0  # after a restore, transaction times run ahead of the clock
 
 
 def plan_base_backups(observed: Observation, now: float) -> tuple[Create | Delete | Expire, ...]:
     """Return the deletions of surplus base backups, and the creation of one that is due."""
-    settings, recovery = observed.desired.spec.backup, observed.recovery(now)
+    settings = observed.desired.spec.backup
+    recovery = observed.recovery(now)
     if not recovery.checked_us or not (settings.archive.enabled or settings.auto_restore.enabled):
         return ()
     deletions: list[Delete | Expire] = [*_superseded(observed), *_surplus(observed, now)]
@@ -41,7 +43,8 @@ def plan_base_backups(observed: Observation, now: float) -> tuple[Create | Delet
 
 def started_event(action: Create, observed: Observation, now: float) -> Event:
     """Return the Event for the creation of a base backup."""
-    name, recovery = action.manifest["metadata"]["name"], observed.recovery(now)
+    name = action.manifest["metadata"]["name"]
+    recovery = observed.recovery(now)
     return Event(EventReason.BASE_BACKUP_STARTED, f"created FaunaBackup {name}: {recovery.message}")
 
 
@@ -88,7 +91,8 @@ def _surplus(observed: Observation, now: float) -> Iterator[Expire]:
     """
     recovery = observed.recovery(now)
     windows = listed_windows(recovery)
-    failed, completed = BackupPhase.FAILED, BackupPhase.COMPLETED
+    failed = BackupPhase.FAILED
+    completed = BackupPhase.COMPLETED
     for phase in (failed,) if recovery.needs_other_keys else (completed, failed):
         candidates = [
             backup

@@ -63,7 +63,8 @@ class BackupExpiry:
 
 def _may_run(observed: Observation) -> bool:
     """Return whether the cluster operates normally, and no backup holds the store's PVC."""
-    source, spec = observed.source, observed.desired.spec
+    source = observed.source
+    spec = observed.desired.spec
     is_backing_up = any(each.record.phase == BackupPhase.RUNNING for each in observed.backups)
     return (
         source.available

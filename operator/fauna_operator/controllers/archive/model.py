@@ -68,7 +68,8 @@ class Observation(msgspec.Struct, frozen=True):
     @property
     def needs_replayer(self) -> bool:
         """Whether the cluster is a standby that has a source and is not hibernated."""
-        is_standby, spec = self.status.get("role") == names.STANDBY, self.desired.spec
+        is_standby = self.status.get("role") == names.STANDBY
+        spec = self.desired.spec
         return is_standby and spec.standby_source is not None and not spec.hibernated
 
     @property
@@ -109,7 +110,8 @@ class Observation(msgspec.Struct, frozen=True):
 
     def is_in_store(self, backup: Backup) -> bool:
         """Return whether a backup has started, for this cluster ID and in the current store."""
-        record, source = backup.record, self.source
+        record = backup.record
+        source = self.source
         return (record.cluster_id, record.storage) == (source.cluster_id, source.storage)
 
     def recovery(self, now: float) -> Recovery:

@@ -34,7 +34,9 @@ def plan(observed: Observation, now: float) -> tuple[Action, ...]:
 
 def _plan_certificate(observed: Observation, role: str, now: float) -> tuple[Action, ...]:
     """Issue a needed certificate. One that exists is kept current, for the sake of CA rotations."""
-    source, certificate, ca = observed.source, observed.certificates.get(role), observed.ca
+    source = observed.source
+    certificate = observed.certificates.get(role)
+    ca = observed.ca
     if certificate is None:  # The restore controller issues the first one for LOAD.
         is_due = {BACKUP: observed.uses_backups, REPLAY: observed.needs_replayer}.get(role, False)
     else:
@@ -46,7 +48,8 @@ def _plan_certificate(observed: Observation, role: str, now: float) -> tuple[Act
 
 def _plan_replayer(observed: Observation) -> tuple[Action, ...]:
     """Create or update the replayer's Deployment, or delete it if it has nothing to do."""
-    live, desired = observed.replayer, observed.desired
+    live = observed.replayer
+    desired = observed.desired
     if not observed.needs_replayer:
         return _delete(live, "the cluster follows no source")
     if not observed.source.hosts or template_error(desired.spec, "archive"):

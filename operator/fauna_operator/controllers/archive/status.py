@@ -64,7 +64,8 @@ RESTORE_CHECK_S_MAX = 60.0  # for the archiver to find the base backup of a rest
 
 def updated_status(observed: Observation, now: float, *, attempted: bool = False) -> ClusterStatus:
     """Return the cluster's whole status. `attempted` means that the plan creates a base backup."""
-    before, states = observed.status, _condition_states(observed, now)
+    before = observed.status
+    states = _condition_states(observed, now)
     entries = before.get("conditions") or []
     others = [entry for entry in entries if entry["type"] not in ARCHIVE_CONDITIONS]
     positions = {entry["type"]: index for index, entry in enumerate(entries)}
@@ -124,10 +125,8 @@ def is_routine(before: ClusterStatus, after: ClusterStatus) -> bool:
 
 def events_for_transition(before: ClusterStatus, after: ClusterStatus) -> Iterator[Event]:
     """Yield an Event if the cluster has become recoverable, or is not for a new cause."""
-    old, new = (
-        find_condition(before, ConditionType.RECOVERABLE),
-        find_condition(after, ConditionType.RECOVERABLE),
-    )
+    old = find_condition(before, ConditionType.RECOVERABLE)
+    new = find_condition(after, ConditionType.RECOVERABLE)
     if new.get("reason") in (
         old.get("reason"),
         None,

@@ -50,7 +50,8 @@ from fauna_operator.render.ownership import (
 async def observe(kube: KubernetesReader, resource: Object, policy: OperatorPolicy) -> Observation:
     """Read the objects that a backup depends on. Raises `OperatorError` if a read fails."""
     backup = Backup.from_resource(resource)
-    namespace, cluster = backup.namespace, backup.spec.cluster_ref.name
+    namespace = backup.namespace
+    cluster = backup.spec.cluster_ref.name
     try:
         async with asyncio.TaskGroup() as group:
             cluster_resource = group.create_task(kube.get("FaunaCluster", namespace, cluster))
@@ -130,7 +131,8 @@ async def _missing_dependency(
     kube: KubernetesReader, backup: Backup, source: SourceCluster | None, store: BackupStore | None
 ) -> str:
     """Return a message about the first missing Secret or PVC that the Jobs mount, or ""."""
-    namespace, recorded = backup.namespace, backup.record.storage
+    namespace = backup.namespace
+    recorded = backup.record.storage
     storage = recorded or store or (source.storage if source is not None else None)
     has_ended = backup.deleted is not None or bool(backup.record.completed_at)
     if storage is not None:
@@ -186,7 +188,8 @@ def _may_read(reader: Object, backup: Backup) -> bool:
     used = backup_in_use(reader)
     if reader["kind"] != names.KIND or used != BackupInUse():
         return backup.name == used.backup_name or backup.stored_id == used.backup_id
-    status, bootstrap = cluster_status(reader), reader["spec"].get("bootstrap", {})
+    status = cluster_status(reader)
+    bootstrap = reader["spec"].get("bootstrap", {})
     is_new = not (status.get("bootstrapped") or status.get("clusterID") or "source" in bootstrap)
     is_selecting = is_new and bootstrap.get("existingBackups") == "Restore"
     return is_selecting and reader["metadata"]["name"] == backup.spec.cluster_ref.name
@@ -219,7 +222,8 @@ async def _read_retention(
     spec = msgspec.convert(schedule["spec"], ScheduleSpec) if schedule else None
     if spec is None or spec.template.spec.cluster_ref != backup.spec.cluster_ref:
         return None
-    at, run_time = int(minute) * MINUTE_S, ""
+    at = int(minute) * MINUTE_S
+    run_time = ""
     with suppress(InvalidSchedule):
         run_time = iso(at) if CronSchedule(spec.schedule, spec.time_zone).last(at) == at else ""
     return RecordedRetention(name, run_time, spec.retention.keep_last, spec.retention.max_age)

@@ -77,7 +77,8 @@ class View:
     @property
     def storage(self) -> BackupStore | None:
         """`root_storage` with the cluster's subfolder and keys. None without either of the two."""
-        cluster, root = self.observed.cluster, self.root_storage
+        cluster = self.observed.cluster
+        root = self.root_storage
         if cluster is None or root is None:
             return None
         return root.below(cluster.subpath).with_keys_of(cluster.storage)
@@ -89,7 +90,9 @@ class View:
         A resource that was restored from elsewhere shares its data with the original. It owns the
         data only if it was verified, and its cluster is the one that writes to that location.
         """
-        cluster, record, storage = self.observed.cluster, self.backup.record, self.storage
+        cluster = self.observed.cluster
+        record = self.backup.record
+        storage = self.storage
         if not record.inherited:
             return True
         return (
@@ -104,7 +107,9 @@ class View:
     @property
     def reason_to_retain(self) -> str:
         """Why a complete backup outlives this resource, or "" if it is deleted with it."""
-        backup, cluster, record = self.backup, self.observed.cluster, self.backup.record
+        backup = self.backup
+        cluster = self.observed.cluster
+        record = self.backup.record
         if not backup.depends_on_protection:
             return backup.reason_to_retain
         name = backup.spec.cluster_ref.name
@@ -122,7 +127,8 @@ class View:
     @property
     def with_allowed_image(self) -> Backup:
         """The backup, with the cluster's pod settings if its recorded image is now forbidden."""
-        backup, cluster = self.backup, self.observed.cluster
+        backup = self.backup
+        cluster = self.observed.cluster
         if cluster is None or not self.policy.restrictions.image_error(backup.record.image, {}):
             return backup
         return msgspec.structs.replace(backup, record=with_pod_settings(backup.record, cluster))
@@ -186,7 +192,8 @@ def store_keep(view: View) -> RuleResult:
 
     The Job exists only while the marker is pending, so no result of an earlier change is trusted.
     """
-    backup, job = view.backup, view.observed.keep_job
+    backup = view.backup
+    job = view.observed.keep_job
     if backup.is_marker_current or not view.owns_data or _abandons_marker(backup):
         return None
     if backup.record.keep_marker != PENDING:
@@ -246,7 +253,8 @@ def remove_finalizer(view: View) -> RuleResult:
         return None
     if not view.backup.has_finalizer:
         return _wait(Reason.DELETING, "waiting for the finalizers of other controllers")
-    backup, job = view.backup, view.observed.delete_job
+    backup = view.backup
+    job = view.observed.delete_job
     error = _final_deletion_error(view, job)
     reasons = (
         (not backup.record.started_at, RemoveFinalizer("the backup never started")),
@@ -270,7 +278,8 @@ def delete_data(view: View) -> RuleResult:
     job = view.observed.delete_job
     if view.observed.restores:
         return _wait(Reason.IN_USE, f"{view.observed.restores[0]} is reading this backup")
-    backup, cluster = view.with_allowed_image, view.observed.cluster
+    backup = view.with_allowed_image
+    cluster = view.observed.cluster
     is_decided = backup.record.phase == BackupPhase.COMPLETED or backup.record.expired
     wanted = delete_job(backup, cluster, only_incomplete=backup.spec.keep or not is_decided)
     if job is None:
@@ -304,12 +313,15 @@ def record_claim(view: View) -> RuleResult:
 
     The wait has no timeout, because a namespace restore may create the cluster much later.
     """
-    backup, claim, cluster = view.backup, view.backup.claim, view.observed.cluster
+    backup = view.backup
+    claim = view.backup.claim
+    cluster = view.observed.cluster
     if claim is None:
         return None
     if claim.error:
         return (_failed(view, f"the annotation {names.RECORD} describes a backup that failed"),)
-    name, advice = backup.spec.cluster_ref.name, "or restore from it with spec.source.storeRef"
+    name = backup.spec.cluster_ref.name
+    advice = "or restore from it with spec.source.storeRef"
     if cluster is None:
         why = f"FaunaCluster {name} not found; create it to have this backup verified, {advice}"
         return _wait(Reason.NO_CLUSTER, why)
@@ -350,7 +362,8 @@ def _claimed_place(
 
 def record_start(view: View) -> RuleResult:
     """Record the backup's ID, source and destination once nothing blocks it from starting."""
-    backup, record = view.backup, view.backup.record
+    backup = view.backup
+    record = view.backup.record
     if record.started_at:
         return None
     blocked = _start_blocker(view)
@@ -359,7 +372,8 @@ def record_start(view: View) -> RuleResult:
             why = f"could not start within {backup.spec.timeout}: {blocked.message}"
             return (_failed(view, why),)
         return blocked
-    cluster, storage = view.observed.cluster, view.storage
+    cluster = view.observed.cluster
+    storage = view.storage
     assert cluster is not None, "checked by _start_blocker"
     assert storage is not None, "checked by _start_blocker"
     started = _started(view, cluster, storage, cluster.cluster_id)
@@ -385,7 +399,8 @@ def _started(view: View, cluster: SourceCluster, storage: BackupStore, cluster_i
 
 def _start_blocker(view: View) -> Blocked | None:
     """Return why the backup cannot start yet, or None if it can."""
-    name, cluster = view.backup.spec.cluster_ref.name, view.observed.cluster
+    name = view.backup.spec.cluster_ref.name
+    cluster = view.observed.cluster
     if cluster is None:
         return _wait(Reason.NO_CLUSTER, f"FaunaCluster {name} not found")
     unavailable = not cluster.available and not view.backup.spec.allow_unhealthy_cluster
@@ -423,7 +438,8 @@ def _job_blocker(
     queues: bool = True,
 ) -> Blocked | None:
     """Return why no Job can be created for `storage` yet, or None if one can."""
-    restrictions, running = view.policy.restrictions, view.observed.running_backups
+    restrictions = view.policy.restrictions
+    running = view.observed.running_backups
     forbidden = restrictions.store_error(storage) or restrictions.image_error(
         cluster.image, cluster.pod_template.get("spec", {})
     )
@@ -442,7 +458,8 @@ def _first_blocker(*reasons: tuple[bool, Reason, str]) -> Blocked | None:
 
 def ensure_job(view: View) -> RuleResult:
     """Create the Job of a started backup. Fail the backup if it timed out or has no cluster."""
-    observed, spec = view.observed, view.backup.spec
+    observed = view.observed
+    spec = view.backup.spec
     if observed.job is not None:
         return None
     if view.remaining_s <= 0:
@@ -480,7 +497,8 @@ def record_outcome(view: View) -> RuleResult:
 
 def _check_result(view: View, job: Job, result: BackupResult) -> PersistRecord:
     """Complete the backup if the result is for this backup and was verified as requested."""
-    record, requested = view.backup.record, view.backup.spec.verify
+    record = view.backup.record
+    requested = view.backup.spec.verify
     reported = (result.backup_id, result.cluster_id)
     if reported != (record.backup_id, record.cluster_id):
         why = f"Job {job.name} reported a different backup: {reported[0]} of cluster {reported[1]}"
@@ -579,7 +597,8 @@ def _wait_for_pods(view: View, reason: AnyReason) -> Blocked:
 
 
 def _failed(view: View, why: str) -> PersistRecord:
-    record, job = view.backup.record, view.observed.job
+    record = view.backup.record
+    job = view.observed.job
     error = truncated(why or "the Job failed without an error message")
     attempts = job.failed if job is not None else record.attempts
     finished = msgspec.structs.replace(

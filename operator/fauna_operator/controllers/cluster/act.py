@@ -200,7 +200,8 @@ class Actor:
 
         Otherwise the same write would be planned forever, and no later rule would run.
         """
-        stored, metadata = await self.writer.apply(manifest), manifest["metadata"]
+        stored = await self.writer.apply(manifest)
+        metadata = manifest["metadata"]
         if names.TEMPLATE_HASH not in metadata.get("annotations", {}):
             return
         wanted = {"metadata": metadata, "spec": manifest["spec"]}
@@ -340,7 +341,8 @@ class Actor:
 
     async def _read_ca(self, action: IssueCertificate | RotateCa) -> dict[str, bytes]:
         """Return the data of the CA Secret. Raises `Stale` unless it is the observed version."""
-        name, observed = names.ca(self.desired.name), self.observed.inventory.ca
+        name = names.ca(self.desired.name)
+        observed = self.observed.inventory.ca
         secret = await self.kube.get("Secret", self.desired.namespace, name)
         version = secret["metadata"]["resourceVersion"] if secret else None
         if secret is None or observed is None or version != observed.resource_version:

@@ -59,7 +59,8 @@ def has_loaded(observed: Observed, member_id: int, stored: Certificate) -> bool:
 
 def unpublished(desired: Desired, observed: Observed, now: float) -> list[str]:
     """Return the objects in which clients cannot find the new CA yet."""
-    inventory, ca = observed.inventory, observed.inventory.ca
+    inventory = observed.inventory
+    ca = observed.inventory.ca
     if (
         ca is None
         or ca.phase != TRUSTING
@@ -78,7 +79,8 @@ def unpublished(desired: Desired, observed: Observed, now: float) -> list[str]:
 
 def waiting_for(desired: Desired, observed: Observed, now: float) -> list[str]:
     """Return the objects that have not caught up with the current phase of the rotation."""
-    inventory, ca = observed.inventory, observed.inventory.ca
+    inventory = observed.inventory
+    ca = observed.inventory.ca
     if ca is None or not ca.phase:
         return []
     waiting = unpublished(desired, observed, now)
@@ -102,7 +104,8 @@ def waiting_for(desired: Desired, observed: Observed, now: float) -> list[str]:
 
 
 def _is_removed(observed: Observed, member_id: int) -> bool:
-    pod, configuration = observed.pod(member_id), observed.configuration
+    pod = observed.pod(member_id)
+    configuration = observed.configuration
     if pod is None or not pod.deleting or configuration is None:
         return False
     return all(peer.id != member_id for peer in configuration.members)
@@ -118,7 +121,8 @@ def missing_name_message(host: str) -> str:
 
 def tls_status(desired: Desired, observed: Observed, now: float) -> ClusterStatus:
     """Return {"tls": `status.tls`}, or {} if there is no CA."""
-    inventory, ca = observed.inventory, observed.inventory.ca
+    inventory = observed.inventory
+    ca = observed.inventory.ca
     if ca is None:
         return {}
     fields: TlsStatus = {"caFingerprint": ca.signer, "caExpiresAt": iso(ca.not_after)}

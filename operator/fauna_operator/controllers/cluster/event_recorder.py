@@ -81,10 +81,10 @@ class EventRecorder:
         self._leader = leader or self._leader
 
     async def _emit(self, writer: ResourceWriter, desired: Desired, event: Event) -> None:
-        emitted_at_s, now_s = (
-            self._emitted_at_s.setdefault(event.reason, deque(maxlen=EVENTS_PER_REASON_MAX)),
-            time.monotonic(),
+        emitted_at_s = self._emitted_at_s.setdefault(
+            event.reason, deque(maxlen=EVENTS_PER_REASON_MAX)
         )
+        now_s = time.monotonic()
         if len(emitted_at_s) == EVENTS_PER_REASON_MAX and now_s - emitted_at_s[0] < WINDOW_S:
             return
         emitted_at_s.append(now_s)

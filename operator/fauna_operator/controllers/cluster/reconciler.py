@@ -160,7 +160,8 @@ class ClusterReconciler(Reconciler):
     async def reconcile(self) -> float | None:
         """Reconcile once. Returns the requeue delay in seconds, or None if the cluster is gone."""
         count = self._changes.count(self._key) if self._changes else None
-        cached, remaining_s = self._cached, self._due_at_s - self._clock()
+        cached = self._cached
+        remaining_s = self._due_at_s - self._clock()
         if cached is not None and cached.count == count and remaining_s > 0:
             if await is_leader_unchanged(self._members, cached.desired, cached.observed):
                 return min(remaining_s, LEADER_POLL_S)
@@ -201,7 +202,8 @@ class ClusterReconciler(Reconciler):
         self._metrics.record_plan(self._key, decision.rule, [blocker.reason for blocker in blocked])
         writer = self._writer_for(resource)
         await self._update_status(writer, desired, observed, decision, now)
-        original, resource = resource, writer.resource
+        original = resource
+        resource = writer.resource
         self._metrics.record_resource(resource)
         self._last_error = None
         actor = Actor(self._kube, writer, self._members, desired, observed, now, self._dry_runs)
@@ -216,10 +218,8 @@ class ClusterReconciler(Reconciler):
             observed.restore_requests or decision.actions or awaits_archiver(desired, resource)
         )
         if count is not None and cacheable:
-            version, current_status = (
-                resource["metadata"]["resourceVersion"],
-                cluster_status(resource),
-            )
+            version = resource["metadata"]["resourceVersion"]
+            current_status = cluster_status(resource)
             raw = msgspec.structs.replace(raw, resource_version=version, status=current_status)
             ttl_s = random.uniform(0.5, 1.0) * CACHE_TTL_S  # noqa: S311 - jitter
             if blocked or requeue_after_s < IDLE_S:

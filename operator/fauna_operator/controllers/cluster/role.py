@@ -43,7 +43,8 @@ STOP_REASONS = (
 
 def role_status(desired: Desired, observed: Observed) -> RoleStatus:
     """Return the role that the leader reports, or else the last known one."""
-    current, leader = stored_role(observed.status), observed.leader
+    current = stored_role(observed.status)
+    leader = observed.leader
     if leader is not None:
         known = newest(leader.cluster_role, _known_role(observed)) or ClusterRole()
         is_standby = leader.standby is not None or not known.is_primary
@@ -68,7 +69,8 @@ def _known_role(observed: Observed) -> ClusterRole | None:
 def _standby(
     desired: Desired, observed: Observed, leader: MemberResponse, stored: RoleStatus
 ) -> StandbyStatus:
-    record, before = leader.standby, stored.standby or StandbyStatus()
+    record = leader.standby
+    before = stored.standby or StandbyStatus()
     if record is None:
         return StandbyStatus()
     if not record.source:
@@ -86,7 +88,8 @@ def _standby(
 def _promotion(
     desired: Desired, observed: Observed, leader: MemberResponse, stored: RoleStatus
 ) -> PromotionStatus | None:
-    record, promotion = leader.promotion, stored.promotion
+    record = leader.promotion
+    promotion = stored.promotion
     if record is not None and (promotion is None or promotion.time != exact_iso(record.ts)):
         promotion = PromotionStatus(exact_iso(record.ts), exact_iso(record.last_ts))
     if promotion is not None and leader.open and observed.base_backup is not None:

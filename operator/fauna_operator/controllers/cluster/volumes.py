@@ -13,10 +13,13 @@ from fauna_operator.model.api.units import quantity
 from fauna_operator.model.conditions import ConditionState
 from fauna_operator.model.enums import Reason
 
-HEALTHY, NEARLY_FULL, FULL = "Healthy", "NearlyFull", "Full"
+HEALTHY = "Healthy"
+NEARLY_FULL = "NearlyFull"
+FULL = "Full"
 # A volume becomes nearly full below the first share of available space, and stays so up to the
 # second. The gap keeps log compaction from toggling the state.
-NEARLY_FULL_SHARE, RECOVERED_SHARE = 0.15, 0.20
+NEARLY_FULL_SHARE = 0.15
+RECOVERED_SHARE = 0.20
 GROWTH_FACTOR = 1.5  # large steps, because some providers allow only a few expansions a day
 # A file system below this share of its volume has not been expanded yet. It lies between
 # 1 / GROWTH_FACTOR and the share that remains after a file system's own overhead.
@@ -32,7 +35,8 @@ def volume_state(observed: Observed, member_id: int) -> str:
     entries = observed.status.get("members") or ()
     states = {entry.get("memberID"): entry.get("volumeState", "") for entry in entries}
     previous = states.get(str(member_id), "")
-    response, pvc = observed.responses.get(member_id), observed.pvc(member_id)
+    response = observed.responses.get(member_id)
+    pvc = observed.pvc(member_id)
     if pvc is None:
         return ""
     if response is None or not response.disk.total_bytes:
@@ -46,7 +50,8 @@ def volume_state(observed: Observed, member_id: int) -> str:
 
 def target_size(desired: Desired, observed: Observed) -> str:
     """Return the size that every PVC in use should request, including any automatic growth."""
-    storage, pvcs = desired.spec.storage, in_use(desired, observed)
+    storage = desired.spec.storage
+    pvcs = in_use(desired, observed)
     if not storage.auto_grow.limit:
         return storage.size
     sizes = [storage.size, *_established_sizes(pvcs)]
@@ -61,7 +66,8 @@ def new_volume_size(desired: Desired, observed: Observed) -> str:
     It is smaller than the existing PVCs only without automatic growth, and only if the members
     report that their data fits into `spec.storage.size`.
     """
-    storage, pvcs = desired.spec.storage, in_use(desired, observed)
+    storage = desired.spec.storage
+    pvcs = in_use(desired, observed)
     used_bytes = [
         _usable_bytes(observed, pvc) - response.disk.available_bytes
         for pvc in pvcs
@@ -79,7 +85,8 @@ def wanted_request(pvc: Pvc, target: str) -> str:
     A request that has not been fulfilled is lowered, because it may be a mistake that no volume can
     satisfy. Kubernetes accepts that only for a request that stays above the capacity.
     """
-    request, capacity = quantity(pvc.size), quantity(pvc.capacity)
+    request = quantity(pvc.size)
+    capacity = quantity(pvc.capacity)
     if request < quantity(target) or 0 < capacity < quantity(target) < request:
         return target
     if pvc.resize_failure and quantity(target) <= capacity:
@@ -100,7 +107,8 @@ def emptied_members(observed: Observed) -> list[int]:
     """
 
     def is_emptied(pvc: Pvc) -> bool:
-        response, pod = observed.responses.get(pvc.member_id), observed.pod(pvc.member_id)
+        response = observed.responses.get(pvc.member_id)
+        pod = observed.pod(pvc.member_id)
         if response is not None:
             return response.state == "waiting" or response.nonce not in (pvc.nonce, None)
         return pod is not None and not pod.ready and pod.exit_reason == "wrong-nonce"
@@ -115,7 +123,8 @@ def has_wrong_class(desired: Desired, pvc: Pvc) -> bool:
     A class that an admission webhook has substituted counts as the requested one. Without a class
     in the spec, every existing volume is acceptable.
     """
-    storage, is_unbound = desired.spec.storage, pvc.phase == "Pending" and not pvc.nonce
+    storage = desired.spec.storage
+    is_unbound = pvc.phase == "Pending" and not pvc.nonce
     if is_unbound and pvc.requested_attributes not in ("", storage.volume_attributes_class_name):
         return True  # Kubernetes modifies only bound PVCs, and a mistyped class never binds.
     if (wanted := storage.storage_class_name) is None:
@@ -134,7 +143,8 @@ def has_wrong_size(desired: Desired, pvc: Pvc) -> bool:
 
 def pending_replacements(desired: Desired, observed: Observed) -> dict[int, str]:
     """Return "Requested", "StorageClass" or "Size" for each member to be replaced, by its ID."""
-    pvcs, configuration = in_use(desired, observed), observed.configuration
+    pvcs = in_use(desired, observed)
+    configuration = observed.configuration
     reasons = {pvc.member_id: "Size" for pvc in pvcs if has_wrong_size(desired, pvc)}
     reasons |= {pvc.member_id: "StorageClass" for pvc in pvcs if has_wrong_class(desired, pvc)}
     reasons |= dict.fromkeys(desired.spec.replace_members, "Requested")
@@ -167,7 +177,8 @@ def space_shortage(desired: Desired, observed: Observed) -> tuple[Reason, str] |
 
 def volumes_ready(desired: Desired, observed: Observed) -> ConditionState:
     """Return the VolumesReady condition: whether every volume has its size and has free space."""
-    size, shortage = target_size(desired, observed), space_shortage(desired, observed)
+    size = target_size(desired, observed)
+    shortage = space_shortage(desired, observed)
     if obstacle := _resize_obstacle(desired, observed):
         reason, message = obstacle
         return "False", reason, shortage[1] if shortage else message
@@ -192,7 +203,8 @@ def volumes_ready(desired: Desired, observed: Observed) -> ConditionState:
 
 
 def _remedy(desired: Desired, observed: Observed) -> str:
-    limit, size = desired.spec.storage.auto_grow.limit, target_size(desired, observed)
+    limit = desired.spec.storage.auto_grow.limit
+    size = target_size(desired, observed)
     if obstacle := _resize_obstacle(desired, observed):
         return f"{obstacle[1]}; correct that, or delete data"
     if pending := _awaited_restart(desired, observed):
@@ -255,7 +267,8 @@ def _too_small(desired: Desired, observed: Observed) -> list[Pvc]:
 
 def _needs_growth(observed: Observed, pvc: Pvc) -> bool:
     """Return whether a volume is short of space although its last expansion has taken effect."""
-    response, capacity = observed.responses.get(pvc.member_id), quantity(pvc.capacity)
+    response = observed.responses.get(pvc.member_id)
+    capacity = quantity(pvc.capacity)
     return (
         response is not None
         and volume_state(observed, pvc.member_id) in (NEARLY_FULL, FULL)

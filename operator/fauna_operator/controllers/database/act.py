@@ -171,11 +171,13 @@ class Actor:
         await self._query("", UPDATE_DATABASE, name=self.database.spec.name, settings=settings)
 
     async def _issue_key(self, action: IssueKey) -> None:
-        key, database = action.key, self.database.spec.name
+        key = action.key
+        database = self.database.spec.name
         created = await self._query(
             database, CREATE_KEY, role=key.role, manager=MANAGER, name=key.name
         )
-        name, entries = self.database.secret_name(key), {SECRET_ENTRY: created["secret"]}
+        name = self.database.secret_name(key)
+        entries = {SECRET_ENTRY: created["secret"]}
         annotations = {KEY_ID: created["id"], KEY_REQUEST: key.rotation_requested_at}
         try:
             await self._record({created["id"]: KeyRecord(key.name)})

@@ -36,7 +36,9 @@ _STRICTNESS = "ReadWrite", "ReadOnly", "Disabled"
 
 def plan_move(database: Database, source: Observation, target: Observation, now: float) -> Plan:
     """Return the next step of a move. `now` is in Unix seconds."""
-    destination, old, new = database.spec.cluster_ref.name, source.contents, target.contents
+    destination = database.spec.cluster_ref.name
+    old = source.contents
+    new = target.contents
     if database.has_finalizer:
         retain = RetainDatabase(f"it is being moved to FaunaCluster {destination}")
         return _in_source(database, retain if database.deleting else RemoveFinalizer())
@@ -57,7 +59,8 @@ def _switch(
     database: Database, source: Observation, old: Contents, target: Observation, now: float
 ) -> Plan:
     """Return the next step before the point of no return."""
-    destination, new = database.spec.cluster_ref.name, target.contents
+    destination = database.spec.cluster_ref.name
+    new = target.contents
     if _STRICTNESS.index(database.spec.mode or old.mode) > _STRICTNESS.index(old.mode):
         return _in_source(database, SetMode(database.spec.mode))
     if old.mode != "ReadWrite" and target.unavailable is not None:

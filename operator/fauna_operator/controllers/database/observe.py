@@ -140,7 +140,8 @@ class Observer:
             return _unmanaged(observed, found), None
         if duplicate := await self._duplicate(database):
             return _unmanaged(observed, duplicate), None
-        cluster, status = Desired.from_resource(found.resource), cluster_status(found.resource)
+        cluster = Desired.from_resource(found.resource)
+        status = cluster_status(found.resource)
         # The role also counts if no member is available.
         observed = _with_role(observed, status, found.grant)
         observed = msgspec.structs.replace(observed, is_protected=cluster.spec.deletion_protection)
@@ -440,7 +441,8 @@ def _departure(stored: object, mode_change_time: str | None) -> Departure | None
 
 
 def _with_role(observed: Observation, status: ClusterStatus, grant: Grant | None) -> Observation:
-    role, code = status.get("role"), internal(status).get("confirmationCode")
+    role = status.get("role")
+    code = internal(status).get("confirmationCode")
     primary = f"{code}/{status.get('incarnation')}" if role == names.PRIMARY and code else ""
     if primary and grant:  # a deletion in an earlier namespace of this name must not apply
         primary += f"/{grant.tenant.uid}"
@@ -460,7 +462,8 @@ def _text(value: bytes) -> str:
 
 
 def _parse_secret(item: Object) -> KeySecret:
-    metadata, data = item["metadata"], secret_data(item)
+    metadata = item["metadata"]
+    data = secret_data(item)
     annotations = metadata.get("annotations", {})
     return KeySecret(
         name=metadata["name"],

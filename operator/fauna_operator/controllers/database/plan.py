@@ -90,7 +90,8 @@ def plan(database: Database, observed: Observation, now: float) -> Plan:
 
 def _closed_by_move(database: Database, contents: Contents) -> Blocked | None:
     """Return why a database must stay closed, as the other side of its move may accept writes."""
-    name, origin = database.spec.name, contents.origin or Origin()
+    name = database.spec.name
+    origin = contents.origin or Origin()
     if contents.departure is not None:
         message = (
             f"database {name} has moved to FaunaCluster {contents.departure.cluster}, and is "
@@ -168,7 +169,8 @@ def _settings_and_schema(database: Database, contents: Contents, consent: Consen
     `typechecked` can be turned on only for a schema without type errors. If it is the only setting
     that changes, a new schema is therefore applied first, because it may correct them.
     """
-    wanted, steps = database.spec.settings.items(), list(_schema(database, contents, consent))
+    wanted = database.spec.settings.items()
+    steps = list(_schema(database, contents, consent))
     enables_checks = wanted <= {**contents.settings, "typechecked": True}.items()
     if steps and contents.mode != "ReadWrite" and not isinstance(contents.schema, Blocked):
         message = (

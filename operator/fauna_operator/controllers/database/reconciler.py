@@ -102,7 +102,8 @@ class DatabaseReconciler(Reconciler):
             target, target_connection = await _observe(self._observer, database.in_target)
             planned = plan_move(database, observed, target, self._clock())
             if planned.is_for_target:
-                connection, address = target_connection, target.address
+                connection = target_connection
+                address = target.address
         else:
             planned = plan(database, observed, self._clock())
         writer = self._writer_for(resource)

@@ -70,7 +70,9 @@ def parse_job(
     job: Object, pods: Sequence[Object], describe: DescribeFailure = describe_failure
 ) -> Job:
     """Parse a Job, taking its result or error from those of `pods` that it owns."""
-    metadata, status, state = job["metadata"], job.get("status", {}), job_state(job, pods)
+    metadata = job["metadata"]
+    status = job.get("status", {})
+    state = job_state(job, pods)
     annotations = metadata.get("annotations", {})
     failure = find_condition(status, "Failed", "True")
     failed_at = failure.get("lastTransitionTime")

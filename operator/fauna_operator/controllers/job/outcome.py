@@ -64,7 +64,8 @@ def external_failure(job: Object, pods: Iterable[Object]) -> str:
     The command leaves no explanation if it was evicted, ran out of memory or never started.
     """
     for pod in job_pods(job, pods)[-1:]:
-        ended, is_evicted = termination(pod), pod.get("status", {}).get("reason") == "Evicted"
+        ended = termination(pod)
+        is_evicted = pod.get("status", {}).get("reason") == "Evicted"
         if not ended or is_evicted or ended.get("reason") == "OOMKilled":
             return str(pod_problem(pod) or "")
     return ""

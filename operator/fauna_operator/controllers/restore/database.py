@@ -57,7 +57,8 @@ def cluster_error(request: RestoreRequest, target: TargetCluster) -> str:
 
 def prepare(request: RestoreRequest, observed: Observation, now: float) -> Step | None:
     """Check and record the target, and issue the Jobs' certificate. Return None after that."""
-    found, path = observed.destination, request.database_path
+    found = observed.destination
+    path = request.database_path
     assert found is not None, "it is observed while the restore is Pending"
     if isinstance(found, Blocked):
         return wait(request, now, found.message, found.reason)
@@ -114,7 +115,8 @@ def report(request: RestoreRequest, observed: Observation, job: Job, now: float)
 
 def load(request: RestoreRequest, observed: Observation, rejection: str, now: float) -> Step:
     """Run the Job that loads the database. `rejection` is why the restore must end, or ""."""
-    job, found = observed.load_job, observed.destination
+    job = observed.load_job
+    found = observed.destination
     own = job if job is not None and job.pvc_uid == request.uid else None
     if own is not None and own.state == "Complete":
         return _complete(request, own.result(DatabaseRestoreResult), now)
@@ -184,8 +186,10 @@ def job_manifest(
     """Return the Job that loads the database, or that only makes the same checks."""
     assert observed.target is not None, "a restore of a database has a target after Pending"
     assert request.status.database is not None, "it is recorded before the restore leaves Pending"
-    source, path = request.spec.source, request.database_path
-    source_top, target_top = source.database.partition("/")[0], path.partition("/")[0]
+    source = request.spec.source
+    path = request.database_path
+    source_top = source.database.partition("/")[0]
+    target_top = path.partition("/")[0]
     target_uid = request.status.database.tenant_uid
     source_uid = source.tenant_uid or (target_uid if source_top == target_top else "")
     settings: Manifest = {"mode": "read_only"} if source.read_only_since else {}

@@ -46,7 +46,8 @@ async def read_destination(
     connected = await connect(kube, cluster)
     if isinstance(connected, Blocked):
         return connected
-    root, path = connected[0], request.database_path
+    root = connected[0]
+    path = request.database_path
     found = await _walk(client, root, path.split("/"))
     tenant = namespace_of(found.missing_parent)
     if not tenant or request.status.phase != RestorePhase.PENDING:

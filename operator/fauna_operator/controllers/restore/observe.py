@@ -36,7 +36,8 @@ async def observe(
         return Backup.from_resource(resource) if resource is not None else None
 
     cluster = await kube.get("FaunaCluster", namespace, request.cluster)
-    is_pending, new_cluster = phase == RestorePhase.PENDING, request.spec.target.new_cluster
+    is_pending = phase == RestorePhase.PENDING
+    new_cluster = request.spec.target.new_cluster
     needs_source = is_pending or phase == RestorePhase.SAFETY_BACKUP
     declared = cluster
     if cluster is None and new_cluster is not None and phase == RestorePhase.VALIDATING:
@@ -73,7 +74,8 @@ async def observe_database(
     observed: Observation,
 ) -> Observation:
     """Add the inputs of a restore of one database. Raises `OperatorError` if a read fails."""
-    namespace, phase = request.namespace, request.status.phase
+    namespace = request.namespace
+    phase = request.status.phase
     if phase == RestorePhase.LOADING:
         job = await read_job(kube, namespace, load_job_name(request), request.cluster)
         observed = msgspec.structs.replace(observed, load_job=job)

@@ -132,7 +132,8 @@ def _rejection(request: RestoreRequest, observed: Observation) -> str:
         return _new_cluster_rejection(request, observed)
     target = observed.target
     if target is None:
-        phase, deleted = request.status.phase, f"FaunaCluster {request.cluster} was deleted"
+        phase = request.status.phase
+        deleted = f"FaunaCluster {request.cluster} was deleted"
         if phase in (RestorePhase.STARTING, RestorePhase.SCALING_UP):
             deleted += " after the point of no return; its retained volumes hold the restored data"
         return deleted if phase != RestorePhase.PENDING else ""
@@ -145,7 +146,8 @@ def _rejection(request: RestoreRequest, observed: Observation) -> str:
 
 
 def _new_cluster_rejection(request: RestoreRequest, observed: Observation) -> str:
-    new_cluster, target = request.spec.target.new_cluster, observed.target
+    new_cluster = request.spec.target.new_cluster
+    target = observed.target
     assert new_cluster is not None, "the CRD requires exactly one target"
     if "source" in new_cluster.spec.get("bootstrap", {}):
         return "target.newCluster.spec.bootstrap.source must be omitted because the restore sets it"
@@ -309,7 +311,8 @@ def _store(request: RestoreRequest, observed: Observation) -> BackupStore | None
         return observed.store
     if observed.target is None:
         return None
-    source, spec = request.spec.source, observed.target.desired.spec
+    source = request.spec.source
+    spec = observed.target.desired.spec
     block = spec.standby_source if source.standby else spec.backup
     return block.storage if block is not None and block.store_ref == source.store_ref else None
 
@@ -326,7 +329,8 @@ def _validate(
     request: RestoreRequest, observed: Observation, now: float, policy: OperatorPolicy
 ) -> Step:
     """Run a Job that reads the backup. A dry run then reports the restore point and data loss."""
-    job, desired = observed.validation_job, _desired(request, observed, policy)
+    job = observed.validation_job
+    desired = _desired(request, observed, policy)
     if job is not None and job.pvc_uid == request.uid and job.state == "Complete":
         return _after_validation(request, observed, job, now)
     return run_job(request, job, desired, partial(_trial_job, request, observed, desired), now)
@@ -409,7 +413,8 @@ def _after_validation(request: RestoreRequest, observed: Observation, job: Job, 
         return _offer_consent(request, observed, result, now)
     if not request.spec.dry_run:
         return update_status(request, now, **_phase_after_validation(request))
-    index, micros = result.index, result.txn_ts
+    index = result.index
+    micros = result.txn_ts
     loss = request.possible_loss(micros, now)
     return update_status(
         request,
@@ -426,7 +431,8 @@ def _offer_consent(
     request: RestoreRequest, observed: Observation, result: ValidationResult, now: float
 ) -> Step:
     """Report what the validated backup would replace, and offer the code that allows it."""
-    target, source = observed.target, request.status.source
+    target = observed.target
+    source = request.status.source
     assert target is not None, "an in-place restore has a target after Pending"
     assert source is not None, "the source is stored when the restore leaves Pending"
     cluster = f"{request.namespace}/{request.cluster}"
@@ -436,7 +442,8 @@ def _offer_consent(
         # A restore or a reseed since the backup may have brought in writes that are older than it.
         if result.from_incarnation not in (0, target.status.get("incarnation", 1)):
             older = f"earlier writes that incarnation {result.from_incarnation} did not have"
-            loss, terms = Loss(loss.after, (older,)), f"{terms} So will any {older}."
+            loss = Loss(loss.after, (older,))
+            terms = f"{terms} So will any {older}."
     else:
         loss = Loss(items=(f"all data of {cluster}",))
         terms = f"All data of {cluster} will be replaced with that of another cluster."
@@ -480,7 +487,8 @@ def _desired(request: RestoreRequest, observed: Observation, policy: OperatorPol
 
 def _await_safety_backup(request: RestoreRequest, observed: Observation, now: float) -> Step:
     """Back up the data that the restore will overwrite, and wait for that backup."""
-    name, safety_backup = request.status.safety_backup_name, observed.safety_backup
+    name = request.status.safety_backup_name
+    safety_backup = observed.safety_backup
     has_started = safety_backup is not None and safety_backup.record.phase != BackupPhase.PENDING
     if not has_started and (why := request.deadline_error(now)):
         return fail(request, now, why)
@@ -532,11 +540,9 @@ def _safety_backup_manifest(request: RestoreRequest, observed: Observation) -> M
 
 def _create_cluster(request: RestoreRequest, observed: Observation, now: float) -> Step:
     """Create the cluster and track it. The cluster controller restores its first volume."""
-    source, target, new_cluster = (
-        request.status.source,
-        observed.target,
-        request.spec.target.new_cluster,
-    )
+    source = request.status.source
+    target = observed.target
+    new_cluster = request.spec.target.new_cluster
     assert source is not None, "the source is stored when the restore leaves Pending"
     assert new_cluster is not None, "only a new cluster is created"
     if target is None:

@@ -93,7 +93,8 @@ class RestoreReconciler(Reconciler):
             desired = observed.target.desired
             await issue_certificate(self._kube, writer, desired, step.issue, self._clock())
         if step.create is not None:
-            kind, name = step.create["kind"], step.create["metadata"]["name"]
+            kind = step.create["kind"]
+            name = step.create["metadata"]["name"]
             log.info("%s/%s: create %s %s", *self._key, kind, name)
             try:
                 await writer.create(step.create)
@@ -113,7 +114,8 @@ class RestoreReconciler(Reconciler):
 
         This comes first because the rest of this reconcile may fail in the same way.
         """
-        error, self._last_error = self._last_error, None
+        error = self._last_error
+        self._last_error = None
         if error is None or request.status.phase in CLUSTER_OWNED_PHASES:
             return False
         updated = updated_restore_status(request, now, message=error.message, cause=error.reason)

@@ -55,7 +55,8 @@ async def _read_base_backups(
 
 
 def _summary(backup: Backup) -> ScheduledBackup:
-    record, minute = backup.record, backup.name.rpartition("-")[2]
+    record = backup.record
+    minute = backup.name.rpartition("-")[2]
     # The record keeps its time when the resource is created again.
     created = epoch(record.started_at) if record.started_at else backup.created
     return ScheduledBackup(

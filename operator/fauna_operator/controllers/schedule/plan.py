@@ -150,7 +150,8 @@ def _expired(
 def _next_run(
     schedule: Schedule, observed: Observation, cron: CronSchedule, now: float
 ) -> PlanResult:
-    spec, last = schedule.spec, last_handled_time(schedule, observed)
+    spec = schedule.spec
+    last = last_handled_time(schedule, observed)
     suspension = _suspension(spec, observed)
     if spec.immediate and last is None and not suspension:
         return (Create(backup_manifest(schedule, schedule.created)),)
@@ -232,7 +233,8 @@ def status(
     now: float,
 ) -> dict[str, Any]:
     """Return the complete status. `blocked` is why the schedule is waiting, or the last error."""
-    spec, backups = schedule.spec, sorted(observed.backups, key=lambda backup: backup.at)
+    spec = schedule.spec
+    backups = sorted(observed.backups, key=lambda backup: backup.at)
     last = last_handled_time(msgspec.structs.replace(schedule, record=record), observed)
     completed = [backup.completed_at for backup in backups if backup.phase == BackupPhase.COMPLETED]
     stopped = _suspension(spec, observed) or schedule.deleting

@@ -35,7 +35,8 @@ class StoreReconciler(Reconciler):
             msgspec.convert(resource["spec"], BackupStore),
             stored_status(resource, StoreStatus),
         )
-        ready, generation = await self._ready(store), resource["metadata"].get("generation", 1)
+        ready = await self._ready(store)
+        generation = resource["metadata"].get("generation", 1)
         states = readiness(ready, stalled=ready[1] == Reason.NOT_ALLOWED)
         known = (before.location, *before.previous_locations)
         previous = tuple(each for each in known if each not in ("", store.address))

@@ -122,7 +122,8 @@ class TenantsReconciler(Reconciler):
         try:
             state, uid = await self._state(sharing_of(writer.resource), parent)
         except OperatorError as error:
-            state, uid = TenantState.UNKNOWN, ""
+            state = TenantState.UNKNOWN
+            uid = ""
             entry["message"] = f"cannot read the namespace, so no key is revoked: {error}"
         entry["state"] = state
         if state == TenantState.NOT_APPROVED:

@@ -19,7 +19,8 @@ from faunadb.cli.importer.errors import ImportFailed
 DAMAGE = (EOFError, gzip.BadGzipFile, zlib.error, UnicodeError)
 LOCAL_READ_BYTES = 64 * 1024
 STORE_READ_BYTES = 4 * 1024 * 1024
-_GZIP_MAGIC, _BYTE_ORDER_MARK = b"\x1f\x8b", b"\xef\xbb\xbf"
+_GZIP_MAGIC = b"\x1f\x8b"
+_BYTE_ORDER_MARK = b"\xef\xbb\xbf"
 _WIDE_ENCODINGS = {  # by byte order mark
     **dict.fromkeys((codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE), "utf-32"),
     **dict.fromkeys((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE), "utf-16"),
@@ -75,7 +76,8 @@ class _Transcoded(io.RawIOBase):
     """Text as UTF-8. Bytes that are invalid in `encoding` are kept, so their record is rejected."""
 
     def __init__(self, read: Callable[[int], bytes], encoding: str) -> None:
-        self._read, self._pending = read, b""
+        self._read = read
+        self._pending = b""
         self._decoder = codecs.getincrementaldecoder(encoding)("surrogateescape")
 
     def readable(self) -> bool:
@@ -87,14 +89,16 @@ class _Transcoded(io.RawIOBase):
             self._pending = self._decoder.decode(part, not part).encode(errors="surrogateescape")
             if not part:
                 break
-        data, self._pending = self._pending[: len(buffer)], self._pending[len(buffer) :]
+        data = self._pending[: len(buffer)]
+        self._pending = self._pending[len(buffer) :]
         buffer[: len(data)] = data
         return len(data)
 
 
 class _Ranges(io.RawIOBase):
     def __init__(self, file: SourceFile) -> None:
-        self._file, self._offset = file, 0
+        self._file = file
+        self._offset = 0
 
     def readable(self) -> bool:
         return True

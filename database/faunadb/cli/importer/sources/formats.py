@@ -141,11 +141,15 @@ class RecordReader:
     """
 
     def __init__(self, file: SourceFile, file_format: Format, collection: str) -> None:
-        self._file, self._format, self._collection = file, file_format, collection
-        self._count, self.has_next_page = 0, False
+        self._file = file
+        self._format = file_format
+        self._collection = collection
+        self._count = 0
+        self.has_next_page = False
 
     def records(self, content: BinaryIO) -> Iterator[Line]:
-        kind, has_envelopes = self._format.kind, self._format.has_envelopes
+        kind = self._format.kind
+        has_envelopes = self._format.has_envelopes
         has_pages = kind in ("export", "v4")
         for line in split_records(
             content, self._file.suffix, has_pages=has_pages, on_page=self._on_page

@@ -80,7 +80,8 @@ def _read_line(content: BinaryIO) -> bytes:
 
 class _Lines:
     def __init__(self, content: BinaryIO) -> None:
-        self._content, self.line = content, 1
+        self._content = content
+        self.line = 1
 
     def records(self) -> Iterator[Line]:
         while text := _read_line(self._content):
@@ -98,8 +99,12 @@ class _Values:
     def __init__(
         self, content: BinaryIO, on_page: Callable[[bool], None], *, has_pages: bool
     ) -> None:
-        self._content, self._on_page, self._has_pages = content, on_page, has_pages
-        self._buffer, self._start, self.line = b"", 0, 1
+        self._content = content
+        self._on_page = on_page
+        self._has_pages = has_pages
+        self._buffer = b""
+        self._start = 0
+        self.line = 1
         self._damage: Exception | None = None
 
     def records(self) -> Iterator[Line]:
@@ -150,7 +155,8 @@ class _Values:
         while True:
             found = _UP_TO_BRACKET.match(self._buffer, offset)
             assert found is not None
-            offset, buffer = found.end(), self._buffer
+            offset = found.end()
+            buffer = self._buffer
             if offset < len(buffer) and buffer[offset] != _QUOTE:
                 depth += 1 if buffer[offset] in _OPENING else -1
                 offset += 1
@@ -185,10 +191,12 @@ class _Values:
         """Drop what was taken and read on. Return False at the end of the file."""
         if self._damage is not None:
             raise self._damage
-        self._buffer, self._start = self._buffer[self._start :], 0
+        self._buffer = self._buffer[self._start :]
+        self._start = 0
         if len(self._buffer) >= RECORD_BYTES_MAX:
             raise _Unreadable(f"a document is longer than {RECORD_BYTES_MAX >> 20} MiB")
-        parts, wanted = [self._buffer], max(CHUNK_BYTES, len(self._buffer))
+        parts = [self._buffer]
+        wanted = max(CHUNK_BYTES, len(self._buffer))
         try:
             while wanted > 0 and (part := self._content.read1(wanted)):  # type: ignore[attr-defined]
                 parts.append(part)
@@ -203,7 +211,9 @@ class _Rows:
     """The rows of a CSV file as JSON objects of strings. The first row names the columns."""
 
     def __init__(self, content: BinaryIO, *, prefers_tabs: bool) -> None:
-        self._content, self._prefers_tabs, self.line = content, prefers_tabs, 1
+        self._content = content
+        self._prefers_tabs = prefers_tabs
+        self.line = 1
         self._text: list[str] = []  # of the current row
 
     def records(self) -> Iterator[Line]:
@@ -216,7 +226,8 @@ class _Rows:
         names: list[str] = []
         while True:
             try:
-                cells, problem = next(reader, None), ""
+                cells = next(reader, None)
+                problem = ""
             except csv.Error as error:
                 cells, problem = [""], f"invalid CSV: {error}"
             if cells is None:

@@ -59,7 +59,8 @@ class Queue(Application):
         self._counts[key] = max(self._counts[key], value)
 
     async def score(self) -> None:
-        player, points = self._pick(PLAYERS), self.random.randint(1, 100)
+        player = self._pick(PLAYERS)
+        points = self.random.randint(1, 100)
         with self.adding(points=points):
             score = await self.call("score", number=player, points=points)
         self._scores[player] = max(self._scores[player], score)

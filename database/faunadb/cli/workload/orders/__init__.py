@@ -8,7 +8,8 @@ from typing import Any, ClassVar
 
 from faunadb.cli.workload.application import Application
 
-ITEMS, ITEMS_PER_BATCH = 500, 100
+ITEMS = 500
+ITEMS_PER_BATCH = 100
 DISTRICTS = 10  # in a warehouse
 CUSTOMERS, SURNAMES, INITIAL_ORDERS = 30, 10, 3  # in a district
 
@@ -45,7 +46,8 @@ class Orders(Application):
             await self.call("newOrder", **home, c=self._skewed(CUSTOMERS), lines=lines)
 
     async def payment(self) -> None:
-        home, amount = self._district(), self.random.randint(100, 500_000)
+        home = self._district()
+        amount = self.random.randint(100, 500_000)
         payer = self._customer(self._district() if self._chance(15) else home)
         with self.adding(payments=1, paid=amount):
             await self.call("payment", **home, payer=payer, amount=amount)
@@ -56,7 +58,8 @@ class Orders(Application):
             self.expect("wholeOrders", order["id"], order["lineCount"], len(order["lines"]))
 
     async def delivery(self) -> None:
-        warehouse, carrier = self._warehouse(), self.random.randint(1, 10)
+        warehouse = self._warehouse()
+        carrier = self.random.randint(1, 10)
         with self.adding(deliveries=DISTRICTS) as amounts:
             amounts["deliveries"] = await self.call("delivery", w=warehouse, carrier=carrier)
 

@@ -49,7 +49,8 @@ class Teams(Application):
     def __init__(self, client: Client, scale: int, random: Random) -> None:
         super().__init__(client, scale, random)
         self.subscribers = [partial(self._watch, user) for user in SUBSCRIBERS]
-        self._password, self._visitor_key = secrets.token_urlsafe(), ""
+        self._password = secrets.token_urlsafe()
+        self._visitor_key = ""
         self._tokens: list[str] = []  # by user
         self._dashboards: dict[int, Any] = {}  # the latest live result, by user
 

@@ -19,7 +19,8 @@ from faunadb.errors import QueryError
 from faunadb.fql.stdlib.regex.java import needs_unicode_tables, translate
 
 # Each of these limits allows a few milliseconds.
-PATTERN_CHARS_MAX, TRANSLATED_CHARS_MAX = 256, 1024
+PATTERN_CHARS_MAX = 256
+TRANSLATED_CHARS_MAX = 1024
 CLASS_CHARS_MAX = 30_000  # The compiler visits each character of each range.
 VISITS_MAX = 500_000
 WIDE_CLASS_CHARS = 2_000  # The cost of the table for a class with characters beyond Latin-1.
@@ -71,7 +72,8 @@ class _Analysis:
     """A walk of a parsed pattern from right to left. `after` is `_Cost.first` of what follows."""
 
     def __init__(self, text_chars: int, *, ignores_case: bool) -> None:
-        self._text_chars, self._ignores_case = text_chars, ignores_case
+        self._text_chars = text_chars
+        self._ignores_case = ignores_case
         self.class_chars = self.choices = 0
 
     def visits(self, tree: Any) -> float:
@@ -81,10 +83,13 @@ class _Analysis:
         return paths * nodes * (longest + 1)
 
     def _sequence(self, tree: Any, after: int) -> _Cost:
-        paths, nodes = 1.0, 0.0
+        paths = 1.0
+        nodes = 0.0
         for kind, value in reversed(tree.data):
             cost = self._node(kind.name, value, after)
-            after, paths, nodes = cost.first, paths * cost.paths, nodes + cost.nodes
+            after = cost.first
+            paths = paths * cost.paths
+            nodes = nodes + cost.nodes
         return _Cost(after, paths, nodes + 1)
 
     def _node(self, kind: str, value: Any, after: int) -> _Cost:

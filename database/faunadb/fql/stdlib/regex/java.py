@@ -150,7 +150,8 @@ class _Group(msgspec.Struct):
 
 class _Translator:
     def __init__(self, pattern: str, later_letters: str) -> None:
-        self.pattern, self.boundary = pattern, _word_boundary(later_letters)
+        self.pattern = pattern
+        self.boundary = _word_boundary(later_letters)
         self.masked = masked(pattern)  # Digits are recognized in this copy.
         self.at = 0
         self.out: list[str] = []
@@ -239,9 +240,11 @@ class _Translator:
         # Use an atomic group, because Python 3.11 mishandles possessive quantifiers on groups.
         if suffix == "+":
             self.out.insert(self.atom, "(?>")
-            text, width = f"{text})", width + 1
+            text = f"{text})"
+            width = width + 1
         elif suffix == "?":
-            text, width = f"{text}?", width + 1
+            text = f"{text}?"
+            width = width + 1
         self._emit(text, width, repeatable=False)
 
     def _count(self) -> None:
@@ -295,10 +298,12 @@ class _Translator:
         return invalid_regex(text, min(len(self.pattern), self.at + 4))
 
     def _inline(self, found: re.Match[str]) -> None:
-        added, removed = set(found[1]), set(found[2] or "")
+        added = set(found[1])
+        removed = set(found[2] or "")
         if (added | removed) - set(_FLAGS):
             raise self._bad_group()
-        before, after = self.flags, (self.flags | added) - removed
+        before = self.flags
+        after = (self.flags | added) - removed
         if "U" in added:
             raise not_supported("The regular expression flag U")
         change = "-i" if "i" not in after else "iu" if "u" in after else "i"
@@ -447,7 +452,8 @@ class _Translator:
         negated = self.pattern.startswith("^", self.at)
         self.at += negated
         parts: list[str] = []  # The operands of `&&`.
-        plain, first = "", True
+        plain = ""
+        first = True
         others: list[str] = []
         while True:
             char = self.pattern[self.at : self.at + 1]
@@ -463,7 +469,8 @@ class _Translator:
             if self.pattern.startswith("&&", self.at):
                 self.at += 2
                 parts += _class_union(plain, others)
-                plain, others = "", []
+                plain = ""
+                others = []
             elif char == "[":
                 self.at += 1
                 others.append(self._class())

@@ -256,7 +256,8 @@ async def _read_inventory(
     kube: KubernetesReader, desired: Desired
 ) -> tuple[Inventory, dict[str, bytes], Object | None]:
     """Return the cluster's objects, the data of its CA Secret and its identity ConfigMap."""
-    namespace, selector = desired.namespace, {names.CLUSTER: desired.name}
+    namespace = desired.namespace
+    selector = {names.CLUSTER: desired.name}
     applied_kinds = ("Service", "PodDisruptionBudget", "NetworkPolicy")
     kinds = ("Pod", "PersistentVolumeClaim", "Secret", *applied_kinds)
     try:
@@ -346,7 +347,8 @@ class _ClientTls(NamedTuple):
 
 async def _read_client_tls(kube: KubernetesReader, desired: Desired) -> _ClientTls:
     """Read the object that `spec.tls.mode` depends on."""
-    namespace, tls = desired.namespace, desired.spec.tls
+    namespace = desired.namespace
+    tls = desired.spec.tls
     if tls.mode == "SelfSigned":
         config_map = await kube.get("ConfigMap", namespace, names.ca(desired.name))
         return _ClientTls(if_own(config_map, desired.name))

@@ -54,7 +54,8 @@ def pod(item: Object) -> Pod | None:
     pod_member_id = member_id(item)
     if pod_member_id is None:
         return None
-    metadata, status = item["metadata"], item.get("status", {})
+    metadata = item["metadata"]
+    status = item.get("status", {})
     container = container_status(item)
     last_exit = _last_termination(status, container)
     reason, detail = _exit_reason(last_exit.get("message", ""))
@@ -113,7 +114,8 @@ def _exit_reason(message: str) -> tuple[str, str]:
 
 def pvc(item: Object, nodes: tuple[str, ...] | None) -> Pvc:
     """Parse a member PVC whose volume is pinned to `nodes` (None: not pinned, or unknown)."""
-    metadata, recorded_uid = item["metadata"], annotation(item, names.PVC_UID)
+    metadata = item["metadata"]
+    recorded_uid = annotation(item, names.PVC_UID)
     # The operator's own PVCs lack the recorded UID only until the next reconcile.
     made_elsewhere = not annotation(item, names.CLUSTER_UID) or any(
         item["spec"].get(key) for key in ("dataSource", "dataSourceRef")
@@ -155,7 +157,8 @@ def pvc(item: Object, nodes: tuple[str, ...] | None) -> Pvc:
 
 
 def _modification(item: Object) -> str:
-    status, wanted = item.get("status", {}), item["spec"].get("volumeAttributesClassName")
+    status = item.get("status", {})
+    wanted = item["spec"].get("volumeAttributesClassName")
     is_current = not wanted or wanted == status.get("currentVolumeAttributesClassName")
     if is_current or status.get("phase") != "Bound":
         return ""
@@ -320,14 +323,16 @@ def certificate_users(desired: Desired, pods: Sequence[Object]) -> tuple[Certifi
     """Return the running pods that mount a member's certificate or a client certificate."""
     users = []
     for item in sorted(pods, key=lambda item: item["metadata"]["name"]):
-        metadata, volumes = item["metadata"], item.get("spec", {}).get("volumes", ())
+        metadata = item["metadata"]
+        volumes = item.get("spec", {}).get("volumes", ())
         mounted = {volume.get("secret", {}).get("secretName") for volume in volumes}
         number = (member_id(item) or 0) if is_part_of(item, desired) else 0
         roles = [r for r in CLIENT_ROLES if names.client_secret(desired.name, r) in mounted]
         if (item.get("status") or {}).get("phase") == "Running" and (number or roles):
             fingerprint, _, at = annotation(item, names.CERTIFICATE_REFRESH).partition(" ")
             version = metadata["name"], metadata["uid"], metadata["resourceVersion"]
-            refreshed_at, role = decimal(at) or 0, next(iter(roles), BACKUP)
+            refreshed_at = decimal(at) or 0
+            role = next(iter(roles), BACKUP)
             users.append(CertificateUser(*version, number, fingerprint, refreshed_at, role))
     return tuple(users)
 

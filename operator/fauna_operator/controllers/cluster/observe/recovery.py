@@ -23,7 +23,9 @@ async def with_recovery_objects(
     kube: KubernetesReader, desired: Desired, observed: Observed
 ) -> Observed:
     """Return `observed` with the operator's own backup and restores, and unclaimed volumes."""
-    identity, leader, settings = observed.status_identity, observed.leader, desired.spec.backup
+    identity = observed.status_identity
+    leader = observed.leader
+    settings = desired.spec.backup
     if identity is None:
         unclaimed = await _read_unclaimed_volumes(kube, desired, observed)
         return msgspec.structs.replace(observed, unclaimed_volumes=unclaimed)
@@ -79,7 +81,8 @@ async def _read_unclaimed_volumes(
     known_uids = {pvc.uid for pvc in observed.inventory.pvcs}
     volumes = []
     for item in items:
-        spec, phase = item["spec"], (item.get("status") or {}).get("phase")
+        spec = item["spec"]
+        phase = (item.get("status") or {}).get("phase")
         claim = spec.get("claimRef") or {}
         member = re.fullmatch(rf"data-{desired.name}-([0-9]+)", claim.get("name", ""))
         if not member or claim.get("namespace") != desired.namespace:

@@ -36,7 +36,8 @@ class TemplateCheck:
 
         Raises `Unreachable` if the API server does not respond.
         """
-        version, spec = (desired.uid, desired.generation), desired.spec
+        version = (desired.uid, desired.generation)
+        spec = desired.spec
         is_retry_due = not self._has_passed and now_s > self._checked_at_s + RETRY_S
         if version != self._checked or is_retry_due:
             kinds = [k for k in KINDS if is_customized(spec, k) and not template_error(spec, k)]
@@ -49,7 +50,8 @@ class TemplateCheck:
                 now_s += TIMEOUT_RETRY_S
             except WebhookDown:
                 pass
-            self._checked, self._checked_at_s = version, now_s
+            self._checked = version
+            self._checked_at_s = now_s
         return self._rejections
 
     async def _rejection(self, desired: Desired, resource: Object, kind: str) -> str:

@@ -135,13 +135,15 @@ class Timers:
 
     def _track_leader(self, observed: Observed, now_s: float) -> None:
         """Record that a leader responded, and which learners have made progress."""
-        leader, configuration = observed.leader, observed.configuration
+        leader = observed.leader
+        configuration = observed.configuration
         if leader is None or configuration is None:
             return
         if self._leader_seen_at is None or now_s - self._leader_seen_at > GAP_S_MAX:
             self._started_at.pop("no_contact", None)
         self._leader_seen_at = now_s
-        previous, self._learner_match = self._learner_match, {}
+        previous = self._learner_match
+        self._learner_match = {}
         for peer in configuration.learners:
             progress = observed.progress(peer.id)
             match, since = previous.get(peer.id, (-1, now_s))

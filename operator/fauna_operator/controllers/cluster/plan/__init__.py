@@ -186,7 +186,8 @@ def plan(desired: Desired, observed: Observed, now: float, policy: OperatorPolic
     view = View(desired, observed, now, policy)
     blockers: list[Blocked] = []
     is_new = observed.status_identity is None or not observed.status_identity.bootstrapped
-    step, held = Plan(), HeldWork(observed.refusals, is_new_cluster=is_new)
+    step = Plan()
+    held = HeldWork(observed.refusals, is_new_cluster=is_new)
     for rule in RULES:
         outcome = rule.evaluate(view)
         actions, refused = held.admit(rule.name, outcome.actions)
@@ -194,7 +195,8 @@ def plan(desired: Desired, observed: Observed, now: float, policy: OperatorPolic
         if actions or any(blocker.final for blocker in blockers):
             step = rule.to_plan(actions, outcome.blocked)
             break
-    blocked, retries = tuple(map(held.explain, blockers)), tuple(held.retries)
+    blocked = tuple(map(held.explain, blockers))
+    retries = tuple(held.retries)
     return msgspec.structs.replace(step, blocked=blocked, staging=view.staging, retries=retries)
 
 

@@ -125,7 +125,8 @@ def _labels(view: View, pvc: Pvc) -> dict[str, str | None]:
 
 def _stop_pods(view: View, volumes: Sequence[Pvc]) -> Outcome:
     """Delete the pods that use `volumes`. Returns `NOTHING` once they cannot be running."""
-    inventory, member_ids = view.observed.inventory, {pvc.member_id for pvc in volumes}
+    inventory = view.observed.inventory
+    member_ids = {pvc.member_id for pvc in volumes}
     pods = [p for p in (*inventory.pods, *inventory.predecessor_pods) if p.member_id in member_ids]
     if running := [pod for pod in pods if not pod.deleting]:
         return Outcome(tuple(stop_pod(pod, "it predates this FaunaCluster") for pod in running))
@@ -140,7 +141,8 @@ def _stop_pods(view: View, volumes: Sequence[Pvc]) -> Outcome:
 
 def _adopt_pods(view: View) -> Outcome:
     """Own the member pods that have no owner, and delete those of a deleted FaunaCluster."""
-    inventory, actions = view.observed.inventory, list[Action]()
+    inventory = view.observed.inventory
+    actions = list[Action]()
     for pod in inventory.predecessor_pods:
         if not pod.deleting or view.node_is_gone(pod):
             why = "its FaunaCluster was deleted"

@@ -24,7 +24,9 @@ def refresh_certificates(view: View) -> Outcome:
     The kubelet updates a pod's Secret volumes when the pod changes, and otherwise only after a
     minute or more.
     """
-    observed, ca, actions = view.observed, view.observed.inventory.ca, []
+    observed = view.observed
+    ca = view.observed.inventory.ca
+    actions = []
     for user in observed.inventory.certificate_users:
         stored = ca_rotation.mounted_certificate(observed, user)
         if ca is None or stored is None or user.refreshed_for == stored.fingerprint:
@@ -50,7 +52,8 @@ def rotate_ca(view: View) -> Outcome:
 
 def _begin(view: View, ca: Authorities) -> RotateCa | None:
     begin = partial(RotateCa, names.ca(view.desired.name), ca.resource_version, "begin")
-    request, left_s = view.desired.spec.tls.ca_rotation.requested_at, ca.not_after - view.now
+    request = view.desired.spec.tls.ca_rotation.requested_at
+    left_s = ca.not_after - view.now
     # A request replaces a new CA that is not in use yet, because its key may have leaked as well.
     if request and request != ca.request and (ca.phase in ("", TRUSTING) or left_s <= 0):
         return begin("requested in spec.tls.caRotation", requested=True)
@@ -62,7 +65,9 @@ def _begin(view: View, ca: Authorities) -> RotateCa | None:
 
 
 def _advance(view: View, ca: Authorities) -> RotateCa | None:
-    desired, observed, now = view.desired, view.observed, view.now
+    desired = view.desired
+    observed = view.observed
+    now = view.now
     step = partial(RotateCa, names.ca(desired.name), ca.resource_version)
     if ca.phase == TRUSTING and now >= ca.not_after:
         return step("switch", "the old CA has expired")

@@ -54,7 +54,8 @@ def _pvc_loss(view: View, peer: Peer) -> str:
 
 def _directory_loss(view: View, peer: Peer) -> str:
     """Detect a data directory that has been emptied, replaced or corrupted."""
-    response, pod = view.observed.responses.get(peer.id), view.observed.pod(peer.id)
+    response = view.observed.responses.get(peer.id)
+    pod = view.observed.pod(peer.id)
     pvc = view.observed.pvc(peer.id)
     expected_nonce = peer.nonce or (pvc.nonce if pvc is not None else "")
     if response is not None and response.state == "waiting":
@@ -83,7 +84,8 @@ def _node_loss(view: View, peer: Peer) -> str:
 
 def _replacement_would_not_help(view: View, member_id: int) -> bool:
     """Return whether the member is unreachable for an expected or cluster-wide reason."""
-    pod, pvc = view.observed.pod(member_id), view.observed.pvc(member_id)
+    pod = view.observed.pod(member_id)
+    pvc = view.observed.pvc(member_id)
     if pvc is not None and not pvc.nonce:  # the member has never joined
         return True
     if pod is None or pod.ready:

@@ -81,7 +81,8 @@ def await_pending_change(view: View) -> Outcome:
 
 def enable_writes(view: View) -> Outcome:
     """Enable client writes once a new cluster has reached the desired number of voters."""
-    leader, voters = view.observed.leader, len(view.configuration.voters)
+    leader = view.observed.leader
+    voters = len(view.configuration.voters)
     if leader is None or leader.open or voters < view.desired.spec.voters:
         return NOTHING
     return Outcome((EnableWrites(leader.member_id, voters),))
@@ -188,7 +189,8 @@ def _rate_limit_blocker(view: View) -> str:
 
 def remove_surplus_learner(view: View) -> Outcome:
     """Remove one learner that is not needed, preferring an unhealthy one and then the newest."""
-    spec, configuration = view.desired.spec, view.configuration
+    spec = view.desired.spec
+    configuration = view.configuration
     replacements = set[int]()
     if len(configuration.voters) <= spec.voters and spec.self_healing.enabled:
         replacement = _replacement_learner(view) if lost_voters(view) else None
@@ -225,7 +227,8 @@ def _standby_learners(view: View) -> set[int]:
 
 def scale_voters(view: View) -> Outcome:
     """Add or remove one voter to approach the desired count. An even count is only transitional."""
-    voters, desired_voters = len(view.configuration.voters), view.desired.spec.voters
+    voters = len(view.configuration.voters)
+    desired_voters = view.desired.spec.voters
     if voters > desired_voters:
         return remove_voter(view, _voter_to_remove(view))
     if voters == desired_voters:
@@ -263,7 +266,8 @@ def promote_when_ready(view: View, learner: Peer, lost: Peer | None = None) -> O
         return Outcome((change(view, "swap", learner.id, nonce=progress.nonce, outgoing=lost.id),))
     if _stalled(view, learner):
         return _abandon_learner(view, learner)
-    no_node, pod = unschedulable_reason(view, learner.id), view.observed.pod(learner.id)
+    no_node = unschedulable_reason(view, learner.id)
+    pod = view.observed.pod(learner.id)
     if no_node and lost is None:  # it replaces no voter, so later rules may run
         return Outcome.note(Reason.UNSCHEDULABLE, f"member {learner.id}: {no_node}")
     if why := no_node or (pod.unschedulable if pod is not None else ""):
@@ -352,7 +356,8 @@ def _voter_to_remove(view: View) -> int:
 
 def remove_voter(view: View, member_id: int) -> Outcome:
     """Take one step towards removing a voter, unless the others would lack a quorum."""
-    leader, voters = view.observed.leader, view.configuration.voters
+    leader = view.observed.leader
+    voters = view.configuration.voters
     assert leader is not None, "require_leader runs first"
     if not view.has_quorum_without(member_id, voters_after=len(voters) - 1):
         return Outcome.stop(
@@ -376,7 +381,8 @@ def transfer_leadership(view: View, to: int, why: str) -> Outcome:
 
 def drain_and_remove(view: View, member_id: int) -> Outcome:
     """Remove a member once its clients have left, because a removed member cannot serve them."""
-    response, pod = view.observed.responses.get(member_id), view.observed.pod(member_id)
+    response = view.observed.responses.get(member_id)
+    pod = view.observed.pod(member_id)
     drain = response.drain if response is not None else None
     if drain == "serving" and pod is not None and pod.ready:
         return Outcome((DrainMember(member_id),))

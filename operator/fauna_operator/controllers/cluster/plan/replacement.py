@@ -50,7 +50,8 @@ def remove_unwanted_learner(view: View) -> Outcome:
 
 def free_node(view: View) -> Outcome:
     """With `allowRemoveFirst`, remove the outgoing member if its successor has no node."""
-    spec, configuration = view.desired.spec, view.configuration
+    spec = view.desired.spec
+    configuration = view.configuration
     if not spec.update_strategy.allow_remove_first or len(configuration.voters) != spec.voters:
         return NOTHING
     learners = sorted(configuration.learners, key=lambda peer: peer.id)
@@ -97,7 +98,8 @@ def _outgoing(view: View) -> int:
 
     Listed members go first, and among equals the unhealthy ones, the voters, and the leader last.
     """
-    leader, listed = view.observed.leader, view.desired.spec.replace_members
+    leader = view.observed.leader
+    listed = view.desired.spec.replace_members
     assert leader is not None, "require_leader runs first"
     has_surplus_voter = len(view.configuration.voters) > view.desired.spec.voters
     return min(
@@ -120,7 +122,8 @@ def _is_voter(view: View, member_id: int) -> bool:
 
 def _add_successor(view: View) -> Outcome:
     """Add a learner, once a listed member no longer leads and earlier learners have joined."""
-    leader, listed = view.observed.leader, view.desired.spec.replace_members
+    leader = view.observed.leader
+    listed = view.desired.spec.replace_members
     assert leader is not None, "require_leader runs first"
     if leader.member_id in listed:  # it may have diverged, and a new member copies the leader
         for peer in view.configuration.voters:
@@ -135,7 +138,8 @@ def _add_successor(view: View) -> Outcome:
 
 def _take_over(view: View, successor: Peer, outgoing: int) -> Outcome:
     """Once the successor can serve clients, promote it or remove the read replica it replaces."""
-    progress, pod = view.observed.progress(successor.id), view.observed.pod(successor.id)
+    progress = view.observed.progress(successor.id)
+    pod = view.observed.pod(successor.id)
     if progress is not None and progress.caught_up and progress.nonce:
         if pod is None or not pod.ready:
             return Outcome.stop(Reason.CATCHING_UP, f"member {successor.id} is not Ready yet")

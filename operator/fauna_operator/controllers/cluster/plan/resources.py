@@ -76,7 +76,8 @@ CANNOT_START = frozenset(
 
 def ensure_secrets(view: View) -> Outcome:
     """Create the CA and the root secret, and issue the members' certificates."""
-    desired, inventory = view.desired, view.observed.inventory
+    desired = view.desired
+    inventory = view.observed.inventory
     actions: list[Action] = []
     blockers: list[Blocked] = []
     if inventory.ca is None and not inventory.certificates:
@@ -102,7 +103,8 @@ def ensure_secrets(view: View) -> Outcome:
 
 def ensure_objects(view: View) -> Outcome:
     """Create or update the Services, the policies and the published CA."""
-    desired, inventory = view.desired, view.observed.inventory
+    desired = view.desired
+    inventory = view.observed.inventory
     actions: list[Action] = []
     manifests = [*services(desired, read_replicas_only=_has_read_replica(view))]
     if desired.spec.pod_disruption_budget.enabled:
@@ -160,7 +162,8 @@ def _voter_count(view: View) -> int:
 
 
 def _certificates_to_issue(view: View, ca: Authorities) -> list[Action]:
-    desired, member_ids = view.desired, []
+    desired = view.desired
+    member_ids = []
     for member_id in view.member_ids:
         certificate = view.observed.inventory.certificates.get(member_id)
         if (
@@ -245,7 +248,8 @@ def ensure_pods(view: View) -> Outcome:
         return NOTHING  # there is no earlier template to fall back to
     if view.observed.inventory.root_secret.stored is None:
         return NOTHING  # the pods could not mount it; `ensure_secrets` reports the cause
-    actions, others_waiting = [], bool(members_awaiting_node(view))
+    actions = []
+    others_waiting = bool(members_awaiting_node(view))
     blockers: list[Blocked] = []
     predecessors = {pod.member_id for pod in view.observed.inventory.predecessor_pods}
     for member_id in view.member_ids:
@@ -335,7 +339,8 @@ def route_clients(view: View) -> Outcome:
 
 
 def _is_cut_off(view: View, pod: Pod) -> bool:
-    leader, was_cut_off = view.observed.leader, pod.serving == "false"
+    leader = view.observed.leader
+    was_cut_off = pod.serving == "false"
     if leader is None:
         return was_cut_off and view.observed.leaderless_s < LEADERLESS_S_MAX
     if pod.member_id in leader.missing_member_ids:
@@ -347,7 +352,8 @@ def _is_cut_off(view: View, pod: Pod) -> bool:
 
 def ensure_labels(view: View) -> Outcome:
     """Label each pod with its Raft role."""
-    leader, configuration = view.observed.leader, view.configuration
+    leader = view.observed.leader
+    configuration = view.configuration
     voters = {peer.id for peer in configuration.voters}
     actions: list[Action] = []
     # The former leader is relabelled last, so that the leader Service always has an endpoint.
@@ -365,7 +371,8 @@ def mark_volumes(view: View) -> Outcome:
 
     The PVC of a diverged member is marked too, because its pod is gone when it is quarantined.
     """
-    configuration, actions = view.configuration, []
+    configuration = view.configuration
+    actions = []
     nonces = {peer.id: peer.nonce for peer in configuration.voters}
     for peer in configuration.learners:
         progress = view.observed.progress(peer.id)
@@ -392,7 +399,8 @@ def retire_members(view: View) -> Outcome:
     change is pending. A terminating pod is reported as a blocker only if its node is Ready. On a
     dead node it may never terminate, and the cluster does not depend on it.
     """
-    configuration, inventory = view.configuration, view.observed.inventory
+    configuration = view.configuration
+    inventory = view.observed.inventory
     if configuration.pending:
         return NOTHING
     current = _current_members(view)
@@ -425,7 +433,8 @@ def delete_unused_certificates(view: View) -> Outcome:
     """Delete the Secret of each removed member whose pod is gone and whose PVC is quarantined."""
     if view.configuration.pending:
         return NOTHING
-    inventory, why = view.observed.inventory, f"not in configuration {view.configuration.id}"
+    inventory = view.observed.inventory
+    why = f"not in configuration {view.configuration.id}"
     may_start = _current_members(view) | {pod.member_id for pod in inventory.pods}
     may_start |= {pvc.member_id for pvc in inventory.pvcs if not pvc.quarantined}
     actions: list[Action] = []

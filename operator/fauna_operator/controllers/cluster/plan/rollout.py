@@ -143,7 +143,8 @@ def roll_out(view: View) -> Outcome:
     """Delete the next outdated pod. `ensure_pods` recreates it from the current template."""
     if view.spec_unusable:  # an updated pod could not start
         return NOTHING
-    target_hash, outdated = view.target_hash, _outdated_pods(view)
+    target_hash = view.target_hash
+    outdated = _outdated_pods(view)
     if not outdated:
         return _record_good_template(view)
     broken = [pod for pod in outdated if not pod.ready and not view.in_contact(pod.member_id)]
@@ -173,7 +174,8 @@ def roll_out(view: View) -> Outcome:
 
 def _restart(view: View, victim: Pod, target_hash: str) -> Outcome:
     """Delete a pod once the other members are stable and it is not the leader."""
-    leader, voters = view.observed.leader, view.configuration.voters
+    leader = view.observed.leader
+    voters = view.configuration.voters
     assert leader is not None, "require_leader runs first"
     waiting = _members_to_wait_for(view, victim, target_hash)
     if victim.deleting or waiting:

@@ -37,7 +37,8 @@ def source_problem(desired: Desired, observed: Observed) -> Blocked | None:
 
 def ensure_source(view: View) -> Outcome:
     """Generate the root Secret if the spec names none, or report why it is unusable."""
-    desired, state = view.desired, view.observed.inventory.root_secret
+    desired = view.desired
+    state = view.observed.inventory.root_secret
     reference = desired.spec.auth.root_secret
     if not reference.name and not state.exists:
         message = (
@@ -56,7 +57,8 @@ def ensure_source(view: View) -> Outcome:
 
 def await_first_secret(view: View) -> Outcome:
     """End planning while no member runs and none could start for lack of a root secret."""
-    inventory, problem = view.observed.inventory, source_problem(view.desired, view.observed)
+    inventory = view.observed.inventory
+    problem = source_problem(view.desired, view.observed)
     if problem is None or inventory.root_secret.stored is not None or inventory.pods:
         return NOTHING
     return Outcome.stop(problem.reason, problem.message)
@@ -64,7 +66,8 @@ def await_first_secret(view: View) -> Outcome:
 
 def rotate_root_secret(view: View) -> Outcome:
     """Bring the stored set up to date, and then the members that respond."""
-    state, responses = view.observed.inventory.root_secret, view.observed.responses
+    state = view.observed.inventory.root_secret
+    responses = view.observed.responses
     loaded = {key: each.root_secrets for key, each in responses.items() if each.root_secrets}
     wanted = _wanted_secrets(view)
     if not wanted:

@@ -21,7 +21,8 @@ RESCHEDULE_S_MAX = 120.0  # time allowed for a pod to terminate and be scheduled
 
 def is_new(view: View, member_id: int) -> bool:
     """Return whether there is no evidence that a member has ever held data."""
-    configuration, pvc = view.observed.configuration, view.observed.pvc(member_id)
+    configuration = view.observed.configuration
+    pvc = view.observed.pvc(member_id)
     progress = view.observed.progress(member_id)
     origin = view.identity.restore_origin
     if origin is not None and origin.member == member_id:
@@ -63,7 +64,8 @@ def members_awaiting_node(view: View) -> list[int]:
 
 
 def _needs_node(view: View, member_id: int) -> bool:
-    pod, pvc = view.observed.pod(member_id), view.observed.pvc(member_id)
+    pod = view.observed.pod(member_id)
+    pvc = view.observed.pvc(member_id)
     if is_new(view, member_id) or pvc is None or pvc.deleting or pvc.quarantined or pvc.copied:
         return False
     if pod is None:

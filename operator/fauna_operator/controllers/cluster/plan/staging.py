@@ -120,7 +120,8 @@ def window_state(window: MaintenanceWindow, now: float) -> Window:
         schedule = CronSchedule(window.schedule, window.time_zone)
     except InvalidSchedule as error:
         return _invalid_window(str(error))
-    last, following = schedule.last(now), schedule.next(now)
+    last = schedule.last(now)
+    following = schedule.next(now)
     if following is None:
         return _invalid_window(f"{window.schedule!r} matches no date")
     return Window(last is not None and now < last + seconds(window.duration), iso(following))

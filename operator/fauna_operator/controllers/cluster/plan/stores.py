@@ -16,7 +16,8 @@ def await_stores(view: View) -> Outcome:
 
     A cluster that has only lost its status finds its stores in another copy of its identity.
     """
-    problem, observed = view.desired.unresolved, view.observed
+    problem = view.desired.unresolved
+    observed = view.observed
     on_volumes = (pvc.identity for pvc in observed.inventory.pvcs if pvc.is_own(view.desired.uid))
     copies = observed.status_identity, observed.config_map_identity, *on_volumes
     if problem is None or any(each is not None for each in copies):
@@ -43,7 +44,8 @@ def report_stores(view: View) -> Outcome:
 
 def track_store_move(view: View) -> Outcome:
     """Record the backup stores that the cluster runs with, until the current one has caught up."""
-    accepted, root = view.desired.accepted, view.desired.root_storage
+    accepted = view.desired.accepted
+    root = view.desired.root_storage
     move = accepted.move
     if move is None or root is None:
         return NOTHING
@@ -64,7 +66,8 @@ def track_store_move(view: View) -> Outcome:
 
 def _recoverable_until(view: View) -> float:
     """Return the latest Unix time that the current store is known to restore, or 0."""
-    status, storage = view.observed.status, view.desired.spec.backup.storage
+    status = view.observed.status
+    storage = view.desired.spec.backup.storage
     checked = (internal(status).get("store") or {}).get("hash")
     time = (status.get("backup") or {}).get("lastRecoverableTime")
     return epoch(time) if time and checked == store_hash(view.identity.cluster_id, storage) else 0.0

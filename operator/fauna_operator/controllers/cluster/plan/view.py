@@ -127,7 +127,8 @@ class View:
     @cached_property
     def template_errors(self) -> dict[str, str]:
         """Return the error for each kind of pod whose template is invalid or not allowed."""
-        spec, restrictions = self.desired.spec, self.policy.restrictions
+        spec = self.desired.spec
+        restrictions = self.policy.restrictions
         errors = {k: template_error(spec, k) or restrictions.template_error(spec, k) for k in KINDS}
         return {**self.observed.template_rejections, **{k: why for k, why in errors.items() if why}}
 
@@ -258,7 +259,8 @@ class View:
 
     def healthy(self, member_id: int) -> bool:
         """Return whether a member is the leader, or has a state and keeps up with the leader."""
-        leader, progress = self.observed.leader, self.observed.progress(member_id)
+        leader = self.observed.leader
+        progress = self.observed.progress(member_id)
         if leader is not None and leader.member_id == member_id:
             return True
         return (
@@ -311,8 +313,11 @@ def _have_same_pods(desired: Desired, one: Spec, other: Spec) -> bool:
 
 def _situation(view: View) -> Situation:
     """Collect the facts for `decide`."""
-    desired, observed, spec = view.desired, view.observed, view.desired.spec
-    history, pods = observed.inventory.templates, observed.inventory.pods
+    desired = view.desired
+    observed = view.observed
+    spec = view.desired.spec
+    history = observed.inventory.templates
+    pods = observed.inventory.pods
     previous = Upgrade.from_status(observed.status)
     new_pods = [pod for pod in pods if pod.template_hash == view.desired_hash]
     # The timers restart with the operator, so a failure lasts until the pod is Ready.
@@ -341,7 +346,8 @@ def _situation(view: View) -> Situation:
 
 def _is_urgent(view: View, good: Spec | None) -> bool:
     """Return whether the owner's change may be a repair, or is an explicit restart."""
-    spec, leader = view.desired.spec, view.observed.leader
+    spec = view.desired.spec
+    leader = view.observed.leader
     return (
         good is None  # the cluster has never been stable
         or good.restart_requested_at != spec.restart_requested_at

@@ -206,7 +206,8 @@ def phase(desired: Desired, states: ConditionStates) -> ClusterPhase:
 
 def _hibernation(desired: Desired, observed: Observed, plan: Plan) -> ConditionState | None:
     """Return the Available condition of a cluster that is stopped on purpose, otherwise None."""
-    inventory, identity = observed.inventory, observed.status_identity
+    inventory = observed.inventory
+    identity = observed.status_identity
     if desired.spec.hibernated and not inventory.pods and not inventory.predecessor_pods:
         return "False", Reason.HIBERNATED, "the members are stopped and their volumes are kept"
     if plan.rule == "hibernate":
@@ -221,7 +222,8 @@ def _hibernation(desired: Desired, observed: Observed, plan: Plan) -> ConditionS
 
 def _available(desired: Desired, observed: Observed) -> ConditionState:
     """Report whether a majority has confirmed a leader and the cluster accepts writes."""
-    leader, config = observed.leader, observed.configuration
+    leader = observed.leader
+    config = observed.configuration
     if leader is not None and config is not None:
         voters = len(config.voters)
         if not leader.open:
@@ -274,7 +276,8 @@ def _starting(desired: Desired, observed: Observed) -> ConditionState | None:
 
 def _restarts_only_voter(observed: Observed, available: Condition) -> bool:
     """Return whether a rollout that has not failed explains the lack of a leader."""
-    status, operation = observed.status, observed.status.get("operation") or {}
+    status = observed.status
+    operation = observed.status.get("operation") or {}
     problems = {pod.problem.reason for pod in observed.inventory.pods if pod.problem}
     if operation.get("type") != OperationType.ROLLOUT or operation.get("blockedBy"):
         return False

@@ -15,12 +15,14 @@ FIELDS: dict[str, Literal["snapshot", "backup"]] = {"incoming": "snapshot", "bac
 
 def copy_fields(observed: Observed, member_id: int) -> MemberStatus:
     """Return the fields for the snapshot that a member receives and the backup that it sends."""
-    response, entries = observed.responses.get(member_id), observed.status.get("members") or ()
+    response = observed.responses.get(member_id)
+    entries = observed.status.get("members") or ()
     stored = next((each for each in entries if each.get("memberID") == str(member_id)), None)
     fields: MemberStatus = {}
     for copy in response.copies if response else ():
         if field := FIELDS.get(copy.kind):
-            shown, latest = stored.get(field) if stored else None, _copy_status(copy)
+            shown = stored.get(field) if stored else None
+            latest = _copy_status(copy)
             fields[field] = shown if shown and _is_close(shown, latest) else latest
     return fields
 

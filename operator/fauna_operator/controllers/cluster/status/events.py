@@ -121,10 +121,8 @@ def _bootstrap_events(before: ClusterStatus, after: ClusterStatus) -> Iterable[E
 
 
 def _outage_events(before: ClusterStatus, after: ClusterStatus) -> Iterable[Event]:
-    previous, current = (
-        find_condition(before, ConditionType.AVAILABLE),
-        find_condition(after, ConditionType.AVAILABLE),
-    )
+    previous = find_condition(before, ConditionType.AVAILABLE)
+    current = find_condition(after, ConditionType.AVAILABLE)
     lost = current.get("status") == "False" and current.get("reason") in OUTAGE_REASONS
     if lost and (has_quorum(before) or previous.get("reason") in DOWNTIME_REASONS):
         yield Event(
@@ -180,7 +178,8 @@ def _root_secret_events(before: ClusterStatus, after: ClusterStatus) -> Iterable
 
 
 def _role_events(before: ClusterStatus, after: ClusterStatus) -> Iterable[Event]:
-    old, new = stored_role(before), stored_role(after)
+    old = stored_role(before)
+    new = stored_role(after)
     if (old.role, new.role) == (PRIMARY, STANDBY):
         yield Event(EventReason.DEMOTED, "the cluster is a standby and refuses writes")
     if (old.role, new.role) == (STANDBY, PRIMARY) and new.promotion is not None:
@@ -217,7 +216,8 @@ def _volume_events(before: ClusterStatus, after: ClusterStatus) -> Iterable[Even
     for failure in (Reason.MODIFY_FAILED, Reason.RESIZE_FAILED, Reason.RESIZE_REFUSED):
         if current.get("reason") == failure != previous.get("reason"):
             yield Event(EventReason(failure), current["message"], warning=True)
-    old_size, size = before.get("volumeSize", ""), after.get("volumeSize", "")
+    old_size = before.get("volumeSize", "")
+    size = after.get("volumeSize", "")
     if old_size and quantity(size) > quantity(old_size):
         yield Event(
             EventReason.VOLUME_EXPANSION_REQUESTED, f"expanding the PVCs from {old_size} to {size}"
@@ -225,7 +225,8 @@ def _volume_events(before: ClusterStatus, after: ClusterStatus) -> Iterable[Even
 
 
 def _operation_events(before: ClusterStatus, after: ClusterStatus) -> Iterable[Event]:
-    previous, current = before.get("operation") or {}, after.get("operation") or {}
+    previous = before.get("operation") or {}
+    current = after.get("operation") or {}
     was_rolling = previous.get("type") == OperationType.ROLLOUT
     is_rolling = current.get("type") == OperationType.ROLLOUT
     if is_rolling and not was_rolling and not current.get("blockedBy"):

@@ -105,7 +105,8 @@ def _from_blockers(previous: Operation, plan: Plan) -> Operation | None:
         operation_type = effect.operation or previous.get("type", OperationType.ADD_MEMBER)
         if not effect.operation and operation_type == OperationType.ROLLOUT and not blocker.final:
             # The rollout has finished; only a new member is still pending.
-            operation_type, previous = OperationType.ADD_MEMBER, {}
+            operation_type = OperationType.ADD_MEMBER
+            previous = {}
         if blocker.final and plan.operation_type == OperationType.REPLACE_MEMBER:
             operation_type = plan.operation_type
         operation: Operation = {"type": operation_type, "step": effect.step}

@@ -94,7 +94,8 @@ def _degraded_in_hibernation(observed: Observed) -> ConditionState:
 def _redundancy(
     desired: Desired, observed: Observed, config: Configuration, work: AnyReason | None
 ) -> ConditionState:
-    shortage, shortfall = space_shortage(desired, observed), _shortfall(desired, observed, config)
+    shortage = space_shortage(desired, observed)
+    shortfall = _shortfall(desired, observed, config)
     if shortage and members_refusing_snapshots(observed):  # waiting would not restore redundancy
         return "True", *shortage
     otherwise: ConditionState = "False", Reason.FULL_REDUNDANCY, ""
@@ -104,7 +105,8 @@ def _redundancy(
             return "True", *shortfall
         otherwise = "False", work, shortfall[1]
     elif topology and topology[0] != Reason.TOPOLOGY_UNKNOWN:
-        rules, is_shared = desired.spec.scheduling, topology[0] == Reason.NODE_SHARED
+        rules = desired.spec.scheduling
+        is_shared = topology[0] == Reason.NODE_SHARED
         if (rules.node_anti_affinity if is_shared else rules.zone_spread) == "Required":
             return "True", *topology
         otherwise = "False", *topology
@@ -124,7 +126,9 @@ def lacks_only_new_members(desired: Desired, observed: Observed) -> bool:
 
 def _shortfall(desired: Desired, observed: Observed, config: Configuration) -> Finding | None:
     """Return the first way in which the members fall short of the spec, or None."""
-    spec, voters, learners = desired.spec, len(config.voters), len(config.learners)
+    spec = desired.spec
+    voters = len(config.voters)
+    learners = len(config.learners)
     voters_down = [peer.id for peer in config.voters if not is_reachable(observed, peer.id)]
     learners_down = [peer.id for peer in config.learners if not is_reachable(observed, peer.id)]
     if voters_down:

@@ -261,7 +261,8 @@ def _members(desired: Desired, observed: Observed) -> list[MemberStatus]:
     entries: list[MemberStatus] = []
     replacements = pending_replacements(desired, observed)
     for member_id in sorted(member_ids):
-        pod, response = observed.pod(member_id), observed.responses.get(member_id)
+        pod = observed.pod(member_id)
+        response = observed.responses.get(member_id)
         role = "Voter" if member_id in voters else "Learner" if member_id in learners else "Unknown"
         if response is not None and response.role == "leader" and response is observed.leader:
             role = "Leader"
@@ -285,7 +286,8 @@ def _members(desired: Desired, observed: Observed) -> list[MemberStatus]:
 
 
 def _member_state(observed: Observed, member_id: int) -> str:
-    pod, response = observed.pod(member_id), observed.responses.get(member_id)
+    pod = observed.pod(member_id)
+    response = observed.responses.get(member_id)
     if pod is None:
         return "NoPod" if observed.pvc(member_id) else "NoVolume"
     if response is not None:

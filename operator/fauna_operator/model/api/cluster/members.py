@@ -18,7 +18,8 @@ from fauna_operator.model.api.markers import OPTIONAL, Length, OneOf, Pattern, R
 
 # `--member-image` overrides this. It is the only default that depends on the installation, and is
 # therefore not part of the CRD.
-DEFAULT_REPOSITORY, DEFAULT_TAG = "faunadb", "latest"
+DEFAULT_REPOSITORY = "faunadb"
+DEFAULT_TAG = "latest"
 DEFAULT_IMAGE = f"{DEFAULT_REPOSITORY}:{DEFAULT_TAG}"
 
 

@@ -24,7 +24,8 @@ def unsupported_versions(status: ClusterStatus, own: str, minors_ahead: int = 0)
     """
     if (found := _RELEASE.match(own)) is None:
         return []
-    major, minor = int(found[1]), int(found[2])
+    major = int(found[1])
+    minor = int(found[2])
     releases = (_RELEASE.match(each.get("version", "")) for each in status.get("members") or ())
     return sorted(
         {

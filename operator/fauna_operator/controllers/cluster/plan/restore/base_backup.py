@@ -18,7 +18,8 @@ HOLD_S_MAX = 60.0
 
 def take_base_backup(view: View) -> Outcome:
     """Create the base backup, and delay `enable_writes` until it ends if the log is archived."""
-    leader, settings = view.observed.leader, view.desired.spec.backup
+    leader = view.observed.leader
+    settings = view.desired.spec.backup
     if leader is None or leader.open or settings.storage is None:
         return NOTHING
     restores_itself = view.desired.spec.bootstrap.existing_backups == "Restore"
@@ -27,7 +28,8 @@ def take_base_backup(view: View) -> Outcome:
         recoverable and view.desired.spec.bootstrap.source is not None
     ):
         return NOTHING
-    backup, name = view.observed.base_backup, base_backup_name(view.desired, view.identity)
+    backup = view.observed.base_backup
+    name = base_backup_name(view.desired, view.identity)
     if backup is None:
         return Outcome((Create(base_backup(view.desired, name, requires_health=False)),))
     if backup.finished or not settings.archive.enabled:

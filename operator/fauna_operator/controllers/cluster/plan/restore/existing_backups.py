@@ -61,7 +61,8 @@ def check_backups(view: View) -> SearchResult | Outcome:
 
 def check_store(view: View, *, role_only: bool) -> SearchResult | Outcome:
     """Return the result of the Job, or the step that comes first. Its detail names the store."""
-    desired, storage = view.desired, view.desired.spec.backup.storage
+    desired = view.desired
+    storage = view.desired.spec.backup.storage
     for job in view.observed.jobs:
         is_check = job.name in names.backup_check_jobs(desired)
         if is_check and job.pvc_uid not in ("", spec_version(desired)):

@@ -64,7 +64,8 @@ BOOTSTRAP_ADVICE = (
 
 def recover(view: View) -> Outcome:
     """Continue a committed restore, or else advance the next accepted one."""
-    request, restore_origin = _active_request(view), view.identity.restore_origin
+    request = _active_request(view)
+    restore_origin = view.identity.restore_origin
     if view.identity.pending_restore is not None:
         return _start_incarnation(view, view.identity.pending_restore, request)
     abandoned = _quarantine_abandoned_pvcs(view, request)
@@ -142,7 +143,8 @@ def _consent_error(view: View, request: RestoreRequest) -> str:
 
 def _restore_in_place(view: View, request: RestoreRequest) -> Outcome:
     """Fence all members, restore the backup to a new volume, then commit the new incarnation."""
-    status, identity = request.status, view.identity
+    status = request.status
+    identity = view.identity
     if status.phase == RestorePhase.ACCEPTED and (why := _why_obsolete(view, request)):
         return fail_restore(view, request, f"cancelled: {why}")
     if status.phase == RestorePhase.ACCEPTED:
@@ -187,7 +189,8 @@ def _why_obsolete(view: View, request: RestoreRequest) -> str:
 
 def _restore_volume(view: View, request: RestoreRequest) -> Outcome:
     """Create the PVC and the restore Job, and commit the new incarnation when the Job completes."""
-    status, source = request.status, request.status.source
+    status = request.status
+    source = request.status.source
     assert source is not None, "status.source is set before a restore is accepted"
     pvc = view.observed.pvc(status.member)
     if pvc is None:
@@ -335,7 +338,8 @@ def _report_progress(
     view: View, request: RestoreRequest, phase: RestorePhase, message: str
 ) -> Outcome:
     """Report a phase, with a message and a cause that name the members that cannot start."""
-    pods, refusals = view.observed.inventory.pods, view.observed.refusals.values()
+    pods = view.observed.inventory.pods
+    refusals = view.observed.refusals.values()
     reasons = {str(pod.problem): pod.problem.reason for pod in pods if pod.problem}
     reasons |= {
         each.message: each.reason for each in refusals if each.reason == Reason.CREATE_REFUSED
@@ -381,7 +385,8 @@ def _report_scale_up(
 
     If quorum is lost again in this phase, the restore fails so that `next_request` can run.
     """
-    leader, desired_voters = view.observed.leader, view.desired.spec.voters
+    leader = view.observed.leader
+    desired_voters = view.desired.spec.voters
     voters = len(leader.configuration.voters) if leader and leader.configuration else 0
     if leader is not None and leader.open and voters == desired_voters:
         message = f"all {voters} voters have joined{_loss_report(request)}"
@@ -401,7 +406,8 @@ def _report_scale_up(
 
 def _loss_report(request: RestoreRequest) -> str:
     """Return the end of the final message: the restored point and the writes that may be lost."""
-    status, loss = request.status, request.status.possible_data_loss
+    status = request.status
+    loss = request.status.possible_data_loss
     text = f"; {loss} are lost" if loss else ""
     if status.target_index:  # the user did not specify the point
         point = f"{status.restored_time or 'the beginning'} (entry {status.restored_index})"
@@ -414,7 +420,8 @@ def _quarantine_abandoned_pvcs(view: View, request: RestoreRequest | None) -> tu
 
     The annotation alone never takes away the volume of a member that has joined the cluster.
     """
-    restore_origin, configuration = view.identity.restore_origin, view.observed.configuration
+    restore_origin = view.identity.restore_origin
+    configuration = view.observed.configuration
     joined = {peer.id for peer in configuration.members} if configuration else set()
     in_use = {restore_origin.uid if restore_origin else "", request.uid if request else ""}
     return tuple(
@@ -432,7 +439,8 @@ def restore_bootstrap_volume(view: View) -> Outcome:
     The backup is that of `spec.bootstrap.source`, or else of `spec.standby.source`. The restored
     volume already holds an initialized cluster, so `bootstrap` is skipped.
     """
-    spec, identity = view.desired.spec, view.identity
+    spec = view.desired.spec
+    identity = view.identity
     is_restored = spec.bootstrap.source is not None
     if identity.bootstrap_source and not (identity.bootstrapped or is_restored):
         why = "spec.backup.storeRef was removed before the restore finished; set it again"
@@ -452,7 +460,8 @@ def restore_bootstrap_volume(view: View) -> Outcome:
 
 
 def _run_bootstrap_job(view: View, pvc: Pvc) -> Outcome:
-    identity, job_spec = view.identity, _bootstrap_job(view, pvc.uid)
+    identity = view.identity
+    job_spec = _bootstrap_job(view, pvc.uid)
     job, action = _ensure_job(view, job_spec)
     if action is not None:
         return Outcome((action,))
@@ -489,8 +498,10 @@ def _bootstrap_failure(view: View, job: Job, why: str, *, is_seed: bool) -> Outc
 
 
 def _bootstrap_job(view: View, pvc_uid: str) -> RestoreJobSpec:
-    spec, identity = view.desired.spec, view.identity
-    source, standby = spec.bootstrap.source, spec.standby_source
+    spec = view.desired.spec
+    identity = view.identity
+    source = spec.bootstrap.source
+    standby = spec.standby_source
     backup = source.backup if source else source_backups(standby) if standby else None
     assert backup is not None, "checked by restore_bootstrap_volume"
     job_spec = RestoreJobSpec(

@@ -81,7 +81,8 @@ def select_and_fence(view: View, request: RestoreRequest) -> Outcome:
 
 def _restart_survivor(view: View, member_id: int) -> Action | None:
     """Return an action that restores the survivor's pod, since no other rule runs meanwhile."""
-    pod, pvc = view.observed.pod(member_id), view.observed.pvc(member_id)
+    pod = view.observed.pod(member_id)
+    pvc = view.observed.pvc(member_id)
     if pvc is None or pvc.deleting or pvc.quarantined:
         return None
     if pod is None:
@@ -95,7 +96,8 @@ def _has_selection(request: RestoreRequest) -> bool:
 
 
 def _fence_others(view: View, request: RestoreRequest, response: MemberResponse) -> Outcome:
-    member_id, status = response.member_id, request.status
+    member_id = response.member_id
+    status = request.status
     selection = (RestorePhase.FENCING, member_id, response.last)
     if (status.phase, status.member, status.restored_index) != selection:
         return _record_selection(view, request, response)
@@ -104,7 +106,8 @@ def _fence_others(view: View, request: RestoreRequest, response: MemberResponse)
 
 def _record_selection(view: View, request: RestoreRequest, response: MemberResponse) -> Outcome:
     """Record the survivor and the expected data loss in the status before stopping any member."""
-    loss, warnings = DataLoss.between(response.txn_ts, view.now), _newer_logs(view, response)
+    loss = DataLoss.between(response.txn_ts, view.now)
+    warnings = _newer_logs(view, response)
     fields: RestoreChanges = {
         "phase": RestorePhase.FENCING,
         "message": "stopping the other members",
@@ -210,7 +213,8 @@ def _confirm_selection(view: View, request: RestoreRequest) -> Choice | Wait | R
     member_id = request.status.member
     if not _has_selection(request):
         return None
-    pvc, response = view.observed.pvc(member_id), view.observed.responses.get(member_id)
+    pvc = view.observed.pvc(member_id)
+    response = view.observed.responses.get(member_id)
     if pvc is None or pvc.deleting or pvc.quarantined or pvc.phase == "Lost":
         return Refuse(
             f"the volume of the selected survivor, member {member_id}, is no longer available"
@@ -229,7 +233,8 @@ def _confirm_selection(view: View, request: RestoreRequest) -> Choice | Wait | R
 
 
 def _best_survivor(view: View, request: RestoreRequest) -> Choice | Wait | Refuse:
-    ranked, source = candidates(view), request.spec.source.surviving_member
+    ranked = candidates(view)
+    source = request.spec.source.surviving_member
     assert source is not None, "only called for a recovery from a surviving member"
     missing = [
         pvc.member_id
@@ -279,7 +284,8 @@ def _is_on_fenced_node(view: View, pvc: Pvc) -> bool:
 
 def candidates(view: View) -> list[MemberResponse]:
     """Return the responding members with data of this incarnation, most up-to-date first."""
-    identity, eligible = view.identity, []
+    identity = view.identity
+    eligible = []
     for member_id, response in view.observed.responses.items():
         pvc = view.observed.pvc(member_id)
         usable = pvc is not None and not pvc.quarantined and not pvc.deleting

@@ -107,7 +107,8 @@ def _has_no_data(view: View, pvc: Pvc) -> bool:
 
 def _remaining_copy(view: View) -> str:
     """Return why another volume or store may still hold this incarnation's data, or ""."""
-    identity, observed = view.identity, view.observed
+    identity = view.identity
+    observed = view.observed
     if (move := view.desired.accepted.move) is not None and not is_copy_of_source(view):
         way_back = "change the store back, or " if len(move.used) == 1 else ""
         return (

@@ -138,7 +138,8 @@ def _shared_ts(leader: MemberResponse | None, *, is_forced: bool) -> int:
 
 
 def _subject(view: View, request: RoleChange) -> Subject:
-    spec, source = request.spec, view.desired.spec.standby_source
+    spec = request.spec
+    source = view.desired.spec.standby_source
     reads = source.key if source is not None and spec.operation != RoleOperation.DEMOTE else ""
     fencing = view.desired.spec.fencing
     record = (fencing.storage.address, wanted_lease_s(view.desired)) if fencing else None
@@ -162,7 +163,8 @@ def _supersedes(request: RoleChange, other: RoleChange) -> bool:
 
 def _failure(view: View, request: RoleChange) -> tuple[RoleChangeReason, str] | None:
     """Return why a request must not go on towards its point of no return, or None."""
-    consent, observed = request.status.consent, view.observed
+    consent = request.status.consent
+    observed = view.observed
     others = [
         f"FaunaRoleChange {other.name}"
         for other in observed.role_changes
@@ -294,11 +296,13 @@ def _follow_reseed(view: View, request: RoleChange) -> Outcome:
 
 def _result(view: View, request: RoleChange) -> RoleChangeResult | None:
     """Return the outcome if the cluster's history shows that the request's code has been used."""
-    operation, code = request.spec.operation, request.spec.confirm
+    operation = request.spec.operation
+    code = request.spec.confirm
     if not code:
         return None
     if operation == RoleOperation.RESEED:
-        name, restore = request.restore_name, view.observed.reseed
+        name = request.restore_name
+        restore = view.observed.reseed
         is_applied = any(each.startswith(f"{name}/") for each in view.identity.applied_restores)
         is_running = request.is_committing and restore and not restore.status.completed_at
         return RoleChangeResult(STANDBY) if is_applied and not is_running else None
@@ -331,7 +335,8 @@ def _complete(view: View, request: RoleChange, result: RoleChangeResult) -> Outc
 
 def back_up_after_promotion(view: View) -> Outcome:
     """Create one backup after each promotion. Writes do not wait for it."""
-    leader, name = view.observed.leader, due_backup(view.desired, view.role)
+    leader = view.observed.leader
+    name = due_backup(view.desired, view.role)
     if leader is None or not leader.open or view.desired.spec.backup.storage is None:
         return NOTHING
     if not name:
@@ -349,7 +354,8 @@ def _open_leader(view: View) -> MemberResponse | None:
 
 def _call(view: View, request: RoleChange, leader: MemberResponse, commit: Commit) -> CallLeader:
     """Return the call for a request. It only prepares, unless the request is Committing."""
-    spec, is_preparing = request.spec, not request.is_committing
+    spec = request.spec
+    is_preparing = not request.is_committing
     call_id = f"{'prepare' if is_preparing else 'commit'} {spec.confirm}"
     body: RoleRequest = {
         "code": spec.confirm,

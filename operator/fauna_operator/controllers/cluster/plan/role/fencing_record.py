@@ -20,7 +20,9 @@ ENABLE_WINDOW_US = 60_000_000
 
 def report_fencing(view: View) -> Outcome:
     """Report what keeps a cluster's use of the record from being Ready."""
-    leader, status, name = view.observed.leader, view.role.fencing, view.desired.name
+    leader = view.observed.leader
+    status = view.role.fencing
+    name = view.desired.name
     assert leader is not None, "an earlier rule stops the plan if this is missing"
     if not leader.open or leader.fencing is None or status is None:
         return NOTHING
@@ -41,12 +43,14 @@ def report_fencing(view: View) -> Outcome:
 
 
 def _fenced_message(view: View, status: FencingStatus) -> str:
-    writes, lacks = status.unreplicated_writes, "it has all writes of this cluster"
+    writes = status.unreplicated_writes
+    lacks = "it has all writes of this cluster"
     if writes is not None and writes.after:
         lacks = f"it lacks this cluster's writes after {writes.after}, up to {writes.until}"
     elif writes is not None:
         lacks = f"it may lack writes of this cluster up to {writes.until}"
-    holder, advice = status.holder or "another cluster", "set spec.standby.source"
+    holder = status.holder or "another cluster"
+    advice = "set spec.standby.source"
     if writes is not None:
         advice = f"export what you need, {advice}, and reseed"
     else:  # One that stopped after the promotion has served reads that its successor contradicts.
@@ -74,7 +78,8 @@ def _access_problem(view: View) -> str:
 
 def _primary_problem(view: View, report: FencingReport, problem: str) -> Outcome | None:
     """Report a primary that obeys the record, and either refuses writes or does not hold it."""
-    status, name = view.role.fencing, view.desired.name
+    status = view.role.fencing
+    name = view.desired.name
     if view.role.standby is not None or status is None or not status.required:
         return None
     reclaim = f"run kubectl fauna fencing set {name} --force"
@@ -103,7 +108,8 @@ def _has_abandoned_claim(view: View, leader: MemberResponse) -> bool:
 
 
 def _contradiction(view: View, leader: MemberResponse) -> Outcome:
-    desired, settings = view.desired, leader.obeyed_fencing
+    desired = view.desired
+    settings = leader.obeyed_fencing
     if desired.keeps_fencing:
         what = "spec.fencing was removed or moved, but the previous record stays in use"
     elif settings and desired.spec.fencing and settings.lease_s != desired.spec.fencing.lease_s:
@@ -117,7 +123,8 @@ def _contradiction(view: View, leader: MemberResponse) -> Outcome:
 
 def enable_fencing(view: View) -> Outcome:
     """Make a primary obey the record in its spec, once every member can use the store."""
-    leader, wanted = view.observed.leader, view.desired.spec.fencing
+    leader = view.observed.leader
+    wanted = view.desired.spec.fencing
     assert leader is not None, "an earlier rule stops the plan if this is missing"
     if wanted is None or leader.standby or leader.obeyed_fencing or not leader.open:
         return NOTHING

@@ -33,7 +33,8 @@ MARK_ATTEMPTS_MAX = 7 * 24  # about a week, after which a store counts as gone
 
 def settle_role(view: View) -> Outcome:
     """Send the leader a role that is newer than its own. This runs before `enable_writes`."""
-    leader, known = view.observed.leader, view.identity.cluster_role
+    leader = view.observed.leader
+    known = view.identity.cluster_role
     assert leader is not None, "an earlier rule stops the plan if this is missing"
     if known is None:
         return NOTHING
@@ -128,7 +129,8 @@ def mark_left_store(view: View) -> Outcome:
     """
     if "backup" in view.template_errors:
         return NOTHING
-    jobs, waiting = {job.name: job for job in view.observed.jobs}, NOTHING
+    jobs = {job.name: job for job in view.observed.jobs}
+    waiting = NOTHING
     for store in view.desired.accepted.left:
         job = jobs.get(names.move_job(view.desired, store.storage.address))
         folder = store.storage.below(view.identity.backup_subpath).as_dict

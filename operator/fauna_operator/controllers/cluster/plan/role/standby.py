@@ -22,7 +22,9 @@ RESEED_RETRY_S = 300.0
 
 def report_role(view: View) -> Outcome:
     """Report what keeps a role from being Ready."""
-    desired, role, leader = view.desired, view.role, view.observed.leader
+    desired = view.desired
+    role = view.role
+    leader = view.observed.leader
     assert leader is not None, "an earlier rule stops the plan if this is missing"
     has_token = leader.standby is not None and leader.standby.token
     if has_token and role.awaits_token and desired.spec.backup.archive.enabled:
