@@ -43,7 +43,7 @@ def complete(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
     ("line", "values"),
     [
         ("sta", ["standby", "status"]),
-        ("backup re", ["restore"]),
+        ("backup re", ["restore", "restore-database"]),
         ("standby promote orders --to", ["--token"]),
         ("status -o ", ["text", "json"]),
         ("status --output=j", ["json"]),
