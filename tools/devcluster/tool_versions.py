@@ -262,12 +262,12 @@ RUNTIME_PACKAGES = (
     "base-files",
     "ca-certificates",
     "libpython3-stdlib",
+    "libstdc++6",  # for greenlet, and for Node.js, which builds the web console
     "netbase",
     "python3-minimal",
     "tzdata",
 )
-# Node.js, which builds the web console, needs libstdc++6.
-WORKSHOP_PACKAGES = (*RUNTIME_PACKAGES, "coreutils", "dash", "libstdc++6", "python3-venv")
+WORKSHOP_PACKAGES = (*RUNTIME_PACKAGES, "coreutils", "dash", "python3-venv")
 # Records the packages as distroless images do, so that an SBOM or a scanner can list them.
 RECORD_PACKAGES = (
     'cd "$1" && mkdir -p var/lib/dpkg/status.d && for deb in var/cache/apt/archives/*.deb; do '
