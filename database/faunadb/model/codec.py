@@ -403,13 +403,13 @@ _AUDIT_AT = 1 + Transaction.__struct_fields__.index("audit")  # after the tag
 _TAGS = frozenset(kind.__struct_config__.tag for kind in get_args(Payload))
 _ROLE_TAGS = tuple(each.__struct_config__.tag for each in (Demote, Promote, SetRole))
 _TRANSACTION_TAGS = (Transaction.__struct_config__.tag, _AUDITED_TAG)
-_PAIRS_AT = [1 + Transaction.__struct_fields__.index(name) for name in ("writes", "loaded")]
+_WRITES_FIELD = 1 + Transaction.__struct_fields__.index("writes")  # after the tag
+_PAIRS_AT = (_WRITES_FIELD, 1 + Transaction.__struct_fields__.index("loaded"))
 # The position of the payloads that an encoded payload holds, by its tag.
 _PAYLOADS_AT = {TransactionBatch.__struct_config__.tag: 1, Replay.__struct_config__.tag: 3}
 _ARRAY_16, _ARRAY_32 = 0xDC, 0xDD  # in MessagePack
 _elements = msgspec.msgpack.Decoder(list[msgspec.Raw]).decode
 _BINARY_8, _BINARY_16 = 0xC4, 0xC5  # in MessagePack
-_WRITES_FIELD = 1 + Transaction.__struct_fields__.index("writes")  # after the tag
 _decode_pairs = msgspec.msgpack.Decoder(list[tuple[bytes, bytes]]).decode
 _payload_encoder = msgspec.msgpack.Encoder()
 _payload_decoder: msgspec.msgpack.Decoder[Payload] = msgspec.msgpack.Decoder(Payload)
@@ -571,7 +571,7 @@ def is_of_unknown_kind(data: bytes | memoryview) -> bool:
 
 def is_transaction(data: bytes | memoryview) -> bool:
     """Return whether an encoded payload is a single transaction, which may be audited."""
-    return len(data) > 2 and data[2] in (Transaction.__struct_config__.tag, _AUDITED_TAG)
+    return len(data) > 2 and data[2] in _TRANSACTION_TAGS
 
 
 def is_audited(data: bytes | memoryview) -> bool:

@@ -1,6 +1,5 @@
 """The `kubectl fauna backup restore` command, and the parts that it shares with other restores."""
 
-from collections.abc import Callable
 from contextlib import nullcontext
 from dataclasses import fields
 from functools import partial
@@ -19,6 +18,7 @@ from fauna_plugin.specs import backup_spec
 from fauna_plugin.stores import StoreOptions, store_options, store_reference
 from fauna_plugin.waiting import follow_to_end, wait_with_progress
 from fauna_plugin.withdrawal import on_interrupt, withdraw
+from faunadb.cli.options import option_group
 from faunadb.cli.output import output_option, show_result
 
 # The phases before any member is stopped.
@@ -30,8 +30,8 @@ PREPARING_PHASES = (
     RestorePhase.ACCEPTED,
 )
 
-
-POINT_OPTIONS = (
+# `--no-wait`, and the options that `parse_source` reads.
+point_options = option_group(
     click.option("--from-cluster-id", default="", help="Consider only the cluster with this ID."),
     click.option("--from-incarnation", default=0, help="Consider only this incarnation."),
     click.option("--backup-id", default="", help="Start from this backup in the store."),
@@ -50,13 +50,6 @@ POINT_OPTIONS = (
         "confirmed.",
     ),
 )
-
-
-def point_options(command: Callable[..., Any]) -> Callable[..., Any]:
-    """Add `--no-wait`, and the options that `parse_source` reads."""
-    for option in reversed(POINT_OPTIONS):
-        command = option(command)
-    return command
 
 
 def parse_source(options: Manifest) -> tuple[manifests.RestoreSource, StoreOptions]:

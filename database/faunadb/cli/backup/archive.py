@@ -64,7 +64,7 @@ def _run(
     options: dict[str, Any],
     work: Callable[[dict[str, Any], list[str], ObjectStore], Coroutine[None, None, None]],
 ) -> None:
-    members = [address for address in options["members"].split(",") if address.strip()]
+    members = options["members"]
     try:
         options["cluster_id"] = check_cluster_id(options["cluster_id"])
         if options.get("from_cluster_id"):

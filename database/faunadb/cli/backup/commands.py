@@ -34,6 +34,10 @@ def _json_option(name: str, kind: Any, help_text: str) -> Decorator:
     return click.option(name, default="{}", metavar="JSON", callback=decode, help=help_text)
 
 
+def _addresses(_context: click.Context, _option: click.Parameter, text: str) -> list[str]:
+    return [address for address in text.split(",") if address.strip()]
+
+
 def _database_path(_context: click.Context, _option: click.Parameter, text: str | None) -> str:
     if text is not None and not all(text.strip("/").split("/")):
         raise click.BadParameter("name a child database, such as shop or tenants/shop")
@@ -84,6 +88,7 @@ _member_options = option_group(
         "--members",
         required=True,
         metavar="HOST:8444[,…]",
+        callback=_addresses,
         help="Comma-separated admin API addresses of the members.",
     ),
     click.option(

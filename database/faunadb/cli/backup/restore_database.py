@@ -108,8 +108,7 @@ class _Leader:
 @contextmanager
 def _connect(options: Options, log: LogEvent) -> Iterator[_Leader]:
     """Yield the target's leader, and exit if a step fails."""
-    members = [each for each in options["members"].split(",") if each.strip()]
-    link = LogSource(members, options["tls_dir"], options["cluster_id"])
+    link = LogSource(options["members"], options["tls_dir"], options["cluster_id"])
     with asyncio.Runner() as runner:
         try:
             yield _Leader(runner, link, options["retry_s"], log)

@@ -111,7 +111,7 @@ def run_backup(options: dict[str, Any]) -> None:
 
     def work(context: BackupContext) -> BackupResult:
         source = MemberSnapshotSource(
-            members=tuple(part for part in options["members"].split(",") if part.strip()),
+            members=tuple(options["members"]),
             tls_dir=options["tls_dir"],
             cluster_id=options["cluster_id"],
             prefer=options["prefer"],

@@ -557,9 +557,7 @@ def _create_cluster(request: RestoreRequest, observed: Observation, now: float) 
         return Step(create={**kind, "metadata": metadata, "spec": spec})
     ready = ready_condition(target.status)
     if ready.get("reason") == Reason.RESTORE_FAILED:
-        return update_status(
-            request, now, phase=RestorePhase.FAILED, message=str(ready.get("message", ""))
-        )
+        return fail(request, now, str(ready.get("message", "")))
     restored = target.status.get("restored") or {}
     if target.status.get("bootstrapped") and not restored and not _was_applied(request, target):
         message = (

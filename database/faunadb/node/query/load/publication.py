@@ -227,12 +227,9 @@ def _accepted_audience(root: QueryView, database: QueryView | None) -> str | Non
     """
     if database is None:
         return None
-    accepting = accepting_database(root, audience(database))
-    return (
-        audience(database)
-        if accepting and accepting.schema.scope == database.schema.scope
-        else None
-    )
+    name = audience(database)
+    accepting = accepting_database(root, name)
+    return name if accepting and accepting.schema.scope == database.schema.scope else None
 
 
 def _source_definitions(plan: Plan) -> list[Fields]:
