@@ -71,6 +71,13 @@ MUTATIONS = (
         test=f"{PAUSES}::test_schema_that_changes_during_its_lookup_is_not_cached",
     ),
     Mutation(
+        name="paused write caches the schema that a staged write replaces",
+        file="node/leader/tip.py",
+        old="has_schema_change |= changes_schema(part)",
+        new="if changes_schema(part): self._schemas.forget_latest()",
+        test=f"{PAUSES}::test_paused_write_does_not_cache_the_schema_that_a_staged_one_replaces",
+    ),
+    Mutation(
         name="paused query shares its password checks",
         file="fql/auth/password_state.py",
         old="        self.checks = {}\n",

@@ -18,11 +18,14 @@ from faunadb.errors import DeadlineExceeded, TooManyPending
 from faunadb.fql.auth.credentials import decode_secret
 from faunadb.model.codec import HashResult, PasswordCheck, QueryResponse
 from faunadb.node.leader.leader import ALONE_S_MAX
-from faunadb.node.requests import Caller, Outcome
+from faunadb.node.leader.tip import LeaderTip
+from faunadb.node.overload.pauses import Evaluations
+from faunadb.node.requests import Caller, Evaluated, Outcome
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.keyspace.ports import Reader
 from faunadb.store.schema import SchemaCache
 from faunadb.store.writes.buffer import DEAD_RUN_KEYS_MIN
+from faunadb.store.writes.effects import PART_PAIRS_MAX, Writes, changes_schema
 from support.effort import by_effort
 from support.node import Cluster, Host
 from support.node.cluster import query
@@ -351,6 +354,33 @@ def test_schema_that_changes_during_its_lookup_is_not_cached(world: World) -> No
         cache.latest(PausingReader(), 0, state.last_ts)  # type: ignore[arg-type]
 
     assert cache.cached_latest(0) is None
+
+
+def test_paused_write_does_not_cache_the_schema_that_a_staged_one_replaces(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    stage = LeaderTip.stage
+    resumed_count = 0
+
+    def stage_with_turns(tip: LeaderTip, evaluated: Evaluated, ts: int) -> Iterator[Writes]:
+        nonlocal resumed_count
+        for part in stage(tip, evaluated, ts):
+            yield part
+            while changes_schema(part) and world.evaluations.paused:
+                resumed_count += 1
+                Evaluations.take_turns(world.evaluations, lambda *_: None)
+
+    def add_collection(name: str) -> None:
+        world.in_worker(f"""Set.sequence(0, {PART_PAIRS_MAX}).forEach(_ => Total.create({{}}))
+            Collection.create({{name: "{name}"}}).name""")
+
+    monkeypatch.setattr(LeaderTip, "stage", stage_with_turns)
+    for check in range(1, 5):  # A write looks up its schema in its first reads.
+        name = f"New{check}"
+        assert 15 == value(world.pause(COPY, check, partial(add_collection, name)))
+        assert 1 == world.data(f"{name}.create({{n: 1}}).n")
+
+    assert resumed_count
 
 
 def test_paused_query_keeps_its_password_checks(world: World) -> None:
