@@ -49,6 +49,7 @@ from faunadb.fql.runtime.documents import (
 )
 from faunadb.fql.runtime.errors import null_access, type_mismatch, unknown_function
 from faunadb.fql.runtime.operators import at_time, unary
+from faunadb.fql.runtime.program import walk_nodes
 from faunadb.fql.runtime.registry import METHODS, is_extension
 from faunadb.fql.runtime.stack_traces import (
     NO_SPAN,
@@ -74,6 +75,7 @@ from faunadb.fql.runtime.state import (
     LambdaCode,
     Runtime,
 )
+from faunadb.fql.runtime.subscripts import specialized
 from faunadb.fql.syntax.nodes import (
     Array,
     At,
@@ -104,7 +106,7 @@ from faunadb.fql.syntax.nodes import (
     Variable,
 )
 from faunadb.fql.syntax.nodes import Lambda as LambdaNode
-from faunadb.fql.syntax.simple import THIS, describe, placeholder_name
+from faunadb.fql.syntax.simple import THIS, describe, placeholder_name, subscripts_of
 from faunadb.fql.syntax.unparse import unparse
 from faunadb.model.schema import USER_COLLECTION_MIN
 
@@ -300,8 +302,11 @@ def lambda_code(
     run = body(scope) if callable(body) else lower(body, scope)
     scope.nesting.depth -= 1
     term = None
+    subscripts = None
     if len(parameters) == 1 and variadic is None and not callable(body):
         term = describe(body, parameters[0].name, captures)
+        if scope.has_subscript:
+            subscripts = subscripts_of(body, walk_nodes(body), parameters[0].name, captures)
     return LambdaCode(
         parameters=len(parameters),
         variadic=variadic is not None,
@@ -314,6 +319,7 @@ def lambda_code(
         site=site,
         term=term,
         parameter="" if term is None else parameters[0].name,
+        subscripts=subscripts,
     )
 
 
@@ -330,7 +336,15 @@ def _closure(code: LambdaCode, scope: Scope) -> Code:
     scope.nodes += OBJECT_NODES + len(slots)
     if not slots:
         return lambda rt, frame: Lambda(code, [], rt.context)
-    return lambda rt, frame: Lambda(code, [frame[slot] for slot in slots], rt.context)
+    if code.subscripts is None:
+        return lambda rt, frame: Lambda(code, [frame[slot] for slot in slots], rt.context)
+    scope.nodes += OBJECT_NODES * len(code.subscripts.keys)
+
+    def run(rt: Runtime, frame: Frame) -> Lambda:
+        captured = [frame[slot] for slot in slots]
+        return Lambda(specialized(rt, code, captured), captured, rt.context)
+
+    return run
 
 
 def _lambda(node: LambdaNode, scope: Scope) -> Code:
@@ -652,6 +666,7 @@ def _not_callable_error(rt: Runtime, value: Any, nulls: NullOrigins, site: Site)
 def _index(code: Code, receiver: _Receiver, link: Index, scope: Scope) -> Code:
     codes = [lower(argument, scope) for argument in link.arguments]
     site = scope.site(link.span)
+    scope.has_subscript = True
 
     def run(rt: Runtime, frame: Frame) -> Any:
         this = code(rt, frame)

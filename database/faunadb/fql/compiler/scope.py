@@ -47,13 +47,14 @@ class Scope:
     origins (see `stack_traces`). `slots` is the size of the frame and only grows. `constants` maps
     the code of constant expressions to their values. `nodes` counts the operations of the code,
     whether or not a call reaches them. `global_names` collects the names that are not variables,
-    also those of nested scopes.
+    also those of nested scopes. `has_subscript` means that the code contains `value[key]`.
     """
 
     __slots__ = (
         "call",
         "constants",
         "global_names",
+        "has_subscript",
         "names",
         "nesting",
         "nodes",
@@ -72,6 +73,7 @@ class Scope:
         self.names: dict[str, int] = {name: slot for slot, name in enumerate(names)}
         self.slots = len(names)
         self.nodes = 0
+        self.has_subscript = False
         self.global_names: set[str] = set()
         self.nesting = nesting or Nesting()
         self.source = source

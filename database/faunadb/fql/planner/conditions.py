@@ -113,7 +113,7 @@ def condition_of(code: LambdaCode, *, is_role: bool) -> Condition:
     the predicate has no visible effects. The result is cached on `code`.
     """
     if code.conditions is None:
-        scope = _Scope(code.parameter, code.captures, is_role=is_role)
+        scope = _Scope(code, is_role=is_role)
         code.conditions = (None if code.term is None else scope.condition(code.term),)
     found: Condition = code.conditions[0]
     return found
@@ -122,9 +122,10 @@ def condition_of(code: LambdaCode, *, is_role: bool) -> Condition:
 class _Scope:
     """The variables of one predicate, at the point that the extraction has reached."""
 
-    def __init__(self, parameter: str, captures: Sequence[str], *, is_role: bool) -> None:
-        self._parameter = parameter
-        self._captures = captures
+    def __init__(self, code: LambdaCode, *, is_role: bool) -> None:
+        self._parameter = code.parameter
+        self._captures = code.captures
+        self._field_names = code.field_names
         self._is_role = is_role
         self._bound: frozenset[str] = frozenset()  # The names that `_lets` defines.
         self._lets = ""
@@ -178,7 +179,7 @@ class _Scope:
 
     def _term(self, node: nodes.Expr) -> Term:
         captures = ["" if name in self._bound else name for name in self._captures]
-        return describe(node, self._parameter, captures)
+        return describe(node, self._parameter, captures, self._field_names)
 
     def _comparison(self, term: Term) -> Condition:
         match self._without_assertions(term):

@@ -29,7 +29,7 @@ from faunadb.errors import QueryError
 from faunadb.fql.runtime.budget import CLOCK_STEPS, FRAMES_MAX, STEPS_ON_LOOP, OverBudget
 from faunadb.fql.runtime.errors import invalid_effect, stack_overflow
 from faunadb.fql.runtime.view import Document, View
-from faunadb.fql.syntax.simple import Term
+from faunadb.fql.syntax.simple import FieldNames, Subscripts, Term
 from faunadb.fql.wire.plans import Access, index_name
 from faunadb.model.schema import (
     CollectionDefinition,
@@ -229,12 +229,13 @@ class LambdaCode:
     `text` returns the source code to embed in a cursor. `site` is the call that received the lambda
     as an argument. Sets run their callbacks lazily, so errors are reported at `site` instead of at
     the code that reads the set. `steps` is the cost of one call. `term` describes the body of a
-    function of one argument, and is None for other functions.
+    function of one argument, and is None for other functions. If that function has `subscripts`,
+    its closures get a copy whose `term` has their `field_names` (see `subscripts.py`).
     """
 
     __slots__ = (
-        "body", "captures", "conditions", "conjunction", "lets", "parameter", "parameters", "site",
-        "source", "steps", "term", "text", "variadic",
+        "body", "captures", "conditions", "conjunction", "field_names", "lets", "parameter",
+        "parameters", "site", "source", "steps", "subscripts", "term", "text", "variadic",
     )  # fmt: skip
 
     def __init__(
@@ -251,6 +252,7 @@ class LambdaCode:
         site: tuple[str, tuple[int, int]] | None = None,
         term: Term | None = None,
         parameter: str = "",
+        subscripts: Subscripts | None = None,
     ) -> None:
         self.parameters = parameters
         self.variadic = variadic
@@ -263,6 +265,8 @@ class LambdaCode:
         self.site = site
         self.term = term
         self.parameter = parameter  # The name of the argument that `term` describes.
+        self.subscripts = subscripts
+        self.field_names: FieldNames | None = None
         self.conditions: Any = None  # The planner's analysis of `term`, once it is needed.
         self.conjunction: Any = None  # Its shape and operands, for prepared plans.
 
@@ -545,6 +549,8 @@ class Runtime:
     changed: set[tuple[str, int]] = field(default_factory=set)
     computing: int = 0  # Nonzero while a computed field is evaluated for an index entry.
     functions: dict[int, LambdaCode] = field(default_factory=dict)
+    # The cache of `subscripts`.
+    specialized: dict[tuple[Any, ...], LambdaCode] = field(default_factory=dict)
     # The cache of `authorization`.
     grants: dict[tuple[tuple[str, ...], str, int], Any] = field(default_factory=dict)
     hints: Any = None  # A `hints.Hints` if the caller requested performance hints.

@@ -13,7 +13,7 @@ Note: a term describes syntax only. A name in a path may be a computed field, a 
 such as `id` or `length`, or a field behind a reference. A path through null is an error.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 import msgspec
 
@@ -111,14 +111,55 @@ Term = (
     | MethodCall
     | Opaque
 )
+FieldNames = Mapping[Captured, str]  # The values of the keys in subscripts such as `t[column]`.
+_Variables = dict[str | Captured, Term]  # The term of each variable, and the value of each key.
 
 
-def describe(body: Expr, parameter: str, captures: Sequence[str]) -> Term:
+def describe(
+    body: Expr, parameter: str, captures: Sequence[str], field_names: FieldNames | None = None
+) -> Term:
     """Return the term of a function's `body`. `captures` names its captured values, in order."""
-    variables: dict[str, Term] = {name: Captured(slot) for slot, name in enumerate(captures)}
+    variables: _Variables = {name: Captured(slot) for slot, name in enumerate(captures)}
     if parameter != "_":
         variables[parameter] = FieldPath()
+    if field_names:
+        variables.update({key: Constant(name) for key, name in field_names.items()})
     return _term(body, variables)
+
+
+class Subscripts(msgspec.Struct, frozen=True, gc=False):
+    """The captured `keys` with which `body` selects fields of its argument, as in `t[column]`."""
+
+    body: Expr
+    keys: tuple[Captured, ...]
+
+
+def subscripts_of(
+    body: Expr, parts: Iterable[nodes.Node], parameter: str, captures: Sequence[str]
+) -> Subscripts | None:
+    """Return the subscripts of `body`, whose nodes are `parts`, or None if it has none."""
+    variables: _Variables = {name: Captured(slot) for slot, name in enumerate(captures)}
+    variables[parameter] = FieldPath()
+
+    def named(node: Expr) -> Term | None:
+        return _term(node, variables) if _is_name(node) else None
+
+    keys = [
+        named(link.arguments[0])
+        for part in parts
+        if isinstance(part, nodes.Chain) and named(part.base) == FieldPath()
+        for link in part.links
+        if isinstance(link, nodes.Index) and link.arguments
+    ]
+    captured = tuple({key: None for key in keys if isinstance(key, Captured)})
+    return Subscripts(body, captured) if captured else None
+
+
+def _is_name(node: Expr) -> bool:
+    """Return whether `node` is a variable or a field of one, so that it has no nested parts."""
+    if isinstance(node, nodes.Chain) and all(isinstance(one, nodes.Field) for one in node.links):
+        node = node.base
+    return isinstance(node, nodes.Variable | nodes.Placeholder | nodes.This)
 
 
 def conjuncts(term: Term) -> list[Term]:
@@ -149,7 +190,7 @@ def distinct_elements(term: Term) -> ArrayField | None:
     return None
 
 
-def _term(node: Expr, variables: dict[str, Term]) -> Term:
+def _term(node: Expr, variables: _Variables) -> Term:
     def terms(parts: Iterable[Expr]) -> tuple[Term, ...]:
         return tuple(_term(part, variables) for part in parts)
 
@@ -182,14 +223,14 @@ def _term(node: Expr, variables: dict[str, Term]) -> Term:
     return term or Opaque(node)
 
 
-def _chain(term: Term, links: Sequence[Link], variables: dict[str, Term]) -> Term | None:
+def _chain(term: Term, links: Sequence[Link], variables: _Variables) -> Term | None:
     """Return the term of members and method calls on `term`, or None if it is not simple."""
     if isinstance(term, Opaque) or (isinstance(term, FieldPath) and term.optional):
         return None  # Parentheses end the effect of a `?.`.
     if len(links) > _LINKS_MAX:
         return None
     for link in links:
-        name = _member_name(link)
+        name = _member_name(link, variables)
         match term, link:
             case _, nodes.Method(call_optional=False):
                 arguments = tuple(_term(argument, variables) for argument in link.arguments)
@@ -204,10 +245,13 @@ def _chain(term: Term, links: Sequence[Link], variables: dict[str, Term]) -> Ter
     return term
 
 
-def _member_name(link: Link) -> str | None:
+def _member_name(link: Link, variables: _Variables) -> str | None:
     match link:
         case nodes.Field(name):
             return name
-        case nodes.Index((nodes.Literal(str(name)),)) if name != "length":
-            return name  # An array has `.length`, but not `["length"]`.
+        case nodes.Index((argument,)):
+            key = _term(argument, variables)
+            match variables.get(key) if isinstance(key, Captured) else key:
+                case Constant(str(name)) if name != "length":
+                    return name  # An array has `.length`, but not `["length"]`.
     return None
