@@ -453,6 +453,8 @@ class SimPin:
 class SimReader:
     """A read transaction. A writer copies the map before changing it if a reader holds it."""
 
+    moves = 0
+
     def __init__(self, engine: "SimEngine") -> None:
         self._engine = engine
 

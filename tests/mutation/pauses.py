@@ -45,8 +45,8 @@ MUTATIONS = (
     Mutation(
         name="backward scan trusts a version from before its pause",
         file="store/keyspace/mvcc.py",
-        old='return getattr(reader, "moves", 0)',
-        new="return 0",
+        old="                if current and moves != reader.moves:",
+        new="                if False:",
         test=f"{PAUSES}::test_backward_scan_does_not_revive_a_document_whose_history_is_removed",
     ),
     Mutation(

@@ -54,6 +54,8 @@ class ScratchCopy:
 class ScratchReader:
     """Implements `Reader` for the copy in a transaction of its store."""
 
+    moves = 0
+
     def __init__(self, stored: Reader) -> None:
         self._stored = stored
         self._last_pack: list[Pair] = []  # History is removed in key order, by many short scans.

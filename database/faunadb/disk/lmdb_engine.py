@@ -260,6 +260,7 @@ class LmdbReader(BlockSource):
     """
 
     __slots__ = ("_cursor", "_env", "_faults", "_file", "_gap", "_txn")
+    moves = 0
 
     def __init__(self, env: Any, file: DirectoryFile | None = None, faults: int = 0) -> None:
         self._env = env

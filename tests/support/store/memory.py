@@ -15,6 +15,8 @@ class Crash(Exception):
 class MemoryTransaction:
     """A transaction over one version of the data. A write transaction uses a private copy."""
 
+    moves = 0
+
     def __init__(self, pairs: "SortedDict[bytes, bytes]") -> None:
         self.pairs = pairs
 

@@ -45,7 +45,7 @@ class SlicedReader(BlockReader):
         self._reader: Reader | None = None
         self._opened_s = 0.0
         self.keys_read = 0
-        self.moves = 0  # see `mvcc._moves`
+        self.moves = 0
         self.is_interrupted = False
 
     def get(self, key: bytes) -> bytes | None:

@@ -265,17 +265,23 @@ def _forward(reader: Reader, start: bytes, end: bytes, ts: int) -> Iterator[Pair
 
 
 def _backward(reader: Reader, start: bytes, end: bytes, ts: int) -> Iterator[Pair]:
+    """Yield the newest version of each key at `ts`, in descending order.
+
+    A backward scan meets the oldest version first. After the reader has moved, that version may
+    have been removed together with the deletion that hid it (safety rule 12), so the scan must look
+    it up again.
+    """
     first = suffix(ts)
     found: Pair | None = None
     while start < end:
         current = b""
         seen = 0
-        moves = _moves(reader)
+        moves = reader.moves
         for pair in reader.scan(start, end, reverse=True):
             prefix = pair[0][_PREFIX]
             tail = pair[0][_SUFFIX]
             if prefix != current:
-                if current and moves != _moves(reader):
+                if current and moves != reader.moves:
                     found = reader.first(current + first, after(current))
                     end = current
                     break
@@ -291,17 +297,8 @@ def _backward(reader: Reader, start: bytes, end: bytes, ts: int) -> Iterator[Pai
             if tail >= first:
                 found = pair
         else:
-            if current and moves != _moves(reader):
+            if current and moves != reader.moves:
                 found = reader.first(current + first, after(current))
             break
     if found is not None:
         yield found
-
-
-def _moves(reader: Reader) -> int:
-    """Return how often a reader has moved to a later state of the store, if it can do that.
-
-    A backward scan meets the oldest version first. After a move, that version may have been removed
-    together with the deletion that hid it (safety rule 12), so the scan must look it up again.
-    """
-    return getattr(reader, "moves", 0)

@@ -48,6 +48,11 @@ def stored_bytes(pairs: Iterable[tuple[bytes, bytes]]) -> int:
 class Reader(Protocol):
     """A consistent, read-only view of the map."""
 
+    @property
+    def moves(self) -> int:
+        """How often this reader has moved to a later state of the store. Most readers never do."""
+        ...
+
     def get(self, key: bytes) -> bytes | None: ...
 
     def first(self, start: bytes, end: bytes) -> tuple[bytes, bytes] | None:

@@ -297,6 +297,8 @@ class _Layer:
 class TipReader(BlockSource):
     """A `Reader` that merges the applied state with the overlay."""
 
+    moves = 0
+
     def __init__(self, base: Reader, pairs: _Pairs | _Layer, keys: _SortedKeys | _Layer) -> None:
         self._base = base
         self._pairs = pairs
