@@ -127,7 +127,7 @@ def run(
     finally:
         del rt.planner
         budget.has_plan = bool(rt.plan)
-        if budget.sample and rt.plan:
+        if budget.sample and rt.plan and rt.hints:
             budget.sample.plan = plan_text(rt.plan)[:SAMPLE_CHARACTERS_MAX]
             budget.sample.hint = rt.hints.advice(rt, budget.sample.query)[:SAMPLE_CHARACTERS_MAX]
         budget.spent = budget.steps_max + budget.refilled - rt.steps_left
@@ -155,7 +155,7 @@ def reported_stats(rt: Runtime, steps: int) -> Stats:
     """
     plan = plan_text(rt.plan) if rt.plan else ""
     accesses = None if rt.explained is None else tuple(rt.explained.values())
-    if accesses and rt.hints.is_concealed:
+    if accesses and rt.hints and rt.hints.is_concealed:
         accesses = ()
     if not rt.exact_stats:
         return Stats(1, rt.own_reads, rt.own_writes, 0, 0, plan, accesses)

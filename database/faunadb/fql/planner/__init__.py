@@ -14,6 +14,7 @@
     predicates   the reads and decisions that role predicates share, and the lookups they grant
     totals       counts, sums and groups from the aggregates that an index declares
     advice       the index that a hint suggests, and the warnings about a role's indexes (pure)
+    advisor      the hints that result from planning a read
     rewrites     equivalent forms of a read that an index can serve
     prepared     plans with parameters, which serve every row and later requests
     planner      the entry point, which the sets call each time they are read

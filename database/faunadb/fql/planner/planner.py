@@ -15,7 +15,7 @@ from functools import partial
 from typing import Any
 
 from faunadb.fql.executor.aggregates import Report
-from faunadb.fql.executor.hints import LARGE_SCAN_DOCUMENTS, SCAN_METHODS, reads_database
+from faunadb.fql.executor.hints import LARGE_SCAN_DOCUMENTS
 from faunadb.fql.executor.scans import is_stored_field
 from faunadb.fql.executor.search import SearchSet
 from faunadb.fql.executor.sets import (
@@ -29,7 +29,7 @@ from faunadb.fql.executor.sets import (
 )
 from faunadb.fql.executor.sorting import BY_VALUE, as_tuples
 from faunadb.fql.planner import totals
-from faunadb.fql.planner.advice import field_list, missing_index
+from faunadb.fql.planner.advisor import Advisor, Base, report_late_filter, report_scan
 from faunadb.fql.planner.candidates import (
     Candidates,
     Planned,
@@ -105,11 +105,9 @@ from faunadb.fql.runtime.state import (
 )
 from faunadb.fql.syntax.simple import FieldPath
 from faunadb.model.schema import Bound, IndexDefinition, Path, are_all_null
-from faunadb.text import MESSAGE
 
 BOUND_MAX = 16  # The sets and the formulas of roles whose values a query keeps.
 VALUES_ON_LOOP_MAX = 50_000  # A choice may visit each value for every index and alternative.
-Base = AllSet | IndexSet | SearchSet
 
 
 class IndexPlanner(Planner):
@@ -143,7 +141,7 @@ class IndexPlanner(Planner):
             is_in_order = planned is source or goal != ANY_ORDER
         else:
             if rt.hints is not None:
-                _report_late_filter(rt, source)
+                report_late_filter(rt, rt.hints, source)
             return source
         if is_in_order:
             if len(self._bound) == BOUND_MAX:
@@ -174,8 +172,9 @@ class IndexPlanner(Planner):
         if parts is None:
             del rt.log[logged:]  # The sort calls the functions of `flatMap` again.
             if rt.hints is not None and not order and isinstance(source.source, AllSet):
-                _report_scan(
+                report_scan(
                     rt,
+                    rt.hints,
                     source.source,
                     "it is not sorted by a field",
                     [source.orderings[0][0]] if source.orderings else [],
@@ -237,13 +236,14 @@ class IndexPlanner(Planner):
                 except totals.NeedsScan as error:
                     cause = f"The aggregates of {index.name} were not used, because {error}."
                 else:
-                    selection.on_totals_chosen(source, report)
+                    if selection.advisor:
+                        selection.advisor.on_totals_chosen(source, report)
                     return found
         reads = rt.own_reads
         found = scan()
         is_large = rt.hints is not None and rt.own_reads - reads >= LARGE_SCAN_DOCUMENTS
-        if is_large and (asking := self._question(rt, source, report)):
-            asking[0].advise_aggregates(asking[1][0], cause)
+        if is_large and (asking := self._question(rt, source, report)) and asking[0].advisor:
+            asking[0].advisor.on_report_scanned(asking[1][0], cause)
         return found
 
     def _question(
@@ -307,42 +307,14 @@ class IndexPlanner(Planner):
         return found
 
 
-def _report_late_filter(rt: Runtime, source: SetValue) -> None:
-    """Record the cause of a read whose `where` follows another method."""
-    if isinstance(source, WhereSet):
-        inner = source.source
-        for _ in range(FILTERS_MAX):
-            inner = inner.source if type(inner) is WhereSet else inner
-        if not isinstance(inner, Base | WhereSet) and reads_database(inner):
-            _report_filter(rt, source, "`where` follows a method such as `map` or `order`", [])
-
-
-def _report_filter(rt: Runtime, one: WhereSet, cause: str, sets: Sequence[Base]) -> None:
-    if type(one.function) is Lambda and (site := _site(rt, [one.function, *sets])) is not None:
-        rt.hints.on_filter(one.function, cause, site)
-
-
-def _site(rt: Runtime, functions: Sequence[Any]) -> Any:
-    """Return the place for a hint about `functions`, or None if the caller may not get one."""
-    if rt.hints is None or not all(rt.may_explain(getattr(f, "author", None)) for f in functions):
-        return None
-    site = functions[0].code.site if functions and type(functions[0]) is Lambda else None
-    return site or rt.hints.site
-
-
-def _report_scan(rt: Runtime, scan: Base, cause: str, functions: Sequence[Any]) -> None:
-    coll = rt.schema.collections.get(scan.coll)
-    if coll is not None and (site := _site(rt, functions)) is not None:
-        rt.hints.on_scan(scan, coll.name, cause, site)
-
-
 class _Selection:
     """The documents of `base` that pass `filters`, which are listed from the inside out.
 
-    If the read has a prepared plan, `binding` supplies its formula and its choice.
+    If the read has a prepared plan, `binding` supplies its formula and its choice. `advisor` is
+    None unless the query has hints.
     """
 
-    __slots__ = ("_base", "_binding", "_fields", "_filters", "_role", "_rt")
+    __slots__ = ("_base", "_binding", "_fields", "_filters", "_role", "_rt", "advisor")
 
     def __init__(
         self,
@@ -359,6 +331,7 @@ class _Selection:
         self._fields = fields
         self._role = role
         self._binding = binding
+        self.advisor = None if rt.hints is None else Advisor(rt, rt.hints, base, filters, fields)
 
     def planned(self, *, is_unordered: bool) -> SetValue | None:
         """Return an equivalent set that reads less, or None."""
@@ -367,8 +340,8 @@ class _Selection:
             return self._instead_of_scan(base, is_unordered=is_unordered)
         if (index := base.definition(self._rt)) is None:
             return None
-        if self._rt.hints is not None:
-            self._report_filters(f"`where` filters the results of the index {index.name}")
+        if self.advisor:
+            self.advisor.on_call(index)
         if isinstance(base, SearchSet):
             return self._instead_of_search(base, index)
         if not self._filters:
@@ -388,10 +361,13 @@ class _Selection:
             is_confined = False
         else:
             choice, is_confined = self._choose(source, is_in_id_order)
-        if self._rt.hints is not None:
-            self._advise(source, choice, is_confined=is_confined)
         if choice is None:
+            if self.advisor:
+                self.advisor.on_scan(self._role(self._rt, self._fields), source.formula)
             return None
+        if self.advisor:
+            role = self._role(self._rt, self._fields)
+            self.advisor.on_choice(role, source.formula, choice, is_confined=is_confined)
         plan = choice.only_plan
         if is_free and plan and plan.index is BY_ID and plan.lookup_count == 1:
             (doc_id,) = next(plan.lookups()).terms
@@ -448,8 +424,8 @@ class _Selection:
         )
         if choice is None:
             return None
-        if is_confined and not is_own and choice is not EMPTY and rt.hints is not None:
-            self._suggest(role, given, index.values, [])
+        if is_confined and not is_own and choice is not EMPTY and self.advisor:
+            self.advisor.suggest(role, given, index.values, [])
         start = partial(ByIndex, rt, self._confined(source) if is_confined else source)
         in_blocks = call if fields.is_free and not choice.finds_one_document else None
         return self._filtered(Planned(start, choice, with_base=False, in_blocks=in_blocks))
@@ -475,9 +451,8 @@ class _Selection:
             with_base = with_base and choice is None
             choice = choice or chooser._replace(is_confined=False).choose(formula, given)
         if choice is None:
-            if search.terms is None and (site := _site(self._rt, [search])):
-                cause = f"Neither `where` nor a role gives the terms of the index {index.name}."
-                self._rt.hints.on_any_scan(cause, site)
+            if search.terms is None and self.advisor:
+                self.advisor.on_search_without_terms(index)
             return None
         start = partial(ByScore, self._rt, source, choice)
         return self._filtered(Planned(start, choice, with_base))
@@ -496,8 +471,8 @@ class _Selection:
         if not all(self._sees_index(function, ordered.at) for function in functions):
             return None
         if isinstance(base, SearchSet) or not all(fields.is_stored(one.path) for one in order):
-            if isinstance(base, AllSet) and not self._filters:
-                _report_scan(rt, base, fields.cause, functions)
+            if self.advisor:
+                self.advisor.on_sort(fields.cause, functions)
             return None
         if isinstance(base, IndexSet):
             index = base.definition(rt)
@@ -515,13 +490,13 @@ class _Selection:
         plans = [] if choice is None else [*filter(columns.is_ordered, choice.plans())]
         if choice is None or not plans:
             only = choice and choice.only_plan
-            if rt.hints is not None and choice is not EMPTY and not (only and only.index.unique):
+            if self.advisor and choice is not EMPTY and not (only and only.index.unique):
                 role = self._role(rt, fields) if choice or rt.exact_stats else EVERYTHING
-                self._suggest(role, source.formula.constraints, order, functions)
-                if not self._filters:
-                    _report_scan(rt, base, "no complete index has its order", functions)
+                self.advisor.suggest(role, source.formula.constraints, order, functions)
+                self.advisor.on_sort("no complete index has its order", functions)
             return None
-        self._on_index_chosen()
+        if self.advisor:
+            self.advisor.on_index_chosen()
         is_exact = fields.is_free and _is_exact(choice.only_plan, source.formula)
         if not is_exact and (lookup := self._block_lookup(base, choice.only_plan, order)):
             return self._index_part(lookup, order, start, len(plans[0].prefix)), 1
@@ -591,7 +566,8 @@ class _Selection:
         plan = None if choice is None else choice.only_plan
         if plan is None or columns[plan] != 0 or not _is_exact(plan, source.formula):
             return None
-        self._on_index_chosen()
+        if self.advisor:
+            self.advisor.on_index_chosen()
         return found.sets if (found := lookups_of(base, plan)) else None
 
     def questions(self, report: Report) -> list[totals.Question]:
@@ -722,91 +698,6 @@ class _Selection:
 
     def _filtered(self, source: SetValue) -> SetValue:
         return with_filters(source, self._filters)
-
-    # ------------------------------------------------------------ hints
-
-    def _advise(self, source: Source, choice: Race | None, *, is_confined: bool) -> None:
-        """Add the hints for a read in ID order."""
-        rt = self._rt
-        fields = self._fields
-        formula = source.formula
-        functions = [one.function for one in self._filters]
-        role = self._role(rt, fields)
-        if choice is not None:
-            self._on_index_chosen()
-            _report_scan(rt, self._base, "its conditions match many documents", functions)
-            used = {one.path for plan in choice.plans() for one in plan.used}
-            unused = [one for one in formula.constraints if one.path not in used]
-            if (
-                is_confined
-                and used
-                and any(o.path.parts in fields.coll.indexed_paths for o in unused)
-            ):
-                self._suggest(role, formula.constraints, (), functions)
-            return
-        if not (role.is_open and role.is_exact) and (site := _site(rt, [*functions, self._base])):
-            cause = f"No index serves the caller's read predicates on {fields.coll.name}."
-            rt.hints.on_any_scan(cause, site)
-        if functions:
-            self._suggest(EVERYTHING, formula.constraints, (), functions)
-            cause = fields.cause or "its condition names no field"
-            if not formula.is_open:
-                cause = f"no complete index serves its conditions on {field_list(formula, ', ')}"
-            _report_scan(rt, self._base, cause, functions)
-
-    def on_totals_chosen(self, source: SetValue, report: Report) -> None:
-        if self._rt.hints is not None:
-            self._on_index_chosen()
-            self._rt.hints.on_totals_chosen(self._rt, source, report.method)
-
-    def advise_aggregates(self, question: totals.Question, cause: str) -> None:
-        """Add the hint for a report that was scanned. `cause` is why its totals were not used."""
-        functions = [*question.report.functions, *(one.function for one in self._filters)]
-        if (site := _site(self._rt, [*functions, self._base])) is None:
-            return
-        if not cause and (definition := totals.missing_aggregates(question)) is not None:
-            name = self._fields.coll.name
-            cause = f"This report can avoid its scan if collection {name} has `{definition}`."
-        if cause:
-            self._rt.hints.on_missing_aggregates(cause, site)
-
-    def _on_index_chosen(self) -> None:
-        if self._rt.hints is not None and self._filters:
-            function = self._filters[0].function
-            site = function.code.site if type(function) is Lambda else None
-            self._rt.hints.on_index_chosen(self._rt, SCAN_METHODS, site)
-            self._report_filters("no index serves all of its conditions")
-
-    def _report_filters(self, cause: str) -> None:
-        for one in self._filters:
-            _report_filter(self._rt, one, cause, [self._base])
-
-    def _suggest(
-        self,
-        role: Formula,
-        constraints: Sequence[Constraint],
-        order: Sequence[Any],
-        functions: Sequence[Any],
-    ) -> None:
-        """Add a hint with the indexes that are missing, at the call that received `functions`.
-
-        Each alternative of `role` needs an index of its own.
-        """
-        rt = self._rt
-        coll = self._fields.coll
-        site = _site(rt, [*functions, *(one.function for one in self._filters), self._base])
-        if site is None:
-            return
-        suits = self._fields.suits_new_index
-        order = order if all(suits(one.path, is_term=False) for one in order) else ()
-        missing = []
-        for alternative in role.choices[0] if role.choices else [EVERYTHING]:
-            wanted = (*role.constraints, *alternative.constraints, *constraints)
-            rt.charge(len(wanted) + len(coll.indexes))
-            usable = [one for one in wanted if suits(one.path, is_term=type(one) is OneOf)]
-            missing.append(missing_index(coll.indexes, usable, order))
-        if text := MESSAGE.join("; ", filter(None, dict.fromkeys(missing))):
-            rt.hints.on_missing_index(self._base, coll.name, text, site)
 
 
 def _is_specific(one: Constraint) -> bool:

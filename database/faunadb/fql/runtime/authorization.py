@@ -488,6 +488,7 @@ def _allows_version(rt: Runtime, grant: Grant, doc: Doc) -> bool:
     """Apply a read privilege to a `predicate_document`, reusing the decisions on similar ones."""
     cache = rt.predicates
     version = doc.version
+    assert version is not None
     for code in grant.predicates:
         if cache.allows(rt, code, doc, version) if cache else predicate_holds(rt, code, (doc,)):
             return True

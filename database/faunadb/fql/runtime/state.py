@@ -42,6 +42,8 @@ from faunadb.model.values import Ref
 
 if TYPE_CHECKING:
     from faunadb.fql.auth.password_state import PasswordState
+    from faunadb.fql.executor.hints import Hints
+    from faunadb.fql.planner.predicates import PredicateCache
     from faunadb.fql.runtime.login_budget import LoginBudget
 
 # Effects, from weakest to strongest. An observation reads the clock or generates an ID.
@@ -553,7 +555,7 @@ class Runtime:
     specialized: dict[tuple[Any, ...], LambdaCode] = field(default_factory=dict)
     # The cache of `authorization`.
     grants: dict[tuple[tuple[str, ...], str, int], Any] = field(default_factory=dict)
-    hints: Any = None  # A `hints.Hints` if the caller requested performance hints.
+    hints: "Hints | None" = None  # Set for performance hints, plans, or a sample of the plan.
     # The (operation, collection, index) of every read of a set, and those that the caller may see.
     # The latter is None unless the caller asked for them.
     plan: dict[tuple[str, str, str], None] = field(default_factory=dict)
@@ -588,7 +590,7 @@ class Runtime:
     is_on_loop: bool = False  # True if `OverBudget` moves the query to a worker.
     is_importing: bool = False  # True while an imported schema is written, which may be outdated.
     in_predicate: bool = False  # True while a role predicate runs.
-    predicates: Any = None  # A `PredicateCache`. With None, each predicate is evaluated in full.
+    predicates: "PredicateCache | None" = None  # With None, each predicate is evaluated in full.
     unique_values: int = 0  # The number of IDs, UUIDs and cursors that expressions have generated.
     write_plans: dict[object, Any] = field(default_factory=dict)  # The cache of `write_plan`.
     has_secrets: bool | None = None  # The cache of `identities`.

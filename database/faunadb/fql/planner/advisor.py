@@ -1,0 +1,174 @@
+"""The hints that result from planning a read. `executor/hints.py` collects them for the response.
+
+Invariants: a hint describes a function or a set only if `Runtime.may_explain` allows that for its
+author. `_site` checks this.
+"""
+
+from collections.abc import Sequence
+from typing import Any
+
+from faunadb.fql.executor.aggregates import Report
+from faunadb.fql.executor.hints import SCAN_METHODS, Hints, reads_database
+from faunadb.fql.executor.search import SearchSet
+from faunadb.fql.executor.sets import AllSet, IndexSet, WhereSet
+from faunadb.fql.planner import totals
+from faunadb.fql.planner.advice import field_list, missing_index
+from faunadb.fql.planner.choice import Race
+from faunadb.fql.planner.constraints import EVERYTHING, Constraint, Formula, OneOf
+from faunadb.fql.planner.fields import Fields
+from faunadb.fql.planner.prepared.binding import FILTERS_MAX
+from faunadb.fql.runtime.stack_traces import Site
+from faunadb.fql.runtime.state import Lambda, Runtime, SetValue
+from faunadb.model.schema import IndexDefinition
+from faunadb.text import MESSAGE
+
+Base = AllSet | IndexSet | SearchSet
+
+
+def report_late_filter(rt: Runtime, hints: Hints, source: SetValue) -> None:
+    """Record the cause of a read whose `where` follows another method."""
+    if isinstance(source, WhereSet):
+        inner = source.source
+        for _ in range(FILTERS_MAX):
+            inner = inner.source if type(inner) is WhereSet else inner
+        if not isinstance(inner, Base | WhereSet) and reads_database(inner):
+            cause = "`where` follows a method such as `map` or `order`"
+            _report_filter(rt, hints, source, cause, [])
+
+
+def report_scan(
+    rt: Runtime, hints: Hints, scan: AllSet, cause: str, functions: Sequence[Any]
+) -> None:
+    """Record why `scan` may be read in full, at the call that received `functions`."""
+    coll = rt.schema.collections.get(scan.coll)
+    if coll is not None and (site := _site(rt, hints, functions)) is not None:
+        hints.on_scan(scan, coll.name, cause, site)
+
+
+def _report_filter(
+    rt: Runtime, hints: Hints, one: WhereSet, cause: str, sets: Sequence[Base]
+) -> None:
+    if type(one.function) is Lambda and (site := _site(rt, hints, [one.function, *sets])):
+        hints.on_filter(one.function, cause, site)
+
+
+def _site(rt: Runtime, hints: Hints, functions: Sequence[Any]) -> Site | None:
+    """Return the place for a hint about `functions`, or None if the caller may not get one."""
+    if not all(rt.may_explain(getattr(one, "author", None)) for one in functions):
+        return None
+    site = functions[0].code.site if functions and type(functions[0]) is Lambda else None
+    return site or hints.site
+
+
+class Advisor:
+    """The hints for one read of `base` and `filters`, which are listed from the inside out."""
+
+    __slots__ = ("_base", "_fields", "_filters", "_functions", "_hints", "_rt")
+
+    def __init__(
+        self, rt: Runtime, hints: Hints, base: Base, filters: Sequence[WhereSet], fields: Fields
+    ) -> None:
+        self._rt = rt
+        self._hints = hints
+        self._base = base
+        self._filters = filters
+        self._functions = [one.function for one in filters]
+        self._fields = fields
+
+    def on_choice(
+        self, role: Formula, formula: Formula, choice: Race, *, is_confined: bool
+    ) -> None:
+        """Add the hints for a read in ID order that uses indexes."""
+        self.on_index_chosen()
+        self._report_scan("its conditions match many documents", self._functions)
+        used = {one.path for plan in choice.plans() for one in plan.used}
+        unused = [one.path.parts for one in formula.constraints if one.path not in used]
+        if is_confined and used and any(one in self._fields.coll.indexed_paths for one in unused):
+            self.suggest(role, formula.constraints, (), self._functions)
+
+    def on_scan(self, role: Formula, formula: Formula) -> None:
+        """Add the hints for a read in ID order that no index serves."""
+        fields = self._fields
+        functions = self._functions
+        if not (role.is_open and role.is_exact) and (site := self._site([*functions, self._base])):
+            cause = f"No index serves the caller's read predicates on {fields.coll.name}."
+            self._hints.on_any_scan(cause, site)
+        if functions:
+            self.suggest(EVERYTHING, formula.constraints, (), functions)
+            cause = fields.cause or "its condition names no field"
+            if not formula.is_open:
+                cause = f"no complete index serves its conditions on {field_list(formula, ', ')}"
+            self._report_scan(cause, functions)
+
+    def on_call(self, index: IndexDefinition) -> None:
+        """Record that the filters follow a call of `index`."""
+        self._report_filters(f"`where` filters the results of the index {index.name}")
+
+    def on_search_without_terms(self, index: IndexDefinition) -> None:
+        if site := self._site([self._base]):
+            cause = f"Neither `where` nor a role gives the terms of the index {index.name}."
+            self._hints.on_any_scan(cause, site)
+
+    def on_sort(self, cause: str, keys: Sequence[Any]) -> None:
+        """Record why a whole collection is sorted in memory by the functions `keys`."""
+        if not self._filters:
+            self._report_scan(cause, keys)
+
+    def on_index_chosen(self) -> None:
+        """Withdraw the hint that the filters can cause a scan."""
+        if self._filters:
+            function = self._functions[0]
+            site = function.code.site if type(function) is Lambda else None
+            self._hints.on_index_chosen(self._rt, SCAN_METHODS, site)
+            self._report_filters("no index serves all of its conditions")
+
+    def on_totals_chosen(self, source: SetValue, report: Report) -> None:
+        """Withdraw the hints for `report` on `source`, which totals have answered."""
+        self.on_index_chosen()
+        self._hints.on_totals_chosen(self._rt, source, report.method)
+
+    def on_report_scanned(self, question: totals.Question, cause: str) -> None:
+        """Add the hint for a report that was scanned. `cause` is why its totals were not used."""
+        if not (site := self._site([*question.report.functions, *self._functions, self._base])):
+            return
+        if not cause and (definition := totals.missing_aggregates(question)) is not None:
+            name = self._fields.coll.name
+            cause = f"This report can avoid its scan if collection {name} has `{definition}`."
+        if cause:
+            self._hints.on_missing_aggregates(cause, site)
+
+    def suggest(
+        self,
+        role: Formula,
+        constraints: Sequence[Constraint],
+        order: Sequence[Any],
+        functions: Sequence[Any],
+    ) -> None:
+        """Add a hint with the indexes that are missing, at the call that received `functions`.
+
+        Each alternative of `role` needs an index of its own.
+        """
+        coll = self._fields.coll
+        if not (site := self._site([*functions, *self._functions, self._base])):
+            return
+        suits = self._fields.suits_new_index
+        order = order if all(suits(one.path, is_term=False) for one in order) else ()
+        missing = []
+        for alternative in role.choices[0] if role.choices else [EVERYTHING]:
+            wanted = (*role.constraints, *alternative.constraints, *constraints)
+            self._rt.charge(len(wanted) + len(coll.indexes))
+            usable = [one for one in wanted if suits(one.path, is_term=type(one) is OneOf)]
+            missing.append(missing_index(coll.indexes, usable, order))
+        if text := MESSAGE.join("; ", filter(None, dict.fromkeys(missing))):
+            self._hints.on_missing_index(self._base, coll.name, text, site)
+
+    def _report_scan(self, cause: str, functions: Sequence[Any]) -> None:
+        if isinstance(self._base, AllSet):
+            report_scan(self._rt, self._hints, self._base, cause, functions)
+
+    def _report_filters(self, cause: str) -> None:
+        for one in self._filters:
+            _report_filter(self._rt, self._hints, one, cause, [self._base])
+
+    def _site(self, functions: Sequence[Any]) -> Site | None:
+        return _site(self._rt, self._hints, functions)
