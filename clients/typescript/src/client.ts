@@ -43,6 +43,8 @@ export interface Plan {
   index?: string;
   times: number;
   documents?: number;
+  /** Why the read was planned with its values. It is absent for a prepared plan. */
+  unprepared?: string;
 }
 
 export interface Stats {

@@ -105,6 +105,7 @@ def run(
         rt.effect_scope = "a query that is proven to be read-only"
     if explain:
         rt.explained = {}
+        rt.unprepared = {}
         rt.exact_stats |= rt.is_explained_to_admin
     if context.hints or explain or budget.sample:
         rt.hints = Hints(("*query*", program.span))

@@ -4,7 +4,7 @@ Invariants: a hint describes a function or a set only if `Runtime.may_explain` a
 author. `_site` checks this.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Any
 
 from faunadb.fql.executor.aggregates import Report
@@ -13,12 +13,13 @@ from faunadb.fql.executor.search import SearchSet
 from faunadb.fql.executor.sets import AllSet, IndexSet, WhereSet
 from faunadb.fql.planner import totals
 from faunadb.fql.planner.advice import field_list, missing_index
-from faunadb.fql.planner.choice import Race
+from faunadb.fql.planner.choice import BY_ID, Race
 from faunadb.fql.planner.constraints import EVERYTHING, Constraint, Formula, OneOf
 from faunadb.fql.planner.fields import Fields
 from faunadb.fql.planner.prepared.binding import FILTERS_MAX
 from faunadb.fql.runtime.stack_traces import Site
 from faunadb.fql.runtime.state import Lambda, Runtime, SetValue
+from faunadb.fql.wire.plans import Unprepared, index_name
 from faunadb.model.schema import IndexDefinition
 from faunadb.text import MESSAGE
 
@@ -99,6 +100,16 @@ class Advisor:
             if not formula.is_open:
                 cause = f"no complete index serves its conditions on {field_list(formula, ', ')}"
             self._report_scan(cause, functions)
+
+    def on_unprepared(self, cause: Unprepared, indexes: Iterable[IndexDefinition | None]) -> None:
+        """Record for `stats.plans` why `indexes` were chosen with the values. None is a scan."""
+        rt = self._rt
+        if rt.unprepared is None or not rt.exact_stats:
+            return
+        if self._site([*self._functions, self._base]):
+            for index in indexes:
+                name = "" if index is BY_ID else index_name(index)
+                rt.unprepared.setdefault((self._fields.coll.name, name), cause)
 
     def on_call(self, index: IndexDefinition) -> None:
         """Record that the filters follow a call of `index`."""

@@ -15,7 +15,7 @@ from functools import partial
 from typing import Any
 
 from faunadb.fql.executor.aggregates import Report
-from faunadb.fql.executor.hints import LARGE_SCAN_DOCUMENTS
+from faunadb.fql.executor.hints import LARGE_SCAN_DOCUMENTS, Hints
 from faunadb.fql.executor.scans import is_stored_field
 from faunadb.fql.executor.search import SearchSet
 from faunadb.fql.executor.sets import (
@@ -104,6 +104,7 @@ from faunadb.fql.runtime.state import (
     SortedPrefix,
 )
 from faunadb.fql.syntax.simple import FieldPath
+from faunadb.fql.wire.plans import Unprepared
 from faunadb.model.schema import Bound, IndexDefinition, Path, are_all_null
 
 BOUND_MAX = 16  # The sets and the formulas of roles whose values a query keeps.
@@ -136,6 +137,8 @@ class IndexPlanner(Planner):
         binding = self._statements.bind(rt, source, goal) if type(source) is WhereSet else None
         if binding is not None and (planned := binding.as_set(rt)) is not None:
             is_in_order = goal == ID_ORDER
+            if rt.hints is not None:
+                _advisor_of(rt, rt.hints, binding).on_index_chosen()
         elif (selection := self._selection(rt, source, binding)) is not None:
             planned = selection.planned(is_unordered=goal == ANY_ORDER) or source
             is_in_order = planned is source or goal != ANY_ORDER
@@ -218,27 +221,32 @@ class IndexPlanner(Planner):
         coll = rt.schema.collections.get(base.coll) if isinstance(base, Base) else None
         if coll is None or not (coll.aggregates or rt.hints):
             return scan()
-        goal = total_of(rt, base.coll, report)
-        selectors = [] if goal is COUNT else [(one, report.at) for one in report.functions]
-        try:
-            binding = self._statements.bind(rt, source, goal, selectors)
-            total = binding.total(rt, goal) if goal and binding else None
-        except totals.NeedsScan:
-            return scan()
-        if total is not None:
-            return totals.result_of(report.method, *total)
         cause = ""
-        if coll.aggregates and (asking := self._question(rt, source, report, binding)):
-            selection, questions = asking
-            if (index := totals.choose_totals(rt, questions[0])) is not None:
-                try:
+        if coll.aggregates:
+            goal = total_of(rt, base.coll, report)
+            selectors = [] if goal is COUNT else [(one, report.at) for one in report.functions]
+            index = None
+            try:
+                binding = self._statements.bind(rt, source, goal, selectors)
+                index = binding.plan.index if binding else None
+                if goal and binding and (total := binding.total(rt, goal)) is not None:
+                    if rt.hints is not None:
+                        _advisor_of(rt, rt.hints, binding).on_totals_chosen(source, report)
+                    return totals.result_of(report.method, *total)
+                asking = self._question(rt, source, report, binding)
+                if asking and (index := totals.choose_totals(rt, asking[1][0])):
+                    selection, questions = asking
+                    if selection.advisor:
+                        selection.advisor.on_unprepared(
+                            selection.cause if goal else "method", [index]
+                        )
                     found = totals.answer(rt, questions)
-                except totals.NeedsScan as error:
-                    cause = f"The aggregates of {index.name} were not used, because {error}."
-                else:
                     if selection.advisor:
                         selection.advisor.on_totals_chosen(source, report)
                     return found
+            except totals.NeedsScan as error:
+                if index is not None:
+                    cause = f"The aggregates of {index.name} were not used, because {error}."
         reads = rt.own_reads
         found = scan()
         is_large = rt.hints is not None and rt.own_reads - reads >= LARGE_SCAN_DOCUMENTS
@@ -270,7 +278,8 @@ class IndexPlanner(Planner):
         for inner, outer in concatenated(rt, source.source, ()):
             binding = self._statements.bind(rt, inner, order, keys)
             found = None
-            if binding and not start and (lookup := ordered_lookup(rt, binding, order)):
+            is_direct = not start and rt.hints is None  # `ordered_lookup` counts no documents.
+            if binding and is_direct and (lookup := ordered_lookup(rt, binding, order)):
                 found = Part(lookup), 1
             elif selection := self._selection(rt, inner, binding):
                 found = selection.in_order(source, order, start, None if outer else start_id)
@@ -292,7 +301,10 @@ class IndexPlanner(Planner):
         if (coll := rt.schema.collections.get(source.coll)) is None:
             return None
         fields = Fields(rt, coll, rt.context_for(source.author), read_time(rt, source.at))
-        return _Selection(rt, source, filters[::-1], fields, self._role_formula, binding)
+        selection = _Selection(rt, source, filters[::-1], fields, self._role_formula, binding)
+        if binding is None and (filters or fields.is_free):
+            selection.cause = self._statements.cause
+        return selection
 
     def _role_formula(self, rt: Runtime, fields: Fields, derive: Any = role_formula) -> Formula:
         """Return the formula of the reader's privilege, which is evaluated once between writes."""
@@ -307,14 +319,19 @@ class IndexPlanner(Planner):
         return found
 
 
+def _advisor_of(rt: Runtime, hints: Hints, binding: Binding) -> Advisor:
+    fields = Fields(rt, rt.schema.collections[binding.base.coll], binding.reader, binding.at)
+    return Advisor(rt, hints, binding.base, binding.filters, fields)
+
+
 class _Selection:
     """The documents of `base` that pass `filters`, which are listed from the inside out.
 
     If the read has a prepared plan, `binding` supplies its formula and its choice. `advisor` is
-    None unless the query has hints.
+    None unless the query has hints. `cause` is why a choice would be made with the values.
     """
 
-    __slots__ = ("_base", "_binding", "_fields", "_filters", "_role", "_rt", "advisor")
+    __slots__ = ("_base", "_binding", "_fields", "_filters", "_role", "_rt", "advisor", "cause")
 
     def __init__(
         self,
@@ -331,6 +348,7 @@ class _Selection:
         self._fields = fields
         self._role = role
         self._binding = binding
+        self.cause: Unprepared = "condition" if fields.is_free else "role"
         self.advisor = None if rt.hints is None else Advisor(rt, rt.hints, base, filters, fields)
 
     def planned(self, *, is_unordered: bool) -> SetValue | None:
@@ -361,13 +379,15 @@ class _Selection:
             is_confined = False
         else:
             choice, is_confined = self._choose(source, is_in_id_order)
-        if choice is None:
-            if self.advisor:
-                self.advisor.on_scan(self._role(self._rt, self._fields), source.formula)
-            return None
         if self.advisor:
+            self._report_choice(self.advisor, choice)
             role = self._role(self._rt, self._fields)
-            self.advisor.on_choice(role, source.formula, choice, is_confined=is_confined)
+            if choice is None:
+                self.advisor.on_scan(role, self._whole_formula(source))
+            else:
+                self.advisor.on_choice(role, source.formula, choice, is_confined=is_confined)
+        if choice is None:
+            return None
         plan = choice.only_plan
         if is_free and plan and plan.index is BY_ID and plan.lookup_count == 1:
             (doc_id,) = next(plan.lookups()).terms
@@ -394,6 +414,8 @@ class _Selection:
             plan = Plan(index, (), plan.prefix)
         if not plan.used or plan.has_patterns:
             return None
+        if self.advisor:
+            self.advisor.on_unprepared("method", [index])
         lookup = next(plan.in_values(call.terms))
         call = self._for_bounds(call, index)
         return self._filtered(replace(call, lower=lookup.lower, upper=lookup.upper))
@@ -424,8 +446,10 @@ class _Selection:
         )
         if choice is None:
             return None
-        if is_confined and not is_own and choice is not EMPTY and self.advisor:
-            self.advisor.suggest(role, given, index.values, [])
+        if self.advisor:
+            self.advisor.on_unprepared("method", [one.index for one in choice.plans()])
+            if is_confined and not is_own and choice is not EMPTY:
+                self.advisor.suggest(role, given, index.values, [])
         start = partial(ByIndex, rt, self._confined(source) if is_confined else source)
         in_blocks = call if fields.is_free and not choice.finds_one_document else None
         return self._filtered(Planned(start, choice, with_base=False, in_blocks=in_blocks))
@@ -454,6 +478,8 @@ class _Selection:
             if search.terms is None and self.advisor:
                 self.advisor.on_search_without_terms(index)
             return None
+        if self.advisor:
+            self.advisor.on_unprepared("method", [one.index for one in choice.plans()])
         start = partial(ByScore, self._rt, source, choice)
         return self._filtered(Planned(start, choice, with_base))
 
@@ -492,10 +518,12 @@ class _Selection:
             only = choice and choice.only_plan
             if self.advisor and choice is not EMPTY and not (only and only.index.unique):
                 role = self._role(rt, fields) if choice or rt.exact_stats else EVERYTHING
-                self.advisor.suggest(role, source.formula.constraints, order, functions)
+                constraints = self._whole_formula(source).constraints
+                self.advisor.suggest(role, constraints, order, functions)
                 self.advisor.on_sort("no complete index has its order", functions)
             return None
         if self.advisor:
+            self._report_choice(self.advisor, choice)
             self.advisor.on_index_chosen()
         is_exact = fields.is_free and _is_exact(choice.only_plan, source.formula)
         if not is_exact and (lookup := self._block_lookup(base, choice.only_plan, order)):
@@ -567,6 +595,7 @@ class _Selection:
         if plan is None or columns[plan] != 0 or not _is_exact(plan, source.formula):
             return None
         if self.advisor:
+            self.advisor.on_unprepared("method", [plan.index])
             self.advisor.on_index_chosen()
         return found.sets if (found := lookups_of(base, plan)) else None
 
@@ -606,10 +635,19 @@ class _Selection:
 
     def _source(self) -> Source:
         """Return the base with a formula that admits every document which passes the filters."""
+        # Under a role, the indexes are chosen with the values, and a hint needs all conditions.
+        if self._binding is None or (self.advisor and not self._fields.is_free):
+            return Source(self._base, self._fields, self._formula())
+        return Source(self._base, self._fields, self._binding.formula())
+
+    def _whole_formula(self, source: Source) -> Formula:
+        """Return the formula for a hint. That of a prepared plan has only the indexed fields."""
+        is_prepared = self._binding is not None and self._fields.is_free
+        return self._formula() if is_prepared else source.formula
+
+    def _formula(self) -> Formula:
         rt = self._rt
         fields = self._fields
-        if self._binding is not None:
-            return Source(self._base, fields, self._binding.formula())
         is_alone = type(self._base) is AllSet and len(self._filters) == 1
         formulas = [
             filter_formula(rt, one.function, one.at, fields, is_alone=is_alone)
@@ -617,7 +655,7 @@ class _Selection:
             else fields.unusable("its function is not a lambda, or has another time or role")
             for one in self._filters
         ]
-        return Source(self._base, fields, all_of(formulas))
+        return all_of(formulas)
 
     def _choose(
         self, source: Source, is_ordered: Callable[[Plan], bool], *, allows_whole: bool = False
@@ -638,6 +676,12 @@ class _Selection:
             if confines and (choice := chooser.confine(role, formula)) is not None:
                 return choice, True
         return chooser.choose(formula), False
+
+    def _report_choice(self, advisor: Advisor, choice: Race | None) -> None:
+        """Record the result of `_choose` for `stats.plans`, unless it is that of the binding."""
+        if self._binding is None or not self._fields.is_free:
+            indexes = [None] if choice is None else [one.index for one in choice.plans()]
+            advisor.on_unprepared(self.cause, indexes)
 
     def _confined(self, source: Source) -> Source:
         return source._replace(confinement=self._role(self._rt, self._fields))

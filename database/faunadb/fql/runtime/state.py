@@ -30,7 +30,7 @@ from faunadb.fql.runtime.budget import CLOCK_STEPS, FRAMES_MAX, STEPS_ON_LOOP, O
 from faunadb.fql.runtime.errors import invalid_effect, stack_overflow
 from faunadb.fql.runtime.view import Document, View
 from faunadb.fql.syntax.simple import FieldNames, Subscripts, Term
-from faunadb.fql.wire.plans import Access, index_name
+from faunadb.fql.wire.plans import Access, Unprepared, index_name
 from faunadb.model.schema import (
     CollectionDefinition,
     FunctionDefinition,
@@ -560,6 +560,8 @@ class Runtime:
     # The latter is None unless the caller asked for them.
     plan: dict[tuple[str, str, str], None] = field(default_factory=dict)
     explained: dict[tuple[str, str, str], Access] | None = None
+    # The (collection, index) of the reads that were planned with their values, for `explained`.
+    unprepared: dict[tuple[str, str], Unprepared] | None = None
     log: list["LogLine"] = field(default_factory=list)
     # For each site that produced null, its receiver, such as an empty array or a missing document.
     # The `!` operator uses it to explain the null.
@@ -670,6 +672,8 @@ class Runtime:
             return elements
         access = self.explained.setdefault(key, Access(*key, documents=0 if coll else None))
         access.times += 1
+        if self.unprepared:
+            access.unprepared = self.unprepared.get(key[1:])
         return access.counting(elements)
 
     def on_admin_data(self) -> None:

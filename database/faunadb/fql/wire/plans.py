@@ -5,7 +5,7 @@ same collection and index share one entry, so the record is no larger than the s
 """
 
 from collections.abc import Iterator
-from typing import Any, Protocol
+from typing import Any, Literal, Protocol
 
 import msgspec
 
@@ -13,6 +13,8 @@ from faunadb.model.schema import IndexDefinition
 
 NAMES_MAX = 8  # The reads that the slow-query log names.
 SAMPLE_CHARACTERS_MAX = 300  # Of the plan and of the hint that are kept for a query shape.
+# Why a read was planned with its values. See "Prepared plans" in `docs/reference/query-planner.md`.
+Unprepared = Literal["condition", "function", "method", "role", "time", "value"]
 
 
 class Access(msgspec.Struct, omit_defaults=True):
@@ -23,6 +25,7 @@ class Access(msgspec.Struct, omit_defaults=True):
     index: str = ""
     times: int = 0
     documents: int | None = None
+    unprepared: Unprepared | None = None
 
     def counting(self, elements: Iterator[Any]) -> Iterator[Any]:
         for element in elements:

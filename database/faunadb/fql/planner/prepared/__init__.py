@@ -5,8 +5,8 @@
     binding   the values of one read, and the lookups that the plan makes with them
     ordered   the read of one such lookup in the order of a sort
 
-A read is planned with its values instead if they can change the choice, as null can, and
-if the caller has asked for hints or plans.
+A read is planned with its values instead if they can change the choice, as null can. So are
+the reads of a restricted caller that gets hints or plans, because these must not show a proof.
 
 Invariants: a prepared plan depends only on a shape and on the definition of its collection. It has
 no value, identity or decision of a role. See safety rule 31 in `docs/internals/safety.md`.

@@ -28,6 +28,7 @@ from faunadb.fql.planner.prepared.shapes import conjunction_of
 from faunadb.fql.runtime.budget import STEP_BYTES
 from faunadb.fql.runtime.documents import exists
 from faunadb.fql.runtime.state import READ, Context, Doc, Lambda, Runtime, SetValue
+from faunadb.fql.wire.plans import Unprepared
 from faunadb.model.schema import is_counted_term
 from faunadb.model.values import Time, Value
 
@@ -124,12 +125,16 @@ class _Statement(msgspec.Struct, frozen=True):
 
 
 class Statements:
-    """The places at which one query reads sets. A place is identified by its compiled filters."""
+    """The places at which one query reads sets. A place is identified by its compiled filters.
 
-    __slots__ = ("_known",)
+    `cause` is why the last call of `bind` that returned None did so.
+    """
+
+    __slots__ = ("_known", "cause")
 
     def __init__(self) -> None:
         self._known: dict[tuple[Any, ...], _Statement] = {}
+        self.cause: Unprepared = "method"
 
     def bind(
         self, rt: Runtime, source: Any, goal: Goal, keys: Sequence[tuple[Any, int | None]] = ()
@@ -139,46 +144,50 @@ class Statements:
         `keys` are the functions of a sort or a report, each with the time of its set.
         Raises `NeedsScan` if `goal` is a total that no index declares.
         """
-        if rt.hints is not None or rt.effect_limit < READ or rt.redefined:
-            return None
+        if rt.effect_limit < READ or rt.redefined or (rt.hints is not None and not rt.exact_stats):
+            return self._refuse("role")
         filters: tuple[WhereSet, ...] = ()
         while type(source) is WhereSet and len(filters) < FILTERS_MAX:
             filters = source, *filters
             source = source.source
         if type(source) is not AllSet and type(source) is not IndexSet:
-            return None
+            return self._refuse("method")
         if isinstance(goal, tuple) and type(source) is IndexSet:
-            return None  # A sort reads a call as it is, and binds its filters then.
+            return self._refuse("method")  # A sort reads a call as it is, and binds its filters.
         if source.at is None and rt.at != rt.base_at:
-            return None  # The functions would see another time than the index.
+            return self._refuse("time")  # The functions would see another time than the index.
         at = rt.base_at if source.at is None else source.at
         reader = rt.context_for(source.author)
         place: tuple[Any, ...] = source.coll, type(source) is IndexSet and source.index, goal
         for one in filters:
             if not _reads_alike(rt, source, one.function, one.at):
-                return None
+                return self._refuse("function")
             place += (one.function.code,)
         for function, time in keys:
             if not _reads_alike(rt, source, function, time):
-                return None
+                return self._refuse("function")
         if (statement := self._known.get(place)) is None:
             statement = _statement(rt, source, filters, goal)
             if len(self._known) < STATEMENTS_MAX:
                 self._known[place] = statement
         if (plan := statement.plan) is None:
-            return None
+            return self._refuse("condition")
         if plan.since_us and plan.since_us > (rt.view.snapshot_ts if at is None else at):
-            return None
+            return self._refuse("time")
         if type(goal) is Total and not plan.has_totals:
             raise totals.NeedsScan
         arguments = []
         if statement.operands:
             arguments = as_filter(rt, reader, at, _arguments, rt, statement, filters, source.coll)
         if arguments is None:
-            return None
+            return self._refuse("value")
         if plan.has_lists and prod(length_hint(one, 1) for one in arguments) > MERGED_LOOKUPS_MAX:
-            return None
+            return self._refuse("value")
         return Binding(plan, arguments, source, filters, reader, at)
+
+    def _refuse(self, cause: Unprepared) -> Binding | None:
+        self.cause = cause
+        return None
 
 
 def _reads_alike(rt: Runtime, base: AllSet | IndexSet, function: Any, at: int | None) -> bool:

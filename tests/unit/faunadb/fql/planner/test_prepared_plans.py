@@ -18,7 +18,8 @@ import pytest
 
 from faunadb.cache import MEMO
 from faunadb.fql import evaluate
-from faunadb.fql.planner import totals
+from faunadb.fql.executor import hints
+from faunadb.fql.planner import planner, totals
 from faunadb.fql.planner.choice import Chooser
 from faunadb.fql.planner.prepared import binding, plans
 from faunadb.fql.planner.prepared.binding import Binding, Statements
@@ -400,6 +401,69 @@ def test_work_and_response_do_not_depend_on_the_cache(store: EngineStore, place:
     MEMO.clear()
     cold, warm = (measure(store, with_values(place), hints=False) for _ in range(2))
     assert cold == warm
+
+
+@pytest.mark.parametrize("place", PLACES)
+def test_explained_query_uses_the_prepared_plan(store: EngineStore, place: str) -> None:
+    outcome(store, with_values(place), "admin")
+
+    with (
+        patch.object(Chooser, "choose", side_effect=AssertionError),
+        patch.object(totals, "_cheapest", side_effect=AssertionError),
+    ):
+        assert {None} == causes(store, with_values(place), "admin")
+
+
+def causes(store: EngineStore, text: str, who: str) -> set[str | None]:
+    response = store.query(text, who, commit=False, explain=True)
+    return {plan.get("unprepared") for plan in response["stats"]["plans"] if "collection" in plan}
+
+
+@pytest.mark.parametrize(
+    ("text", "who", "cause"),
+    [
+        ("C.where(.b == null).first()", "admin", "value"),
+        ("C.where(.a == null).order(desc(.n)).first()", "admin", "value"),
+        ("C.where(.id == '1').first()", "admin", "condition"),
+        ("C.where(.a == 1).map(.n).sum()", "admin", "method"),
+        ("C.newest('p').where(.n > 1).first()", "admin", "method"),
+        ("C.where(.a == 'p' && .b == 'p').first()", "@doc/Owner/1", None),
+        ("C.where(.n == 1).first()", "@doc/Owner/1", "role"),
+        ("C.all().first()", "@doc/Owner/1", "role"),
+        ("asServer(C.all(), 'p')", "admin", "function"),
+        ("let s = C.where(.a == 1); at (C(0)!.ts) { s.first() }", "admin", "time"),
+    ],
+)
+def test_plan_names_the_cause_if_it_is_not_prepared(
+    store: EngineStore, text: str, who: str, cause: str | None
+) -> None:
+    assert {cause} == causes(store, text, who)
+
+
+def test_restricted_caller_gets_no_cause_and_no_prepared_plan_in_its_plans() -> None:
+    store = new_store()
+    secret = store.data("Token.create({ document: Owner(1) }).secret")
+
+    with patch.object(binding, "plan_for", side_effect=AssertionError):
+        assert {None} == causes(store, "[null, 'p'].map(x => C.where(.a == x).first())", secret)
+
+
+@pytest.mark.parametrize("who", ["admin", "@doc/Owner/1"])
+def test_hints_are_those_of_planning_with_the_values(store: EngineStore, who: str) -> None:
+    sources = [*SETS, "C.where(.other == 1)", "C.where(.a == x && .other == 1)", "C.all()"]
+    differences = []
+    with (
+        patch.object(hints, "LARGE_SCAN_DOCUMENTS", 3),
+        patch.object(planner, "LARGE_SCAN_DOCUMENTS", 3),
+    ):
+        for source, read in sample(product(sources, [*READS, ".sum(.other)"]), 31):
+            text = with_values(source + read)
+            prepared = store.query(text, who, commit=False, explain=True)
+            with unprepared():
+                expected = store.query(text, who, commit=False, explain=True)
+            if expected["summary"] != prepared["summary"]:
+                differences.append(text)
+    assert [] == differences
 
 
 def test_query_with_more_places_than_it_remembers_still_uses_cached_plans(
