@@ -10,13 +10,16 @@ Invariants: only the marks of readable documents count, so a plan does not revea
 from collections.abc import Sequence
 from functools import partial
 from itertools import islice
+from typing import Any
 
 from faunadb.fql.executor.scans import authorized_entries, is_unrestricted
+from faunadb.fql.executor.search import SearchSet
+from faunadb.fql.executor.sets import AllSet, IndexSet, read_time
 from faunadb.fql.fsl.index_text import path_text
 from faunadb.fql.planner.constraints import TS, UNKNOWN, Formula
 from faunadb.fql.runtime.budget import ROW_STEPS
 from faunadb.fql.runtime.documents import SPECIAL_FIELDS, read_at
-from faunadb.fql.runtime.state import Context, Doc, Runtime
+from faunadb.fql.runtime.state import Context, Doc, Lambda, Runtime
 from faunadb.fql.syntax.simple import ArrayField
 from faunadb.model.schema import CollectionDefinition, IndexDefinition, Path
 from faunadb.model.values import Value
@@ -111,6 +114,22 @@ class Fields:
         at = self.at
         rows = rt.view.index_rows(index, coll, None, at=at)
         return next(authorized_entries(rt, rows, coll, None, self.reader, at), None) is None
+
+
+def sees_index(
+    rt: Runtime, base: AllSet | IndexSet | SearchSet, function: Any, at: int | None
+) -> bool:
+    """Return whether a function of a set with the time `at` sees documents as `base` reads them.
+
+    It must be a lambda with a term, and have the same read time and the same privileges. The
+    documents of a `base` with a time of its own retain that time in any function.
+    """
+    if type(function) is not Lambda or function.code.term is None:
+        return False
+    if base.at is None and read_time(rt, None) != (rt.base_at if at is None else at):
+        return False
+    author = function.author
+    return author is base.author or rt.context_for(author) == rt.context_for(base.author)
 
 
 def is_derived(coll: CollectionDefinition, path: Path) -> bool:

@@ -68,7 +68,7 @@ from faunadb.fql.planner.constraints import (
     all_of,
     as_own,
 )
-from faunadb.fql.planner.fields import Fields
+from faunadb.fql.planner.fields import Fields, sees_index
 from faunadb.fql.planner.memberships import membership_formula
 from faunadb.fql.planner.merging import (
     BELOW_NULL,
@@ -97,7 +97,6 @@ from faunadb.fql.runtime.authorization import read_grant
 from faunadb.fql.runtime.state import (
     READ,
     Context,
-    Lambda,
     Planner,
     Runtime,
     SetValue,
@@ -494,7 +493,7 @@ class _Selection:
         base = self._base
         fields = self._fields
         functions = [function for function, _ in ordered.orderings]
-        if not all(self._sees_index(function, ordered.at) for function in functions):
+        if not all(sees_index(rt, base, function, ordered.at) for function in functions):
             return None
         if isinstance(base, SearchSet) or not all(fields.is_stored(one.path) for one in order):
             if self.advisor:
@@ -577,7 +576,9 @@ class _Selection:
         """Return lookups of exactly these documents, whose first value `function` returns."""
         base = self._base
         fields = self._fields
-        if fields.is_written or isinstance(base, SearchSet) or not self._sees_index(function, at):
+        if fields.is_written or isinstance(base, SearchSet):
+            return None
+        if not sees_index(self._rt, base, function, at):
             return None
         term = function.code.term
         if not isinstance(term, FieldPath) or not fields.is_stored(Path(term.names)):
@@ -605,7 +606,7 @@ class _Selection:
         is_additive = all(kind in totals.KINDS for _, kind, _ in report.aggregates)
         if not is_additive or not (self._fields.is_free or self._fields.coll.aggregates):
             return []
-        if not all(self._sees_index(function, report.at) for function in report.functions):
+        if not all(sees_index(self._rt, self._base, one, report.at) for one in report.functions):
             return []
         question = totals.question_of(self._rt, self._source(), report)
         if question is None or self._fields.is_free:
@@ -621,7 +622,7 @@ class _Selection:
             return None
         if self._filters or not fields.is_free or fields.is_written or fields.at is not None:
             return None
-        term = function.code.term if self._sees_index(function, at) else None
+        term = function.code.term if sees_index(rt, base, function, at) else None
         if not isinstance(term, FieldPath) or len(term.names) != 1:
             return None
         if is_stored_field(rt, base.coll, term.names[0]):
@@ -651,7 +652,7 @@ class _Selection:
         is_alone = type(self._base) is AllSet and len(self._filters) == 1
         formulas = [
             filter_formula(rt, one.function, one.at, fields, is_alone=is_alone)
-            if self._sees_index(one.function, one.at)
+            if sees_index(rt, self._base, one.function, one.at)
             else fields.unusable("its function is not a lambda, or has another time or role")
             for one in self._filters
         ]
@@ -728,17 +729,6 @@ class _Selection:
 
     def _ts(self) -> int:
         return self._rt.view.snapshot_ts if self._fields.at is None else self._fields.at
-
-    def _sees_index(self, function: Any, at: int | None) -> bool:
-        """Return whether a function of a set with the time `at` sees the indexed versions."""
-        rt = self._rt
-        fields = self._fields
-        if type(function) is not Lambda or function.code.term is None:
-            return False
-        if self._base.at is None and fields.at != (rt.base_at if at is None else at):
-            return False
-        context = rt.context_for(function.author)
-        return context is fields.reader or context == fields.reader
 
     def _filtered(self, source: SetValue) -> SetValue:
         return with_filters(source, self._filters)

@@ -16,6 +16,7 @@ from faunadb.fql.planner.candidates import Lookups, with_filters
 from faunadb.fql.planner.choice import EMPTY, MERGED_LOOKUPS_MAX, Plan, Race
 from faunadb.fql.planner.conditions import Comparison
 from faunadb.fql.planner.constraints import NOTHING, Formula, OneOf, intersected, members_of
+from faunadb.fql.planner.fields import sees_index
 from faunadb.fql.planner.operands import (
     as_filter,
     evaluate_operand,
@@ -160,11 +161,12 @@ class Statements:
         reader = rt.context_for(source.author)
         place: tuple[Any, ...] = source.coll, type(source) is IndexSet and source.index, goal
         for one in filters:
-            if not _reads_alike(rt, source, one.function, one.at):
+            # The operands of all filters are evaluated together, at the time of `source`.
+            if one.at is not source.at or not sees_index(rt, source, one.function, one.at):
                 return self._refuse("function")
             place += (one.function.code,)
         for function, time in keys:
-            if not _reads_alike(rt, source, function, time):
+            if not sees_index(rt, source, function, time):
                 return self._refuse("function")
         if (statement := self._known.get(place)) is None:
             statement = _statement(rt, source, filters, goal)
@@ -188,14 +190,6 @@ class Statements:
     def _refuse(self, cause: Unprepared) -> Binding | None:
         self.cause = cause
         return None
-
-
-def _reads_alike(rt: Runtime, base: AllSet | IndexSet, function: Any, at: int | None) -> bool:
-    """Return whether a function of a set with the time `at` has the time and roles of `base`."""
-    if type(function) is not Lambda or at is not base.at:
-        return False
-    author = function.author
-    return author is base.author or rt.context_for(author) == rt.context_for(base.author)
 
 
 def _statement(
