@@ -185,7 +185,7 @@ def test_paused_read_keeps_its_snapshot(world: World, change: str, is_stored: bo
         (CHANGES["update"], 35),
         (CHANGES["insert"], 21),
         (CHANGES["delete"], 0),
-        (CHANGES["drop the collection"], "invalid_query"),
+        (CHANGES["drop the collection"], "unbound_variable"),
         (CHANGES["revoke"], "unauthorized"),
     ],
 )
