@@ -34,11 +34,11 @@ QUERY_TIMEOUT_S = 60
 CONSUME = "let job = Job.all().first()\nlet n = job?.n\njob?.delete()\nn"
 
 
-def run(member: MemberProcess, text: str) -> Any:
+def run(member: MemberProcess, text: str, timeout_s: int = QUERY_TIMEOUT_S) -> Any:
     """Return the value of a query. Like a driver, retry it only after HTTP 429."""
-    headers = {"x-query-timeout-ms": str(QUERY_TIMEOUT_S * 1000)}
+    headers = {"x-query-timeout-ms": str(timeout_s * 1000)}
     for _ in range(QUERY_TIMEOUT_S):
-        response = member.query(text, QUERY_TIMEOUT_S + 5, headers)
+        response = member.query(text, timeout_s + 5, headers)
         if response.status != 429:
             break
         time.sleep(1)
@@ -162,7 +162,7 @@ LARGEST = {
         "{}",
         (
             f'let text = "{base64.b64encode(os.urandom(111_000)).decode()}"\n'
-            "Set.sequence(0, 150).forEach(i => Row.create({id: i, data: Bytes(text)}))"
+            "Set.sequence(0, 150).forEach(i => Row.create({id: i, blob: Bytes(text)}))"
         ),
     ),
 }
@@ -179,7 +179,7 @@ def test_largest_transaction_with_a_quarter_of_a_cpu(kind: str) -> None:
         leader = stack.enter_context(stable_leader(members, LOOP_CPU_S_MAX / 2))
         run(leader, f'Collection.create({{name: "Row", indexes: {indexes}}})')
 
-        run(leader, text)
+        run(leader, text, 4 * QUERY_TIMEOUT_S)  # the CPU time that the other tests allow
 
         for member in members.members:
             assert "0" == run(member, "Row.all().first()!.id")
