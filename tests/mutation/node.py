@@ -243,7 +243,7 @@ MUTATIONS = (
     Mutation(
         name="keys that a scan skips are not counted",
         file="node/query/metered_reader.py",
-        old="            self._charge(pair[1])\n",
+        old="                self._charge(pair[1])\n",
         new="",
         test=f"{BOUNDED}::test_scan_over_dead_keys_moves_to_worker",
     ),
