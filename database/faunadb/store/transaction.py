@@ -289,9 +289,9 @@ class QueryView(ReadView):
         deferred = []
         stored = self._buffer.growth_bytes
         # The leader and the members handle many keys much faster if they are in order.
-        for entry_prefix, entry in (
-            sorted(own.items()) if len(own) > PART_PAIRS_MAX else own.items()
-        ):
+        # A sorted list of the items would take 17 MiB of a worker's memory for 275,000 keys.
+        for entry_prefix in sorted(own) if len(own) > PART_PAIRS_MAX else own:
+            entry = own[entry_prefix]
             if entry.deferred is None:
                 # Compression comes last, so every limit has counted the uncompressed size.
                 is_small = len(entry.raw) < COMPRESSED_FROM_BYTES
